@@ -10,6 +10,7 @@ mod control;
 mod daemon;
 mod description;
 mod disconnected_agent;
+mod docker_socket;
 mod identity;
 mod identity_reconciler;
 mod init_options;

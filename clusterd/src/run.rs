@@ -3,6 +3,7 @@
 use crate::checks;
 use crate::cli::Cli;
 use crate::daemon::Daemon;
+use crate::docker_socket;
 use crate::listen;
 use crate::node::Node;
 use crate::paths::Paths;
@@ -53,12 +54,22 @@ pub async fn run(cli: Cli) -> Result<()> {
         .to_string_lossy()
         .into_owned();
     let socket = cli.socket();
+    let docker_socket = places.run.join("docker.sock");
+    let docker = Arc::new(docker_api::Api {
+        engine: engine::Engine::default(),
+        images: images.clone(),
+        daemon: docker_socket::daemon_channel(&socket),
+        hostname: hostname.clone(),
+        state_dir: places.state.clone(),
+    });
     let node = Arc::new(Node::new(cli, places, problems, hostname, images, runtime));
     let listener = listen::bind_unix(&socket).await?;
     let stop = CancellationToken::new();
     // Calls wait until the membership has started. Before, "belongs to no cluster" would be wrong.
     let (begin, begun) = oneshot::channel();
     let server = tokio::spawn(serve_socket(node.clone(), listener, begun, stop.clone()));
+    let docker_listener = listen::bind_unix(&docker_socket).await?;
+    tokio::spawn(docker_socket::serve(docker, docker_listener, stop.clone()));
     let quiet = tokio::spawn(give_memory_back());
     tracing::info!(version = env!("CARGO_PKG_VERSION"), socket = %socket.display(), "clusterd is up");
     let moves = tokio::spawn(follow_address(node.clone(), stop.clone()));
@@ -100,6 +111,7 @@ pub async fn run(cli: Cli) -> Result<()> {
     }
     // If it can't be removed, the next start replaces it.
     let _ = std::fs::remove_file(&socket);
+    let _ = std::fs::remove_file(&docker_socket);
     ended
 }
 

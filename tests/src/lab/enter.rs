@@ -113,6 +113,7 @@ pub fn command(record: &Record, node: &str, words: &[OsString]) -> Result<Comman
     };
     let mut command = Command::new(program);
     command.args(args).env("PATH", path(&record.bin_dir));
+    command.env("DOCKER_HOST", "unix:///run/clusterd/docker.sock");
     Namespaces::of_node(record, node)?.apply(&mut command)?;
     Ok(command)
 }

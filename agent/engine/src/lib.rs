@@ -1,0 +1,24 @@
+//! A node's own containers, networks and volumes.
+
+mod error;
+pub mod events;
+
+pub use error::{Error, Result};
+
+/// The engine of a node. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Engine {
+    events: events::Events,
+}
+
+impl Engine {
+    /// Returns the events of this node.
+    pub fn events(&self) -> &events::Events {
+        &self.events
+    }
+
+    /// Returns the images of this node's containers and tasks.
+    pub fn images_in_use(&self) -> Vec<images::ImageId> {
+        Vec::new()
+    }
+}

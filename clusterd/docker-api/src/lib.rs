@@ -1,0 +1,20 @@
+//! Server of the Docker Engine API, versions 1.24 to 1.44.
+//!
+//! Each section of Docker's reference has a module with a function `route`. Its endpoints convert the request, call the
+//! engine, the image store or the cluster, and convert the result. `protocol` has the parts of HTTP that they share.
+//!
+//! A field or filter that has no effect here is refused by name, never ignored.
+
+mod build;
+mod containers;
+mod context;
+mod image;
+mod networks;
+mod protocol;
+mod server;
+mod swarm;
+mod system;
+mod volumes;
+
+pub use context::Api;
+pub use server::{Connection, serve};

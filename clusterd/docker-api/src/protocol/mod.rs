@@ -1,0 +1,15 @@
+//! Conventions of the Docker Engine API that all sections share.
+
+mod error;
+mod filters;
+mod request;
+pub(crate) mod response;
+pub(crate) mod time;
+
+pub(crate) use error::{ApiError, Result};
+pub(crate) use filters::Filters;
+pub(crate) use request::{API_VERSION, API_VERSION_MIN, Request, refuse_unknown, typed};
+pub(crate) use response::Response;
+
+/// Release of Docker that has the API's newest version. Clients choose features by it.
+pub(crate) const DOCKER_VERSION: &str = "25.0.0";

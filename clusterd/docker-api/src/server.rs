@@ -1,0 +1,78 @@
+//! Serves a connection, and passes each request to its section.
+
+use crate::protocol::{API_VERSION, ApiError, DOCKER_VERSION, Request, Response, Result};
+use crate::{Api, build, containers, image, networks, swarm, system, volumes};
+use futures_util::future::BoxFuture;
+use http::HeaderValue;
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use std::convert::Infallible;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// Connection of a client that may use the API.
+pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
+
+/// Answers the requests of a connection until it ends.
+// Boxed, so that the endpoints are compiled with this crate.
+pub fn serve(api: Arc<Api>, connection: Box<dyn Connection>) -> BoxFuture<'static, ()> {
+    let service = hyper::service::service_fn(move |request| {
+        // A task of its own, so that a client that disconnects interrupts no change.
+        let answer = tokio::spawn(route(api.clone(), request));
+        async move {
+            let answer = answer
+                .await
+                .unwrap_or_else(|error| Err(ApiError::internal(error)));
+            Ok::<_, Infallible>(with_headers(answer.unwrap_or_else(ApiError::into_response)))
+        }
+    });
+    Box::pin(async move {
+        let served = http1::Builder::new()
+            .title_case_headers(true)
+            .serve_connection(TokioIo::new(connection), service)
+            .with_upgrades();
+        if let Err(error) = served.await {
+            tracing::debug!(%error, "a connection to the Docker API failed");
+        }
+    })
+}
+
+async fn route(api: Arc<Api>, request: http::Request<hyper::body::Incoming>) -> Result<Response> {
+    tracing::debug!(method = %request.method(), path = request.uri().path(), "Docker API");
+    let (method, path, request) = Request::parse(request)?;
+    let path: Vec<&str> = path.split('/').collect();
+    let (api, method, path) = (&api, method.as_str(), path.as_slice());
+    let answer: BoxFuture<'_, _> = match path {
+        ["containers" | "exec" | "commit", ..] => {
+            Box::pin(containers::route(api, method, path, request))
+        }
+        ["images" | "auth" | "distribution", ..] => {
+            Box::pin(image::route(api, method, path, request))
+        }
+        ["build" | "session" | "grpc", ..] => Box::pin(build::route(api, method, path, request)),
+        ["networks", ..] => Box::pin(networks::route(api, method, path, request)),
+        ["volumes", ..] => Box::pin(volumes::route(api, method, path, request)),
+        [
+            "swarm" | "nodes" | "services" | "tasks" | "secrets" | "configs",
+            ..,
+        ] => Box::pin(swarm::route(api, method, path, request)),
+        _ => Box::pin(system::route(api, method, path, request)),
+    };
+    answer.await
+}
+
+fn with_headers(mut response: Response) -> Response {
+    for (name, value) in [
+        ("api-version", format!("1.{API_VERSION}")),
+        ("ostype", "linux".to_owned()),
+        ("docker-experimental", "false".to_owned()),
+        ("server", format!("Docker/{DOCKER_VERSION} (linux)")),
+    ] {
+        if let Ok(value) = HeaderValue::try_from(value) {
+            response.headers_mut().insert(name, value);
+        }
+    }
+    response
+}

@@ -48,6 +48,7 @@ mod tests;
 
 pub use error::{ComposeError, Position, Warning};
 pub use payloads::too_much;
+pub use service::build::Build;
 
 use crate::model::StackSpec;
 use field::Report;
@@ -84,9 +85,19 @@ pub struct Input<'a> {
 /// # Errors
 /// Returns all errors in the order of the files.
 pub fn read(input: Input<'_>) -> Result<(StackSpec, Vec<Warning>), Vec<ComposeError>> {
-    let mut report = Report::new();
-    let spec = read_all(&input, &mut report);
-    report.finish().map(|warnings| (spec, warnings))
+    read_with_builds(input).map(|(spec, warnings, _)| (spec, warnings))
+}
+
+/// Does the same as [`read`], and also returns the images to build.
+///
+/// # Errors
+/// Returns all errors in the order of the files.
+pub fn read_with_builds(
+    input: Input<'_>,
+) -> Result<(StackSpec, Vec<Warning>, Vec<Build>), Vec<ComposeError>> {
+    let (mut report, mut builds) = (Report::new(), Vec::new());
+    let spec = read_all(&input, &mut builds, &mut report);
+    report.finish().map(|warnings| (spec, warnings, builds))
 }
 
 /// Returns the value of a variable as a Compose file would see it: from the caller's environment or the env files.
@@ -118,7 +129,7 @@ pub fn stack_name(input: &Input<'_>) -> Option<String> {
 }
 
 /// Reads all files. If the report contains an error, the result is incomplete and must not be used.
-fn read_all(input: &Input<'_>, report: &mut Report<'_>) -> StackSpec {
+fn read_all(input: &Input<'_>, builds: &mut Vec<Build>, report: &mut Report<'_>) -> StackSpec {
     let mut loader = Loader::new(input, report);
     let mut sources = Vec::with_capacity(input.files.len());
     for (name, bytes) in &input.files {
@@ -161,7 +172,7 @@ fn read_all(input: &Input<'_>, report: &mut Report<'_>) -> StackSpec {
         env: &env,
         ..*input
     };
-    stack::read(&input, &root, report)
+    stack::read(&input, &root, builds, report)
 }
 
 /// Returns the caller's variables and those of the env files.

@@ -30,6 +30,11 @@ pub(super) fn simplify(path: &Path) -> PathBuf {
     out
 }
 
+/// Returns true if a build context is the address of a repository or an archive.
+pub(super) fn is_url(context: &str) -> bool {
+    context.contains("://") || context.starts_with("git@")
+}
+
 impl Folders<'_> {
     /// Makes the paths of all sections absolute.
     pub fn resolve(&self, root: &mut Node) {
@@ -52,6 +57,7 @@ impl Folders<'_> {
     pub fn service(&self, service: &mut Node) {
         for entry in service.entries_mut() {
             match (entry.key.as_str(), &mut entry.node.value) {
+                ("build", _) => self.build(&mut entry.node),
                 ("volumes", Value::List(items)) => {
                     items.iter_mut().for_each(|item| self.mount(item))
                 }
@@ -67,6 +73,15 @@ impl Folders<'_> {
                 }
                 _ => {}
             }
+        }
+    }
+
+    /// The context of `build`, in the short or the long form.
+    fn build(&self, build: &mut Node) {
+        let context = build.get("context").map_or(&*build, |entry| &entry.node);
+        if !context.scalar().is_some_and(|text| is_url(&text)) {
+            self.field(build, "context");
+            self.text(build);
         }
     }
 

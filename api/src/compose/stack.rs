@@ -5,14 +5,19 @@ use super::field::{Field, Report};
 use super::keys::{self, TOP};
 use super::networks::{self, Networks};
 use super::payloads::{self, Payloads};
-use super::service::{self, Peers, Scope, depends_on, deploy};
+use super::service::{self, Peers, Scope, build::Build, depends_on, deploy};
 use super::volumes::{self, Volumes};
 use super::yaml::Node;
 use crate::model::{DependencyCondition, NetworkSpec, PayloadKind, StackSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Reads all sections. Networks, volumes, secrets and configs come first, since services refer to them.
-pub(super) fn read(input: &Input<'_>, root: &Node, report: &mut Report<'_>) -> StackSpec {
+pub(super) fn read(
+    input: &Input<'_>,
+    root: &Node,
+    builds: &mut Vec<Build>,
+    report: &mut Report<'_>,
+) -> StackSpec {
     let mut spec = StackSpec {
         name: input.stack.into(),
         ..StackSpec::default()
@@ -66,7 +71,7 @@ pub(super) fn read(input: &Input<'_>, root: &Node, report: &mut Report<'_>) -> S
                 configs: &read_configs,
                 services: &peers,
             };
-            read_services(&scope, &section, report, &mut spec);
+            read_services(&scope, &section, report, &mut spec, builds);
         }
         None => {
             let cure = Some("add services: with at least one service".into());
@@ -119,6 +124,7 @@ fn read_services<'n>(
     section: &Field<'n>,
     report: &mut Report<'_>,
     spec: &mut StackSpec,
+    builds: &mut Vec<Build>,
 ) {
     let Some(services) = section.fields(report, "a mapping of services") else {
         return;
@@ -140,6 +146,7 @@ fn read_services<'n>(
         }
         let full = scope.full_name(field.key);
         let read = service::read(scope, &field, &full, report);
+        builds.extend(read.build);
         uses_default |= read.default_network;
         depends_on.insert(field.key, read.depends_on);
         spec.services.insert(full, read.service);

@@ -9,20 +9,6 @@ use crate::model::PullPolicy;
 const NAME_LIMIT: usize = 255;
 const TAG_LIMIT: usize = 128;
 
-/// Checks `build:`. The image isn't built, so a service with `build` needs an `image` too.
-pub(super) fn check_build(report: &mut Report<'_>, key: &Field<'_>, service: &Field<'_>) {
-    if service.get("image").is_some() {
-        let notice = "the image is not built here: push it to a registry, or load it with `clusterctl image load`";
-        report.warn(key, notice);
-    } else {
-        report.refuse_with(
-            key,
-            "images are not built by the cluster, so the service would have none",
-            "build the image, push it to a registry or load it with `clusterctl image load`, and add image: NAME",
-        );
-    }
-}
-
 /// Refuses a service without an image, unless another error says so already.
 pub(super) fn check_missing(report: &mut Report<'_>, service: &Field<'_>, keys: &[Field<'_>]) {
     let explains = |key: &Field<'_>| {
@@ -56,7 +42,6 @@ pub(super) fn platform(report: &mut Report<'_>, key: &Field<'_>) -> Option<Strin
 pub(super) fn pull_policy(report: &mut Report<'_>, key: &Field<'_>) -> PullPolicy {
     let text = key.text(report, "always, missing or never");
     match text.unwrap_or_default() {
-        // The image of `build` is used as it is: a notice of that key says so.
         "" | "missing" | "if_not_present" | "build" => PullPolicy::Missing,
         "always" | "refresh" | "daily" | "weekly" => PullPolicy::Always,
         "never" => PullPolicy::Never,

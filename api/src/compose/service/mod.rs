@@ -1,5 +1,6 @@
 //! Reads `services:`. Each module reads the keys of one topic.
 
+pub(super) mod build;
 mod command;
 pub(super) mod depends_on;
 pub(super) mod deploy;
@@ -56,6 +57,7 @@ pub(super) struct Read<'n> {
     /// True if the service joins the stack's default network.
     pub default_network: bool,
     pub depends_on: Dependencies<'n>,
+    pub build: Option<build::Build>,
 }
 
 /// Reads a service. `full` is its name in the cluster.
@@ -94,7 +96,6 @@ pub(super) fn read<'n>(
                     container.image = text.into();
                 }
             }
-            "build" => image::check_build(report, key, field),
             "platform" => container.platform = image::platform(report, key),
             "pull_policy" => container.pull_policy = image::pull_policy(report, key),
             "runtime" => image::check_runtime(report, key),
@@ -139,7 +140,7 @@ pub(super) fn read<'n>(
                 report,
             )),
             // Read together below.
-            "networks" | "network_mode" | "container_name" => {}
+            "networks" | "network_mode" | "container_name" | "build" => {}
             _ => {
                 let known = process::read(report, key, container)
                     || hosts::read(report, key, container)
@@ -155,6 +156,11 @@ pub(super) fn read<'n>(
     if readable {
         image::check_missing(report, field, &fields);
     }
+    let build = fields
+        .iter()
+        .find(|key| key.key == "build" && !key.is_null());
+    let build =
+        build.and_then(|key| build::read(scope, field, key, &mut spec.template.container, report));
     resources::check(report, field, &spec.template.container.resources);
     let mounts = &mut spec.template.container.mounts;
     volumes::add(report, field, mounts, tmpfs);
@@ -191,6 +197,7 @@ pub(super) fn read<'n>(
         },
         default_network: joined.default_network,
         depends_on,
+        build,
     }
 }
 

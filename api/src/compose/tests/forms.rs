@@ -347,17 +347,7 @@ services:
     assert_eq!(
         warnings,
         [
-            "stack.yml:5: services.web.build: the image is not built here: push it to a registry, or load it with `clusterctl image load`",
-        ]
-    );
-}
-
-#[test]
-fn a_service_with_build_needs_an_image() {
-    assert_eq!(
-        refused("services:\n  web:\n    build: ."),
-        [
-            "stack.yml:3: services.web.build: images are not built by the cluster, so the service would have none; build the image, push it to a registry or load it with `clusterctl image load`, and add image: NAME"
+            "stack.yml:5: services.web.build: the image is not built: there is no /home/me/shop/Dockerfile",
         ]
     );
 }

@@ -1,5 +1,6 @@
 //! Tests of reading Compose files: honoured keys, errors and warnings, and arbitrary input.
 
+mod build;
 mod containers;
 mod depends_on;
 mod errors;
@@ -35,7 +36,7 @@ fn disk(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
         Some("/home/me/shop/seccomp.json") => {
             Ok(b"{\n  \"defaultAction\": \"SCMP_ACT_ALLOW\"\n}".to_vec())
         }
-        Some("/home/me/shop/empty") => Ok(vec![]),
+        Some("/home/me/shop/empty" | "/home/me/shop/app/Dockerfile") => Ok(vec![]),
         Some("/home/me/shop/big") => Ok(vec![b'x'; limit + 1]),
         Some("/home/me/shop/full") => Ok(vec![b'x'; limit]),
         _ => Err(io::ErrorKind::NotFound.into()),

@@ -231,6 +231,7 @@ pub async fn update(client: &Client, kind: PayloadKind, update: Update) -> Resul
         bail!("nothing to change: give --label-add or --label-rm");
     }
     let request = UpdatePayloadRequest {
+        expected_data: None,
         kind: proto_kind(kind),
         name: update.name.clone(),
         labels_set,

@@ -41,9 +41,9 @@ pub enum Error {
         /// Matching ids, listed.
         candidates: String,
     },
-    /// A task uses the image to remove.
+    /// A task or container uses the image to remove.
     #[error(
-        "image `{name}` ({id}) is in use by a task; remove it when no task uses it, or remove only its name with \
+        "image `{name}` ({id}) is in use by a task or container; remove that first, or remove only the name with \
          `clusterctl image rm --force`"
     )]
     InUse {
@@ -59,6 +59,15 @@ pub enum Error {
         id: String,
         /// Names of the image, listed.
         names: String,
+    },
+    /// A layer of the image has no recipe, so its archive can't be produced.
+    #[error(
+        "image `{name}` can't be copied, because an earlier release of clusterd stored its layers; load or pull the \
+         image, or its base image, again on this node"
+    )]
+    NoRecipe {
+        /// Name or short id of the image.
+        name: String,
     },
     /// An archive, layout, manifest, config or layer is invalid.
     #[error("{object}: {fault}")]

@@ -11,8 +11,10 @@
 //! | module | job |
 //! | --- | --- |
 //! | `load`, `pull`, `rootfs` | images in, from archives and registries; containers' root file systems |
+//! | `save` | images out, to archives |
 //! | `store` | the images of this node: index, layers, garbage collection |
-//! | `unpack` | a layer's tar to a folder for overlayfs |
+//! | `pack`, `unpack` | a layer's tar from and to a folder for overlayfs |
+//! | `recipe` | the bytes of a layer's tar that its folder lacks |
 //! | `archive`, `documents` | untrusted tar archives and JSON documents |
 //! | `root_dir` | access to folders that may hold hostile links |
 //! | `reference`, `limits`, `progress` | shared types |
@@ -25,14 +27,18 @@ mod error;
 mod fault;
 mod limits;
 mod load;
+mod pack;
 mod progress;
 mod pull;
+mod recipe;
 mod reference;
 mod root_dir;
 mod rootfs;
+mod save;
 mod store;
 mod unpack;
 
+pub use archive::decompress;
 pub use digest::{BadDigest, Digest, ImageId};
 pub use documents::{ImageConfig, ImageHealthCheck, Platform};
 pub use error::{Error, Result};
@@ -46,4 +52,8 @@ pub use rootfs::{
     TargetKind, User, create_dir_in, create_mount_target, mount_rootfs, resolve_groups,
     resolve_user, unmount_rootfs,
 };
-pub use store::{Image, ImageInfo, PrunePolicy, Removed, Store};
+pub use save::Archive;
+pub use store::{
+    CacheLimit, Exported, ExportedLayer, Hold, Image, ImageInfo, LayerRecord, Pruned, Removed,
+    Store,
+};

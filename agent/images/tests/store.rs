@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::{Arc, Barrier, Mutex};
 use std::time::{Duration, SystemTime};
 
-use images::{Error, LoadOptions, Phase, ProgressFn, PrunePolicy, Store, no_progress};
+use images::{CacheLimit, Error, LoadOptions, Phase, ProgressFn, Store, no_progress};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use support::*;
 
@@ -176,17 +176,21 @@ fn removal_keeps_shared_layers() {
     // A forced removal of an image in use only removes its name. Pruning removes the image later.
     assert_eq!(store.remove("b:1", &[b.id()], true).unwrap().deleted, None);
     assert!(store.get(&b.id().to_string()).is_ok());
-    let policy = PrunePolicy {
-        now: SystemTime::now() + Duration::from_secs(7200),
-        untagged_after: Duration::from_secs(3600),
-        pulled_after: None,
+    let limit = CacheLimit {
+        bytes_max: 0,
+        grace: Duration::from_secs(3600),
+        now: SystemTime::now(),
     };
-    assert_eq!(store.prune(&[b.id()], &policy).unwrap(), []);
-    let later = PrunePolicy {
-        now: policy.now + Duration::from_secs(3600),
-        ..policy
+    let later = CacheLimit {
+        now: limit.now + 2 * limit.grace,
+        ..limit
     };
-    assert_eq!(store.prune(&[], &later).unwrap(), [b.id()]);
+    assert_eq!(store.collect(&[], &limit).unwrap().removed, []);
+    assert_eq!(store.collect(&[b.id()], &later).unwrap().removed, []);
+    assert_eq!(
+        store.collect(&[], &later).unwrap().removed[0].deleted,
+        Some(b.id())
+    );
     assert_eq!(file_counts(dir), (0, 0, 0));
 }
 
@@ -358,4 +362,15 @@ fn a_full_disk_is_reported_and_cleaned_up() {
         drop(store);
         assert_eq!(Store::open(&dir).unwrap().list()[0].references.len(), 2);
     }
+}
+
+#[test]
+fn an_image_is_removed_from_a_full_disk() {
+    let temp = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::new(&temp.path().join("disk"), "size=1m");
+    let store = Store::open(&disk.0).unwrap();
+    load(&store, &pack(&image("a").layout(Some("a:1")))).unwrap();
+    fs::write(disk.0.join("filler"), vec![1; 1 << 20]).unwrap_err();
+    store.remove("a:1", &[], false).unwrap();
+    assert_eq!(file_counts(&disk.0), (0, 0, 0));
 }

@@ -7,9 +7,7 @@ use crate::fault::Fault;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// Returns the decompressed data. Ignores media types and file names, because some image builders write wrong ones.
-pub(crate) fn decompress<'a>(
-    reader: impl Read + Send + 'a,
-) -> io::Result<Box<dyn Read + Send + 'a>> {
+pub fn decompress<'a>(reader: impl Read + Send + 'a) -> io::Result<Box<dyn Read + Send + 'a>> {
     let mut reader = BufReader::with_capacity(BUFFER_BYTES, reader);
     // Reads all four bytes, even if the first read of a pipe or socket returns fewer.
     let mut head = Vec::with_capacity(4);

@@ -1,13 +1,16 @@
-//! Reads compressed tar archives. Archives come from untrusted sources, so every size is limited.
+//! Reads and writes tar archives. Archives come from untrusted sources, so every size is limited.
 
 mod decompress;
 mod entry;
 mod extended_header;
 mod fields;
 mod tar_reader;
+mod tar_writer;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use decompress::{decompress, fault_of};
+pub use decompress::decompress;
+pub(crate) use decompress::fault_of;
 pub(crate) use entry::{Entry, Kind, normalise, printable};
 pub(crate) use tar_reader::{TarError, TarReader};
+pub(crate) use tar_writer::{TAR_END, padding};

@@ -55,6 +55,10 @@ impl<R: Read> TarReader<R> {
         }
     }
 
+    pub(crate) fn get_mut(&mut self) -> &mut R {
+        &mut self.inner
+    }
+
     /// Returns the underlying reader at its current position.
     pub(crate) fn into_inner(self) -> R {
         self.inner

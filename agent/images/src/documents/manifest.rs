@@ -18,6 +18,11 @@ pub(crate) const OCI_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 pub(crate) const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 pub(crate) const OCI_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 
+/// Annotation with an image's full name, written by containerd and Docker.
+pub(crate) const NAME_ANNOTATION: &str = "io.containerd.image.name";
+/// Annotation with a tag or a full name, defined by the OCI image specification.
+pub(crate) const REF_ANNOTATION: &str = "org.opencontainers.image.ref.name";
+
 /// Maximum nesting of indexes.
 pub(crate) const INDEX_DEPTH_MAX: usize = 4;
 
@@ -83,6 +88,41 @@ pub(crate) struct Manifest {
     pub(crate) config: Descriptor,
     #[serde(default, deserialize_with = "nullable")]
     pub(crate) layers: Vec<Descriptor>,
+}
+
+impl Manifest {
+    /// Returns the manifest of a config and of uncompressed layers, given by digest and size.
+    pub(crate) fn uncompressed(
+        config: &[u8],
+        layers: impl IntoIterator<Item = (Digest, u64)>,
+    ) -> Self {
+        let descriptor = |media_type: &str, (digest, size): (Digest, u64)| Descriptor {
+            media_type: media_type.to_owned(),
+            digest: digest.to_string(),
+            size,
+            platform: None,
+            annotations: BTreeMap::new(),
+        };
+        Self {
+            schema_version: 2,
+            media_type: OCI_MANIFEST.to_owned(),
+            config: descriptor(OCI_CONFIG, (Digest::of(config), config.len() as u64)),
+            layers: layers
+                .into_iter()
+                .map(|layer| descriptor(OCI_LAYER, layer))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn encode(&self, object: &str) -> Result<Vec<u8>> {
+        serde_json::to_vec(self)
+            .map_err(|error| Error::invalid(object, Fault::Malformed(error.to_string())))
+    }
+}
+
+/// Returns the path of a blob in an OCI layout.
+pub(crate) fn blob_name(digest: &Digest) -> String {
+    format!("blobs/sha256/{}", digest.hex())
 }
 
 /// Returns true if a document is an index. Checks the content, because some layouts leave out media types.

@@ -7,9 +7,7 @@ use serde::Deserialize;
 use super::found_image::{FoundImage, parse_names};
 use super::source::Source;
 use crate::digest::{Digest, ImageId};
-use crate::documents::{
-    Descriptor, Manifest, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST, parse, parse_image,
-};
+use crate::documents::{Manifest, parse, parse_image};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 
@@ -69,24 +67,11 @@ pub(super) fn from_docker_archive(source: &Source, bytes: &[u8]) -> Result<Vec<F
         for name in image.layers.unwrap_or_default() {
             layers.push(source.staged(&name)?.ok_or_else(|| missing(&name))?);
         }
-        let descriptor = |media_type: &str, digest: Digest, size: u64| Descriptor {
-            media_type: media_type.to_owned(),
-            digest: digest.to_string(),
-            size,
-            platform: None,
-            annotations: Default::default(),
-        };
-        let parsed = Manifest {
-            schema_version: 2,
-            media_type: OCI_MANIFEST.to_owned(),
-            config: descriptor(OCI_CONFIG, id, config.len() as u64),
-            layers: layers
-                .iter()
-                .map(|layer| descriptor(OCI_LAYER, layer.digest, layer.bytes))
-                .collect(),
-        };
-        let manifest = serde_json::to_vec(&parsed)
-            .map_err(|error| Error::invalid(&object, Fault::Malformed(error.to_string())))?;
+        let parsed = Manifest::uncompressed(
+            &config,
+            layers.iter().map(|layer| (layer.digest, layer.bytes)),
+        );
+        let manifest = parsed.encode(&object)?;
         let doc = parse_image(&object, Digest::of(&manifest), &parsed, &config)?;
         candidates.push(FoundImage {
             doc,

@@ -6,17 +6,12 @@ use super::found_image::{FoundImage, parse_names};
 use super::source::Source;
 use crate::digest::Digest;
 use crate::documents::{
-    Descriptor, INDEX_DEPTH_MAX, Index, Platform, is_index, parse, parse_image, parse_manifest,
-    select,
+    Descriptor, INDEX_DEPTH_MAX, Index, NAME_ANNOTATION, Platform, REF_ANNOTATION, blob_name,
+    is_index, parse, parse_image, parse_manifest, select,
 };
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::reference::Reference;
-
-/// Annotation with an image's full name, written by containerd and Docker.
-const NAME_ANNOTATION: &str = "io.containerd.image.name";
-/// Annotation with a tag or a full name, defined by the OCI image specification.
-const REF_ANNOTATION: &str = "org.opencontainers.image.ref.name";
 
 /// Returns the images for this machine's platform.
 pub(super) fn from_layout(source: &Source, index: &[u8]) -> Result<Vec<FoundImage>> {
@@ -108,10 +103,6 @@ fn from_manifest(
         layers,
         references,
     })
-}
-
-fn blob_name(digest: &Digest) -> String {
-    format!("blobs/sha256/{}", digest.hex())
 }
 
 /// Reads a manifest or config and checks its digest.

@@ -46,7 +46,7 @@ impl Store {
         // The limits apply separately to the archive's blobs and to the unpacked layers.
         let budget = Budget::new(options.limits);
         let source = Source::archive(object, reader, ingest.inner.temp_dir()?, &budget, progress)?;
-        load_source(&ingest.inner, &source, options, progress)
+        load_source(&ingest.inner, source, options, progress)
     }
 
     /// Loads an archive like [`load`](Self::load), or a folder that contains an OCI layout.
@@ -60,7 +60,7 @@ impl Store {
         if metadata.is_dir() {
             let ingest = self.inner.ingest();
             let source = Source::folder(path, ingest.inner.temp_dir()?, options.limits);
-            return load_source(&ingest.inner, &source, options, progress);
+            return load_source(&ingest.inner, source, options, progress);
         }
         let file = File::open(path).map_err(Error::io("read", path))?;
         self.load(&path.display().to_string(), file, options, progress)
@@ -69,11 +69,11 @@ impl Store {
 
 fn load_source(
     inner: &Inner,
-    source: &Source,
+    source: Source,
     options: &LoadOptions,
     progress: &ProgressFn,
 ) -> Result<Vec<ImageInfo>> {
-    let mut found = find_images(source)?;
+    let mut found = find_images(&source)?;
     if let Some(name) = &options.name {
         match found.as_mut_slice() {
             [only] => drop(only.references.insert(name.clone())),
@@ -121,6 +121,8 @@ fn load_source(
         };
         records.push((doc.id, record));
     }
+    // Removed before the sync, so that the copy of the archive need not reach the disk.
+    drop(source);
     inner.commit(records)
 }
 

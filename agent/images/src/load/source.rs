@@ -69,6 +69,7 @@ impl Source {
             budget.limits,
         );
         let (mut files, mut links) = (HashMap::new(), HashMap::new());
+        let mut count = 0_u64;
         while let Some(entry) = reader.next_entry().map_err(tar_error)? {
             budget.take_entry().map_err(fault)?;
             let Some(name) = normalise(&entry.path) else {
@@ -77,7 +78,8 @@ impl Source {
             match entry.kind {
                 Kind::File => {
                     budget.take_bytes(entry.size).map_err(fault)?;
-                    let path = temp.path().join(files.len().to_string());
+                    count += 1;
+                    let path = temp.path().join(count.to_string());
                     let staged = stage(&mut reader, path, read_error)?;
                     if staged.bytes != entry.size {
                         return Err(fault(Fault::Truncated));

@@ -13,20 +13,23 @@ pub(super) fn blob_path(dir: &Path, digest: &Digest) -> PathBuf {
     dir.join("blobs/sha256").join(digest.hex())
 }
 
-/// Reads an image's manifest and config, and checks their digests in case the disk has damaged them.
+/// Reads a manifest or config, and checks its digest in case the disk has damaged it.
+pub(super) fn read_blob(dir: &Path, digest: Digest) -> Result<Vec<u8>> {
+    let path = blob_path(dir, &digest);
+    let bytes = fs::read(&path).map_err(Error::io("read", &path))?;
+    match Digest::of(&bytes) {
+        actual if actual == digest => Ok(bytes),
+        actual => Err(Error::wrong_digest(
+            path.display().to_string(),
+            digest,
+            actual,
+        )),
+    }
+}
+
+/// Reads an image's manifest and config.
 pub(super) fn read_image(dir: &Path, id: ImageId, manifest_digest: Digest) -> Result<ParsedImage> {
-    let read = |digest: Digest| {
-        let path = blob_path(dir, &digest);
-        let bytes = fs::read(&path).map_err(Error::io("read", &path))?;
-        match Digest::of(&bytes) {
-            actual if actual == digest => Ok(bytes),
-            actual => Err(Error::wrong_digest(
-                path.display().to_string(),
-                digest,
-                actual,
-            )),
-        }
-    };
+    let read = |digest| read_blob(dir, digest);
     let object = format!("image {}", id.short());
     let manifest = parse_manifest(&object, &read(manifest_digest)?)?;
     parse_image(&object, manifest_digest, &manifest, &read(id)?)

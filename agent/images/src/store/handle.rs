@@ -1,6 +1,5 @@
 //! The public handle of the store.
 
-use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
@@ -9,11 +8,13 @@ use std::sync::Arc;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 
-use super::blobs::{names_in, read_image, remove_incomplete};
+use super::blobs::{names_in, read_blob, read_image, remove_incomplete};
 use super::image_info::{Image, ImageInfo};
-use super::index::{Index, PrunePolicy, Removed};
+use super::index::{ImageRecord, Index, Removed};
+use super::prune::{CacheLimit, Pruned};
 use super::state::Inner;
 use crate::digest::ImageId;
+use crate::documents::parse;
 use crate::error::{Error, Result};
 use crate::reference::Reference;
 use crate::root_dir::remove_tree;
@@ -31,7 +32,7 @@ impl Store {
         // Only root may read the folders, because layers contain setuid programs.
         let mut private = DirBuilder::new();
         private.recursive(true).mode(0o700);
-        for folder in ["", "blobs/sha256", "layers", "tmp"] {
+        for folder in ["", "blobs/sha256", "layers", "recipes", "tmp"] {
             let folder = dir.join(folder);
             private
                 .create(&folder)
@@ -77,6 +78,9 @@ impl Store {
         let Some((id, record)) = found else {
             return Ok(None);
         };
+        if !self.inner.touch(id) {
+            return Ok(None);
+        }
         let doc = read_image(&self.inner.dir, id, record.manifest)?;
         let layers = record
             .layers
@@ -100,8 +104,69 @@ impl Store {
         self.inner.read(|index| {
             let id = index.find_reference(reference)?;
             let record = index.images.get(&id)?;
-            Some(ImageInfo::new(id, record))
+            Some(ImageInfo::new(id, record, index))
         })
+    }
+
+    /// Describes the image with this name, digest, id or prefix of an id.
+    pub fn describe(&self, name: &str) -> Result<ImageInfo> {
+        self.inner.read(|index| {
+            let found = index
+                .find(name)?
+                .and_then(|id| index.images.get_key_value(&id));
+            let (id, record) = found.ok_or_else(|| not_found(name))?;
+            Ok(ImageInfo::new(*id, record, index))
+        })
+    }
+
+    pub(super) fn record(&self, id: ImageId) -> Result<ImageRecord> {
+        self.inner
+            .read(|index| index.images.get(&id).cloned())
+            .ok_or_else(|| not_found(&id.hex()))
+    }
+
+    /// Returns the config file of an image.
+    pub fn config_json(&self, id: ImageId) -> Result<serde_json::Value> {
+        let bytes = read_blob(&self.inner.dir, id);
+        // Checked after reading, so that an image that is removed meanwhile is reported as missing.
+        self.record(id)?;
+        parse(&format!("image {}", id.short()), &bytes?)
+    }
+
+    /// Gives the image `name` the further name `new`. An image that has that name loses it.
+    pub fn tag(&self, name: &str, new: &Reference) -> Result<()> {
+        if new.digest().is_some() {
+            return Err(Error::BadReference {
+                name: new.familiar(),
+                reason: "a new name can't have a digest".to_owned(),
+            });
+        }
+        if self.describe(name)?.references.contains(new) {
+            return Ok(());
+        }
+        self.inner.sync_and_change(|index| {
+            let id = index.find(name)?.ok_or_else(|| not_found(name))?;
+            index.tag(id, new.clone());
+            Ok(())
+        })
+    }
+
+    /// Writes all committed images to disk.
+    pub fn sync(&self) -> Result<()> {
+        if self.inner.read(|index| index.unsynced.is_empty()) {
+            return Ok(());
+        }
+        self.inner.sync_and_change(|_| Ok(()))
+    }
+
+    /// Returns the size of all layers in bytes. Shared layers count once.
+    pub fn size_bytes(&self) -> u64 {
+        self.inner.read(Index::layer_bytes)
+    }
+
+    /// Returns the unnamed images that an image was built from, nearest first.
+    pub fn build_steps(&self, id: ImageId) -> Vec<ImageId> {
+        self.inner.read(|index| index.build_steps(id))
     }
 
     /// Lists all images, ordered by id.
@@ -109,7 +174,7 @@ impl Store {
         self.inner.read(|index| {
             let images = index.images.iter();
             images
-                .map(|(id, record)| ImageInfo::new(*id, record))
+                .map(|(id, record)| ImageInfo::new(*id, record, index))
                 .collect()
         })
     }
@@ -127,15 +192,38 @@ impl Store {
         Ok(removed)
     }
 
-    /// Removes unused images according to `policy` and returns their ids. `in_use` must include the images of
-    /// containers that are about to start.
-    pub fn prune(&self, in_use: &[ImageId], policy: &PrunePolicy) -> Result<Vec<ImageId>> {
-        let in_use: BTreeSet<ImageId> = in_use.iter().copied().collect();
-        let removed = self
+    /// Removes the candidates that are neither in use nor a build step of an image that stays. With `named` false, images
+    /// that have a name stay too.
+    pub fn prune(&self, candidates: &[ImageId], named: bool, in_use: &[ImageId]) -> Result<Pruned> {
+        self.delete_chosen(|index| {
+            let mut candidates = candidates.to_vec();
+            candidates.retain(|id| {
+                index
+                    .images
+                    .get(id)
+                    .is_some_and(|record| named || record.references.is_empty())
+            });
+            index.unneeded(&candidates, in_use)
+        })
+    }
+
+    /// Removes the least recently used images that exceed the limit, and records the use of those in `in_use`.
+    pub fn collect(&self, in_use: &[ImageId], limit: &CacheLimit) -> Result<Pruned> {
+        for id in in_use {
+            self.inner.touch(*id);
+        }
+        self.delete_chosen(|index| index.over_limit(in_use, limit))
+    }
+
+    fn delete_chosen(&self, choose: impl Fn(&Index) -> Vec<ImageId>) -> Result<Pruned> {
+        if self.inner.read(&choose).is_empty() {
+            return Ok(Pruned::default());
+        }
+        let pruned = self
             .inner
-            .change(|index| Ok(index.prune(&in_use, policy)))?;
+            .change(|index| Ok(index.delete_all(&choose(index))))?;
         self.inner.collect_garbage()?;
-        Ok(removed)
+        Ok(pruned)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::index::ImageRecord;
+use super::index::{ImageRecord, Index, LayerRecord};
 use crate::digest::{Digest, ImageId};
 use crate::documents::ImageConfig;
 use crate::reference::Reference;
@@ -24,6 +24,14 @@ pub struct ImageInfo {
     pub layers: usize,
     /// True if the image came from a registry.
     pub pulled: bool,
+    /// Names by which the image was pulled or can be pulled again.
+    pub pulled_as: Vec<Reference>,
+    /// Digests of the indexes and of other manifests that led to the image.
+    pub other_digests: Vec<Digest>,
+    /// Layers, lowest first.
+    pub rootfs: Vec<LayerRecord>,
+    /// Image from which this node built or committed the image.
+    pub parent: Option<ImageId>,
 }
 
 /// Stored image, ready to be mounted.
@@ -38,7 +46,7 @@ pub struct Image {
 }
 
 impl ImageInfo {
-    pub(super) fn new(id: ImageId, record: &ImageRecord) -> Self {
+    pub(super) fn new(id: ImageId, record: &ImageRecord, index: &Index) -> Self {
         Self {
             id,
             references: record.references.iter().cloned().collect(),
@@ -47,6 +55,15 @@ impl ImageInfo {
             created: record.created.clone(),
             layers: record.layers.len(),
             pulled: record.pulled,
+            pulled_as: record
+                .references
+                .iter()
+                .filter(|name| record.pulled && !index.local_names.contains(name))
+                .cloned()
+                .collect(),
+            other_digests: record.list_digests.iter().copied().collect(),
+            rootfs: record.layers.clone(),
+            parent: index.parents.get(&id).copied(),
         }
     }
 }

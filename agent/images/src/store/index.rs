@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
@@ -13,17 +13,19 @@ use crate::error::{Error, Result};
 use crate::reference::Reference;
 
 const VERSION: u32 = 1;
-const FILE: &str = "index.json";
+pub(super) const FILE: &str = "index.json";
 /// Minimum length of an id prefix. Shorter texts are only looked up as names.
 const ID_PREFIX_MIN: usize = 4;
 
 /// Layer of a stored image.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct LayerRecord {
-    pub(crate) diff_id: Digest,
-    pub(crate) chain_id: Digest,
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LayerRecord {
+    /// Digest of the uncompressed tar archive.
+    pub diff_id: Digest,
+    /// Digest that identifies the layer together with all layers below it.
+    pub chain_id: Digest,
     /// Unpacked size in bytes.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
 }
 
 /// Stored image.
@@ -46,18 +48,18 @@ pub(crate) struct ImageRecord {
 pub(crate) struct Index {
     version: u32,
     pub(crate) images: BTreeMap<ImageId, ImageRecord>,
-}
-
-/// Rules for removing images that no container uses.
-#[derive(Debug, Clone, Copy)]
-pub struct PrunePolicy {
-    /// Current time.
-    pub now: SystemTime,
-    /// Time after which an unused image without a name is removed.
-    pub untagged_after: Duration,
-    /// Time after which an unused image from a registry is removed with its names. `None` keeps it. Loaded images
-    /// with a name are always kept, because they can't be pulled again.
-    pub pulled_after: Option<Duration>,
+    /// Base of each image that was built or committed on this node.
+    #[serde(default)]
+    pub(super) parents: BTreeMap<ImageId, ImageId>,
+    /// Names that came from a load or tag, not from a registry.
+    #[serde(default)]
+    pub(super) local_names: BTreeSet<Reference>,
+    /// Images whose files may not be on disk yet. The index file leaves them out.
+    #[serde(skip)]
+    pub(super) unsynced: BTreeSet<ImageId>,
+    /// Images of all holds, once for each.
+    #[serde(skip)]
+    pub(super) held: Vec<ImageId>,
 }
 
 /// Result of removing an image.
@@ -97,10 +99,22 @@ impl Index {
     /// refers to must be synced before.
     pub(crate) fn write(&mut self, dir: &Path) -> Result<()> {
         self.version = VERSION;
+        let names: BTreeSet<&Reference> = self
+            .images
+            .values()
+            .flat_map(|record| &record.references)
+            .collect();
+        self.local_names.retain(|name| names.contains(name));
+        self.parents
+            .retain(|id, parent| self.images.contains_key(id) && self.images.contains_key(parent));
+        let mut synced = self.clone();
+        for id in &self.unsynced {
+            synced.delete(*id);
+        }
         let path = dir.join(FILE);
         let temp = dir.join("index.json.new");
         let bytes =
-            serde_json::to_vec(self).map_err(|error| Error::io("write", &path)(error.into()))?;
+            serde_json::to_vec(&synced).map_err(|error| Error::io("write", &path)(error.into()))?;
         let written = File::create(&temp).and_then(|mut file| {
             file.write_all(&bytes)?;
             file.sync_all()
@@ -177,6 +191,13 @@ impl Index {
 
     /// Adds an image, or merges it with its existing record. Removes its names from other images.
     pub(crate) fn add(&mut self, id: ImageId, mut record: ImageRecord) {
+        self.unsynced.remove(&id);
+        if record.pulled {
+            self.local_names
+                .retain(|name| !record.references.contains(name));
+        } else {
+            self.local_names.extend(record.references.iter().cloned());
+        }
         for (other, existing) in &mut self.images {
             if *other != id {
                 existing
@@ -193,6 +214,61 @@ impl Index {
             record.pulled |= old.pulled;
         }
         self.images.insert(id, record);
+    }
+
+    /// Adds an unnamed image whose files aren't synced, unless the index has it.
+    pub(super) fn add_unsynced(
+        &mut self,
+        id: ImageId,
+        record: ImageRecord,
+        parent: Option<ImageId>,
+    ) {
+        if self.images.contains_key(&id) {
+            return;
+        }
+        let parent = parent.filter(|parent| self.images.contains_key(parent));
+        self.parents.extend(parent.map(|parent| (id, parent)));
+        self.images.insert(id, record);
+        self.unsynced.insert(id);
+    }
+
+    /// Moves a name to an image.
+    pub(super) fn tag(&mut self, id: ImageId, name: Reference) {
+        for (other, record) in &mut self.images {
+            if *other == id {
+                record.references.insert(name.clone());
+            } else {
+                record.references.remove(&name);
+            }
+        }
+        self.local_names.insert(name);
+    }
+
+    /// Removes an image. Its parent becomes the parent of its children.
+    pub(super) fn delete(&mut self, id: ImageId) -> Option<ImageRecord> {
+        if let Some(above) = self.parents.remove(&id) {
+            for parent in self.parents.values_mut().filter(|parent| **parent == id) {
+                *parent = above;
+            }
+        }
+        self.parents.retain(|_, parent| *parent != id);
+        self.unsynced.remove(&id);
+        self.images.remove(&id)
+    }
+
+    /// Returns the ancestors of an image up to the first that has a name or was pulled, nearest first.
+    pub(super) fn build_steps(&self, id: ImageId) -> Vec<ImageId> {
+        let is_step = |id: &&ImageId| {
+            self.images
+                .get(id)
+                .is_some_and(|record| record.references.is_empty() && !record.pulled)
+        };
+        let ancestors = std::iter::successors(self.parents.get(&id), |id| self.parents.get(id));
+        ancestors
+            .take(self.parents.len())
+            .take_while(is_step)
+            .copied()
+            .collect()
     }
 
     /// Removes a name, or all names of an image given by id. Removes the image with its last name unless it is in
@@ -241,38 +317,11 @@ impl Index {
             .references
             .retain(|reference| !untagged.contains(reference));
         removed.untagged = untagged;
-        if last && !in_use.contains(&id) {
-            self.images.remove(&id);
+        if last && !in_use.contains(&id) && !self.held.contains(&id) {
+            self.delete(id);
             removed.deleted = Some(id);
         }
         Ok(Some(removed))
-    }
-
-    /// Removes images according to `policy` and returns their ids. Records the current time for images in use.
-    pub(crate) fn prune(
-        &mut self,
-        in_use: &BTreeSet<ImageId>,
-        policy: &PrunePolicy,
-    ) -> Vec<ImageId> {
-        let now = seconds(policy.now);
-        let mut removed = Vec::new();
-        self.images.retain(|id, record| {
-            if in_use.contains(id) {
-                record.last_used_s = record.last_used_s.max(now);
-                return true;
-            }
-            let unused = now.saturating_sub(record.last_used_s);
-            let due = (record.references.is_empty() && unused >= policy.untagged_after.as_secs())
-                || (record.pulled
-                    && policy
-                        .pulled_after
-                        .is_some_and(|after| unused >= after.as_secs()));
-            if due {
-                removed.push(*id);
-            }
-            !due
-        });
-        removed
     }
 
     /// Returns the names of files in `blobs/sha256` to keep.
@@ -306,10 +355,10 @@ fn is_hex(text: &str) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn record(manifest: &[u8], names: &[&str]) -> ImageRecord {
+    pub(crate) fn record(manifest: &[u8], names: &[&str]) -> ImageRecord {
         ImageRecord {
             manifest: Digest::of(manifest),
             list_digests: BTreeSet::new(),
@@ -415,32 +464,5 @@ mod tests {
             }
         }
         assert!(index(one).remove("y", &free, false).unwrap().is_none());
-    }
-
-    #[test]
-    fn pruning_keeps_images_that_cannot_be_pulled_again() {
-        let mut images = index(&[
-            (b"untagged", &[]),
-            (b"loaded", &["l"]),
-            (b"pulled", &["p"]),
-            (b"used", &["u"]),
-        ]);
-        for name in [&b"pulled"[..], b"used"] {
-            images.images.get_mut(&Digest::of(name)).unwrap().pulled = true;
-        }
-        let used = BTreeSet::from([Digest::of(b"used")]);
-        let mut at = |seconds: u64| {
-            let policy = PrunePolicy {
-                now: UNIX_EPOCH + Duration::from_secs(1000 + seconds),
-                untagged_after: Duration::from_secs(10),
-                pulled_after: Some(Duration::from_secs(100)),
-            };
-            images.prune(&used, &policy)
-        };
-        assert_eq!(at(9), []);
-        assert_eq!(at(10), [Digest::of(b"untagged")]);
-        assert_eq!(at(100), [Digest::of(b"pulled")]);
-        assert_eq!(at(100_000), []);
-        assert_eq!(images.images[&Digest::of(b"used")].last_used_s, 101_000);
     }
 }

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 use super::state::Inner;
+use super::temp_dir::TempDir;
 use crate::archive::{decompress, fault_of};
 use crate::digest::{Digest, Hasher};
 use crate::documents::ParsedLayer;
@@ -22,6 +23,18 @@ use crate::unpack::unpack;
 const CHUNK_BYTES: usize = 256 << 10;
 /// Maximum number of chunks between the threads: 4 MiB.
 const CHUNKS_MAX: usize = 16;
+
+/// Names of the files and the recipe of a [`StagedLayer`].
+pub(super) const TREE: &str = "diff";
+pub(super) const RECIPE: &str = "recipe";
+
+/// Complete layer in a temporary folder.
+pub(super) struct StagedLayer {
+    pub(super) temp: TempDir,
+    pub(super) diff_id: Digest,
+    /// Size of all files in bytes.
+    pub(super) bytes: u64,
+}
 
 /// Input for unpacking a layer.
 pub(crate) struct LayerJob<'a> {
@@ -42,9 +55,51 @@ impl Inner {
             self.report_done(job);
             return Ok(bytes);
         }
+        self.unpack_stream(job, File::open(blob).map_err(Error::io("read", blob))?)
+    }
+
+    /// Unpacks a layer from its blob and verifies its diff id. Returns the unpacked size in bytes.
+    pub(crate) fn unpack_stream(&self, job: &LayerJob<'_>, blob: impl Read + Send) -> Result<u64> {
         let object = format!("{}: layer {}", job.image, job.layer.blob);
+        let lowers: Vec<RootDir> = job
+            .below
+            .iter()
+            .map(|layer| RootDir::open(&self.layer_path(&layer.chain_id)))
+            .collect::<Result<_>>()?;
+        let counter = Counter::new(
+            job.progress,
+            job.layer.diff_id.short(),
+            Phase::Unpacking,
+            Some(job.layer.size),
+        );
+        let source = CountingReader {
+            inner: blob,
+            counter,
+        };
+        let staged = self.stage_layer(&object, source, &lowers, job.budget)?;
+        if staged.diff_id != job.layer.diff_id {
+            let fault = Fault::WrongDiffId {
+                expected: job.layer.diff_id,
+                actual: staged.diff_id,
+            };
+            return Err(Error::invalid(object, fault));
+        }
+        let bytes = staged.bytes;
+        self.install_layer(staged, job.layer.chain_id)?;
+        self.report_done(job);
+        Ok(bytes)
+    }
+
+    /// Unpacks an archive to a temporary folder.
+    pub(super) fn stage_layer(
+        &self,
+        object: &str,
+        source: impl Read + Send,
+        lowers: &[RootDir],
+        budget: &Budget,
+    ) -> Result<StagedLayer> {
         let temp = self.temp_dir()?;
-        let tree = temp.path().join("diff");
+        let tree = temp.path().join(TREE);
         DirBuilder::new()
             .mode(0o755)
             .create(&tree)
@@ -52,52 +107,46 @@ impl Inner {
         // Sets the mode again, because the umask applies to new folders.
         fs::set_permissions(&tree, fs::Permissions::from_mode(0o755))
             .map_err(Error::io("create", &tree))?;
-        let lowers: Vec<RootDir> = job
-            .below
-            .iter()
-            .map(|layer| RootDir::open(&self.layer_path(&layer.chain_id)))
-            .collect::<Result<_>>()?;
-
-        let file = File::open(blob).map_err(Error::io("read", blob))?;
-        let object_name = job.layer.diff_id.short();
-        let counter = Counter::new(
-            job.progress,
-            object_name,
-            Phase::Unpacking,
-            Some(job.layer.size),
-        );
-        let source = CountingReader {
-            inner: file,
-            counter,
-        };
         let (sender, receiver) = sync_channel(CHUNKS_MAX);
         let (unpacked, diff_id) = std::thread::scope(|scope| {
-            let reading = scope.spawn(|| read_ahead(source, job.budget, sender));
+            let reading = scope.spawn(|| read_ahead(source, budget, sender));
+            let recipe = temp.path().join(RECIPE);
             let unpacked = unpack(
-                &object,
+                object,
                 ChunkReader::new(receiver),
                 &tree,
-                &lowers,
-                job.budget,
+                &recipe,
+                lowers,
+                budget,
             );
             let diff_id = reading
                 .join()
                 .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             (unpacked, diff_id)
         });
-        let bytes = unpacked?;
-        if diff_id != job.layer.diff_id {
-            let fault = Fault::WrongDiffId {
-                expected: job.layer.diff_id,
-                actual: diff_id,
-            };
-            return Err(Error::invalid(object, fault));
+        Ok(StagedLayer {
+            bytes: unpacked?,
+            temp,
+            diff_id,
+        })
+    }
+
+    /// Moves a layer to its place. Keeps the parts that the store already has, because they may be mounted.
+    pub(super) fn install_layer(&self, layer: StagedLayer, chain_id: Digest) -> Result<()> {
+        for (name, path) in [
+            (TREE, self.layer_path(&chain_id)),
+            (RECIPE, self.recipe_path(&chain_id)),
+        ] {
+            // Checked again after a failure, because two builds may make the same layer at once.
+            if !path.exists()
+                && let Err(error) = fs::rename(layer.temp.path().join(name), &path)
+                && !path.exists()
+            {
+                return Err(Error::io("create", &path)(error));
+            }
         }
-        let path = self.layer_path(&job.layer.chain_id);
-        fs::rename(&tree, &path).map_err(Error::io("create", &path))?;
-        self.layer_added(job.layer.chain_id, bytes);
-        self.report_done(job);
-        Ok(bytes)
+        self.layer_added(chain_id, layer.bytes);
+        Ok(())
     }
 
     fn report_done(&self, job: &LayerJob<'_>) {

@@ -5,6 +5,8 @@
 //!        index.json         index of the images
 //!        blobs/sha256/HEX   manifests and configs, unchanged
 //!        layers/HEX         unpacked layers, by chain id
+//!        recipes/HEX        tar headers of the layers, by chain id
+//!        reserve            space for writing the index on a full disk
 //!        tmp/N              temporary files
 //! ```
 //!
@@ -12,22 +14,31 @@
 //!   Other files are garbage. They are removed right after a failure, or at the next start after a crash.
 //! - Garbage collection pauses while a load or pull is in progress, because the index doesn't refer to new layers
 //!   yet. The last load or pull to finish starts it.
-//! - A layer's blob is removed once it is unpacked, to save disk space.
+//! - A layer's blob is removed once it is unpacked. Its recipe and its files give the uncompressed archive again.
+//! - Layers of earlier releases have no recipe. They count as missing for loads and pulls, which then add the recipe.
 
 mod blobs;
+mod commit;
+mod export;
 mod handle;
+mod hold;
 mod image_info;
 mod index;
 mod layer;
 mod layer_locks;
+mod prune;
+mod reserve;
 mod state;
 mod temp_dir;
 
+pub use export::{Exported, ExportedLayer};
 pub use handle::Store;
+pub use hold::Hold;
 pub use image_info::{Image, ImageInfo};
-pub(crate) use index::{ImageRecord, LayerRecord, seconds};
-pub use index::{PrunePolicy, Removed};
+pub(crate) use index::{ImageRecord, seconds};
+pub use index::{LayerRecord, Removed};
 pub(crate) use layer::LayerJob;
 pub(crate) use layer_locks::LayerGuard;
+pub use prune::{CacheLimit, Pruned};
 pub(crate) use state::{Ingest, Inner};
 pub(crate) use temp_dir::TempDir;

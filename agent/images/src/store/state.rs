@@ -6,13 +6,15 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
 
 use nix::fcntl::Flock;
 
 use super::blobs::{blob_path, names_in};
 use super::image_info::ImageInfo;
-use super::index::{ImageRecord, Index};
+use super::index::{ImageRecord, Index, seconds};
 use super::layer_locks::LayerLocks;
+use super::reserve;
 use super::temp_dir::TempDir;
 use crate::digest::{Digest, ImageId};
 use crate::error::{Error, Result};
@@ -43,6 +45,7 @@ impl Inner {
             .images
             .values()
             .flat_map(|record| &record.layers)
+            .filter(|layer| dir.join("recipes").join(layer.chain_id.hex()).exists())
             .map(|layer| (layer.chain_id, layer.bytes))
             .collect();
         Self {
@@ -74,10 +77,52 @@ impl Inner {
         let mut state = self.state();
         let mut index = state.index.clone();
         let result = change(&mut index)?;
-        index.write(&self.dir)?;
+        match index.write(&self.dir) {
+            Err(Error::DiskFull { .. }) if reserve::release(&self.dir) => index.write(&self.dir)?,
+            written => written?,
+        }
         state.index = index;
         state.may_have_garbage = true;
         Ok(result)
+    }
+
+    /// Changes the index without writing it.
+    pub(super) fn change_in_memory<T>(&self, change: impl FnOnce(&mut Index) -> T) -> T {
+        change(&mut self.state().index)
+    }
+
+    /// Syncs the files of committed images, then changes the index, which lists these images from now on.
+    pub(super) fn sync_and_change<T>(
+        &self,
+        change: impl FnOnce(&mut Index) -> Result<T>,
+    ) -> Result<T> {
+        let synced = self.read(|index| index.unsynced.clone());
+        if !synced.is_empty() {
+            self.sync_files()?;
+        }
+        self.change(|index| {
+            index.unsynced.retain(|id| !synced.contains(id));
+            change(index)
+        })
+    }
+
+    fn sync_files(&self) -> Result<()> {
+        let folder = File::open(&self.dir).map_err(Error::io("open", &self.dir))?;
+        nix::unistd::syncfs(&folder).map_err(Error::os("sync", &self.dir))
+    }
+
+    /// Records the use of an image. Returns false if the store doesn't have it.
+    pub(super) fn touch(&self, id: ImageId) -> bool {
+        let mut state = self.state();
+        let Some(record) = state.index.images.get_mut(&id) else {
+            return false;
+        };
+        record.last_used_s = seconds(SystemTime::now());
+        true
+    }
+
+    pub(super) fn recipe_path(&self, chain_id: &Digest) -> PathBuf {
+        self.dir.join("recipes").join(chain_id.hex())
     }
 
     pub(crate) fn layer_path(&self, chain_id: &Digest) -> PathBuf {
@@ -97,12 +142,14 @@ impl Inner {
         self.state().layer_bytes.insert(chain_id, bytes);
     }
 
+    fn temp_path(&self) -> PathBuf {
+        let number = self.temp_dirs.fetch_add(1, Ordering::Relaxed);
+        self.dir.join("tmp").join(number.to_string())
+    }
+
     /// Creates a temporary folder.
     pub(crate) fn temp_dir(&self) -> Result<TempDir> {
-        let path = self
-            .dir
-            .join("tmp")
-            .join(self.temp_dirs.fetch_add(1, Ordering::Relaxed).to_string());
+        let path = self.temp_path();
         DirBuilder::new()
             .mode(0o700)
             .create(&path)
@@ -128,8 +175,7 @@ impl Inner {
 
     /// Syncs the disk, then adds images to the index. Their blobs and layers must be in place.
     pub(crate) fn commit(&self, images: Vec<(ImageId, ImageRecord)>) -> Result<Vec<ImageInfo>> {
-        let dir = File::open(&self.dir).map_err(Error::io("open", &self.dir))?;
-        nix::unistd::syncfs(&dir).map_err(Error::os("sync", &self.dir))?;
+        self.sync_files()?;
         let ids: Vec<ImageId> = images.iter().map(|(id, _)| *id).collect();
         self.change(|index| {
             for (id, record) in images {
@@ -141,7 +187,7 @@ impl Inner {
                     index
                         .images
                         .get(id)
-                        .map(|record| ImageInfo::new(*id, record))
+                        .map(|record| ImageInfo::new(*id, record, index))
                 })
                 .collect())
         })
@@ -155,28 +201,33 @@ impl Inner {
                 return Ok(());
             }
             state.may_have_garbage = false;
-            let garbage = self.temp_dir()?;
-            for (folder, keep) in [
-                ("blobs/sha256", state.index.blobs()),
-                ("layers", state.index.layers()),
-            ] {
-                let folder = self.dir.join(folder);
-                for name in names_in(&folder)? {
-                    if !keep.contains(&name) {
-                        // Moved while the lock is held, and deleted after its release.
-                        let from = folder.join(&name);
-                        fs::rename(&from, garbage.path().join(&name))
-                            .map_err(Error::io("remove", &from))?;
-                    }
-                }
-            }
-            let kept = state.index.layers();
+            let (blobs, layers) = (state.index.blobs(), state.index.layers());
             state
                 .layer_bytes
-                .retain(|chain_id, _| kept.contains(&chain_id.hex()));
+                .retain(|chain_id, _| layers.contains(&chain_id.hex()));
+            let mut paths = Vec::new();
+            for (folder, keep) in [
+                ("blobs/sha256", &blobs),
+                ("recipes", &layers),
+                ("layers", &layers),
+            ] {
+                let folder = self.dir.join(folder);
+                let unused = names_in(&folder)?
+                    .into_iter()
+                    .filter(|name| !keep.contains(name));
+                paths.extend(unused.map(|name| folder.join(name)));
+            }
+            // Moved while the lock is held, and deleted after its release.
+            let mut garbage = Vec::new();
+            for from in paths {
+                let to = self.temp_path();
+                fs::rename(&from, &to).map_err(Error::io("remove", &from))?;
+                garbage.push(TempDir::adopt(to));
+            }
             garbage
         };
         drop(garbage);
+        reserve::allocate(&self.dir);
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use crate::error::Result;
 use crate::fault::Fault;
 use crate::root_dir::proc_path_in;
 
-const OPAQUE_XATTR: &[u8] = b"trusted.overlay.opaque";
+pub(crate) const OPAQUE_XATTR: &[u8] = b"trusted.overlay.opaque";
 
 impl Target<'_> {
     /// Sets the owner, extended attributes and mode of an open file. The order matters, because `chown` clears

@@ -31,26 +31,29 @@ use crate::archive::{Entry, Kind, TarError, TarReader, normalise, printable};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::limits::Budget;
+use crate::recipe::Recorder;
 use crate::root_dir::{RootDir, file_type, open_dir_at, remove_at, split, stat_at};
 
+pub(crate) use metadata::OPAQUE_XATTR;
 use metadata::{set_opaque, timespec};
 use target::Target;
 
-const WHITEOUT: &[u8] = b".wh.";
+pub(crate) const WHITEOUT: &[u8] = b".wh.";
 const WHITEOUT_META: &[u8] = b".wh..wh.";
-const WHITEOUT_OPAQUE: &[u8] = b".wh..wh..opq";
+pub(crate) const WHITEOUT_OPAQUE: &[u8] = b".wh..wh..opq";
 
 /// Unpacks the archive into `into`, an empty folder. `lowers` are the layers below, lowest first. `object` names the
 /// layer in errors. Returns the size of all files in bytes. After a failure, the caller must remove the partly filled
-/// folder.
+/// folder. The archive's recipe is written to the file `recipe`.
 pub(crate) fn unpack(
     object: &str,
     tar: impl Read,
     into: &Path,
+    recipe: &Path,
     lowers: &[RootDir],
     budget: &Budget,
 ) -> Result<u64> {
-    let mut reader = TarReader::new(tar, budget.limits);
+    let mut reader = TarReader::new(Recorder::create(tar, recipe)?, budget.limits);
     let mut unpacker = Unpacker {
         target: Target::open(object, into)?,
         lowers,
@@ -70,8 +73,10 @@ pub(crate) fn unpack(
     }
     unpacker.finish()?;
     // The layer's digest covers the data behind the end of the archive, so the caller must read it, too.
-    std::io::copy(&mut reader.into_inner(), &mut std::io::sink())
+    let mut rest = reader.into_inner();
+    std::io::copy(&mut rest, &mut std::io::sink())
         .map_err(|error| unpacker.target.tar_error(TarError::Read(error)))?;
+    rest.finish()?;
     Ok(unpacker.bytes)
 }
 
@@ -88,7 +93,7 @@ struct Unpacker<'a> {
 }
 
 impl Unpacker<'_> {
-    fn entry(&mut self, entry: &Entry, data: &mut impl Read) -> Result<()> {
+    fn entry(&mut self, entry: &Entry, data: &mut TarReader<Recorder<impl Read>>) -> Result<()> {
         let path = normalise(&entry.path)
             .ok_or_else(|| self.target.fault(Fault::Traversal(entry.printable_path())))?;
         let (parent, name) = split(&path);
@@ -148,7 +153,7 @@ impl Unpacker<'_> {
         path: &[u8],
         dir: &OwnedFd,
         name: &[u8],
-        data: &mut impl Read,
+        data: &mut TarReader<Recorder<impl Read>>,
     ) -> Result<Placed> {
         let mut placed = Placed::Added;
         let mut opaque = false;
@@ -161,6 +166,10 @@ impl Unpacker<'_> {
             }
             // This layer hides the lower folder, so the new one must not be merged with it.
             opaque = entry.kind == Kind::Directory && is_whiteout(&old);
+            if !is_whiteout(&old) {
+                data.get_mut()
+                    .keep_content(&self.target.root.full_path(b""))?;
+            }
             remove_at(dir.as_fd(), name).map_err(self.target.failed("replace", path))?;
             placed = Placed::Replaced;
         }
@@ -204,7 +213,7 @@ impl Unpacker<'_> {
         path: &[u8],
         dir: &OwnedFd,
         name: &[u8],
-        data: &mut impl Read,
+        data: &mut TarReader<Recorder<impl Read>>,
     ) -> Result<()> {
         let flags =
             OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -216,6 +225,7 @@ impl Unpacker<'_> {
         )
         .map_err(self.target.failed("create", path))?;
         let mut file = File::from(file);
+        data.get_mut().file_follows(path, entry.size)?;
         let mut left = entry.size;
         while left > 0 {
             let n = match data.read(&mut self.buffer) {
@@ -354,7 +364,7 @@ fn copy_lower_attributes(lowers: &[RootDir], dir: &OwnedFd, path: &[u8]) -> nix:
     fchmod(dir, Mode::from_bits_truncate(mode))
 }
 
-fn is_whiteout(stat: &FileStat) -> bool {
+pub(crate) fn is_whiteout(stat: &FileStat) -> bool {
     file_type(stat) == SFlag::S_IFCHR && stat.st_rdev == makedev(0, 0)
 }
 

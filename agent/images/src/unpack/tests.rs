@@ -11,6 +11,7 @@ use tar::{Builder, EntryType, Header};
 use super::metadata::c_string;
 use super::*;
 use crate::limits::Limits;
+use crate::recipe::LayerReader;
 
 #[derive(Debug, Clone)]
 enum Node {
@@ -220,7 +221,11 @@ proptest! {
         let (tar, tree) = pack(&items);
         let temp = tempfile::tempdir().unwrap();
         let budget = Budget::new(Limits::default());
-        let bytes = unpack("test", &tar[..], temp.path(), &[], &budget).unwrap();
+        let recipe = tempfile::NamedTempFile::new().unwrap();
+        let bytes = unpack("test", &tar[..], temp.path(), recipe.path(), &[], &budget).unwrap();
+        let mut again = Vec::new();
+        LayerReader::open(recipe.path(), temp.path()).unwrap().read_to_end(&mut again).unwrap();
+        prop_assert!(again == tar, "the recipe gives another archive");
         check(temp.path(), &tree)?;
         prop_assert_eq!(count(temp.path()), tree.len());
         let data: u64 = items.iter().map(|item| match &item.node {
@@ -254,7 +259,8 @@ proptest! {
             header.set_cksum();
             builder.append(&header, data).unwrap();
             let tar = builder.into_inner().unwrap();
-            let _ = unpack("test", &tar[..], &into, &[], &Budget::new(Limits::default()));
+            let recipe = tempfile::NamedTempFile::new().unwrap();
+            let _ = unpack("test", &tar[..], &into, recipe.path(), &[], &Budget::new(Limits::default()));
         }
         let mut names: Vec<_> = fs::read_dir(temp.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
         names.sort();

@@ -3,13 +3,14 @@
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "objects", "control", "stream", "node", "dispatch", "ca", "raft", "backup", "volumes",
+        "images",
     ]
     .map(|name| format!("proto/clusterd/v1/{name}.proto"));
     let descriptors = protox::compile(files, ["proto"])?;
     tonic_prost_build::configure()
         .bytes(".")
         .btree_map(".")
-        .skip_debug(["clusterd.v1.PayloadData"])
+        .skip_debug(["clusterd.v1.PayloadData", "clusterd.v1.RegistryAuth"])
         .compile_fds(descriptors)?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())

@@ -247,6 +247,7 @@ impl Manager {
             overview: dispatch.overview(),
             turn: Arc::default(),
             stacks: Turns::default(),
+            images: Arc::default(),
             backups: Arc::default(),
             scratch: dir.with_extension("scratch"),
             tasks: tasks.clone(),

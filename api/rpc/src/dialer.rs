@@ -46,6 +46,8 @@ pub enum Lane {
     Pulse,
     /// Snapshots.
     Bulk,
+    /// Layers of images.
+    Images,
 }
 
 /// Reason that a node can't be reached.

@@ -1,6 +1,6 @@
 //! Containers: the settings that services and single containers share.
 
-use super::{Labels, Mount, Resources};
+use super::{Labels, Mount, PinnedImage, Resources};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -13,6 +13,10 @@ use std::collections::BTreeMap;
 pub struct ContainerSpec {
     /// Image reference as the user wrote it.
     pub image: String,
+    /// Build that the tag of `image` meant at the deploy; set by the leader. In a request, any value keeps the service's
+    /// build, and `None` resolves the tag again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pinned_image: Option<PinnedImage>,
     /// Replaces the image's entrypoint (Compose `entrypoint`); an empty list clears it.
     pub entrypoint: Option<Vec<String>>,
     /// Replaces the image's command (Compose `command`).

@@ -110,6 +110,9 @@ pub struct NodeDescription {
     pub version: String,
     /// Labels that the node reports, `engine.labels.*` in constraints.
     pub engine_labels: Labels,
+    /// True if the node's release exchanges images with other nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shares_images: bool,
     /// Names of the named volumes on the node, sorted. Only the first [`REPORTED_VOLUMES_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub volumes: Vec<String>,

@@ -1,8 +1,8 @@
 //! Services: a container description, and how many tasks run it.
 
 use super::{
-    ContainerSpec, Disconnect, Labels, Meta, NetworkId, PayloadRef, ServiceId, TaskAddress,
-    UpdatePolicy, UpdateStatus,
+    ContainerSpec, Disconnect, Labels, Meta, NetworkId, PayloadRef, RegistryAuth, ServiceId,
+    TaskAddress, UpdatePolicy, UpdateStatus,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -64,6 +64,9 @@ pub struct ServiceSpec {
     pub ingress_ports: Vec<IngressPort>,
     /// Configuration of each task.
     pub template: TaskTemplate,
+    /// Credentials to pull the image. Managers never return them to clients. In a request, `None` keeps the stored ones.
+    #[serde(skip)]
+    pub registry_auth: Option<RegistryAuth>,
     /// Services that have to run before the first task of this one starts (Compose `depends_on`).
     #[serde(default)]
     pub depends_on: Vec<Dependency>,

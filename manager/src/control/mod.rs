@@ -13,6 +13,7 @@ mod cluster;
 mod deploy;
 mod events;
 mod exec;
+mod images;
 mod log_source;
 mod logs;
 mod lookup;
@@ -60,6 +61,7 @@ pub(crate) struct Control {
     pub turn: Arc<Mutex<()>>,
     /// Serialises changes of each stack: a removal depends on what another change creates.
     pub stacks: Turns,
+    pub images: Arc<images::ImageLookups>,
     /// Serialises backups: each needs memory for its key derivation, and the scratch store.
     pub backups: Arc<Mutex<()>>,
     /// Folder of the scratch store.

@@ -1,8 +1,8 @@
 //! Table of the control API's calls and the functions that implement them.
 
 use super::{
-    Control, address, backup_stream, backups, ca, cluster, events, exec, logs, networks, nodes,
-    payloads, roles, services, stacks, status, tasks, volumes,
+    Control, address, backup_stream, backups, ca, cluster, events, exec, images, logs, networks,
+    nodes, payloads, roles, services, stacks, status, tasks, volumes,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -16,6 +16,7 @@ macro_rules! delegate {
             type LogsStream = ReplyStream<LogRecord>;
             type ExecStream = ReplyStream<ExecOutput>;
             type BackupStream = ReplyStream<BackupOutput>;
+            type LocateImageStream = ReplyStream<ImageLocation>;
             type EventsStream = ReplyStream<ClusterEvent>;
 
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
@@ -34,6 +35,13 @@ macro_rules! delegate {
             ) -> Result<Response<Self::EventsStream>, Status> {
                 let control = self.as_asked(&request);
                 events::events(&control, request.into_inner()).await.map(Response::new)
+            }
+
+            async fn locate_image(
+                &self,
+                request: Request<LocateImageRequest>,
+            ) -> Result<Response<Self::LocateImageStream>, Status> {
+                Ok(Response::new(images::locate(self, request)))
             }
 
             async fn backup(

@@ -1,6 +1,6 @@
 //! Services: list, create, update, scale, roll back, remove.
 
-use super::{Change, Control, deploy, lookup, shortage, validate};
+use super::{Change, Control, deploy, images, lookup, shortage, validate};
 use crate::refusal::Refusal;
 use api::convert;
 use api::model::{Service, ServiceId, StackService, UpdateState, UpdateStatus};
@@ -51,12 +51,21 @@ fn row(state: &State, service: &api::model::Service) -> ServiceRow {
             .unwrap_or_default()
     };
     ServiceRow {
-        service: Some(service.into()),
+        service: Some(without_credentials(service)),
         running: u32::try_from(running).unwrap_or(u32::MAX),
         wanted: state.desired_tasks(service),
         networks: service.spec.template.networks.iter().map(name).collect(),
         completed: shortage::completed(state, service, now()),
     }
+}
+
+/// Returns a service as clients may see it.
+fn without_credentials(service: &Service) -> proto::Service {
+    let mut shown = proto::Service::from(service);
+    for spec in shown.spec.iter_mut().chain(&mut shown.previous) {
+        spec.registry_auth = None;
+    }
+    shown
 }
 
 pub async fn scale(
@@ -111,8 +120,11 @@ pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto:
         .ok_or_else(|| Status::invalid_argument("the request has no service"))?;
     let service = StackService::try_from(service).map_err(Refusal::from)?;
     let name = service.spec.name.clone();
+    let pins = images::resolve(control, vec![&service.spec]).await;
     control
         .change(|state, at| {
+            let mut service = service.clone();
+            pins.apply(state, &mut service.spec);
             let ops = deploy::single(state, &service, request.at_revision, at, rand::random)?;
             Ok(Change { ops, answer: () })
         })
@@ -150,7 +162,7 @@ fn get(
 ) -> Result<proto::Service, Status> {
     let service = control.local.handle.read(find);
     service
-        .map(|service| proto::Service::from(&*service))
+        .map(|service| without_credentials(&service))
         .ok_or_else(|| Status::not_found("the service was removed meanwhile"))
 }
 

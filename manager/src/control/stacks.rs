@@ -1,7 +1,7 @@
 //! Stacks: list, deploy, remove.
 
 use super::services::task_ids;
-use super::{Change, Control, deploy, lookup};
+use super::{Change, Control, deploy, images, lookup};
 use crate::refusal::Refusal;
 use api::model::{ServiceMode, StackSpec};
 use api::proto::{
@@ -37,7 +37,10 @@ pub async fn deploy(
 ) -> Result<DeployStackReply, Status> {
     if let Some(spec) = request.dry_run {
         let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
-        let plan = |state: &State| deploy::dry_run(state, &spec, now(), rand::random);
+        let pins = resolve_images(control, &spec).await;
+        let plan = |state: &State| {
+            deploy::dry_run(state, &pins.applied_to(state, &spec), now(), rand::random)
+        };
         let look = |state: &State| match spec.services.len() {
             ..=SMALL => plan(state),
             _ => blocking(|| plan(state)),
@@ -48,9 +51,10 @@ pub async fn deploy(
         .spec
         .ok_or_else(|| Status::invalid_argument("the request has no stack"))?;
     let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
+    let pins = resolve_images(control, &spec).await;
     control
         .change_stack(&spec.name, |state, at| {
-            let plan = || deploy::plan(state, &spec, at, rand::random);
+            let plan = || deploy::plan(state, &pins.applied_to(state, &spec), at, rand::random);
             let (ops, answer) = match spec.services.len() {
                 ..=SMALL => plan(),
                 _ => blocking(plan),
@@ -58,6 +62,15 @@ pub async fn deploy(
             Ok(Change { ops, answer })
         })
         .await
+}
+
+async fn resolve_images(control: &Control, stack: &StackSpec) -> images::Pins {
+    let specs = stack
+        .services
+        .values()
+        .map(|service| &service.spec)
+        .collect();
+    images::resolve(control, specs).await
 }
 
 /// Removes the stack at once. Its services stay hidden until their last task has ended, so that the containers still

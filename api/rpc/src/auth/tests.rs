@@ -79,6 +79,8 @@ fn expected(path: &str) -> [bool; 5] {
         .split_once('/')
         .unwrap();
     match (service, method) {
+        ("Images", "Find" | "Resolve") => [false, false, true, false, false],
+        ("Images", _) | ("Control", "LocateImage") => [false, true, true, false, false],
         ("Ca", "Renew") => [false, true, true, false, false],
         ("Ca", _) => [true, true, true, false, false],
         ("Dispatch", _) => [false, true, true, false, false],

@@ -128,6 +128,9 @@ fn payload(state: &State, text: &str) -> Settings {
 fn service(state: &State, service: &Service) -> Settings {
     let mut spec = service.spec.clone();
     let mut settings = Settings::new();
+    if let Some(image) = spec.template.container.pinned_image.take() {
+        settings.insert(("image.id".into(), String::new()), image.id);
+    }
     for network in std::mem::take(&mut spec.template.networks) {
         let name = state
             .networks()

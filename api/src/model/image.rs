@@ -1,0 +1,80 @@
+//! Images of services: the build that a tag meant at a deploy, and the credentials to pull it.
+
+use crate::wire::Proto;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Image that a tag referred to at some time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct PinnedImage {
+    /// Digest of the image's config.
+    pub id: String,
+    /// Digest of the image in its registry, for all platforms. Absent unless the image was pulled or pushed.
+    pub digest: Option<String>,
+    /// Architecture of the image `id`, such as `amd64`. Empty if the image names none.
+    pub architecture: String,
+    /// Time at which the image got the tag, in milliseconds since 1970. 0 if unknown.
+    pub tagged_ms: u64,
+}
+
+impl PinnedImage {
+    /// Returns true if both are the same build, possibly for different platforms.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.id == other.id || (self.digest.is_some() && self.digest == other.digest)
+    }
+
+    /// Returns true if the image `id` is for this architecture.
+    #[must_use]
+    pub fn runs_on(&self, architecture: &str) -> bool {
+        self.architecture.is_empty() || self.architecture == architecture
+    }
+}
+
+/// Credentials for a registry. `Debug` hides them.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Proto)]
+pub struct RegistryAuth {
+    /// Name of the account.
+    pub username: String,
+    /// Password of the account.
+    pub password: String,
+    /// Refresh token for the registry's token server, instead of an account.
+    pub identity_token: String,
+    /// Token for the registry itself, instead of an account.
+    pub registry_token: String,
+}
+
+impl fmt::Debug for RegistryAuth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RegistryAuth(…)")
+    }
+}
+
+impl fmt::Debug for crate::proto::RegistryAuth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RegistryAuth(…)")
+    }
+}
+
+/// Registry of images whose name contains none.
+pub const DEFAULT_REGISTRY: &str = "docker.io";
+
+/// Returns the registry in an image's name, as `host[:port]`.
+#[must_use]
+pub fn registry_of(image: &str) -> &str {
+    match image.split_once('/') {
+        Some(("index.docker.io", _)) => DEFAULT_REGISTRY,
+        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,
+        _ => DEFAULT_REGISTRY,
+    }
+}
+
+/// Returns the registry in an address as `docker login` accepts it, with or without scheme and path.
+#[must_use]
+pub fn registry_at(address: &str) -> &str {
+    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+    match address.split_once('/').map_or(address, |(host, _)| host) {
+        "" | "index.docker.io" => DEFAULT_REGISTRY,
+        host => host,
+    }
+}

@@ -1,0 +1,121 @@
+//! Directs a node to those that have an image, and lets one node at a time pull an image that none has.
+
+use super::shared_call::Slots;
+use crate::ReplyStream;
+use crate::control::{Control, lookup};
+use api::convert;
+use api::model::{Node, NodeId, registry_of};
+use api::proto::{ImageHolder, ImageLocation, LocateImageRequest, RegistryAuth};
+use api::state::State;
+use futures_util::{StreamExt, stream};
+use rand::seq::SliceRandom;
+use rpc::auth::Origin;
+use std::time::Duration;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Instant, timeout_at};
+use tonic::Request;
+
+/// Maximum number of nodes in an answer.
+const HOLDERS_MAX: usize = 8;
+/// Time after which a node stops waiting for the pulls of others.
+const PULL_BOUND: Duration = Duration::from_secs(600);
+
+/// Turns to pull, by image and architecture.
+pub type Pulls = Slots<(String, String), ()>;
+
+pub fn locate(
+    control: &Control,
+    request: Request<LocateImageRequest>,
+) -> ReplyStream<ImageLocation> {
+    // Only this node's own calls have no origin.
+    let origin = request.extensions().get::<Origin>();
+    let caller = origin.map_or(Some(control.local.id), |origin| origin.node);
+    let (control, request) = (control.clone(), request.into_inner());
+    let stopped = control.stop.clone().cancelled_owned();
+    let answer = async move {
+        let (mut location, turn) = search(&control, &request, caller).await;
+        location.auth = control
+            .local
+            .handle
+            .read(|state| credentials(state, &request, caller?));
+        let until_closed = async move {
+            let _turn = turn;
+            std::future::pending().await
+        };
+        stream::iter([Ok(location)]).chain(stream::once(until_closed))
+    };
+    Box::pin(stream::once(answer).flatten().take_until(stopped))
+}
+
+/// Returns the image's location, or else the caller's turn to pull.
+async fn search(
+    control: &Control,
+    request: &LocateImageRequest,
+    caller: Option<NodeId>,
+) -> (ImageLocation, Option<OwnedMutexGuard<()>>) {
+    let (name, architecture) = (&request.name, &request.architecture);
+    let pull = control
+        .images
+        .pulls
+        .slot((name.clone(), architecture.clone()));
+    let deadline = Instant::now() + PULL_BOUND;
+    loop {
+        // Taken before the survey, so that the survey includes the result of the last pull.
+        let turn = pull
+            .clone()
+            .try_lock_owned()
+            .ok()
+            .filter(|_| request.will_pull);
+        let found = control
+            .images
+            .surveys
+            .find(&control.local, [name.clone()].into())
+            .await;
+        if let Some(image) = found.newest(name, Some(architecture)) {
+            let mut nodes = found.holders.get(&image.id).cloned().unwrap_or_default();
+            nodes.retain(|node| Some(node.id) != caller);
+            nodes.shuffle(&mut rand::rng());
+            let location = ImageLocation {
+                image: Some(image.into()),
+                holders: nodes
+                    .iter()
+                    .take(HOLDERS_MAX)
+                    .map(|node| holder(node))
+                    .collect(),
+                auth: None,
+            };
+            return (location, None);
+        }
+        if turn.is_some() || !request.will_pull || timeout_at(deadline, pull.lock()).await.is_err()
+        {
+            return (ImageLocation::default(), turn);
+        }
+    }
+}
+
+fn holder(node: &Node) -> ImageHolder {
+    ImageHolder {
+        node: convert::id_bytes(node.id.0),
+        hostname: lookup::name(node),
+        addr: format!("{}:{}", node.addr, node.port),
+    }
+}
+
+/// Returns the credentials for a task's image, if the task is the caller's and hasn't ended.
+fn credentials(
+    state: &State,
+    request: &LocateImageRequest,
+    caller: NodeId,
+) -> Option<RegistryAuth> {
+    let task = state.tasks().get(&convert::task_id(&request.task).ok()?)?;
+    let spec = &state.services().get(&task.service)?.spec;
+    // An update may have moved the service to another registry.
+    let template = state.template(task)?;
+    let is_entitled = task.node == Some(caller)
+        && !task.status.state.is_ended()
+        && registry_of(&template.container.image) == registry_of(&spec.template.container.image);
+    spec.registry_auth
+        .as_ref()
+        .filter(|_| is_entitled)
+        .map(Into::into)
+}

@@ -1,0 +1,122 @@
+//! Asks all nodes for images.
+
+use super::inventory::Inventory;
+use super::shared_call::SharedCall;
+use crate::local_node::LocalNode;
+use api::model::{Node, NodeId, NodeState, PinnedImage, Role};
+use api::proto::{FindImagesReply, FindImagesRequest, images_client::ImagesClient};
+use api::state::State;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::{Instant, timeout, timeout_at};
+use tonic::transport::Channel;
+
+/// Timeout of a node's answer.
+const ANSWER_BOUND: Duration = Duration::from_millis(1_500);
+/// Time for which a survey waits for a node whose last call timed out.
+const SILENT_BOUND: Duration = Duration::from_millis(50);
+
+/// Surveys in progress.
+#[derive(Default)]
+pub struct Surveys {
+    calls: SharedCall<BTreeSet<String>, Arc<Inventory>>,
+    silent: SilentNodes,
+}
+
+/// Nodes whose last call timed out.
+#[derive(Default, Clone)]
+struct SilentNodes(Arc<Mutex<BTreeSet<NodeId>>>);
+
+impl SilentNodes {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Surveys {
+    /// Returns the images that the nodes have now under these names and ids.
+    pub async fn find(&self, local: &LocalNode, names: BTreeSet<String>) -> Arc<Inventory> {
+        let request = FindImagesRequest {
+            names: names.iter().cloned().collect(),
+        };
+        self.calls
+            .answer(names, Duration::ZERO, self.ask_all(local, request))
+            .await
+    }
+
+    async fn ask_all(&self, local: &LocalNode, request: FindImagesRequest) -> Arc<Inventory> {
+        let state = local.handle.read(State::clone);
+        // The node that gives a name to an image chooses the code that services run, just as `exec` does.
+        let trusts_workers = state
+            .cluster()
+            .is_some_and(|cluster| cluster.spec.worker_exec);
+        self.silent
+            .lock()
+            .retain(|id| state.nodes().contains_key(id));
+        let calls: Vec<_> = state
+            .nodes()
+            .values()
+            .filter(|node| node.description.shares_images && node.status.state != NodeState::Down)
+            .map(|node| (node.clone(), self.ask(local, node, request.clone())))
+            .collect();
+        let mut inventory = Inventory::default();
+        for (node, call) in calls {
+            let Some(reply) = call.await else {
+                inventory.is_partial = true;
+                continue;
+            };
+            let is_trusted = trusts_workers || node.cert.role == Role::Manager;
+            for (name, image) in reply.images {
+                let Ok(image) = PinnedImage::try_from(image) else {
+                    continue;
+                };
+                inventory
+                    .holders
+                    .entry(image.id.clone())
+                    .or_default()
+                    .push(node.clone());
+                if is_trusted || name == image.id {
+                    inventory.images.entry(name).or_default().push(image);
+                }
+            }
+        }
+        Arc::new(inventory)
+    }
+
+    /// Starts the call to a node, which continues after the survey so that a silent node can recover.
+    fn ask(
+        &self,
+        local: &LocalNode,
+        node: &Node,
+        request: FindImagesRequest,
+    ) -> impl Future<Output = Option<FindImagesReply>> + use<> {
+        let (mut client, id, silent) = (client(local, node), node.id, self.silent.clone());
+        let deadline = silent
+            .lock()
+            .contains(&id)
+            .then(|| Instant::now() + SILENT_BOUND);
+        let call = tokio::spawn(async move {
+            let reply = timeout(ANSWER_BOUND, client.find(request)).await;
+            match reply {
+                Ok(_) => silent.lock().remove(&id),
+                Err(_) => silent.lock().insert(id),
+            };
+            Some(reply.ok()?.ok()?.into_inner())
+        });
+        async move {
+            match deadline {
+                Some(deadline) => timeout_at(deadline, call).await.ok()?.ok()?,
+                None => call.await.ok()?,
+            }
+        }
+    }
+}
+
+pub fn client(local: &LocalNode, node: &Node) -> ImagesClient<Channel> {
+    ImagesClient::new(
+        local
+            .dialer
+            .node(&format!("{}:{}", node.addr, node.port), node.id),
+    )
+}

@@ -209,10 +209,15 @@ pub fn pull(
     Ok(ReceiverStream::new(replies))
 }
 
-/// Lists the images.
+/// Lists the images, without the steps of builds.
 pub fn list(store: &Store) -> ListImagesReply {
     ListImagesReply {
-        images: store.list().iter().map(wire).collect(),
+        images: store
+            .list()
+            .iter()
+            .filter(|image| !image.is_build_step)
+            .map(wire)
+            .collect(),
     }
 }
 

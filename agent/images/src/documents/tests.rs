@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use super::manifest::OCI_CONFIG;
 use super::*;
 use crate::digest::Digest;
 use crate::error::Error;

@@ -32,6 +32,8 @@ pub struct ImageInfo {
     pub rootfs: Vec<LayerRecord>,
     /// Image from which this node built or committed the image.
     pub parent: Option<ImageId>,
+    /// True for an unnamed image that a build made on the way to another image. Lists hide it by default.
+    pub is_build_step: bool,
 }
 
 /// Stored image, ready to be mounted.
@@ -64,6 +66,9 @@ impl ImageInfo {
             other_digests: record.list_digests.iter().copied().collect(),
             rootfs: record.layers.clone(),
             parent: index.parents.get(&id).copied(),
+            is_build_step: record.references.is_empty()
+                && !record.pulled
+                && index.parents.values().any(|parent| *parent == id),
         }
     }
 }

@@ -1,14 +1,45 @@
 //! Endpoints of the section `image`.
 
+mod archives;
+mod inspect;
+mod list;
+mod names;
+mod remove;
+mod store;
+
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result};
 use std::sync::Arc;
 
+pub(crate) use list::disk_usage;
+
 pub(crate) async fn route(
-    _api: &Arc<Api>,
-    _method: &str,
-    _path: &[&str],
-    _request: Request,
+    api: &Arc<Api>,
+    method: &str,
+    path: &[&str],
+    request: Request,
 ) -> Result<Response> {
-    Err(ApiError::no_route())
+    // A name spans several parts of the path.
+    match (method, path) {
+        ("GET", ["images", "json"]) => list::list(api, request).await,
+        ("GET", ["images", "get"]) => {
+            let names = request
+                .params("names")
+                .into_iter()
+                .map(str::to_owned)
+                .collect();
+            archives::save(api, names).await
+        }
+        ("POST", ["images", "load"]) => archives::load(api, request).await,
+        ("POST", ["images", "create"]) if request.param("fromSrc").is_some() => {
+            archives::import(api, request).await
+        }
+        ("POST", ["images", "prune"]) => remove::prune(api, request).await,
+        ("GET", ["images", name @ .., "json"]) => inspect::inspect(api, name.join("/")).await,
+        ("GET", ["images", name @ .., "history"]) => inspect::history(api, name.join("/")).await,
+        ("GET", ["images", name @ .., "get"]) => archives::save(api, vec![name.join("/")]).await,
+        ("POST", ["images", name @ .., "tag"]) => names::tag(api, name.join("/"), request).await,
+        ("DELETE", ["images", name @ ..]) => remove::remove(api, name.join("/"), request).await,
+        _ => Err(ApiError::no_route()),
+    }
 }

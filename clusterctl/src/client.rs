@@ -1,20 +1,16 @@
 //! The connection to clusterd over its Unix socket.
 
+use crate::engine::Engine;
 use crate::slow_reply::NoticeChannel;
+use crate::stale::StaleHeader;
 use anyhow::{Context, Result, anyhow, bail};
 use api::proto::{control_client::ControlClient, daemon_client::DaemonClient};
 use hyper_util::rt::TokioIo;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use tokio::net::UnixStream;
-use tonic::metadata::MetadataValue;
-use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Uri};
-use tonic::{Request, Status};
-
-/// Request header that lets any manager answer a read from its local state, which may be out of date.
-const STALE_HEADER: &str = "x-cluster-stale";
 
 /// Default of `--host`: clusterd's socket.
 pub const DEFAULT_HOST: &str = "unix:///run/clusterd/clusterd.sock";
@@ -22,25 +18,14 @@ pub const DEFAULT_HOST: &str = "unix:///run/clusterd/clusterd.sock";
 /// Largest accepted message, in bytes. A list of many thousand tasks stays below it.
 const MESSAGE_LIMIT: usize = 64 << 20;
 
+/// Unread bytes of all calls. Far above the limit of one call, so that a paused tunnel delays no other.
+const CONNECTION_WINDOW: u32 = 256 << 20;
+
 /// A connection to one clusterd.
 #[derive(Clone)]
 pub struct Client {
     channel: Channel,
     stale: bool,
-}
-
-/// Adds the [`STALE_HEADER`] to each request if set.
-#[derive(Clone)]
-pub struct StaleHeader(bool);
-
-impl Interceptor for StaleHeader {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if self.0 {
-            let yes = MetadataValue::from_static("1");
-            request.metadata_mut().insert(STALE_HEADER, yes);
-        }
-        Ok(request)
-    }
 }
 
 impl Client {
@@ -51,6 +36,11 @@ impl Client {
             StaleHeader(self.stale),
         )
         .max_decoding_message_size(MESSAGE_LIMIT)
+    }
+
+    /// Returns a client for the Docker API of a node, or of this node.
+    pub fn engine(&self, node: Option<&str>) -> Engine {
+        Engine::new(self.channel.clone(), node)
     }
 
     /// Returns a copy whose reads any manager may answer from its local state.
@@ -94,7 +84,8 @@ pub async fn connect(host: &str, stale: bool) -> Result<Client> {
     UnixStream::connect(&path)
         .await
         .map_err(|error| unreachable_text(&path, &error))?;
-    let endpoint = Endpoint::from_static("http://clusterd");
+    let endpoint =
+        Endpoint::from_static("http://clusterd").initial_connection_window_size(CONNECTION_WINDOW);
     let connector = tower::service_fn(move |_: Uri| {
         let path = path.clone();
         async move { Ok::<_, std::io::Error>(TokioIo::new(UnixStream::connect(path).await?)) }

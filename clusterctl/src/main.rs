@@ -3,12 +3,14 @@
 mod cli;
 mod client;
 mod commands;
+mod engine;
 mod exit;
 mod names;
 mod output;
 mod passphrase;
 mod progress;
 mod slow_reply;
+mod stale;
 mod terminal;
 mod time;
 

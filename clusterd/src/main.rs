@@ -27,6 +27,7 @@ mod paths;
 mod run;
 mod stop_containers;
 mod swappable_service;
+mod tunnel;
 
 use anyhow::Context;
 use clap::Parser;

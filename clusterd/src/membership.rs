@@ -166,6 +166,7 @@ impl Membership {
                 known: agent.known_managers(),
                 addr: shared_identity.load().who.addr,
                 moves: local.moves.clone(),
+                docker_socket: local.paths.docker_socket(),
             }),
         );
         let role = Arc::new(ManagerRole::new(

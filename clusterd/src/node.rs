@@ -126,6 +126,11 @@ impl Node {
         self.local.images.clone()
     }
 
+    /// Returns the socket of the Docker API.
+    pub fn docker_socket(&self) -> std::path::PathBuf {
+        self.local.paths.docker_socket()
+    }
+
     /// Returns the images that this node's containers use.
     pub async fn images_in_use(&self) -> Vec<images::ImageId> {
         self.member

@@ -1,13 +1,17 @@
-//! Calls from managers to this node outside of its session: their addresses, and a change of this node's address.
+//! Calls from managers to this node outside of its session: their addresses, a change of this node's address, and
+//! connections to its Docker API.
 
-use crate::address;
+use crate::{address, tunnel};
 use agent::KnownManagers;
 use api::proto::machine_server;
-use api::proto::{NoteManagersReply, NoteManagersRequest, SetAddressReply, SetAddressRequest};
+use api::proto::{
+    NoteManagersReply, NoteManagersRequest, SetAddressReply, SetAddressRequest, TunnelData,
+};
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::mpsc;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 /// Maximum number of managers in one message.
 const MANAGERS_MAX: usize = 64;
@@ -21,10 +25,22 @@ pub struct NodeService {
     pub addr: Ipv4Addr,
     /// Receives the new address.
     pub moves: mpsc::Sender<Ipv4Addr>,
+    pub docker_socket: PathBuf,
 }
 
 #[tonic::async_trait]
 impl machine_server::Machine for NodeService {
+    type TunnelStream = tunnel::Output;
+
+    async fn tunnel(
+        &self,
+        request: Request<Streaming<TunnelData>>,
+    ) -> Result<Response<tunnel::Output>, Status> {
+        tunnel::open(&self.docker_socket, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
     async fn note_managers(
         &self,
         request: Request<NoteManagersRequest>,

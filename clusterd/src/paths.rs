@@ -90,6 +90,12 @@ impl Paths {
         self.raft().with_extension("scratch")
     }
 
+    /// Returns the socket of the Docker API.
+    #[must_use]
+    pub fn docker_socket(&self) -> PathBuf {
+        self.run.join("docker.sock")
+    }
+
     /// Returns the folder of the images.
     #[must_use]
     pub fn images(&self) -> PathBuf {

@@ -23,6 +23,8 @@ use tonic::transport::Server;
 const DRAIN_BOUND: Duration = Duration::from_secs(3);
 /// Time for which calls wait for the membership to start.
 const START_BOUND: Duration = Duration::from_secs(5);
+/// Unread bytes of all calls of one client. Far above the limit of one call, so that a paused tunnel delays no other.
+const CONNECTION_WINDOW: u32 = 256 << 20;
 /// Longest pause between two returns of free memory to the system.
 const MEMORY_PAUSE: Duration = Duration::from_secs(15);
 
@@ -172,6 +174,7 @@ async fn serve_socket(
     }
     let own = Routes::new(DaemonServer::new(Daemon(node.clone())));
     let served = Server::builder()
+        .initial_connection_window_size(CONNECTION_WINDOW)
         .serve_with_incoming_shutdown(
             node.routes(own),
             UnixListenerStream::new(listener),

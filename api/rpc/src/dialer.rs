@@ -115,6 +115,13 @@ impl Dialer {
         self.channel(addr, &node_name(node), Lane::Calls)
     }
 
+    /// Returns a channel to this node with a connection of its own, for a stream whose reader may pause for long. Such a
+    /// stream would use up the window of a shared connection.
+    #[must_use]
+    pub fn unshared(&self, addr: &str, node: NodeId) -> Channel {
+        self.fresh(addr, node_name(node), self.tls.revoked().clone())
+    }
+
     /// Returns a channel to this node in a lane.
     #[must_use]
     pub fn lane(&self, addr: &str, node: NodeId, lane: Lane) -> Channel {

@@ -4,12 +4,13 @@ mod images;
 mod recover;
 
 use crate::node::Node;
+use crate::tunnel;
 use api::proto::daemon_server;
 use api::proto::{
     DaemonInfo, ForceNewClusterRequest, GetInfoRequest, ImageProgress, InitReply, InitRequest,
     JoinProgress, JoinRequest, LeaveReply, LeaveRequest, ListImagesReply, ListImagesRequest,
     LoadImageInput, PullImageRequest, RecoverProgress, RemoveImageReply, RemoveImageRequest,
-    RestoreInput, UnlockReply, UnlockRequest, UpdateSelfReply, UpdateSelfRequest,
+    RestoreInput, TunnelData, UnlockReply, UnlockRequest, UpdateSelfReply, UpdateSelfRequest,
 };
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -33,6 +34,7 @@ fn refused(error: &anyhow::Error) -> Status {
 
 #[tonic::async_trait]
 impl daemon_server::Daemon for Daemon {
+    type TunnelStream = tunnel::Output;
     type JoinStream = Steps<JoinProgress>;
     type RestoreStream = Steps<RecoverProgress>;
     type ForceNewClusterStream = Steps<RecoverProgress>;
@@ -41,6 +43,15 @@ impl daemon_server::Daemon for Daemon {
 
     async fn get_info(&self, _: Request<GetInfoRequest>) -> Result<Response<DaemonInfo>, Status> {
         Ok(Response::new(self.0.info()))
+    }
+
+    async fn tunnel(
+        &self,
+        request: Request<Streaming<TunnelData>>,
+    ) -> Result<Response<tunnel::Output>, Status> {
+        tunnel::open(&self.0.docker_socket(), request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitReply>, Status> {

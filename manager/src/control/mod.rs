@@ -30,6 +30,7 @@ mod shortage;
 mod stacks;
 mod status;
 mod tasks;
+mod tunnel;
 mod turns;
 mod validate;
 mod volumes;

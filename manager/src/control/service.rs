@@ -2,7 +2,7 @@
 
 use super::{
     Control, address, backup_stream, backups, ca, cluster, events, exec, images, logs, networks,
-    nodes, payloads, roles, services, stacks, status, tasks, volumes,
+    nodes, payloads, roles, services, stacks, status, tasks, tunnel, volumes,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -15,6 +15,7 @@ macro_rules! delegate {
         impl control_server::Control for Control {
             type LogsStream = ReplyStream<LogRecord>;
             type ExecStream = ReplyStream<ExecOutput>;
+            type TunnelStream = ReplyStream<TunnelData>;
             type BackupStream = ReplyStream<BackupOutput>;
             type LocateImageStream = ReplyStream<ImageLocation>;
             type EventsStream = ReplyStream<ClusterEvent>;
@@ -49,6 +50,14 @@ macro_rules! delegate {
                 request: Request<BackupRequest>,
             ) -> Result<Response<Self::BackupStream>, Status> {
                 backup_stream::backup(self, request.into_inner()).await.map(Response::new)
+            }
+
+            async fn tunnel(
+                &self,
+                request: Request<Streaming<TunnelData>>,
+            ) -> Result<Response<Self::TunnelStream>, Status> {
+                let control = self.as_asked(&request);
+                tunnel::open(&control, request.into_inner()).await.map(Response::new)
             }
 
             async fn exec(

@@ -17,7 +17,7 @@ pub enum Access {
     Read,
     /// Users on managers, and on workers if the cluster's settings allow it.
     Exec,
-    /// Users on managers. The call changes nothing.
+    /// Users on managers. The call changes nothing in the replicated state.
     Inspect,
     /// Users on managers.
     Operate,
@@ -37,6 +37,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Agent/RemoveVolume", Access::Manager),
     ("/clusterd.v1.Machine/NoteManagers", Access::Manager),
     ("/clusterd.v1.Machine/SetAddress", Access::Manager),
+    ("/clusterd.v1.Machine/Tunnel", Access::Manager),
     ("/clusterd.v1.Images/Find", Access::Manager),
     ("/clusterd.v1.Images/Resolve", Access::Manager),
     ("/clusterd.v1.Images/Describe", Access::Node),
@@ -85,6 +86,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/RemoveBlob", Access::Operate),
     ("/clusterd.v1.Control/Logs", Access::Read),
     ("/clusterd.v1.Control/Exec", Access::Exec),
+    ("/clusterd.v1.Control/Tunnel", Access::Inspect),
     ("/clusterd.v1.Control/Backup", Access::Operate),
     ("/clusterd.v1.Control/NoteBackup", Access::Operate),
     ("/clusterd.v1.Control/ListBackups", Access::Read),
@@ -103,6 +105,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Daemon/Restore", Access::Local),
     ("/clusterd.v1.Daemon/ForceNewCluster", Access::Local),
     ("/clusterd.v1.Daemon/UpdateSelf", Access::Local),
+    ("/clusterd.v1.Daemon/Tunnel", Access::Local),
 ];
 
 /// Returns the callers that may make this call, or `None` if it isn't in the table.

@@ -1,0 +1,43 @@
+//! End of a tunnel: connects the two streams of a call to this node's Docker socket.
+
+use api::proto::TunnelData;
+use futures_util::stream::{BoxStream, StreamExt};
+use std::path::Path;
+use tokio::io::AsyncWriteExt;
+use tokio::net::UnixStream;
+use tokio_util::io::ReaderStream;
+use tonic::{Status, Streaming};
+
+/// Largest piece of the output, in bytes.
+const PIECE_MAX: usize = 64 << 10;
+
+/// Bytes from the Docker API.
+pub type Output = BoxStream<'static, Result<TunnelData, Status>>;
+
+/// Connects to the socket. Each direction ends independently of the other.
+///
+/// # Errors
+/// If the socket accepts no connection.
+pub async fn open(socket: &Path, mut input: Streaming<TunnelData>) -> Result<Output, Status> {
+    let stream = UnixStream::connect(socket).await.map_err(|error| {
+        Status::unavailable(format!(
+            "can't connect to {}: {error}; restart clusterd",
+            socket.display()
+        ))
+    })?;
+    let (reader, mut writer) = stream.into_split();
+    tokio::spawn(async move {
+        // The API may answer before it has read a whole request. The rest is discarded, since a call whose input is
+        // dropped would be reset before the client has read the answer.
+        let mut is_open = true;
+        while let Ok(Some(message)) = input.message().await {
+            is_open = is_open && writer.write_all(&message.data).await.is_ok();
+        }
+    });
+    // A Unix socket fails only if the API has closed it with unread input, and after all output was read.
+    let output = ReaderStream::with_capacity(reader, PIECE_MAX).filter_map(|read| {
+        let node = String::new();
+        std::future::ready(read.ok().map(|data| TunnelData { data, node }))
+    });
+    Ok(output.map(Ok).boxed())
+}

@@ -1,0 +1,63 @@
+//! Errors of a build. Each text includes its cause.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The request, the context or an instruction can't be used.
+    #[error("{0}")]
+    Invalid(String),
+    /// An instruction is invalid or has failed. `code` is the exit code of a failed command.
+    #[error("{file}: {error}")]
+    Dockerfile {
+        file: String,
+        error: dockerfile::Error,
+        code: Option<i32>,
+    },
+    #[error("the command returned a non-zero code: {0}")]
+    Exit(i32),
+    #[error("can't {action} {}: {cause}", path.display())]
+    Io {
+        action: &'static str,
+        path: PathBuf,
+        cause: io::Error,
+    },
+    #[error("can't download {url}: {reason}")]
+    Download { url: String, reason: String },
+    #[error("{}", .0.full())]
+    Store(Box<images::Error>),
+    /// The node can't fetch an image or start a container.
+    #[error("{0}")]
+    Host(String),
+    #[error("the build was cancelled")]
+    Cancelled,
+}
+
+impl Error {
+    pub(crate) fn io(
+        action: &'static str,
+        path: impl AsRef<Path>,
+    ) -> impl FnOnce(io::Error) -> Self {
+        move |cause| Self::Io {
+            action,
+            path: path.as_ref().to_owned(),
+            cause,
+        }
+    }
+}
+
+/// Converts a problem that the crate `dockerfile` found in an instruction.
+impl From<String> for Error {
+    fn from(problem: String) -> Self {
+        Self::Invalid(problem)
+    }
+}
+
+impl From<images::Error> for Error {
+    fn from(error: images::Error) -> Self {
+        Self::Store(Box::new(error))
+    }
+}

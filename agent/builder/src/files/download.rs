@@ -1,0 +1,75 @@
+//! Downloads the URLs of ADD.
+
+use super::root::Selected;
+use super::writer::set_access;
+use crate::error::{Error, Result};
+use sha2::{Digest, Sha256};
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Longest wait for a connection, or for the next bytes.
+const STALL_LIMIT: Duration = Duration::from_secs(60);
+
+/// Saves a URL at `path`, and verifies a checksum such as `sha256:HEX`.
+pub(crate) fn download(
+    url: &str,
+    path: PathBuf,
+    checksum: Option<&str>,
+    cancel: &CancellationToken,
+) -> Result<Selected> {
+    let parsed =
+        reqwest::Url::parse(url).map_err(|error| format!("the URL is invalid: {error}"))?;
+    // Credentials and the query stay out of errors.
+    let failed = |reason| Error::Download {
+        url: parsed.origin().ascii_serialization() + parsed.path(),
+        reason,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let runtime = runtime.map_err(|error| failed(error.to_string()))?;
+    let saved = runtime
+        .block_on(cancel.run_until_cancelled(save(url, &path)))
+        .ok_or(Error::Cancelled)?;
+    let actual = saved.map_err(|error| {
+        let cause = std::iter::successors(Some(&*error), |error| (*error).source()).last();
+        failed(cause.unwrap_or(&*error).to_string())
+    })?;
+    if let Some(expected) = checksum.filter(|expected| !expected.eq_ignore_ascii_case(&actual)) {
+        return Err(failed(format!("its checksum is {actual}, not {expected}")));
+    }
+    let name = Path::new(parsed.path())
+        .file_name()
+        .unwrap_or("download".as_ref());
+    Ok(Selected {
+        name: name.into(),
+        path,
+    })
+}
+
+/// Returns the checksum of the saved file.
+async fn save(url: &str, path: &Path) -> Result<String, Box<dyn std::error::Error>> {
+    // Fails if a provider is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let client = reqwest::Client::builder()
+        .user_agent("clusterd")
+        .connect_timeout(STALL_LIMIT)
+        .read_timeout(STALL_LIMIT);
+    let mut response = client.build()?.get(url).send().await?;
+    if !response.status().is_success() {
+        return Err(format!("the server returned {}", response.status()).into());
+    }
+    let (mut file, mut hasher) = (File::create(path)?, Sha256::new());
+    while let Some(piece) = response.chunk().await? {
+        hasher.update(&piece);
+        file.write_all(&piece)?;
+    }
+    set_access(path, (0, 0), 0o600)?;
+    Ok(hasher
+        .finalize()
+        .iter()
+        .fold("sha256:".into(), |text, byte| format!("{text}{byte:02x}")))
+}

@@ -1,0 +1,118 @@
+//! Hashes and copies trees. Links inside a tree are never followed.
+
+use super::root::Selected;
+use super::writer::{Attributes, CAPABILITY, Content, Writer};
+use crate::error::{Error, Result};
+use dockerfile::Ignore;
+use images::Digest;
+use nix::sys::{stat::SFlag, time::TimeSpec};
+use sha2::{Digest as _, Sha256};
+use std::collections::HashMap;
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+/// Returns the digest of names, modes, owners and contents. Times don't count, so a fresh checkout hits the cache.
+pub(crate) fn digest(selected: &[Selected], ignore: &Ignore) -> Result<Digest> {
+    let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 128 << 10]);
+    for top in selected {
+        let add = |path: &Path, name: &Path, meta: &Metadata| {
+            let link = meta.is_symlink().then(|| fs::read_link(path)).transpose()?;
+            let length = meta.is_file().then_some(meta.len());
+            let Attributes {
+                owner,
+                mode,
+                capability,
+                ..
+            } = attributes(path, meta);
+            hasher.update(format!(
+                "{:?}",
+                (
+                    &top.name,
+                    name,
+                    owner,
+                    mode,
+                    capability,
+                    meta.rdev(),
+                    link,
+                    length
+                )
+            ));
+            if meta.is_file() {
+                let mut file = File::open(path)?;
+                while let count @ 1.. = file.read(&mut buffer)? {
+                    hasher.update(&buffer[..count]);
+                }
+            }
+            Ok(())
+        };
+        walk(&top.path, ignore, add).map_err(Error::io("read", &top.name))?;
+    }
+    Ok(Digest::of(&hasher.finalize()))
+}
+
+/// Copies a file to `to`, or a folder's content into `to`. If that folder exists, it keeps its attributes.
+pub(crate) fn copy(
+    from: &Path,
+    ignore: &Ignore,
+    writer: &mut Writer<'_>,
+    to: &Path,
+) -> io::Result<()> {
+    let mut first_names: HashMap<(u64, u64), PathBuf> = HashMap::new();
+    walk(from, ignore, |path, name, meta| {
+        if path == from && meta.is_dir() && writer.is_dir(to) {
+            return Ok(());
+        }
+        let (to, inode) = (to.join(name), (meta.dev(), meta.ino()));
+        let content = match SFlag::from_bits_truncate(meta.mode()) & SFlag::S_IFMT {
+            SFlag::S_IFSOCK => return Ok(()),
+            SFlag::S_IFDIR => Content::Dir,
+            SFlag::S_IFLNK => Content::Symlink(fs::read_link(path)?),
+            SFlag::S_IFREG => match first_names.get(&inode) {
+                Some(first) => Content::HardLink(first.clone()),
+                None => Content::File(File::open(path)?),
+            },
+            kind => Content::Special(kind, meta.rdev()),
+        };
+        writer.put(&to, content, &attributes(path, meta))?;
+        if meta.is_file() && meta.nlink() > 1 {
+            first_names.insert(inode, to);
+        }
+        Ok(())
+    })
+}
+
+fn attributes(path: &Path, meta: &Metadata) -> Attributes {
+    Attributes {
+        owner: (meta.uid(), meta.gid()),
+        mode: meta.mode(),
+        modified: TimeSpec::new(meta.mtime(), meta.mtime_nsec()),
+        capability: xattr::get(path, CAPABILITY).ok().flatten(),
+    }
+}
+
+/// Visits `top` and all below it in the order of their names. Passes each path, and the same relative to `top`.
+fn walk(
+    top: &Path,
+    ignore: &Ignore,
+    mut visit: impl FnMut(&Path, &Path, &Metadata) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut pending = vec![top.to_owned()];
+    while let Some(path) = pending.pop() {
+        let name = path.strip_prefix(top).unwrap_or(&path);
+        let (meta, text) = (path.symlink_metadata()?, name.to_string_lossy());
+        let is_included = text.is_empty() || !ignore.excludes(&text);
+        if is_included {
+            visit(&path, name, &meta)?;
+        }
+        if meta.is_dir() && (is_included || ignore.may_include_below(&text)) {
+            let start = pending.len();
+            for entry in fs::read_dir(&path)? {
+                pending.push(entry?.path());
+            }
+            pending[start..].sort_by(|a, b| b.as_os_str().cmp(a.as_os_str()));
+        }
+    }
+    Ok(())
+}

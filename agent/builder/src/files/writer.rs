@@ -1,0 +1,150 @@
+//! Creates files in a folder that is treated as `/`.
+
+use super::root::{resolve, resolve_parent};
+use nix::fcntl::AT_FDCWD;
+use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
+use nix::sys::time::TimeSpec;
+use std::fs::{self, File, Permissions};
+use std::io::{self, BufWriter, Read, Write};
+use std::os::unix::fs::{PermissionsExt, lchown, symlink};
+use std::path::{Path, PathBuf};
+use tokio_util::sync::CancellationToken;
+
+/// User and group id.
+pub(crate) type Owner = (u32, u32);
+
+/// The extended attribute that is copied: that of `setcap`.
+pub(super) const CAPABILITY: &str = "security.capability";
+
+pub(super) enum Content<'a> {
+    Dir,
+    File(File),
+    Stream(&'a mut dyn Read),
+    Symlink(PathBuf),
+    /// Further name of the file with this path inside the root.
+    HardLink(PathBuf),
+    /// A FIFO or device, with its number.
+    Special(SFlag, u64),
+}
+
+pub(super) struct Attributes {
+    pub owner: Owner,
+    pub mode: u32,
+    pub modified: TimeSpec,
+    pub capability: Option<Vec<u8>>,
+}
+
+pub(crate) struct Writer<'a> {
+    root: &'a Path,
+    /// Replaces the owner of all files.
+    pub owner: Option<Owner>,
+    /// Changes the mode of all files, as `chmod` does.
+    pub chmod: Option<&'a str>,
+    pub cancel: CancellationToken,
+}
+
+/// Sets owner and mode of a path that is no link.
+pub(crate) fn set_access(path: &Path, (uid, gid): Owner, mode: u32) -> io::Result<()> {
+    // Changing the owner clears setuid, so it comes first.
+    lchown(path, Some(uid), Some(gid))?;
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+impl<'a> Writer<'a> {
+    pub fn new(root: &'a Path) -> Self {
+        Self {
+            root,
+            owner: None,
+            chmod: None,
+            cancel: CancellationToken::new(),
+        }
+    }
+
+    pub fn is_dir(&self, path: &Path) -> bool {
+        resolve(self.root, path).is_ok_and(|path| path.is_dir())
+    }
+
+    /// Creates a folder and its parents where missing. Returns its path on the node.
+    pub fn create_dirs(&mut self, path: &Path) -> io::Result<PathBuf> {
+        let path = resolve(self.root, path)?;
+        let missing: Vec<&Path> = path.ancestors().take_while(|dir| !dir.is_dir()).collect();
+        for dir in missing.into_iter().rev() {
+            if dir.exists() {
+                return Err(nix::Error::ENOTDIR.into());
+            }
+            fs::create_dir(dir)?;
+            set_access(dir, self.owner.unwrap_or_default(), 0o755)?;
+        }
+        Ok(path)
+    }
+
+    /// Creates or replaces a file. A folder is merged into an existing one, also behind a link such as `/lib`.
+    pub(super) fn put(
+        &mut self,
+        path: &Path,
+        content: Content<'_>,
+        attributes: &Attributes,
+    ) -> io::Result<()> {
+        if self.cancel.is_cancelled() {
+            return Err(nix::Error::ECANCELED.into());
+        }
+        self.create(path, content, attributes)
+            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+    }
+
+    fn create(
+        &mut self,
+        path: &Path,
+        content: Content<'_>,
+        attributes: &Attributes,
+    ) -> io::Result<()> {
+        let is_dir = matches!(content, Content::Dir);
+        let owner = self.owner.unwrap_or(attributes.owner);
+        let mut mode = attributes.mode & 0o7777;
+        if let Some(text) = self.chmod {
+            mode = dockerfile::parse_mode(text, mode, is_dir).map_err(io::Error::other)?;
+        }
+        if is_dir && self.is_dir(path) {
+            return set_access(&resolve(self.root, path)?, owner, mode);
+        }
+        let (parent, name) = path
+            .parent()
+            .zip(path.file_name())
+            .ok_or(nix::Error::EISDIR)?;
+        let at = self.create_dirs(parent)?.join(name);
+        if at.symlink_metadata().is_ok() {
+            fs::remove_file(&at)?;
+        }
+        match content {
+            Content::HardLink(other) => {
+                return fs::hard_link(resolve_parent(self.root, &other)?, &at);
+            }
+            Content::Symlink(target) => {
+                symlink(target, &at)?;
+                return lchown(&at, Some(owner.0), Some(owner.1));
+            }
+            Content::Dir => fs::create_dir(&at)?,
+            Content::Special(kind, device) => mknod(&at, kind, Mode::empty(), device)?,
+            Content::File(mut file) => {
+                io::copy(&mut file, &mut File::create_new(&at)?)?;
+            }
+            Content::Stream(data) => {
+                let mut file = BufWriter::with_capacity(64 << 10, File::create_new(&at)?);
+                io::copy(data, &mut file)?;
+                file.flush()?;
+            }
+        }
+        set_access(&at, owner, mode)?;
+        if let Some(value) = &attributes.capability {
+            xattr::set(&at, CAPABILITY, value)?;
+        }
+        let time = &attributes.modified;
+        Ok(utimensat(
+            AT_FDCWD,
+            &at,
+            time,
+            time,
+            UtimensatFlags::NoFollowSymlink,
+        )?)
+    }
+}

@@ -1,0 +1,112 @@
+//! A stage in progress, and the caching of its layers.
+
+use super::output::Output;
+use crate::error::Result;
+use crate::host::Host;
+use crate::options::Options;
+use crate::workspace::Workspace;
+use dockerfile::{Origin, Plan, Settings};
+use images::{Digest, Hold, ImageId};
+use serde_json::Value;
+use std::fmt::Debug;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+use tokio_util::sync::CancellationToken;
+
+/// State that the stages of one build share.
+pub(crate) struct Build<'a> {
+    pub workspace: &'a Workspace,
+    /// Folder of the unpacked context.
+    pub context: PathBuf,
+    pub options: &'a Options,
+    pub plan: &'a Plan,
+    pub host: &'a dyn Host,
+    pub cancel: CancellationToken,
+    pub holds: Mutex<Vec<Hold>>,
+}
+
+/// Result of the instructions so far.
+#[derive(Clone)]
+pub(crate) struct State {
+    /// Image with the layers; absent for `scratch`.
+    pub image: Option<ImageId>,
+    pub settings: Settings,
+}
+
+/// Fetches an image, or waits for another stage.
+pub(crate) type Load<'a> = &'a dyn Fn(&Origin) -> Result<State>;
+
+pub(super) struct Stage<'a> {
+    pub build: &'a Build<'a>,
+    pub index: usize,
+    pub load: Load<'a>,
+    pub output: &'a Output<'a>,
+    pub state: State,
+}
+
+impl Build<'_> {
+    /// Keeps an image until the build ends, and returns its config. Fails if the image is gone.
+    pub fn hold(&self, id: ImageId) -> Result<Value> {
+        let hold = self.workspace.images.hold(id);
+        self.holds
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(hold);
+        Ok(self.workspace.images.config_json(id)?)
+    }
+
+    pub fn layers(&self, image: Option<ImageId>) -> Result<Vec<PathBuf>> {
+        let image = image
+            .map(|id| self.workspace.images.get(&id.to_string()))
+            .transpose()?;
+        Ok(image.map(|image| image.layers).unwrap_or_default())
+    }
+}
+
+/// Returns a cache key. If a new release formats a value differently, its step runs once more.
+pub(super) fn key(inputs: &dyn Debug) -> Digest {
+    Digest::of(format!("{inputs:?}").as_bytes())
+}
+
+impl Stage<'_> {
+    /// Returns the state with one more layer: from the cache, or with the changes that `change` makes to the mounted root.
+    /// `inputs` must cover all that the changes depend on, besides the lower layers and the instruction's text.
+    pub fn add_layer(
+        &self,
+        text: &str,
+        inputs: &dyn Debug,
+        change: &dyn Fn(&Path) -> Result<()>,
+    ) -> Result<State> {
+        let (build, workspace) = (self.build, self.build.workspace);
+        let State {
+            image: parent,
+            mut settings,
+        } = self.state.clone();
+        let key = key(&(parent.map(|id| id.hex()), text, inputs));
+        let id = if !build.options.no_cache
+            && let Some(id) = workspace.steps.get(key)
+            && let Ok(config) = build.hold(id)
+        {
+            self.output.line(" ---> Using cache");
+            settings.record(text, config["created"].as_str());
+            id
+        } else {
+            let scratch = workspace.scratch()?;
+            change(&scratch.mount_layers(&build.layers(parent)?)?)?;
+            let upper = scratch.unmount_layers()?;
+            settings.record(text, Some(&jiff::Timestamp::now().to_string()));
+            let id =
+                workspace
+                    .images
+                    .commit_moving(parent, Some(&upper), settings.file().clone())?;
+            build.hold(id)?;
+            workspace.steps.insert(key, id)?;
+            id
+        };
+        self.output.line(&format!(" ---> {}", id.short()));
+        Ok(State {
+            image: Some(id),
+            settings,
+        })
+    }
+}

@@ -1,0 +1,88 @@
+//! State that all builds of a node share.
+
+use crate::cache_mounts::CacheMounts;
+use crate::error::{Error, Result};
+use crate::scratch::Scratch;
+use crate::step_cache::StepCache;
+use images::{Digest, Store};
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::SystemTime;
+
+/// Maximum number of remembered digests.
+const DIGESTS_MAX: usize = 4096;
+
+pub(crate) struct Workspace {
+    pub images: Store,
+    pub steps: StepCache,
+    pub cache_mounts: CacheMounts,
+    /// Digests of files in images, which never change.
+    digests: Mutex<BTreeMap<Digest, Digest>>,
+    tmp: PathBuf,
+    next_scratch: AtomicU64,
+}
+
+impl Workspace {
+    pub fn open(dir: &Path, images: Store) -> Self {
+        let tmp = dir.join("tmp");
+        for entry in fs::read_dir(&tmp).into_iter().flatten().flatten() {
+            drop(Scratch(entry.path()));
+        }
+        Self {
+            images,
+            steps: StepCache {
+                dir: dir.join("steps"),
+            },
+            cache_mounts: CacheMounts::new(dir.join("mounts")),
+            digests: Mutex::default(),
+            tmp,
+            // Names differ from those of folders that couldn't be removed.
+            next_scratch: jiff::Timestamp::now()
+                .as_microsecond()
+                .unsigned_abs()
+                .into(),
+        }
+    }
+
+    /// Creates a temporary folder. Only root may enter it, because it may contain setuid programs.
+    pub fn scratch(&self) -> Result<Scratch> {
+        let path = self.tmp.join(
+            self.next_scratch
+                .fetch_add(1, Ordering::Relaxed)
+                .to_string(),
+        );
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&path)
+            .map_err(Error::io("create", &path))?;
+        Ok(Scratch(path))
+    }
+
+    /// Returns the remembered digest for a key, or computes it.
+    pub fn digest(&self, key: Digest, compute: impl FnOnce() -> Result<Digest>) -> Result<Digest> {
+        let digests = || self.digests.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(digest) = digests().get(&key) {
+            return Ok(*digest);
+        }
+        let digest = compute()?;
+        let mut digests = digests();
+        if digests.len() >= DIGESTS_MAX {
+            digests.clear();
+        }
+        digests.insert(key, digest);
+        Ok(digest)
+    }
+
+    /// Removes the cache entries of deleted images, and cache mounts beyond a limit. Returns the freed bytes.
+    pub fn collect(&self, mount_bytes_max: u64, until: SystemTime) -> Result<u64> {
+        self.steps
+            .retain(|image| self.images.describe(&image.to_string()).is_ok());
+        self.cache_mounts
+            .evict(mount_bytes_max, until, self.scratch()?.path())
+    }
+}

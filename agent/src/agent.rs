@@ -1,7 +1,6 @@
 //! Handle of the running agent.
 
 use crate::agent_service::AgentService;
-use crate::image_pull::ImagePuller;
 use crate::known_managers::KnownManagers;
 use crate::lease::LeaseHolder;
 use crate::node_context::NodeContext;
@@ -34,8 +33,8 @@ pub struct Config {
     pub state_dir: PathBuf,
     /// Runtime for this node's containers.
     pub runtime: Runtime,
-    /// Image store of this node.
-    pub images: images::Store,
+    /// Source of the tasks' images.
+    pub images: distribution::Fetcher,
     /// Networks of this node.
     pub overlay: Overlay,
     /// Host name of this node, shown with its logs.
@@ -109,7 +108,7 @@ impl Agent {
         let node = Arc::new(NodeContext {
             saved_state: saved_state.clone(),
             runtime: config.runtime,
-            images: ImagePuller::new(config.images),
+            images: config.images,
             overlay: config.overlay,
             volumes: volumes.clone(),
             hostname: config.hostname.clone(),

@@ -1,6 +1,5 @@
 //! Parts of the node that task drivers and the managers' calls share.
 
-use crate::image_pull::ImagePuller;
 use crate::lease::LeaseHolder;
 use crate::payloads::Payloads;
 use crate::saved_state::SavedState;
@@ -17,7 +16,7 @@ use std::sync::Arc;
 pub(crate) struct NodeContext {
     pub saved_state: SavedState,
     pub runtime: Runtime,
-    pub images: ImagePuller,
+    pub images: distribution::Fetcher,
     pub overlay: Overlay,
     pub volumes: Volumes,
     /// Host name of this node.

@@ -1,5 +1,6 @@
 //! Command line of the daemon.
 
+use crate::registries::RegistryArgs;
 use clap::{Parser, Subcommand};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::path::PathBuf;
@@ -44,6 +45,8 @@ pub struct Cli {
     /// Address at which other nodes reach this machine [default: its only one, or the default route's]
     #[arg(long, value_name = "IP", env = "CLUSTERD_ADVERTISE_ADDR")]
     pub advertise_addr: Option<Ipv4Addr>,
+    #[command(flatten)]
+    pub registries: RegistryArgs,
     /// Log level: error, warn, info, debug, trace, or one per module, as in RUST_LOG
     #[arg(
         long,

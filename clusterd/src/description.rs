@@ -16,6 +16,7 @@ pub fn describe(hostname: &str) -> NodeDescription {
         nano_cpus: cpus * 1_000_000_000,
         memory_bytes: memory_bytes(&std::fs::read_to_string("/proc/meminfo").unwrap_or_default()),
         version: env!("CARGO_PKG_VERSION").into(),
+        shares_images: true,
         // The agent adds the volumes and the free disk space.
         ..NodeDescription::default()
     }

@@ -19,7 +19,7 @@ pub struct LocalNode {
     /// Keys that encrypt a manager's state and private key on disk.
     pub key_store: KeyStore,
     pub hostname: String,
-    pub images: images::Store,
+    pub images: distribution::Fetcher,
     /// Runs containers.
     pub runtime: runtime::Runtime,
     /// Routes calls from the local socket to the managers.

@@ -24,6 +24,7 @@ mod membership;
 mod node;
 mod node_service;
 mod paths;
+mod registries;
 mod run;
 mod stop_containers;
 mod swappable_service;

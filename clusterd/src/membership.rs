@@ -14,7 +14,9 @@ use agent::{Agent, LeaveReport, ManagerContact};
 use anyhow::{Context, Result, bail};
 use api::model::{Autolock, ClusterCa, ClusterSpec, JoinToken, Role, UnlockKey};
 use api::proto::agent_server::AgentServer;
+use api::proto::images_server::ImagesServer;
 use api::proto::machine_server::MachineServer;
+use distribution::{Cluster, Fetcher, ImageService};
 use manager::{Founding, Manager};
 use rpc::dialer::Dialer;
 use rpc::tls::Tls;
@@ -117,6 +119,7 @@ pub struct Membership {
     role: Arc<ManagerRole>,
     agent: Agent,
     control: Control,
+    images: Fetcher,
     server: JoinHandle<()>,
     /// Task of the [`IdentityReconciler`].
     reconciler: JoinHandle<()>,
@@ -147,6 +150,10 @@ impl Membership {
             }
         };
         let tls = dialer.tls().clone();
+        local.images.set_cluster(Some(Cluster {
+            upstream: local.control.upstream(),
+            dialer: dialer.clone(),
+        }));
         let waiting = match waiting {
             Some(waiting) => Ok(waiting),
             None => DisconnectedAgent::start(local, identity.clone()).await,
@@ -169,6 +176,7 @@ impl Membership {
                 docker_socket: local.paths.docker_socket(),
             }),
         );
+        let services = services.add_service(ImagesServer::new(ImageService(local.images.clone())));
         let role = Arc::new(ManagerRole::new(
             local.clone(),
             shared_identity.clone(),
@@ -205,6 +213,7 @@ impl Membership {
             role,
             agent,
             control: local.control.clone(),
+            images: local.images.clone(),
             server,
             reconciler,
             reconciler_stop,
@@ -359,6 +368,7 @@ impl Membership {
     /// Stops all parts and removes the node's containers and networks.
     pub async fn leave(self) -> LeaveReport {
         self.control.set(None);
+        self.images.set_cluster(None);
         Self::stop_reconciler(self.reconciler, &self.reconciler_stop).await;
         let mut left = self.agent.leave().await;
         self.stop.cancel();

@@ -65,7 +65,7 @@ impl Node {
         paths: Paths,
         problems: Vec<Problem>,
         hostname: String,
-        images: images::Store,
+        images: distribution::Fetcher,
         runtime: runtime::Runtime,
     ) -> Self {
         let (moves_tx, moves) = mpsc::channel(1);
@@ -123,6 +123,11 @@ impl Node {
     }
 
     pub fn images(&self) -> images::Store {
+        self.local.images.store().clone()
+    }
+
+    /// Returns the access to images of other nodes and of registries.
+    pub fn fetcher(&self) -> distribution::Fetcher {
         self.local.images.clone()
     }
 

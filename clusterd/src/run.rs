@@ -47,6 +47,7 @@ pub async fn run(cli: Cli) -> Result<()> {
     );
     let places = Paths::open(&cli.state_dir, &cli.run_dir)?;
     let images = images::Store::open(&places.images()).map_err(|e| anyhow::anyhow!(e.full()))?;
+    let fetcher = distribution::Fetcher::new(images.clone(), cli.registries.options());
     let runtime = runtime::Runtime::new(runtime::RuntimeConfig::new(
         places.run.join("containers"),
         shim(),
@@ -60,11 +61,12 @@ pub async fn run(cli: Cli) -> Result<()> {
     let docker = Arc::new(docker_api::Api {
         engine: engine::Engine::default(),
         images: images.clone(),
+        fetcher: fetcher.clone(),
         daemon: docker_socket::daemon_channel(&socket),
         hostname: hostname.clone(),
         state_dir: places.state.clone(),
     });
-    let node = Arc::new(Node::new(cli, places, problems, hostname, images, runtime));
+    let node = Arc::new(Node::new(cli, places, problems, hostname, fetcher, runtime));
     let listener = listen::bind_unix(&socket).await?;
     let stop = CancellationToken::new();
     // Calls wait until the membership has started. Before, "belongs to no cluster" would be wrong.

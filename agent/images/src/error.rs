@@ -133,8 +133,8 @@ pub enum Error {
     },
     /// The registry requires other credentials.
     #[error(
-        "registry {registry} refused image `{name}`: {reason}; check that the image exists there, or give \
-         the credentials of an account that may pull it"
+        "registry {registry} refused image `{name}`: {reason}; check the name, or enter \
+         other credentials with `clusterctl login {registry}`"
     )]
     Unauthorized {
         /// Name of the image, from the user.
@@ -167,6 +167,26 @@ pub enum Error {
         /// Host and port of the registry.
         registry: String,
         /// Reason given by the registry.
+        reason: String,
+    },
+    /// A login or a search failed.
+    #[error("cannot {action} registry {registry}: {reason}")]
+    RegistryCall {
+        /// Failed action as a verb.
+        action: &'static str,
+        /// Host and port of the registry.
+        registry: String,
+        /// Cause of the failure, with the cure.
+        reason: String,
+        /// True if the registry refused the credentials.
+        is_denied: bool,
+    },
+    /// Another node failed to send an image.
+    #[error("cannot copy the image from node {node}: {reason}")]
+    Peer {
+        /// Host name of the node.
+        node: String,
+        /// Cause of the failure.
         reason: String,
     },
     /// The image doesn't define the user or group.

@@ -4,14 +4,15 @@
 //! digests match: sizes are limited, paths stay inside their folder, and a refused image leaves nothing behind. A
 //! container's root file system is the image's layers below a writable one ([`mount_rootfs`]).
 //!
-//! The store's methods block, so call them on a blocking thread. Only `pull` is async. Needs root and Linux 5.6.
+//! The store's methods block, so call them on a blocking thread. Transfers are async. Needs root and Linux 5.6.
 //!
 //! Modules, each importing only from those below it:
 //!
 //! | module | job |
 //! | --- | --- |
 //! | `load`, `pull`, `rootfs` | images in, from archives and registries; containers' root file systems |
-//! | `save` | images out, to archives |
+//! | `save`, `push` | images out, to archives and registries |
+//! | `registry` | requests to registries: certificates, authentication, retries |
 //! | `store` | the images of this node: index, layers, garbage collection |
 //! | `pack`, `unpack` | a layer's tar from and to a folder for overlayfs |
 //! | `recipe` | the bytes of a layer's tar that its folder lacks |
@@ -21,6 +22,7 @@
 //! | `error`, `fault`, `digest` | errors, and the digests in them |
 
 mod archive;
+mod blocking;
 mod digest;
 mod documents;
 mod error;
@@ -30,8 +32,10 @@ mod load;
 mod pack;
 mod progress;
 mod pull;
+mod push;
 mod recipe;
 mod reference;
+mod registry;
 mod root_dir;
 mod rootfs;
 mod save;
@@ -46,8 +50,10 @@ pub use fault::Fault;
 pub use limits::Limits;
 pub use load::LoadOptions;
 pub use progress::{Phase, Progress, ProgressFn, no_progress};
-pub use pull::{Auth, PullOptions};
+pub use pull::{Chunks, LayerSource, RemoteImage};
+pub use push::Pushed;
 pub use reference::Reference;
+pub use registry::{Auth, Mirror, PullOptions, login, search};
 pub use rootfs::{
     TargetKind, User, create_dir_in, create_mount_target, mount_rootfs, resolve_groups,
     resolve_user, unmount_rootfs,
@@ -55,5 +61,5 @@ pub use rootfs::{
 pub use save::Archive;
 pub use store::{
     CacheLimit, Exported, ExportedLayer, Hold, Image, ImageInfo, LayerRecord, Pruned, Removed,
-    Store,
+    Store, TagOrigin,
 };

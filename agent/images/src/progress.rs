@@ -1,4 +1,4 @@
-//! Progress reports of loads and pulls.
+//! Progress reports of loads, pulls and pushes.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -17,6 +17,14 @@ pub enum Phase {
     Unpacking,
     /// The layer is in the store.
     Done,
+    /// The layer is being compressed for a push.
+    Compressing,
+    /// The layer is being uploaded.
+    Uploading,
+    /// The registry has received the layer.
+    Uploaded,
+    /// The registry had the layer before.
+    Present,
 }
 
 /// Progress report on one object.

@@ -8,7 +8,7 @@ use super::task_network::{self, OWNER_LABEL};
 use crate::container::devices::{self, DeviceNode};
 use crate::container::etc_files::{self, EtcFiles};
 use crate::container::{self, BindMount, ContainerError, ContainerInput, NodeSupport, TmpfsMount};
-use crate::image_pull::ImageError;
+use crate::image_pull::{ImageError, image_for};
 use crate::node_context::NodeContext;
 use crate::overlay_view::ViewError;
 use crate::payloads::PayloadMap;
@@ -74,7 +74,7 @@ pub(super) async fn prepare(
     let spec = &assigned.template.container;
     let hostname = container::hostname(&assigned.task, &assigned.template, &node.hostname);
     let image = tokio::select! {
-        image = node.images.get(spec) => image?,
+        image = image_for(&node.images, spec, assigned.task.id) => image?,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),
     };
     let payloads = tokio::select! {

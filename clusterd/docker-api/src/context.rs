@@ -1,5 +1,6 @@
 //! Parts of the node that the endpoints use.
 
+use crate::protocol::credentials;
 use api::proto::{control_client::ControlClient, daemon_client::DaemonClient};
 use std::path::PathBuf;
 use tonic::transport::Channel;
@@ -11,6 +12,7 @@ const MESSAGE_LIMIT: usize = 64 << 20;
 pub struct Api {
     pub engine: engine::Engine,
     pub images: images::Store,
+    pub fetcher: distribution::Fetcher,
     /// Channel to clusterd's own socket.
     pub daemon: Channel,
     pub hostname: String,
@@ -18,6 +20,26 @@ pub struct Api {
 }
 
 impl Api {
+    /// Returns an image of this node, or else of another node or its registry. `renew` pulls it in any case.
+    /// `registry_config` is the header `X-Registry-Config`, or empty.
+    pub(crate) async fn image(
+        &self,
+        name: &str,
+        registry_config: &str,
+        renew: bool,
+        progress: &images::ProgressFn,
+    ) -> distribution::Result<images::Image> {
+        let auth = credentials::for_image(registry_config, name)
+            .map(distribution::auth_of)
+            .unwrap_or_default();
+        if renew {
+            self.fetcher
+                .pull(&name.parse()?, &auth, self.fetcher.options(), progress)
+                .await?;
+        }
+        self.fetcher.get(name, &auth, progress).await
+    }
+
     /// Returns a client for the cluster, with the rights of this node.
     pub(crate) fn control(&self) -> ControlClient<Channel> {
         ControlClient::new(self.daemon.clone()).max_decoding_message_size(MESSAGE_LIMIT)

@@ -5,9 +5,7 @@ use api::proto::{
     Image, ImageProgress, ListImagesReply, LoadImageInput, PullImageRequest, RemoveImageReply,
     RemoveImageRequest,
 };
-use images::{
-    Auth, ImageInfo, LoadOptions, Phase, Progress, ProgressFn, PullOptions, Reference, Store,
-};
+use images::{Auth, ImageInfo, LoadOptions, Phase, Progress, ProgressFn, Reference, Store};
 use std::io::{self, Read};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -72,7 +70,8 @@ fn reporter(reports: &Reports) -> ProgressFn {
             Phase::Reading => "reading",
             Phase::Downloading => "downloading",
             Phase::Unpacking => "unpacking",
-            Phase::Done => "done:",
+            Phase::Compressing | Phase::Uploading => "pushing",
+            Phase::Done | Phase::Uploaded | Phase::Present => "done:",
         };
         let report = ImageProgress {
             message: format!("{doing} {}", progress.object),
@@ -178,7 +177,7 @@ async fn pass(
 
 /// Pulls an image.
 pub fn pull(
-    store: Store,
+    fetcher: distribution::Fetcher,
     request: PullImageRequest,
 ) -> Result<ReceiverStream<Result<ImageProgress, Status>>, Status> {
     let reference: Reference = request
@@ -190,7 +189,7 @@ pub fn pull(
         (_, token) if !token.is_empty() => Auth::Bearer(token),
         _ => Auth::Anonymous,
     };
-    let mut options = PullOptions::default();
+    let mut options = fetcher.options().clone();
     if request.plain_http {
         options
             .insecure_registries
@@ -200,7 +199,7 @@ pub fn pull(
     tokio::spawn(async move {
         let progress = reporter(&reports);
         let outcome = tokio::select! {
-            outcome = store.pull(&reference, &auth, &options, &progress) => outcome,
+            outcome = fetcher.store().pull(&reference, &auth, &options, &progress) => outcome,
             // Ctrl-C in clusterctl ends the download.
             () = reports.closed() => return,
         };

@@ -167,7 +167,7 @@ impl daemon_server::Daemon for Daemon {
         request: Request<PullImageRequest>,
     ) -> Result<Response<Self::PullImageStream>, Status> {
         self.0.check_unlocked()?;
-        images::pull(self.0.images(), request.into_inner()).map(Response::new)
+        images::pull(self.0.fetcher(), request.into_inner()).map(Response::new)
     }
 
     async fn list_images(

@@ -19,6 +19,26 @@ pub struct Platform {
 }
 
 impl Platform {
+    /// Reads `linux/arm/v7`, `linux/x86_64`, or one of the first two parts alone.
+    pub fn named(text: &str) -> Self {
+        let mut parts = text.split('/');
+        let (os, architecture) = match (parts.next(), parts.next()) {
+            (Some(os), Some(architecture)) => (os, architecture),
+            (Some("linux"), None) => return Self::host(),
+            _ => ("linux", text),
+        };
+        let architecture = match architecture {
+            "x86_64" | "x86-64" => "amd64",
+            "aarch64" => "arm64",
+            other => other,
+        };
+        Self {
+            os: os.to_owned(),
+            architecture: architecture.to_owned(),
+            variant: parts.next().map(String::from),
+        }
+    }
+
     /// Returns the platform of this machine.
     pub fn host() -> Self {
         let architecture = match std::env::consts::ARCH {

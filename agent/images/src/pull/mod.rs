@@ -1,4 +1,4 @@
-//! Pulls images from registries.
+//! Pulls images from registries and from other nodes.
 //!
 //! A few layers are downloaded at a time. They are unpacked in order while later ones are still being downloaded.
 //! Each layer stays locked from its download until it is unpacked, so that a concurrent pull waits and then finds the
@@ -7,8 +7,9 @@
 //! Cancel safety: dropping the future stops the downloads. A layer that is being unpacked continues on its blocking
 //! thread, and garbage collection removes it afterwards, because no image refers to it.
 
-mod options;
-mod registry;
+mod download;
+mod remote;
+mod source;
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -20,29 +21,42 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_blocking;
 
-use crate::digest::{Digest, Hasher};
-use crate::documents::{
-    INDEX_DEPTH_MAX, Index, ParsedImage, ParsedLayer, Platform, is_index, parse, parse_image,
-    parse_manifest, select,
-};
+use crate::blocking::blocking;
+use crate::digest::{Digest, Hasher, ImageId};
+use crate::documents::{ParsedImage, parse_image, parse_manifest};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
-use crate::limits::{Budget, within};
+use crate::limits::{Budget, Limits, within};
 use crate::progress::{Counter, Phase, ProgressFn};
 use crate::reference::Reference;
+use crate::registry::{Auth, PullOptions};
 use crate::store::{
     ImageInfo, ImageRecord, Ingest, LayerGuard, LayerJob, LayerRecord, Store, TempDir, seconds,
 };
-use registry::Registry;
+use download::Download;
 
-pub use options::{Auth, PullOptions};
+pub use remote::RemoteImage;
+pub use source::{Chunks, LayerSource};
 
 /// Maximum number of downloads at a time, the same as Docker's default.
 const DOWNLOADS_MAX: usize = 3;
 /// Maximum number of chunks of a download that wait to be written to disk.
 const CHUNKS_MAX: usize = 32;
+
+/// Image whose documents are verified, and whose layers are still to come.
+struct Incoming {
+    /// Name for messages.
+    name: String,
+    manifest: Vec<u8>,
+    config: Vec<u8>,
+    list_digests: BTreeSet<Digest>,
+    tag: Option<Reference>,
+    limits: Limits,
+}
+
+/// Returns the sources of the layer with this number, in the order in which they are tried.
+type Sources<'a> = dyn Fn(usize) -> Vec<&'a dyn LayerSource> + Sync + 'a;
 
 /// Downloaded layer with its lock.
 struct Fetched {
@@ -79,13 +93,101 @@ impl Store {
         {
             return Ok(info);
         }
+        self.pull_found(RemoteImage::find(reference, auth, options).await?, progress)
+            .await
+    }
+
+    /// Does the same as [`pull`](Self::pull) for an image that was looked up before.
+    pub async fn pull_found(
+        &self,
+        remote: RemoteImage,
+        progress: &ProgressFn,
+    ) -> Result<ImageInfo> {
+        let RemoteImage {
+            id,
+            digest,
+            reference,
+            servers,
+            ..
+        } = remote;
+        let incoming = Incoming {
+            name: reference.familiar(),
+            manifest: remote.manifest,
+            config: remote.config,
+            list_digests: remote.lists,
+            // A name with a digest moves no tag.
+            tag: reference.digest().is_none().then(|| reference.clone()),
+            limits: remote.limits,
+        };
+        let sources: Vec<_> = servers
+            .iter()
+            .map(|server| server as &dyn LayerSource)
+            .collect();
+        self.take_in(incoming, &|_| sources.clone(), progress)
+            .await?;
+        let store = self.clone();
+        blocking(move || {
+            store.note_digest(id, &reference, digest)?;
+            store.describe(&id.to_string())
+        })
+        .await
+    }
+
+    /// Adds the image `id` without a name, and spreads its layers over the sources. Verifies everything against `id`.
+    pub async fn receive(
+        &self,
+        id: ImageId,
+        manifest: Vec<u8>,
+        config: Vec<u8>,
+        sources: &[&dyn LayerSource],
+        progress: &ProgressFn,
+    ) -> Result<ImageInfo> {
+        let name = format!("image {}", id.short());
+        remote::verify(&name, &config, id)?;
+        // Otherwise the image could be found by the digest of another image's manifest.
+        remote::verify(
+            &name,
+            &config,
+            parse_manifest(&name, &manifest)?.config.digest(&name)?,
+        )?;
+        let incoming = Incoming {
+            name,
+            manifest,
+            config,
+            list_digests: BTreeSet::new(),
+            tag: None,
+            limits: Limits::default(),
+        };
+        let rotated = |at| {
+            sources
+                .iter()
+                .copied()
+                .cycle()
+                .skip(at)
+                .take(sources.len())
+                .collect()
+        };
+        self.take_in(incoming, &rotated, progress).await
+    }
+
+    async fn take_in(
+        &self,
+        incoming: Incoming,
+        sources: &Sources<'_>,
+        progress: &ProgressFn,
+    ) -> Result<ImageInfo> {
+        let Incoming {
+            name,
+            manifest,
+            config,
+            list_digests,
+            tag,
+            limits,
+        } = incoming;
         let ingest = self.inner.ingest();
-        let registry = Registry::connect(reference, auth, options).await?;
-        let (manifest, manifest_digest, list_digests) =
-            manifest_for_host(&registry, reference).await?;
-        let object = format!("{}: manifest {manifest_digest}", registry.name());
+        let manifest_digest = Digest::of(&manifest);
+        let object = format!("{name}: manifest {manifest_digest}");
         let parsed = parse_manifest(&object, &manifest)?;
-        let config = registry.config(&parsed.config).await?;
         let doc = parse_image(&object, manifest_digest, &parsed, &config)?;
         let transported = doc
             .layers
@@ -94,7 +196,7 @@ impl Store {
         within(
             "size of all layers in bytes",
             transported,
-            options.limits.unpacked_bytes_max,
+            limits.unpacked_bytes_max,
         )
         .map_err(|fault| Error::invalid(&object, fault))?;
         let (done, all_done) = oneshot::channel();
@@ -102,23 +204,17 @@ impl Store {
             temp: ingest.inner.temp_dir()?,
             ingest,
             doc,
-            budget: Budget::new(options.limits),
+            budget: Budget::new(limits),
             progress: progress.clone(),
-            name: registry.name().to_owned(),
+            name: name.clone(),
             _done: done,
         });
-        let result = match layers(&registry, &shared).await {
+        let result = match layers(sources, &shared).await {
             Ok(layers) => {
                 let record = ImageRecord {
                     manifest: manifest_digest,
                     list_digests,
-                    // A name with a digest moves no tag.
-                    references: reference
-                        .digest()
-                        .is_none()
-                        .then(|| reference.clone())
-                        .into_iter()
-                        .collect(),
+                    references: tag.into_iter().collect(),
                     created: shared.doc.created.clone(),
                     layers,
                     pulled: true,
@@ -143,39 +239,14 @@ impl Store {
         .await?;
         let _ = all_done.await;
         result?.pop().ok_or_else(|| Error::NotFound {
-            name: reference.familiar(),
-            looked_for: reference.to_string(),
+            name,
+            looked_for: manifest_digest.to_string(),
         })
     }
 }
 
-/// Returns the manifest for this machine, its digest, and the digests of the indexes that lead to it.
-async fn manifest_for_host(
-    registry: &Registry,
-    reference: &Reference,
-) -> Result<(Vec<u8>, Digest, BTreeSet<Digest>)> {
-    let mut lists = BTreeSet::new();
-    let (mut bytes, mut digest) = registry.manifest(reference.digest()).await?;
-    loop {
-        let object = format!("{}: manifest {digest}", registry.name());
-        if !is_index(&bytes) {
-            return Ok((bytes, digest, lists));
-        }
-        lists.insert(digest);
-        if lists.len() > INDEX_DEPTH_MAX {
-            return Err(Error::invalid(
-                object,
-                Fault::Malformed("its indexes are nested too deeply".to_owned()),
-            ));
-        }
-        let index: Index = parse(&object, &bytes)?;
-        let entry = select(&object, &index, &Platform::host())?;
-        (bytes, digest) = registry.manifest(Some(entry.digest(&object)?)).await?;
-    }
-}
-
 /// Downloads and unpacks all layers.
-async fn layers(registry: &Registry, shared: &Arc<Shared>) -> Result<Vec<LayerRecord>> {
+async fn layers(sources: &Sources<'_>, shared: &Arc<Shared>) -> Result<Vec<LayerRecord>> {
     let (senders, receivers): (Vec<_>, Vec<_>) = shared
         .doc
         .layers
@@ -185,7 +256,7 @@ async fn layers(registry: &Registry, shared: &Arc<Shared>) -> Result<Vec<LayerRe
     let fetches: Vec<_> = senders
         .into_iter()
         .enumerate()
-        .map(|(at, sender)| fetch_and_send(registry, shared, at, sender))
+        .map(|(at, sender)| fetch_and_send(sources, shared, at, sender))
         .collect();
     // Starts in the order of the layers, so that no lock waits for a later layer's.
     let downloads = stream::iter(fetches)
@@ -208,17 +279,17 @@ async fn layers(registry: &Registry, shared: &Arc<Shared>) -> Result<Vec<LayerRe
 }
 
 async fn fetch_and_send(
-    registry: &Registry,
+    sources: &Sources<'_>,
     shared: &Arc<Shared>,
     at: usize,
     sender: oneshot::Sender<Fetched>,
 ) -> Result<()> {
     // Sending fails after unpacking has failed. That error is the one to return.
-    let _ = sender.send(fetch(registry, shared, at).await?);
+    let _ = sender.send(fetch(sources, shared, at).await?);
     Ok(())
 }
 
-async fn fetch(registry: &Registry, shared: &Arc<Shared>, at: usize) -> Result<Fetched> {
+async fn fetch(sources: &Sources<'_>, shared: &Arc<Shared>, at: usize) -> Result<Fetched> {
     let layer = &shared.doc.layers[at];
     let inner = &shared.ingest.inner;
     let guard = inner.layer_locks.lock(layer.chain_id).await;
@@ -226,7 +297,7 @@ async fn fetch(registry: &Registry, shared: &Arc<Shared>, at: usize) -> Result<F
         return Ok(Fetched { guard, blob: None });
     }
     let path = shared.temp.path().join(at.to_string());
-    download(registry, shared, layer, &path).await?;
+    download(sources, shared, at, &path).await?;
     Ok(Fetched {
         guard,
         blob: Some(path),
@@ -261,14 +332,14 @@ fn unpack_fetched(shared: &Shared, at: usize, fetched: Fetched) -> Result<LayerR
 
 /// Downloads a blob to a file and checks its size and digest. A blocking thread writes and hashes the data.
 async fn download(
-    registry: &Registry,
+    sources: &Sources<'_>,
     shared: &Arc<Shared>,
-    layer: &ParsedLayer,
+    at: usize,
     path: &Path,
 ) -> Result<()> {
-    let object = format!("{}: layer {}", registry.name(), layer.blob);
-    let mut stream = registry.blob(&layer.blob).await?.stream;
-    let mut counter = Counter::new(
+    let layer = &shared.doc.layers[at];
+    let object = format!("{}: layer {}", shared.name, layer.blob);
+    let counter = Counter::new(
         &shared.progress,
         layer.diff_id.short(),
         Phase::Downloading,
@@ -281,36 +352,20 @@ async fn download(
         drop(held);
         written
     });
-    let reading = async {
-        // Moved into this block, so that the channel closes when reading ends for any reason.
-        let sender = sender;
-        let mut left = layer.size;
-        while let Some(chunk) = stream
-            .try_next()
-            .await
-            .map_err(|error| registry.broken(error, &object))?
-        {
-            let n = chunk.len() as u64;
-            left = left.checked_sub(n).ok_or_else(|| {
-                Error::invalid(
-                    &object,
-                    Fault::TooLarge {
-                        quantity: "layer in bytes",
-                        limit: layer.size,
-                    },
-                )
-            })?;
-            counter.add(n);
-            if sender.send(chunk).await.is_err() {
-                // Writing failed and returns its own error.
-                break;
-            }
-        }
-        Ok(())
+    let download = Download {
+        object: &object,
+        layer,
+        counter,
+        output: sender,
+        offset: 0,
     };
+    let reading = download.run(sources(at));
     let (read, written) = futures_util::join!(reading, writing);
     read?;
     let (bytes, digest) = written?;
+    if digest != layer.blob {
+        return Err(Error::wrong_digest(object, layer.blob, digest));
+    }
     if bytes != layer.size {
         return Err(Error::invalid(
             object,
@@ -319,9 +374,6 @@ async fn download(
                 actual: bytes,
             },
         ));
-    }
-    if digest != layer.blob {
-        return Err(Error::wrong_digest(object, layer.blob, digest));
     }
     Ok(())
 }
@@ -336,20 +388,4 @@ fn write(mut chunks: mpsc::Receiver<Bytes>, path: &Path) -> Result<(u64, Digest)
         bytes += chunk.len() as u64;
     }
     Ok((bytes, hasher.finish()))
-}
-
-/// Runs `work` on a blocking thread. Continues a panic on the calling task.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    match spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) => match error.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime is shutting down.
-            Err(error) => Err(Error::io("finish", Path::new("pull"))(
-                std::io::Error::other(error),
-            )),
-        },
-    }
 }

@@ -141,7 +141,10 @@ impl Store {
                 reason: "a new name can't have a digest".to_owned(),
             });
         }
-        if self.describe(name)?.references.contains(new) {
+        let image = self.describe(name)?;
+        if image.references.contains(new) {
+            self.inner
+                .change_in_memory(|index| index.renew(image.id, new));
             return Ok(());
         }
         self.inner.sync_and_change(|index| {

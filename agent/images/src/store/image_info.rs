@@ -24,10 +24,8 @@ pub struct ImageInfo {
     pub layers: usize,
     /// True if the image came from a registry.
     pub pulled: bool,
-    /// Names by which the image was pulled or can be pulled again.
-    pub pulled_as: Vec<Reference>,
-    /// Digests of the indexes and of other manifests that led to the image.
-    pub other_digests: Vec<Digest>,
+    /// Names under which the image was pulled or pushed, with its digest in their registries.
+    pub published: Vec<(Reference, Digest)>,
     /// Layers, lowest first.
     pub rootfs: Vec<LayerRecord>,
     /// Image from which this node built or committed the image.
@@ -49,6 +47,13 @@ pub struct Image {
 
 impl ImageInfo {
     pub(super) fn new(id: ImageId, record: &ImageRecord, index: &Index) -> Self {
+        let digest_of = |name| match index.origins.get(name) {
+            Some(origin) => origin.digest,
+            // An earlier release has stored the name.
+            None => record
+                .pulled
+                .then(|| *record.list_digests.first().unwrap_or(&record.manifest)),
+        };
         Self {
             id,
             references: record.references.iter().cloned().collect(),
@@ -57,13 +62,11 @@ impl ImageInfo {
             created: record.created.clone(),
             layers: record.layers.len(),
             pulled: record.pulled,
-            pulled_as: record
+            published: record
                 .references
                 .iter()
-                .filter(|name| record.pulled && !index.local_names.contains(name))
-                .cloned()
+                .filter_map(|name| Some((name.clone(), digest_of(name)?)))
                 .collect(),
-            other_digests: record.list_digests.iter().copied().collect(),
             rootfs: record.layers.clone(),
             parent: index.parents.get(&id).copied(),
             is_build_step: record.references.is_empty()

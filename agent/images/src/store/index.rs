@@ -43,6 +43,15 @@ pub(crate) struct ImageRecord {
     pub(crate) last_used_s: u64,
 }
 
+/// Origin of a name.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TagOrigin {
+    /// Time of the pull, build, load or tag on any node, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// Digest of the image in the name's registry, if it was pulled or pushed.
+    pub digest: Option<Digest>,
+}
+
 /// All stored images, by id.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Index {
@@ -54,6 +63,8 @@ pub(crate) struct Index {
     /// Names that came from a load or tag, not from a registry.
     #[serde(default)]
     pub(super) local_names: BTreeSet<Reference>,
+    #[serde(default)]
+    pub(super) origins: BTreeMap<Reference, TagOrigin>,
     /// Images whose files may not be on disk yet. The index file leaves them out.
     #[serde(skip)]
     pub(super) unsynced: BTreeSet<ImageId>,
@@ -105,6 +116,7 @@ impl Index {
             .flat_map(|record| &record.references)
             .collect();
         self.local_names.retain(|name| names.contains(name));
+        self.origins.retain(|name, _| names.contains(name));
         self.parents
             .retain(|id, parent| self.images.contains_key(id) && self.images.contains_key(parent));
         let mut synced = self.clone();
@@ -191,6 +203,9 @@ impl Index {
 
     /// Adds an image, or merges it with its existing record. Removes its names from other images.
     pub(crate) fn add(&mut self, id: ImageId, mut record: ImageRecord) {
+        for name in &record.references {
+            self.renew(id, name);
+        }
         self.unsynced.remove(&id);
         if record.pulled {
             self.local_names
@@ -232,8 +247,18 @@ impl Index {
         self.unsynced.insert(id);
     }
 
+    /// Records that an image gets a name now. The time grows even if it came from a node whose clock is ahead.
+    pub(super) fn renew(&mut self, id: ImageId, name: &Reference) {
+        let stays = self.find_reference(name) == Some(id);
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let origin = self.origins.entry(name.clone()).or_default();
+        origin.at_ms = origin.at_ms.saturating_add(1).max(now.as_millis() as u64);
+        origin.digest = origin.digest.filter(|_| stays);
+    }
+
     /// Moves a name to an image.
     pub(super) fn tag(&mut self, id: ImageId, name: Reference) {
+        self.renew(id, &name);
         for (other, record) in &mut self.images {
             if *other == id {
                 record.references.insert(name.clone());

@@ -29,6 +29,7 @@ mod layer_locks;
 mod prune;
 mod reserve;
 mod state;
+mod tags;
 mod temp_dir;
 
 pub use export::{Exported, ExportedLayer};
@@ -36,7 +37,7 @@ pub use handle::Store;
 pub use hold::Hold;
 pub use image_info::{Image, ImageInfo};
 pub(crate) use index::{ImageRecord, seconds};
-pub use index::{LayerRecord, Removed};
+pub use index::{LayerRecord, Removed, TagOrigin};
 pub(crate) use layer::LayerJob;
 pub(crate) use layer_locks::LayerGuard;
 pub use prune::{CacheLimit, Pruned};

@@ -4,8 +4,10 @@ mod archives;
 mod inspect;
 mod list;
 mod names;
+mod registry;
 mod remove;
 mod store;
+mod transfer;
 
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result};
@@ -40,6 +42,15 @@ pub(crate) async fn route(
         ("GET", ["images", name @ .., "get"]) => archives::save(api, vec![name.join("/")]).await,
         ("POST", ["images", name @ .., "tag"]) => names::tag(api, name.join("/"), request).await,
         ("DELETE", ["images", name @ ..]) => remove::remove(api, name.join("/"), request).await,
+        ("POST", ["images", "create"]) => registry::pull(api, request).await,
+        ("POST", ["images", name @ .., "push"]) => {
+            registry::push(api, name.join("/"), request).await
+        }
+        ("GET", ["images", "search"]) => registry::search(api, request).await,
+        ("GET", ["distribution", name @ .., "json"]) => {
+            registry::inspect(api, name.join("/"), request).await
+        }
+        ("POST", ["auth"]) => registry::login(api, request).await,
         _ => Err(ApiError::no_route()),
     }
 }

@@ -50,13 +50,9 @@ pub(super) fn repo_tags(image: &ImageInfo) -> Vec<String> {
 
 /// Returns the names by which registries have exactly this image.
 pub(super) fn repo_digests(image: &ImageInfo) -> BTreeSet<String> {
-    let digest = image
-        .other_digests
-        .first()
-        .unwrap_or(&image.manifest_digest);
     image
-        .pulled_as
+        .published
         .iter()
-        .map(|name| format!("{}@{digest}", repository(&name.familiar())))
+        .map(|(name, digest)| format!("{}@{digest}", repository(&name.familiar())))
         .collect()
 }

@@ -1,5 +1,6 @@
 //! Conventions of the Docker Engine API that all sections share.
 
+pub(crate) mod credentials;
 mod error;
 mod filters;
 mod request;

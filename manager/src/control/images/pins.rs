@@ -81,7 +81,8 @@ impl Pins {
         let demanded = in_registry.filter(|_| container.pull_policy == PullPolicy::Always);
         let found = demanded.or(on_nodes).or(in_registry);
         match before {
-            Before::Nothing => found,
+            // Nodes can't exchange the images that an earlier release has stored.
+            Before::Nothing => found.filter(|found| found.tagged_ms > 0),
             Before::Pinned(old) => {
                 // An older image stays out, also while the node with the newest one is down.
                 let replaces = |new: &&PinnedImage| {

@@ -1,0 +1,133 @@
+//! Serves this node's images to the cluster.
+
+use crate::fetcher::Fetcher;
+use crate::wire::received_auth;
+use api::model::Timestamp;
+use api::proto::{
+    DescribeImageRequest, FindImagesReply, FindImagesRequest, ImageDocuments, LayerChunk,
+    PinnedImage, ReadLayerRequest, ResolveImageRequest, images_server::Images,
+};
+use images::{Digest, Reference, RemoteImage, Store};
+use std::io::{self, Read};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+const CHUNK_BYTES: usize = 512 << 10;
+/// Number of chunks that are read ahead.
+const QUEUE_LEN: usize = 2;
+
+type Reply<T> = Result<Response<T>, Status>;
+
+/// The gRPC service.
+pub struct ImageService(pub Fetcher);
+
+#[tonic::async_trait]
+impl Images for ImageService {
+    type ReadLayerStream = ReceiverStream<Result<LayerChunk, Status>>;
+
+    async fn find(&self, request: Request<FindImagesRequest>) -> Reply<FindImagesReply> {
+        let names = request.into_inner().names.into_iter();
+        let found = self.0.with_store(|store| {
+            Ok(names
+                .filter_map(|name| find(store, &name).map(|image| (name, image)))
+                .collect())
+        });
+        Ok(Response::new(FindImagesReply {
+            images: found.await.map_err(failed)?,
+        }))
+    }
+
+    async fn resolve(&self, request: Request<ResolveImageRequest>) -> Reply<PinnedImage> {
+        let ResolveImageRequest { name, auth } = request.into_inner();
+        let name = name.parse().map_err(failed)?;
+        let image = RemoteImage::find(&name, &received_auth(auth), self.0.options())
+            .await
+            .map_err(failed)?;
+        Ok(Response::new(PinnedImage {
+            id: image.id.to_string(),
+            digest: Some(image.digest.to_string()),
+            architecture: image.platform.architecture,
+            tagged_ms: rpc::now().since_ms(Timestamp(0)),
+        }))
+    }
+
+    async fn describe(&self, request: Request<DescribeImageRequest>) -> Reply<ImageDocuments> {
+        let id = request.get_ref().id.parse().map_err(failed)?;
+        let image = self
+            .0
+            .with_store(move |store| store.export(id))
+            .await
+            .map_err(failed)?;
+        Ok(Response::new(ImageDocuments {
+            manifest: image.manifest.into(),
+            config: image.config.into(),
+        }))
+    }
+
+    async fn read_layer(&self, request: Request<ReadLayerRequest>) -> Reply<Self::ReadLayerStream> {
+        let ReadLayerRequest { digest, offset } = request.into_inner();
+        let digest: Digest = digest.parse().map_err(failed)?;
+        let layer = self
+            .0
+            .with_store(move |store| store.open_blob(&digest))
+            .await
+            .map_err(failed)?;
+        let layer =
+            layer.ok_or_else(|| Status::not_found(format!("layer {digest} was removed")))?;
+        let (sender, chunks) = mpsc::channel(QUEUE_LEN);
+        tokio::spawn(async move {
+            if let Err(error) = send(layer, offset, &sender).await {
+                // Fails if the caller has disconnected.
+                let _ = sender.send(Err(failed(error))).await;
+            }
+        });
+        Ok(Response::new(ReceiverStream::new(chunks)))
+    }
+}
+
+/// Sends a layer without its first bytes. A slow receiver occupies no thread.
+async fn send(
+    mut layer: Box<dyn Read + Send>,
+    mut skip: u64,
+    sender: &mpsc::Sender<Result<LayerChunk, Status>>,
+) -> io::Result<()> {
+    while let Ok(slot) = sender.reserve().await {
+        let (rest, data) = tokio::task::spawn_blocking(move || {
+            io::copy(&mut layer.by_ref().take(skip), &mut io::sink())?;
+            let mut data = Vec::with_capacity(CHUNK_BYTES);
+            layer
+                .by_ref()
+                .take(CHUNK_BYTES as u64)
+                .read_to_end(&mut data)?;
+            io::Result::Ok((layer, data))
+        })
+        .await??;
+        if data.is_empty() {
+            break;
+        }
+        slot.send(Ok(LayerChunk { data: data.into() }));
+        (layer, skip) = (rest, 0);
+    }
+    Ok(())
+}
+
+fn find(store: &Store, name: &str) -> Option<PinnedImage> {
+    let image = store.resolve(name).ok()??;
+    let name = name.parse::<Reference>().ok();
+    let origin = name
+        .as_ref()
+        .map(|name| store.tag_origin(name))
+        .unwrap_or_default();
+    let digest = origin.digest.or_else(|| name?.digest());
+    Some(PinnedImage {
+        id: image.id.to_string(),
+        digest: digest.map(String::from),
+        architecture: image.config.platform.architecture,
+        tagged_ms: origin.at_ms,
+    })
+}
+
+fn failed(error: impl ToString) -> Status {
+    Status::failed_precondition(error.to_string())
+}

@@ -1,0 +1,53 @@
+//! Age and origin of names, by which a cluster finds the newest image of a name.
+
+use super::handle::Store;
+use super::index::TagOrigin;
+use crate::digest::{Digest, ImageId};
+use crate::error::Result;
+use crate::reference::Reference;
+
+impl Store {
+    /// Returns the origin of a name, which is empty if an earlier release stored the name.
+    pub fn tag_origin(&self, name: &Reference) -> TagOrigin {
+        self.inner
+            .read(|index| index.origins.get(name).copied())
+            .unwrap_or_default()
+    }
+
+    /// Gives an image the name that it has elsewhere in the cluster, unless this node has set that name later.
+    pub fn adopt_tag(&self, id: ImageId, name: &Reference, origin: TagOrigin) -> Result<()> {
+        self.inner.sync_and_change(|index| {
+            let Some(record) = index.images.get_mut(&id) else {
+                return Ok(());
+            };
+            record
+                .list_digests
+                .extend(origin.digest.filter(|digest| *digest != record.manifest));
+            let is_newer = index
+                .origins
+                .get(name)
+                .is_none_or(|own| own.at_ms <= origin.at_ms);
+            if name.digest().is_none() && is_newer {
+                index.tag(id, name.clone());
+                index.local_names.remove(name);
+                index.origins.insert(name.clone(), origin);
+            }
+            Ok(())
+        })
+    }
+
+    /// Records the digest under which the registry of `name` has the image.
+    pub(crate) fn note_digest(&self, id: ImageId, name: &Reference, digest: Digest) -> Result<()> {
+        self.inner.change(|index| {
+            if let Some(record) = index.images.get_mut(&id) {
+                if record.manifest != digest {
+                    record.list_digests.insert(digest);
+                }
+                if record.references.contains(name) {
+                    index.origins.entry(name.clone()).or_default().digest = Some(digest);
+                }
+            }
+            Ok(())
+        })
+    }
+}

@@ -47,6 +47,14 @@ pub struct Cli {
     pub advertise_addr: Option<Ipv4Addr>,
     #[command(flatten)]
     pub registries: RegistryArgs,
+    /// Disk space for unused images that have no name or can be pulled again, in GB
+    #[arg(
+        long,
+        value_name = "GB",
+        default_value_t = 10,
+        env = "CLUSTERD_IMAGE_CACHE_GB"
+    )]
+    pub image_cache_gb: u32,
     /// Log level: error, warn, info, debug, trace, or one per module, as in RUST_LOG
     #[arg(
         long,

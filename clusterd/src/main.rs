@@ -13,6 +13,7 @@ mod disconnected_agent;
 mod docker_socket;
 mod identity;
 mod identity_reconciler;
+mod image_collector;
 mod init_options;
 mod join;
 mod key_store;

@@ -4,6 +4,7 @@ use crate::checks;
 use crate::cli::Cli;
 use crate::daemon::Daemon;
 use crate::docker_socket;
+use crate::image_collector;
 use crate::listen;
 use crate::node::Node;
 use crate::paths::Paths;
@@ -45,6 +46,7 @@ pub async fn run(cli: Cli) -> Result<()> {
         signal(SignalKind::terminate())?,
         signal(SignalKind::interrupt())?,
     );
+    let image_cache_gb = cli.image_cache_gb;
     let places = Paths::open(&cli.state_dir, &cli.run_dir)?;
     let images = images::Store::open(&places.images()).map_err(|e| anyhow::anyhow!(e.full()))?;
     let fetcher = distribution::Fetcher::new(images.clone(), cli.registries.options());
@@ -69,6 +71,12 @@ pub async fn run(cli: Cli) -> Result<()> {
     let node = Arc::new(Node::new(cli, places, problems, hostname, fetcher, runtime));
     let listener = listen::bind_unix(&socket).await?;
     let stop = CancellationToken::new();
+    tokio::spawn(image_collector::run(
+        docker.images.clone(),
+        docker.engine.clone(),
+        image_cache_gb,
+        stop.clone(),
+    ));
     // Calls wait until the membership has started. Before, "belongs to no cluster" would be wrong.
     let (begin, begun) = oneshot::channel();
     let server = tokio::spawn(serve_socket(node.clone(), listener, begun, stop.clone()));

@@ -104,6 +104,11 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::UnlockKey(args) => unlock_key::run(&client, args).await?,
         Command::Exec(args) => return exec::run(&client, args).await,
         Command::Image(args) => image::run(&client, args).await?,
+        Command::Images(args) => image::ls::run(&client, args).await?,
+        Command::Tag(args) => image::tag::run(&client, args).await?,
+        Command::Rmi(args) => image::rm::run(&client, args).await?,
+        Command::Save(args) => image::save::run(&client, args).await?,
+        Command::Load(args) => image::load::run(&client, args).await?,
         Command::Events(args) => events::run(&client, args).await?,
         Command::Restore(args) => restore::run(&client, args).await?,
         Command::Backup(_) | Command::Completions(_) | Command::Man(_) => {}

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::{
-    NODES, System, Task, figure::Figure, loss, memory, net, ports, resolve, scale, services,
+    NODES, System, Task, docker, figure::Figure, images, loss, memory, net, ports, resolve, scale,
+    services,
 };
 use crate::wait_for;
 
 /// Measurements of both systems, in this order.
-pub const ROWS: [&str; 10] = [
+pub const ROWS: [&str; 12] = [
     "deploy-overlay-30",
     "deploy-overlay-100",
     "remove-100",
@@ -18,6 +19,8 @@ pub const ROWS: [&str; 10] = [
     "memory",
     "throughput",
     "name-resolves",
+    "docker",
+    "images",
     "worker-loss",
     "writes",
     // Must be the last: not every system recovers completely.
@@ -121,6 +124,12 @@ pub fn measure(
             "ms",
             &name_resolves(system)?,
         ))?;
+    }
+    if rows.contains(&"docker") {
+        docker::measure(system, &mut found)?;
+    }
+    if rows.contains(&"images") {
+        images::measure(system, &mut found)?;
     }
     if rows.contains(&"worker-loss") {
         found(Figure::of(

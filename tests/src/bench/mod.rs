@@ -3,8 +3,10 @@
 //! Both systems run the same image with the same command, receive requests over their own API, and are measured one
 //! after the other in the same run: figures of different runs or machines are hardly comparable.
 
+pub mod docker;
 pub mod figure;
 pub mod http;
+pub mod images;
 pub mod load;
 pub mod loss;
 pub mod measure;
@@ -19,7 +21,7 @@ pub mod swarm;
 pub mod tunnel;
 pub mod writes;
 
-use std::net::Ipv4Addr;
+use std::{net::Ipv4Addr, path::PathBuf};
 
 use anyhow::{Context, Result};
 
@@ -56,6 +58,8 @@ pub trait System {
     fn name(&self) -> &'static str;
     /// Returns the system's lab.
     fn lab(&self) -> &Lab;
+    /// Returns the socket of a node's Docker API.
+    fn docker_socket(&self, number: usize) -> Result<PathBuf>;
     /// Creates a service on the overlay network, optionally on one node. Returns when the request is accepted.
     fn deploy(&self, service: &str, replicas: usize, node: Option<&str>) -> Result<()>;
     /// Returns the DNS name of a service.

@@ -78,6 +78,14 @@ impl System for Ours {
         &self.lab
     }
 
+    fn docker_socket(&self, number: usize) -> Result<PathBuf> {
+        Ok(self
+            .lab
+            .node(number)
+            .socket()?
+            .with_file_name("docker.sock"))
+    }
+
     fn deploy(&self, service: &str, replicas: usize, node: Option<&str>) -> Result<()> {
         let limits = json!({"cpus": "0.5", "memory": MEMORY_LIMIT});
         let mut deploy = json!({"replicas": replicas, "resources": {"limits": limits}});

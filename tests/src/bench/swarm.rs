@@ -159,6 +159,10 @@ impl System for Swarm {
         &self.lab
     }
 
+    fn docker_socket(&self, number: usize) -> Result<PathBuf> {
+        socket(self.lab.node(number))
+    }
+
     fn deploy(&self, service: &str, replicas: usize, node: Option<&str>) -> Result<()> {
         let constraints: Vec<String> = node.iter().map(|n| format!("node.hostname=={n}")).collect();
         // Use DNS round robin: Swarm's virtual addresses need the IPVS kernel module, which some machines lack.

@@ -71,8 +71,10 @@ fn invalid_archives_and_a_full_disk_leave_no_image() {
     node.run_ok(["sh", "-c", &mount]).expect("mounted");
     node.start().expect("clusterd");
     let used = || {
-        node.run_ok(["find", images, "-type", "f", "-size", "+3k"])
-            .expect("lists")
+        node.run_ok([
+            "find", images, "-type", "f", "-size", "+3k", "!", "-name", "reserve",
+        ])
+        .expect("lists")
     };
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("archive.tar");

@@ -243,10 +243,7 @@ fn a_task_that_cant_run_shows_the_reason_and_leaves_nothing() {
             &["exec", "-it", "one_a.1", "ls"],
             &["exec -t", "not a terminal", "leave out -t"],
         ),
-        (
-            &["image", "rm", "nope"],
-            &["`nope`", "clusterctl image load"],
-        ),
+        (&["image", "rm", "nope"], &["`nope`", "clusterctl image ls"]),
         (&["image", "rm", "busybox:1"], &["`busybox:1`", "in use"]),
         (
             &["leave"],

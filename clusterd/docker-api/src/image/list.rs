@@ -124,6 +124,9 @@ fn summaries(api: &Api, selection: &Selection) -> Result<Vec<Value>> {
                 "SharedSize": shared_bytes(image, &users),
                 "Labels": labels,
                 "Containers": in_use.iter().filter(|id| **id == image.id).count(),
+                // Additions to Docker's fields, for `clusterctl image ls`.
+                "ManifestDigest": image.manifest_digest,
+                "LayerCount": image.layers,
             }));
         }
     }

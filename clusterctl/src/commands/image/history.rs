@@ -1,0 +1,71 @@
+//! `clusterctl image history`
+
+use super::node::NodeArg;
+use crate::client::Client;
+use crate::output::{self, FormatArg};
+use crate::time::ago;
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+
+/// Show the steps that made an image, newest first
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  clusterctl image history --no-trunc app:1")]
+pub struct Args {
+    /// Name or id
+    image: String,
+    /// Show whole commands
+    #[arg(long)]
+    no_trunc: bool,
+    #[command(flatten)]
+    format: FormatArg,
+    #[command(flatten)]
+    node: NodeArg,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let request = args
+        .node
+        .engine(client)
+        .get(&format!("/images/{}/history", args.image));
+    let mut steps: Vec<Step> = request.send().await?.json().await?;
+    for step in &mut steps {
+        step.created_at = step.created_at.saturating_mul(1000);
+    }
+    let now = jiff::Timestamp::now();
+    let header = ["ID", "CREATED", "CREATED BY", "SIZE", "COMMENT"];
+    output::list(args.format.format, &steps, &header, |step| {
+        let mut command = step.created_by.replace(char::is_control, " ");
+        if !args.no_trunc
+            && let Some((end, _)) = command.char_indices().nth(COMMAND_CHARS)
+        {
+            command.replace_range(end.., "…");
+        }
+        vec![
+            output::short_id(step.id.trim_start_matches("sha256:")),
+            match step.created_at {
+                0 => "-".into(),
+                at => ago(at, now),
+            },
+            command,
+            output::bytes(step.size),
+            step.comment.replace(char::is_control, " "),
+        ]
+    })
+}
+
+/// Length at which a command is cut.
+const COMMAND_CHARS: usize = 60;
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all(deserialize = "PascalCase"))]
+struct Step {
+    id: String,
+    /// Received in seconds since 1970, printed in milliseconds.
+    #[serde(alias = "Created")]
+    created_at: i64,
+    created_by: String,
+    size: u64,
+    comment: String,
+}

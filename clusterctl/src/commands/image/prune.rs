@@ -1,0 +1,70 @@
+//! `clusterctl image prune`
+
+use super::node::NodeArg;
+use super::rm::print_removed;
+use crate::client::Client;
+use crate::output::{self, Format, FormatArg};
+use anyhow::{Context, Result, bail};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Remove unnamed images that no container uses
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  clusterctl image prune
+  clusterctl image prune --all --force --filter until=168h --node node2")]
+pub struct Args {
+    /// Remove unused images with names too
+    #[arg(short, long)]
+    all: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    force: bool,
+    /// Remove only matching images: until=TIME, label=KEY[=VALUE] or label!=KEY[=VALUE]
+    #[arg(long, value_name = "KEY=VALUE")]
+    filter: Vec<String>,
+    #[command(flatten)]
+    format: FormatArg,
+    #[command(flatten)]
+    node: NodeArg,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let mut filters = BTreeMap::from([("dangling", vec![if args.all { "false" } else { "true" }])]);
+    for filter in &args.filter {
+        match filter.split_once('=') {
+            Some((key @ ("until" | "label" | "label!"), value)) => {
+                filters.entry(key).or_default().push(value)
+            }
+            _ => bail!("invalid filter `{filter}`; write until=24h, label=KEY or label!=KEY"),
+        }
+    }
+    if !args.force && !confirm(args.all)? {
+        bail!("nothing was removed; answer y, or pass --force");
+    }
+    let request = args
+        .node
+        .engine(client)
+        .post("/images/prune")
+        .query("filters", json!(filters));
+    let pruned: Value = request.send().await?.json().await?;
+    if args.format.format == Format::Json {
+        return output::json(&pruned);
+    }
+    print_removed(&pruned["ImagesDeleted"])?;
+    output::line(format!(
+        "freed {}",
+        output::bytes(pruned["SpaceReclaimed"].as_u64().unwrap_or(0))
+    ))
+}
+
+fn confirm(all: bool) -> Result<bool> {
+    let kind = if all { "named and unnamed" } else { "unnamed" };
+    eprint!("Remove the {kind} images that no container uses? [y/N] ");
+    let mut answer = String::new();
+    std::io::stdin()
+        .read_line(&mut answer)
+        .context("can't read the answer from standard input")?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}

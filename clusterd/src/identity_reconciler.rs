@@ -71,6 +71,18 @@ fn need(
     Need::Nothing(due)
 }
 
+fn is_worker(standing: Option<&Standing>) -> bool {
+    standing.is_some_and(|standing| standing.role == Role::Worker.as_str())
+}
+
+/// Waits until the managers assign this node the role of a worker. Returns false if the agent stops first.
+async fn demotion(mut standing: watch::Receiver<Option<Standing>>) -> bool {
+    standing
+        .wait_for(|now| is_worker(now.as_ref()))
+        .await
+        .is_ok()
+}
+
 /// Background task of a node.
 pub struct IdentityReconciler {
     pub shared_identity: Arc<SharedIdentity>,
@@ -192,6 +204,7 @@ impl IdentityReconciler {
                 tracing::info!("asking the other managers to add this one");
                 tokio::select! {
                     joined = self.role.join(&known, JOIN_BOUND) => joined?,
+                    true = demotion(self.standing.clone()) => return Ok(Done::Changed),
                     () = stop.cancelled() => bail!("stopped"),
                 }
             }
@@ -232,7 +245,12 @@ impl IdentityReconciler {
         // If this manager leads, the call needs neither a connection nor a valid certificate.
         let node = identity.who.node;
         call.extensions_mut().insert(Origin::operator(Some(node)));
-        let mut client = CaClient::new(control(self.upstream.clone()));
+        // A manager that is demoted before it has joined the consensus has no leader to forward the call to.
+        let upstream = match is_worker(self.standing.borrow().as_ref()) {
+            true => self.role.worker_upstream(),
+            false => self.upstream.clone(),
+        };
+        let mut client = CaClient::new(control(upstream));
         let renewed = match tokio::time::timeout(RENEW_BOUND, client.renew(call)).await {
             Ok(Ok(renewed)) => renewed.into_inner(),
             Ok(Err(status)) => bail!("{}", status.message()),

@@ -167,14 +167,19 @@ impl ManagerRole {
             me,
             tls: self.dialer.tls().clone(),
         });
-        let upstream: Arc<dyn Upstream> = Workers::new(
-            self.dialer.clone(),
-            self.managers.clone(),
-            self.session.clone(),
-        );
+        let upstream = self.worker_upstream();
         self.service
             .replace(guard(self.own.clone(), policy.clone()));
         self.local.control.set(Some((upstream, policy)));
+    }
+
+    /// Returns the route to the managers that are known to the agent.
+    pub fn worker_upstream(&self) -> Arc<dyn Upstream> {
+        Workers::new(
+            self.dialer.clone(),
+            self.managers.clone(),
+            self.session.clone(),
+        )
     }
 
     /// Makes a new manager a voter.

@@ -1,5 +1,7 @@
 //! `clusterctl stack`
 
+mod labelled;
+
 use super::rows::{StackRow, convert_rows};
 use super::{Errors, deploy, service, tasks, wait};
 use crate::client::Client;
@@ -160,6 +162,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 true => Ok(()),
                 false => wait::tasks_removed(client, tasks, &removed).await,
             };
+            if !detach && waited.is_ok() {
+                errors.add(labelled::remove(client, &removed).await);
+            }
             errors.add(waited.and_then(|()| output::lines(&removed)));
             errors.into_result()
         }

@@ -67,7 +67,19 @@ pub fn single(
         return Err(Refusal::invalid(problems.join("\n")));
     }
     let name = &service.spec.name;
-    let there = state.service_by_name(name);
+    let mut plan = Plan::new(state, at, false);
+    if let Some(stack) = &service.spec.stack
+        && !state.stacks().contains_key(stack.as_str())
+    {
+        // `docker stack deploy` creates a stack service by service. Those of a removed stack must not return with it.
+        let empty = StackSpec {
+            name: stack.clone(),
+            ..StackSpec::default()
+        };
+        plan.stack(&empty);
+        plan.removals(&empty);
+    }
+    let there = plan.state.service_by_name(name);
     let revision = there.map(|there| there.meta.revision);
     if revision != at_revision {
         return Err(match (revision, at_revision) {
@@ -78,7 +90,6 @@ pub fn single(
             _ => Refusal::changed(format!("service {name} has changed meanwhile; try again")),
         });
     }
-    let mut plan = Plan::new(state, at, false);
     let spec = StackSpec {
         external_networks: service.networks.keys().cloned().collect(),
         external_payloads: {

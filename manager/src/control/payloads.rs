@@ -129,6 +129,14 @@ pub async fn update(
         .change(|state, _| {
             let payload = lookup::payload(state, kind, &request.name)?;
             let mut spec = payload.spec.clone();
+            if let Some(expected) = &request.expected_data
+                && expected.value != spec.data.as_bytes()
+            {
+                return Err(Refusal::invalid(format!(
+                    "the content of {} can't be changed, only its labels; use another name",
+                    spec.key()
+                )));
+            }
             for label in &request.labels_removed {
                 if spec.labels.remove(label).is_none() {
                     let key = spec.key();

@@ -310,6 +310,9 @@ fn interfaces(what: &str, spec: &StackSpec, part: &StackService, problems: &mut 
 
 /// Checks a service that is deployed without a Compose file. It refers to networks, secrets and configs by name.
 pub fn single(part: &StackService, problems: &mut Problems) {
+    if let Some(stack) = &part.spec.stack {
+        stack_name(stack, problems);
+    }
     service(&part.spec, problems);
     let what = format!("service {}", part.spec.name);
     payloads::files(

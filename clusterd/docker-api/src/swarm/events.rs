@@ -1,0 +1,77 @@
+//! Events of the cluster, in Docker's words.
+
+use super::local_node;
+use crate::Api;
+use api::convert;
+use api::proto::{ClusterEvent, EventsRequest};
+use engine::events::Event;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use jiff::Timestamp;
+use std::collections::BTreeMap;
+
+/// Returns the events of services, nodes, secrets and configs: those from `since` on, and then new ones. The stream is
+/// empty unless this node is a manager.
+pub(crate) async fn cluster_events(
+    api: &Api,
+    since: Option<Timestamp>,
+) -> BoxStream<'static, Event> {
+    if !local_node::get(api)
+        .await
+        .is_ok_and(|node| local_node::is_manager(&node))
+    {
+        return stream::empty().boxed();
+    }
+    // Each manager has all events, so the stream needs no quorum and outlasts elections.
+    let request = local_node::stale(EventsRequest {
+        follow: true,
+        after_revision: None,
+        only_new: since.is_none(),
+    });
+    match api.control().events(request).await {
+        Ok(events) => events
+            .into_inner()
+            .filter_map(move |event| async move {
+                translate(event.ok()?).filter(|event| Some(event.at) >= since)
+            })
+            .boxed(),
+        Err(status) => {
+            tracing::warn!("can't read the cluster's events: {}", status.message());
+            stream::empty().boxed()
+        }
+    }
+}
+
+fn translate(event: ClusterEvent) -> Option<Event> {
+    let kind = ["service", "node", "secret", "config"]
+        .into_iter()
+        .find(|kind| *kind == event.kind)?;
+    let action = match event.action.as_str() {
+        "created" | "joined" => "create",
+        "removed" => "remove",
+        _ => "update",
+    };
+    let change = match event.action.as_str() {
+        state @ ("ready" | "down" | "unknown") => Some(("state.new", state)),
+        "activated" => Some(("availability.new", "active")),
+        "paused" => Some(("availability.new", "pause")),
+        "drained" => Some(("availability.new", "drain")),
+        "promoted" => Some(("desiredrole.new", "manager")),
+        "demoted" => Some(("desiredrole.new", "worker")),
+        "update paused" => Some(("updatestate.new", "paused")),
+        "update completed" => Some(("updatestate.new", "completed")),
+        "rollback started" => Some(("updatestate.new", "rollback_started")),
+        "rollback paused" => Some(("updatestate.new", "rollback_paused")),
+        "rollback completed" => Some(("updatestate.new", "rollback_completed")),
+        _ => None,
+    };
+    let mut attributes = BTreeMap::from([("name".to_owned(), event.name.clone())]);
+    attributes.extend(change.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    Some(Event {
+        kind,
+        action: action.to_owned(),
+        // All kinds of ids have the same text form. Events of secrets and configs have only a name.
+        id: convert::service_id(&event.id).map_or(event.name, |id| id.to_string()),
+        attributes,
+        at: Timestamp::from_millisecond(event.at).ok()?,
+    })
+}

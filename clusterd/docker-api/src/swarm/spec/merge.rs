@@ -1,0 +1,120 @@
+//! Updates of a spec that keep the settings which Docker's spec lacks.
+//!
+//! A client reads a spec, changes it and posts all of it. Only the difference between the posted spec and the one that
+//! the client could read is applied to the stored spec. The merge works on the JSON form of the model, so it also covers
+//! settings that are added later.
+
+use super::service::{read, show};
+use super::template::Networks;
+use crate::protocol::{ApiError, Result};
+use api::model::{ContainerSpec, ServiceSpec};
+use serde_json::Value;
+
+/// Lists whose order has no meaning. The docker command sorts them in each update.
+const UNORDERED: &[&str] = &[
+    "cap_add",
+    "cap_drop",
+    "constraints",
+    "ingress_ports",
+    "mounts",
+    "ports",
+    "ulimits",
+];
+
+/// Returns the spec after an update. `version` is the client's version of the API.
+pub(crate) fn updated(
+    stored: &ServiceSpec,
+    body: Value,
+    networks: &Networks,
+    version: u32,
+) -> Result<ServiceSpec> {
+    let mut posted = read(body, networks)?;
+    let name = &stored.name;
+    if posted.name != *name {
+        return Err(ApiError::invalid(format!(
+            "service {name} can't be renamed; create another one"
+        )));
+    }
+    if (posted.mode.as_str(), posted.job) != (stored.mode.as_str(), stored.job) {
+        return Err(ApiError::invalid(format!(
+            "the mode of service {name} can't be changed; remove the service first"
+        )));
+    }
+    let mut visible = read(show(stored), networks)?;
+    restore_newer(
+        &mut posted.template.container,
+        &visible.template.container,
+        version,
+    );
+    // `read` sorts these, so they can't be matched with the stored ones by position.
+    let payloads = std::mem::take(&mut posted.template.payloads);
+    let are_payloads_same = payloads == std::mem::take(&mut visible.template.payloads);
+
+    let json = |spec: &ServiceSpec| serde_json::to_value(spec).map_err(ApiError::internal);
+    let merged = merge("", &json(stored)?, &json(&visible)?, &json(&posted)?);
+    let mut spec: ServiceSpec = serde_json::from_value(merged).map_err(ApiError::internal)?;
+    if !are_payloads_same {
+        spec.template.payloads = payloads;
+    }
+    if spec.template.force > stored.template.force {
+        // As in Swarm, a forced update runs the build that the tag refers to now.
+        spec.template.container.pinned_image = None;
+    }
+    Ok(spec)
+}
+
+/// Restores the fields that a client may have dropped because they are newer than its version of the API.
+fn restore_newer(posted: &mut ContainerSpec, visible: &ContainerSpec, version: u32) {
+    if version < 46 {
+        posted.oom_score_adj = posted.oom_score_adj.or(visible.oom_score_adj);
+    }
+    if version < 44 {
+        posted.security = visible.security.clone();
+        if let (Some(check), Some(old)) = (&mut posted.healthcheck, &visible.healthcheck) {
+            check.start_interval_ms = check.start_interval_ms.or(old.start_interval_ms);
+        }
+    }
+    for mount in &mut posted.mounts {
+        let old = visible
+            .mounts
+            .iter()
+            .find(|old| old.target == mount.target && old.source == mount.source);
+        let Some(old) = old else { continue };
+        if version < 45 && mount.options.subpath.is_none() {
+            mount.options.subpath.clone_from(&old.options.subpath);
+        }
+        mount.options.create_source |= version < 42 && old.options.create_source;
+    }
+}
+
+/// Applies the difference between `visible` and `posted` to `stored`. All three are values of the field `key`.
+fn merge(key: &str, stored: &Value, visible: &Value, posted: &Value) -> Value {
+    match (stored, visible, posted) {
+        _ if visible == posted => stored.clone(),
+        (Value::Object(old), Value::Object(_), Value::Object(new)) => {
+            let added = new.keys().filter(|key| !old.contains_key(*key));
+            let fields = old.keys().chain(added).map(|key| {
+                (
+                    key.clone(),
+                    merge(key, &stored[key], &visible[key], &posted[key]),
+                )
+            });
+            fields.filter(|(_, value)| !value.is_null()).collect()
+        }
+        (Value::Array(old), Value::Array(shown), Value::Array(new)) if old.len() == shown.len() => {
+            let is_reordered =
+                new.len() == shown.len() && shown.iter().all(|item| new.contains(item));
+            if is_reordered && UNORDERED.contains(&key) {
+                return stored.clone();
+            }
+            let original = |item| {
+                shown
+                    .iter()
+                    .position(|own| own == item)
+                    .map_or(item, |index| &old[index])
+            };
+            new.iter().map(original).cloned().collect()
+        }
+        _ => posted.clone(),
+    }
+}

@@ -204,11 +204,18 @@ fn add_endpoint(
 ) -> Result<(), ViewError> {
     let id = task_id(&endpoint.task)?;
     let name = task_name(&endpoint.service_name, endpoint.slot);
+    let (service, names) = match endpoint.names.is_empty() {
+        true => (
+            Some(service_id(&endpoint.service)?),
+            vec![name.clone(), format!("{name}.{id}")],
+        ),
+        false => (None, endpoint.names.clone()),
+    };
     let made = overlay::Endpoint {
         addr: Ipv4Addr::from(endpoint.addr),
         node: Ipv4Addr::from(endpoint.vtep),
-        service: Some(service_id(&endpoint.service)?),
-        names: vec![name.clone(), format!("{name}.{id}")],
+        service,
+        names,
         aliases: Vec::new(),
         ready: endpoint.ready,
     };

@@ -17,6 +17,7 @@ pub fn describe(hostname: &str) -> NodeDescription {
         memory_bytes: memory_bytes(&std::fs::read_to_string("/proc/meminfo").unwrap_or_default()),
         version: env!("CARGO_PKG_VERSION").into(),
         shares_images: true,
+        stores_containers: true,
         // The agent adds the volumes and the free disk space.
         ..NodeDescription::default()
     }

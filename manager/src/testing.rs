@@ -71,6 +71,7 @@ pub fn network(id: u128, name: &str, stack: Option<&str>) -> Network {
             ..NetworkSpec::default()
         },
         vni: 4096 + u32::from(nth),
+        containers: Vec::new(),
         subnet: format!("10.{nth}.0.0/24").parse().unwrap(),
     }
 }

@@ -46,6 +46,15 @@ impl From<&Op> for proto::Op {
             Op::RemoveNode(id) => Wire::RemoveNode(id.to_proto()),
             Op::CreateNetwork(network) => Wire::CreateNetwork(network.to_proto()),
             Op::RemoveNetwork(id) => Wire::RemoveNetwork(id.to_proto()),
+            Op::SetContainers {
+                network,
+                node,
+                containers,
+            } => Wire::SetContainers(proto::SetContainers {
+                network: network.to_proto(),
+                node: node.to_proto(),
+                containers: containers.to_proto(),
+            }),
             Op::CreateService(service) => Wire::CreateService(service.to_proto()),
             Op::UpdateService {
                 id,
@@ -125,6 +134,11 @@ impl TryFrom<proto::Op> for Op {
             Wire::RemoveNode(id) => Self::RemoveNode(read("Op", "remove_node", id)?),
             Wire::CreateNetwork(network) => Self::CreateNetwork(Box::new(network.try_into()?)),
             Wire::RemoveNetwork(id) => Self::RemoveNetwork(read("Op", "remove_network", id)?),
+            Wire::SetContainers(set) => Self::SetContainers {
+                network: read("SetContainers", "network", set.network)?,
+                node: read("SetContainers", "node", set.node)?,
+                containers: read("SetContainers", "containers", set.containers)?,
+            },
             Wire::CreateService(service) => Self::CreateService(Box::new(service.try_into()?)),
             Wire::UpdateService(update) => Self::UpdateService {
                 id: read("UpdateService", "id", update.id)?,

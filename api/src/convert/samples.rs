@@ -147,6 +147,11 @@ fn op() -> impl Strategy<Value = Op> {
         s().prop_map(Op::RemoveNode),
         s().prop_map(Op::CreateNetwork),
         s().prop_map(Op::RemoveNetwork),
+        (s(), s(), s()).prop_map(|(network, node, containers)| Op::SetContainers {
+            network,
+            node,
+            containers
+        }),
         s().prop_map(Op::CreateService),
         (s(), s(), s(), s(), s()).prop_map(|(id, spec, vips, at_revision, update)| {
             Op::UpdateService {

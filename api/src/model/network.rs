@@ -1,6 +1,6 @@
 //! Overlay networks.
 
-use super::{Labels, Meta, NetworkId};
+use super::{Labels, Meta, NetworkId, NodeId, TaskId};
 use crate::wire::Proto;
 use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,22 @@ pub struct Network {
     pub vni: u32,
     /// Addresses of the network. Overlaps with no other network.
     pub subnet: Ipv4Net,
+    /// Containers on the network that are no tasks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub containers: Vec<ContainerEndpoint>,
+}
+
+/// Address of a node's own container on an attachable network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct ContainerEndpoint {
+    /// First 128 bits of the container's id. Takes the place of a task's id among the network's endpoints.
+    pub id: TaskId,
+    /// Node that runs the container.
+    pub node: NodeId,
+    /// Address on the network.
+    pub addr: Ipv4Addr,
+    /// Name of the container, then its aliases.
+    pub names: Vec<String>,
 }
 
 impl Network {
@@ -50,7 +66,7 @@ pub struct NetworkSpec {
     pub subnet: Option<Ipv4Net>,
     /// Blocks connections to addresses outside the network.
     pub internal: bool,
-    /// Compose's `attachable`. Stored and shown, without effect.
+    /// Admits containers that are no tasks.
     pub attachable: bool,
     /// Part of the subnet that tasks and services get their addresses from; absent for all of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

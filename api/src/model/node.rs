@@ -134,6 +134,9 @@ pub struct NodeDescription {
     /// Reason why it can't.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub encryption_problem: String,
+    /// True if the node's release can store the addresses of containers that are no tasks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stores_containers: bool,
 }
 
 /// A published port of the cluster that a program of a node uses.

@@ -165,6 +165,11 @@ impl Run<'_> {
             Op::RemoveNode(id) => self.remove_node(id),
             Op::CreateNetwork(network) => self.create_network(*network),
             Op::RemoveNetwork(id) => self.remove_network(id),
+            Op::SetContainers {
+                network,
+                node,
+                containers,
+            } => self.set_containers(network, node, containers),
             Op::CreatePayload(payload) => self.create_payload(*payload),
             Op::UpdatePayload {
                 id,
@@ -312,6 +317,7 @@ impl Run<'_> {
                 ..(*task).clone()
             });
         }
+        self.remove_containers(id)?;
         let event = self.state.set_node(id, None);
         self.events.push(event);
         Ok(())

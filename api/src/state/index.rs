@@ -18,6 +18,8 @@ pub enum Holder {
     Task(TaskId),
     /// A service, as its virtual address.
     Service(ServiceId),
+    /// A container that is no task.
+    Container(TaskId),
 }
 
 impl fmt::Display for Holder {
@@ -25,6 +27,7 @@ impl fmt::Display for Holder {
         match self {
             Self::Task(id) => write!(f, "task {id}"),
             Self::Service(id) => write!(f, "service {id}"),
+            Self::Container(id) => write!(f, "container {id}"),
         }
     }
 }
@@ -148,12 +151,19 @@ impl State {
         if let Some(old) = &old {
             self.indexes.network_names.remove(old.spec.name.as_str());
             self.indexes.vnis.remove(&old.vni);
+            for container in &old.containers {
+                self.indexes.free(id, container.addr);
+            }
         }
         if let Some(new) = &new {
             self.indexes
                 .network_names
                 .insert(new.spec.name.as_str().into(), id);
             self.indexes.vnis.insert(new.vni, id);
+            for container in &new.containers {
+                self.indexes
+                    .hold(id, container.addr, Holder::Container(container.id));
+            }
         }
         Event::Network(id, old, new)
     }

@@ -1,9 +1,9 @@
 //! Transactions and the operations they consist of.
 
 use crate::model::{
-    Cluster, Labels, Network, NetworkId, Node, NodeCert, NodeDescription, NodeId, NodeSpec,
-    NodeStatus, Payload, PayloadId, PublishedPort, Service, ServiceId, ServiceSpec, Stack, Task,
-    TaskAddress, TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
+    Cluster, ContainerEndpoint, Labels, Network, NetworkId, Node, NodeCert, NodeDescription,
+    NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Service, ServiceId,
+    ServiceSpec, Stack, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -67,6 +67,15 @@ pub enum Op {
     CreateNetwork(Box<Network>),
     /// Removes a network. Fails while a service or task uses it.
     RemoveNetwork(NetworkId),
+    /// Replaces the containers that one node has on a network.
+    SetContainers {
+        /// The network.
+        network: NetworkId,
+        /// The node.
+        node: NodeId,
+        /// All containers of the node on the network.
+        containers: Vec<ContainerEndpoint>,
+    },
     /// Creates a secret or a config.
     CreatePayload(Box<Payload>),
     /// Replaces the labels of a secret or a config. Its content never changes.

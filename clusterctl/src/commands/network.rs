@@ -96,7 +96,7 @@ struct Create {
     /// Block access from the network to the outside
     #[arg(long)]
     internal: bool,
-    /// Accepted for compatibility with Swarm; all networks are attachable
+    /// Let single containers join the network, besides services
     #[arg(long)]
     attachable: bool,
     /// Set a label on the network

@@ -147,7 +147,7 @@ impl Control {
 /// or published ports.
 fn chooses(op: &Op) -> bool {
     match op {
-        Op::CreateNetwork(_) => true,
+        Op::CreateNetwork(_) | Op::SetContainers { .. } => true,
         Op::CreateService(service) => {
             !service.vips.is_empty() || !service.spec.ingress_ports.is_empty()
         }

@@ -9,6 +9,7 @@ mod backup_stream;
 mod backups;
 mod ca;
 mod change;
+mod claims;
 mod cluster;
 mod deploy;
 mod events;

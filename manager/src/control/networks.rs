@@ -2,7 +2,7 @@
 
 use super::{Change, Control, lookup, validate};
 use crate::refusal::Refusal;
-use api::model::{NetworkId, NetworkSpec, Node, Role};
+use api::model::{ContainerEndpoint, NetworkId, NetworkSpec, Node, Role};
 use api::proto::{
     self, CreateNetworkRequest, ListNetworksReply, ListNetworksRequest, NetworkRow,
     RemoveNetworkReply, RemoveNetworkRequest,
@@ -117,6 +117,7 @@ pub fn allocated(
         meta: api::model::Meta::default(),
         spec: spec.clone(),
         vni,
+        containers: Vec::new(),
         subnet,
     })
 }
@@ -203,6 +204,9 @@ pub async fn remove(
                     if services.len() == 1 { "it" } else { "these" }
                 )));
             }
+            if let Some(container) = network.containers.first() {
+                return Err(used_by_container(state, name, container));
+            }
             if let Some(held) = state.addresses(id) {
                 return Err(Refusal::first(format!(
                     "network {name} is still held by {} task(s) that are ending: {}; see `clusterctl node ls` for a node that is down, or try again",
@@ -217,14 +221,27 @@ pub async fn remove(
 
 /// Returns whether the network's last tasks are ending and no service uses it.
 fn is_only_ending(state: &State, id: NetworkId) -> bool {
-    users(state, id).next().is_none() && state.addresses(id).is_some()
+    let has_containers = state
+        .networks()
+        .get(&id)
+        .is_some_and(|network| !network.containers.is_empty());
+    !has_containers && users(state, id).next().is_none() && state.addresses(id).is_some()
+}
+
+fn used_by_container(state: &State, network: &str, container: &ContainerEndpoint) -> Refusal {
+    let node = state.nodes().get(&container.node);
+    Refusal::first(format!(
+        "network {network} is used by container {} on {}; stop the container first, or remove the node if it is gone",
+        container.names.first().map_or("", String::as_str),
+        node.map_or("", |node| &node.description.hostname)
+    ))
 }
 
 fn holders(state: &State, id: NetworkId) -> Vec<String> {
     let held = state.addresses(id).into_iter().flatten();
     let names = held.filter_map(|(_, holder)| match holder {
         Holder::Task(task) => state.tasks().get(task).map(|task| task.name()),
-        Holder::Service(_) => None,
+        Holder::Service(_) | Holder::Container(_) => None,
     });
     names.take(5).collect()
 }

@@ -1,7 +1,7 @@
 //! Table of the control API's calls and the functions that implement them.
 
 use super::{
-    Control, address, backup_stream, backups, ca, cluster, events, exec, images, logs, networks,
+    Control, address, backup_stream, backups, ca, claims, cluster, events, exec, images, logs, networks,
     nodes, payloads, roles, services, stacks, status, tasks, tunnel, volumes,
 };
 use crate::ReplyStream;
@@ -43,6 +43,13 @@ macro_rules! delegate {
                 request: Request<LocateImageRequest>,
             ) -> Result<Response<Self::LocateImageStream>, Status> {
                 Ok(Response::new(images::locate(self, request)))
+            }
+
+            async fn claim_addresses(
+                &self,
+                request: Request<ClaimAddressesRequest>,
+            ) -> Result<Response<ClaimAddressesReply>, Status> {
+                claims::claim(self, request).await.map(Response::new)
             }
 
             async fn backup(

@@ -16,6 +16,8 @@ pub struct Batch {
     pub services: BTreeMap<NetworkId, BTreeSet<ServiceId>>,
     /// Networks themselves.
     pub networks: BTreeSet<NetworkId>,
+    /// Nodes whose own containers may have joined or left a network.
+    pub container_nodes: BTreeSet<NodeId>,
 }
 
 impl Batch {
@@ -43,8 +45,19 @@ impl Batch {
                     }
                 }
             }
-            Event::Network(id, ..) => drop(self.networks.insert(*id)),
+            Event::Network(id, old, new) => {
+                self.networks.insert(*id);
+                for container in old
+                    .iter()
+                    .chain(new)
+                    .flat_map(|network| &network.containers)
+                {
+                    self.endpoints.entry(*id).or_default().insert(container.id);
+                    self.container_nodes.insert(container.node);
+                }
+            }
             Event::Node(id, old, new) => {
+                self.containers_of(*id, state);
                 let moved =
                     old.as_ref().map(|node| node.addr) != new.as_ref().map(|node| node.addr);
                 if moved {
@@ -87,6 +100,17 @@ impl Batch {
         if shape(old) != shape(new) {
             for task in old.into_iter().chain(new) {
                 self.endpoint(task);
+            }
+        }
+    }
+
+    fn containers_of(&mut self, node: NodeId, state: &State) {
+        for network in state.networks().values() {
+            for container in network.containers.iter().filter(|held| held.node == node) {
+                self.endpoints
+                    .entry(network.id)
+                    .or_default()
+                    .insert(container.id);
             }
         }
     }

@@ -25,7 +25,9 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 struct Session {
     tasks: BTreeMap<TaskId, Told>,
-    /// Number of its tasks on each network.
+    /// Networks of its containers that are no tasks.
+    container_networks: BTreeSet<NetworkId>,
+    /// Number of its tasks on each network, plus one for each of `container_networks`.
     networks: BTreeMap<NetworkId, usize>,
     /// Number of its tasks that use each secret and config.
     payloads: BTreeMap<PayloadId, usize>,
@@ -69,7 +71,13 @@ impl Core {
         }
         self.sessions.insert(node, Session::default());
         let tasks: BTreeSet<TaskId> = state.tasks_of_node(node).map(|task| task.id).collect();
-        let mut message = self.message(state, node, &tasks, &BTreeMap::new());
+        let mut message = self.message(
+            state,
+            node,
+            &tasks,
+            Some(view::container_networks(state, node)),
+            &BTreeMap::new(),
+        );
         message.full = true;
         message.ingress = Some(ingress);
         message.keys = Some(keys);
@@ -127,6 +135,7 @@ impl Core {
             .filter(|(node, session)| {
                 concerns_all
                     || batch.tasks.contains_key(node)
+                    || batch.container_nodes.contains(node)
                     || session
                         .networks
                         .keys()
@@ -138,7 +147,11 @@ impl Core {
             .into_iter()
             .map(|node| {
                 let tasks = batch.tasks.get(&node).unwrap_or(&none);
-                let mut message = self.message(state, node, tasks, &differences);
+                let joined = batch
+                    .container_nodes
+                    .contains(&node)
+                    .then(|| view::container_networks(state, node));
+                let mut message = self.message(state, node, tasks, joined, &differences);
                 message.ingress.clone_from(&ingress);
                 message.keys.clone_from(&keys);
                 (node, message)
@@ -175,7 +188,8 @@ impl Core {
                 let now = state
                     .tasks()
                     .get(task)
-                    .and_then(|task| view::endpoint(state, *id, task));
+                    .and_then(|task| view::endpoint(state, *id, task))
+                    .or_else(|| view::container_endpoint(state, *id, *task));
                 match (now, table.endpoints.get(task)) {
                     (Some(now), was) if was != Some(&now) => {
                         changed.endpoints.push(now.clone());
@@ -227,6 +241,7 @@ impl Core {
         state: &State,
         node: NodeId,
         tasks: &BTreeSet<TaskId>,
+        container_networks: Option<BTreeSet<NetworkId>>,
         differences: &BTreeMap<NetworkId, Difference>,
     ) -> Assignments {
         let mut message = Assignments {
@@ -240,6 +255,9 @@ impl Core {
         let had: BTreeSet<PayloadId> = session.payloads.keys().copied().collect();
         for id in tasks {
             session.task(state, node, *id, &mut message);
+        }
+        if let Some(networks) = container_networks {
+            session.set_container_networks(networks);
         }
         session.contents(state, &had, &mut message);
         for network in session.networks.keys() {
@@ -320,6 +338,15 @@ impl Session {
                 message.tasks_removed.push(convert::id_bytes(id.0));
             }
             _ => {}
+        }
+    }
+
+    fn set_container_networks(&mut self, networks: BTreeSet<NetworkId>) {
+        for network in &networks {
+            *self.networks.entry(*network).or_default() += 1;
+        }
+        for network in std::mem::replace(&mut self.container_networks, networks) {
+            less(&mut self.networks, network);
         }
     }
 

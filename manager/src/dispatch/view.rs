@@ -1,7 +1,9 @@
 //! Extracts what a node needs from the state. Pure.
 
 use api::convert;
-use api::model::{Network, NetworkId, NodeId, Payload, PayloadId, Service, Task, TaskState};
+use api::model::{
+    Network, NetworkId, NodeId, NodeState, Payload, PayloadId, Service, Task, TaskState,
+};
 use api::proto::{AssignedPayload, AssignedTask, Endpoint, NetworkView, ServiceView};
 use api::state::{Holder, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,7 +89,36 @@ pub fn endpoint(state: &State, network: NetworkId, task: &Task) -> Option<Endpoi
         service_name: task.service_name.to_string(),
         slot: task.slot,
         ready: task.is_ready() || says_goodbye(state, task),
+        names: Vec::new(),
     })
+}
+
+/// Returns the endpoint of a container that is no task, if it is on the network.
+pub fn container_endpoint(state: &State, network: NetworkId, id: TaskId) -> Option<Endpoint> {
+    let containers = &state.networks().get(&network)?.containers;
+    let container = containers.iter().find(|container| container.id == id)?;
+    let node = state.nodes().get(&container.node)?;
+    Some(Endpoint {
+        network: convert::id_bytes(network.0),
+        task: convert::id_bytes(id.0),
+        addr: container.addr.into(),
+        vtep: node.addr.into(),
+        // Agents of earlier releases refuse an endpoint without a service.
+        service: convert::id_bytes(0),
+        service_name: container.names.first()?.clone(),
+        slot: 0,
+        ready: node.status.state != NodeState::Down,
+        names: container.names.clone(),
+    })
+}
+
+/// Returns the networks on which a node has containers that are no tasks.
+pub fn container_networks(state: &State, node: NodeId) -> BTreeSet<NetworkId> {
+    let networks = state.networks().values();
+    networks
+        .filter(|network| network.containers.iter().any(|held| held.node == node))
+        .map(|network| network.id)
+        .collect()
 }
 
 /// Returns whether a task of a removed stack is still running. Until it has ended, the stack's other tasks can reach it,
@@ -133,6 +164,9 @@ pub fn table(state: &State, id: NetworkId) -> Option<NetworkTable> {
         Holder::Task(task) => {
             let endpoint = endpoint(state, id, state.tasks().get(task)?)?;
             Some((*task, endpoint))
+        }
+        Holder::Container(container) => {
+            Some((*container, container_endpoint(state, id, *container)?))
         }
         Holder::Service(_) => None,
     });

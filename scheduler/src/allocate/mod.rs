@@ -5,11 +5,13 @@
 //! the same time, one is refused.
 
 mod addresses;
+mod containers;
 mod ports;
 mod subnets;
 mod vips;
 mod vnis;
 
+pub use containers::{Claim, containers};
 pub use subnets::network;
 pub use vips::vips;
 

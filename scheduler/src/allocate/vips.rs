@@ -23,6 +23,7 @@ fn chosen(
             .tasks()
             .get(id)
             .map(|task| format!("task {}", task.name())),
+        Some(Holder::Container(_)) => Some("a container".to_owned()),
         Some(Holder::Service(id)) => {
             let service = state.services().get(id);
             service.map(|service| format!("service {}", service.spec.name))

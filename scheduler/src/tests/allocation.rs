@@ -199,6 +199,7 @@ fn vnis_start_at_4096_and_are_reused() {
             meta: Meta::default(),
             spec: NetworkSpec { name, ..spec(None) },
             vni,
+            containers: Vec::new(),
             subnet,
         };
         cluster.apply(vec![Op::CreateNetwork(Box::new(network))]);

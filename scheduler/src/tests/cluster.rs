@@ -180,6 +180,7 @@ impl TestCluster {
             meta: Meta::default(),
             spec,
             vni: 5000 + u32::try_from(n).unwrap(),
+            containers: Vec::new(),
             subnet: subnet.parse().unwrap(),
         };
         self.apply(vec![Op::CreateNetwork(Box::new(network))]);

@@ -126,7 +126,12 @@ pub fn decide(
         Caller::Local => {
             if !matches!(
                 access,
-                Access::Local | Access::Read | Access::Exec | Access::Inspect | Access::Operate
+                Access::Local
+                    | Access::OwnNode
+                    | Access::Read
+                    | Access::Exec
+                    | Access::Inspect
+                    | Access::Operate
             ) {
                 return Err(Denied::NotLocal(path.to_owned()));
             }
@@ -183,7 +188,9 @@ pub fn decide(
     };
     let by_worker = origin.kind == OriginKind::Worker;
     match access {
-        Access::Anyone | Access::Node | Access::Renew | Access::Read => Ok(origin),
+        Access::Anyone | Access::Node | Access::Renew | Access::Read | Access::OwnNode => {
+            Ok(origin)
+        }
         Access::Exec if by_worker && !policy.worker_exec() => {
             Err(Denied::WorkerExec(policy.managers()))
         }

@@ -15,6 +15,8 @@ pub enum Access {
     AnyManager,
     /// Users on any node. The call changes nothing.
     Read,
+    /// Users on any node. The call changes only what belongs to that node.
+    OwnNode,
     /// Users on managers, and on workers if the cluster's settings allow it.
     Exec,
     /// Users on managers. The call changes nothing in the replicated state.
@@ -69,6 +71,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/ListNetworks", Access::Read),
     ("/clusterd.v1.Control/CreateNetwork", Access::Operate),
     ("/clusterd.v1.Control/RemoveNetwork", Access::Operate),
+    ("/clusterd.v1.Control/ClaimAddresses", Access::OwnNode),
     ("/clusterd.v1.Control/ListStacks", Access::Read),
     ("/clusterd.v1.Control/DeployStack", Access::Operate),
     ("/clusterd.v1.Control/RemoveStack", Access::Operate),

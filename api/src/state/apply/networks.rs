@@ -1,8 +1,9 @@
 //! Operations on networks.
 
 use super::{Outcome, Run, missing, refuse};
-use crate::model::{Network, NetworkId, Task, TaskState};
-use crate::state::ErrorKind;
+use crate::model::{ContainerEndpoint, Network, NetworkId, NodeId, Task, TaskState};
+use crate::state::{ErrorKind, Holder};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl Run<'_> {
@@ -41,6 +42,50 @@ impl Run<'_> {
         let event = self.state.set_network(network.id, Some(Arc::new(network)));
         self.events.push(event);
         Ok(())
+    }
+
+    pub(super) fn set_containers(
+        &mut self,
+        id: NetworkId,
+        node: NodeId,
+        containers: Vec<ContainerEndpoint>,
+    ) -> Outcome {
+        self.node(node)?;
+        let old = self.state.networks.get(&id);
+        let mut network = Network::clone(old.ok_or_else(|| missing("network", id))?);
+        let own = network.containers.iter().filter(|held| held.node == node);
+        let released: BTreeSet<_> = own.map(|held| held.addr).collect();
+        network.containers.retain(|held| held.node != node);
+        let mut ids: BTreeSet<_> = network.containers.iter().map(|held| held.id).collect();
+        let mut addrs = BTreeSet::new();
+        for new in containers {
+            if new.node != node || !ids.insert(new.id) || !addrs.insert(new.addr) {
+                return refuse(
+                    ErrorKind::Invalid,
+                    format!(
+                        "container {} is listed twice or belongs to another node",
+                        new.id
+                    ),
+                );
+            }
+            if !released.contains(&new.addr) {
+                self.check_address(id, new.addr, Holder::Container(new.id))?;
+            }
+            network.containers.push(new);
+        }
+        let event = self.state.set_network(id, Some(Arc::new(network)));
+        self.events.push(event);
+        Ok(())
+    }
+
+    /// Frees the addresses of a node's containers on all networks.
+    pub(super) fn remove_containers(&mut self, node: NodeId) -> Outcome {
+        let networks = self.state.networks.values();
+        let used =
+            networks.filter(|network| network.containers.iter().any(|held| held.node == node));
+        let used: Vec<_> = used.map(|network| network.id).collect();
+        used.into_iter()
+            .try_for_each(|id| self.set_containers(id, node, Vec::new()))
     }
 
     pub(super) fn remove_network(&mut self, id: NetworkId) -> Outcome {

@@ -72,6 +72,7 @@ pub(super) fn network(id: u128, name: &str, vni: u32, subnet: u8) -> Network {
             ..NetworkSpec::default()
         },
         vni,
+        containers: Vec::new(),
         subnet: ipnet::Ipv4Net::new_assert([10, 0, subnet, 0].into(), 24),
     }
 }

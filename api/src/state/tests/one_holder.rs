@@ -91,6 +91,7 @@ proptest! {
             for network in state.networks().keys() {
                 for (addr, holder) in state.addresses(*network).into_iter().flatten() {
                     let holds = match holder {
+Holder::Container(id) => state.networks()[network].containers.iter().any(|held| (held.id, held.addr) == (*id, *addr)),
                         Holder::Service(id) => state.services()[id].vips.get(network) == Some(addr),
                         Holder::Task(id) => {
                             let task = &state.tasks()[id];

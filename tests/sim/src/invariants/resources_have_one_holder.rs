@@ -66,6 +66,7 @@ impl State {
                     .and_then(|held| held.get(addr))
                     .map(|holder| match holder {
                         Holder::Task(id) => id.0,
+                        Holder::Container(id) => id.0,
                         Holder::Service(id) => id.0,
                     }),
                 Resource::Port(node, protocol, port) => {

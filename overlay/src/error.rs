@@ -134,6 +134,9 @@ pub enum Error {
     /// This node can't encrypt.
     #[error("the network is encrypted, which this node can't do: {0}")]
     CantEncrypt(String),
+    /// A container couldn't be linked to its overlay networks.
+    #[error("can't join the overlay networks: {0}")]
+    CantJoin(String),
     /// The firewall of another program refused changes.
     #[error("changing the firewall: {0}")]
     Firewall(String),

@@ -5,16 +5,17 @@
 //! - [`linux`]: reads and changes the kernel's state through netlink, nftables and network namespaces.
 //! - [`dns`]: resolves names for tasks.
 //! - `ipv6_ports`: published ports on the node's IPv6 addresses.
+//! - [`LocalNetworks`]: bridges, ports and names of the node's own containers, also outside a cluster.
 //! - [`Overlay`]: the public handle. One actor behind it owns all state and reconciles.
 //!
 //! Each of these imports only from those above it. The types that callers pass and receive are in `config`, `error`,
-//! `ids`, `task` and `view`.
+//! `container`, `ids`, `task` and `view`.
 //!
 //! Invariants:
 //! - Level-triggered: every reconciliation compares the whole desired with the whole actual state, and can start from
 //!   nothing.
 //! - Changes are limited to the overlay's own objects: namespaces below the run folder, the host's links `clgw0` and
-//!   `clg…`, and the nftables table `ip clusterd`. In the firewalls of other software, they are limited to accept rules
+//!   `clg…`, and the nftables tables `ip clusterd…`. In the firewalls of other software, they are limited to accept rules
 //!   for these links, behind the administrator's rules.
 //! - Starting and stopping the daemon changes no packet path. Only detach, purge and, after
 //!   [`Overlay::finish_adoption`], the removal of leftovers do.
@@ -22,9 +23,11 @@
 //!   threads enter the one they need.
 
 mod config;
+mod container;
 mod error;
 mod ids;
 mod ipv6_ports;
+mod local;
 mod reconciler;
 mod report;
 mod task;
@@ -35,8 +38,10 @@ pub mod linux;
 pub mod plan;
 
 pub use config::Config;
+pub use container::{ContainerLink, ContainerNet, PortBinding, Segment, SegmentKind};
 pub use error::Error;
 pub use ids::{InvalidId, NetworkId, ServiceId, TaskId};
+pub use local::LocalNetworks;
 pub use reconciler::Overlay;
 pub use report::{Report, TakenPort};
 pub use task::{Attached, Attachment, Protocol, PublishedPort, TaskNet};

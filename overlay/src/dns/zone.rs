@@ -4,7 +4,9 @@
 //! services share a name, those of the client's own stack answer. `name.network` asks only that network. Case doesn't
 //! matter. Only ready endpoints have names, but a task always resolves its own.
 
-use crate::{Network, NetworkId, TaskNet, View, plan::ipv6_of};
+use crate::{
+    ContainerLink, ContainerNet, Network, NetworkId, Segment, TaskNet, View, plan::ipv6_of,
+};
 use ipnet::{Ipv4Net, Ipv6Net};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -93,6 +95,25 @@ impl NetZone {
         zone
     }
 
+    /// Returns the zone of a local network with these links.
+    pub fn local<'a>(network: &Segment, links: impl Iterator<Item = &'a ContainerLink>) -> Self {
+        let mut zone = Self {
+            domain: network.name.to_ascii_lowercase(),
+            subnet: network.gateway.trunc(),
+            ..Self::default()
+        };
+        for link in links {
+            if let Some(name) = link.names.first() {
+                zone.reverse
+                    .insert(link.addr, format!("{name}.{}", network.name));
+            }
+            for name in &link.names {
+                zone.add(name, None, &[link.addr]);
+            }
+        }
+        zone
+    }
+
     fn add(&mut self, name: &str, stack: Option<&str>, addrs: &[Ipv4Addr]) {
         let owners = self.names.entry(name.to_ascii_lowercase()).or_default();
         owners.push(NameOwner {
@@ -170,6 +191,21 @@ impl Client {
                 .map(|a| (a.network.clone(), a.addr))
                 .collect(),
             stack,
+        }
+    }
+
+    /// Creates the client for a node's own container.
+    #[must_use]
+    pub fn of_container(container: &ContainerNet) -> Self {
+        Self {
+            own: [container.hostname.to_ascii_lowercase()].into(),
+            aliases: BTreeSet::new(),
+            networks: container
+                .links
+                .iter()
+                .map(|link| (link.network.id.clone(), link.addr))
+                .collect(),
+            stack: None,
         }
     }
 

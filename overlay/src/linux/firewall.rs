@@ -4,18 +4,22 @@ use super::{netns::Ns, nftables::TABLE};
 use crate::{
     Error, Result,
     plan::{
-        Filter, ForeignChain, INGRESS_TABLE, dropping_chain, dropping_filter, examine_filter,
-        link_patterns, removal_changes,
+        Filter, ForeignChain, INGRESS_TABLE, LOCAL_TABLE, dropping_chain, dropping_filter,
+        examine_filter, link_patterns, removal_changes,
     },
 };
 use serde_json::Value;
 use std::{
     fs,
     process::{Command, Stdio},
+    sync::{Mutex, PoisonError},
 };
 
 /// Zone of firewalld whose links accept everything.
 const ZONE: &str = "--zone=trusted";
+
+/// Keeps the overlay and the local networks from adding the same rules at once.
+static OPENING: Mutex<()> = Mutex::new(());
 
 /// Adds accept rules where the firewalls of this host expect those of other programs. Returns a warning for each firewall
 /// that has to be changed by hand.
@@ -23,6 +27,7 @@ const ZONE: &str = "--zone=trusted";
 /// # Errors
 /// If the namespace can't be entered.
 pub fn open_firewalls(host: &Ns) -> Result<Vec<String>> {
+    let _opening = OPENING.lock().unwrap_or_else(PoisonError::into_inner);
     host.run(|| {
         let mut problems = Vec::new();
         let chains = forward_chains();
@@ -99,7 +104,7 @@ fn forward_chains() -> Vec<(ForeignChain, bool)> {
     let found = chains.filter_map(|chain| {
         let text = |key| chain.get(key).and_then(Value::as_str);
         let (family, table) = (text("family")?, text("table")?);
-        let is_own = [TABLE, INGRESS_TABLE].contains(&table);
+        let is_own = [TABLE, INGRESS_TABLE, LOCAL_TABLE].contains(&table);
         let is_seen = text("hook") == Some("forward") && ["ip", "inet"].contains(&family);
         (is_seen && !is_own).then(|| {
             let name = text("name").unwrap_or_default().to_owned();

@@ -61,7 +61,7 @@ async fn set(rtnl: &Rtnl, action: &str, message: LinkMessage) -> Result<()> {
 }
 
 /// Creates a link. Succeeds if it exists.
-async fn add(rtnl: &Rtnl, action: &str, message: LinkMessage) -> Result<()> {
+pub(super) async fn add(rtnl: &Rtnl, action: &str, message: LinkMessage) -> Result<()> {
     match rtnl.link().add(message).execute().await {
         Err(e) if !is_errno(&e, libc::EEXIST) => Err(Error::netlink(action)(e)),
         _ => Ok(()),

@@ -1,9 +1,12 @@
 //! Reads and changes the kernel's network state.
 
+mod blocking;
+mod container_netns;
 mod firewall;
 mod host_thread;
 mod ingress_link;
 mod link;
+mod local_bridge;
 mod loopback;
 mod netns;
 mod nftables;
@@ -15,6 +18,8 @@ mod rtnl;
 mod sysctl;
 mod tunnel;
 
+pub(crate) use blocking::blocking;
+pub(crate) use container_netns::configure_container_netns;
 pub use firewall::{open_firewalls, restore_firewalls};
 pub use host_thread::HostThread;
 pub use ingress_link::{create_ingress_link, delete_ingress_link, set_ingress_nodes};
@@ -22,10 +27,11 @@ pub use link::{
     create_bridge, create_gateway, create_link, create_vxlan, delete_link, join_bridge,
     link_exists, route_veth, set_addr, set_fdb, set_gateway_route, set_neigh,
 };
+pub use local_bridge::{create_local_bridge, enable_hairpin, local_link_names};
 pub use loopback::loopback_up;
 pub use netns::{Ns, mounted_ids};
-pub use nftables::{HostTable, IngressTable, NftSocket, TABLE};
-pub use port_reservation::PortReservation;
+pub use nftables::{HostTable, IngressTable, NftSocket, TABLE, has_local_rules, set_local_rules};
+pub use port_reservation::{PortReservation, UNKNOWN_HOLDER};
 pub use probe::probe;
 pub use read::{address_of, host_routes, read_host_links, read_network, read_task};
 pub use resolver_sockets::{RESOLVER, ResolverSockets};

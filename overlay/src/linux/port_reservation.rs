@@ -1,20 +1,25 @@
 //! Reserves published ports with bound sockets, so that no other program can use them.
 
 use super::host_thread::HostThread;
-use crate::{Error, Protocol, PublishedPort, Result};
+use crate::{Error, PortBinding, Protocol, PublishedPort, Result};
 use nix::sys::socket::{
-    AddressFamily, SockFlag, SockType, SockaddrIn, bind, setsockopt, socket, sockopt,
+    AddressFamily, SockFlag, SockType, SockaddrIn, bind, getsockname, setsockopt, socket, sockopt,
 };
 use std::{
     fs,
+    net::{Ipv4Addr, SocketAddrV4},
     os::fd::{AsRawFd, OwnedFd},
 };
+
+/// Holder of a port that no process is found for.
+pub const UNKNOWN_HOLDER: &str = "another program";
 
 /// Port of the host reserved for a task until this is dropped. A bound socket that never listens keeps the kernel
 /// from giving the port to others, even for outgoing connections.
 #[derive(Debug)]
 pub struct PortReservation {
     _socket: Option<OwnedFd>,
+    port: u16,
 }
 
 impl PortReservation {
@@ -23,31 +28,59 @@ impl PortReservation {
     /// # Errors
     /// [`Error::PortTaken`], with the program that uses the port if it can be found.
     pub async fn take(host: &HostThread, port: PublishedPort) -> Result<Self> {
-        if port.protocol == Protocol::Sctp {
+        Self::bind(host, port.into()).await
+    }
+
+    /// Like [`Self::take`], but possibly on one address only, and with the number 0 for a free port.
+    ///
+    /// # Errors
+    /// Also if the host doesn't have the address.
+    pub async fn bind(host: &HostThread, port: PortBinding) -> Result<Self> {
+        let PortBinding {
+            protocol,
+            host_addr,
+            host_port: published,
+            target,
+        } = port;
+        if protocol == Protocol::Sctp && published != 0 {
             // Hardly any program of a host uses SCTP, and many kernels have it only as a module.
-            return Ok(Self { _socket: None });
+            return Ok(Self {
+                _socket: None,
+                port: published,
+            });
         }
-        let taken = host
-            .run(move || bind_port(port.protocol, port.published).map_err(|e| (e, holder(port))))
-            .await?;
-        match taken {
+        let addr = SocketAddrV4::new(host_addr.unwrap_or(Ipv4Addr::UNSPECIFIED), published);
+        let failed = Error::errno(format!("reserving port {addr}/{protocol}"));
+        host.run(move || match bind_port(protocol, addr) {
             Ok(socket) => Ok(Self {
+                port: getsockname::<SockaddrIn>(socket.as_raw_fd())
+                    .map_err(failed)?
+                    .port(),
                 _socket: Some(socket),
             }),
-            Err((nix::Error::EADDRINUSE, holder)) => Err(Error::PortTaken {
-                protocol: port.protocol,
-                port: port.published,
-                holder: holder.unwrap_or_else(|| "another program".into()),
+            Err(nix::Error::EADDRINUSE) => Err(Error::PortTaken {
+                protocol,
+                port: published,
+                holder: holder(PublishedPort {
+                    protocol,
+                    published,
+                    target,
+                })
+                .unwrap_or_else(|| UNKNOWN_HOLDER.into()),
             }),
-            Err((e, _)) => Err(Error::errno(format!(
-                "reserving port {}/{}",
-                port.published, port.protocol
-            ))(e)),
-        }
+            Err(e) => Err(failed(e)),
+        })
+        .await?
+    }
+
+    /// Returns the number of the port.
+    #[must_use]
+    pub fn port(&self) -> u16 {
+        self.port
     }
 }
 
-fn bind_port(protocol: Protocol, port: u16) -> nix::Result<OwnedFd> {
+fn bind_port(protocol: Protocol, addr: SocketAddrV4) -> nix::Result<OwnedFd> {
     let attempt = |reuse: bool| {
         let kind = match protocol {
             Protocol::Tcp => SockType::Stream,
@@ -55,7 +88,7 @@ fn bind_port(protocol: Protocol, port: u16) -> nix::Result<OwnedFd> {
         };
         let fd = socket(AddressFamily::Inet, kind, SockFlag::SOCK_CLOEXEC, None)?;
         setsockopt(&fd, sockopt::ReuseAddr, &reuse)?;
-        bind(fd.as_raw_fd(), &SockaddrIn::new(0, 0, 0, 0, port))?;
+        bind(fd.as_raw_fd(), &SockaddrIn::from(addr))?;
         Ok(fd)
     };
     match attempt(false) {
@@ -135,7 +168,11 @@ mod tests {
             target: 80,
         };
         assert_eq!(
-            bind_port(port.protocol, published).unwrap_err(),
+            bind_port(
+                port.protocol,
+                SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, published)
+            )
+            .unwrap_err(),
             nix::Error::EADDRINUSE
         );
         let pid = format!("(pid {})", std::process::id());

@@ -7,9 +7,9 @@ use super::{
     state::{
         HostRules, HostState, LinkState, NetworkState, NodeState, PeerNs, TaskNetState, Vxlan,
     },
-    vips::{VipTable, vip_table},
+    vips::{VipTable, add_network, vip_table},
 };
-use crate::{Network, NetworkId, TaskNet, View};
+use crate::{ContainerNet, Network, NetworkId, TaskId, TaskNet, View};
 use ipnet::{Ipv4Net, Ipv6Net};
 use std::{
     collections::BTreeMap,
@@ -246,22 +246,55 @@ fn task_state(
         let Some(network) = view.networks.get(&attachment.network) else {
             continue;
         };
-        let subnet6 = params.ipv6_subnet(network);
-        state.ipv6 |= subnet6.is_some();
-        let addr6 = subnet6.and_then(|subnet| {
-            Ipv6Net::new(ipv6_of(subnet, attachment.addr), subnet.prefix_len()).ok()
-        });
-        state.links.insert(
-            format!("eth{index}"),
-            LinkState {
-                peer_ns: PeerNs::Network(network.vni),
-                peer: network_port(&task.id),
-                mac: mac_of(attachment.addr),
-                mtu: params.network_mtu(network),
-                addr: Ipv4Net::new(attachment.addr, network.subnet.prefix_len()).ok(),
-                addr6,
-            },
-        );
+        let link = network_link(params, network, &task.id, attachment.addr);
+        state.ipv6 |= link.addr6.is_some();
+        state.links.insert(format!("eth{index}"), link);
     }
+    state
+}
+
+fn network_link(params: &NodeParams, network: &Network, id: &TaskId, addr: Ipv4Addr) -> LinkState {
+    LinkState {
+        peer_ns: PeerNs::Network(network.vni),
+        peer: network_port(id),
+        mac: mac_of(addr),
+        mtu: params.network_mtu(network),
+        addr: Ipv4Net::new(addr, network.subnet.prefix_len()).ok(),
+        addr6: params
+            .ipv6_subnet(network)
+            .and_then(|subnet| Ipv6Net::new(ipv6_of(subnet, addr), subnet.prefix_len()).ok()),
+    }
+}
+
+/// Adds the overlay networks of a node's own container to `node`, and returns their part of the container's namespace.
+/// Leaves out links whose address the view doesn't confirm.
+pub fn add_guest(
+    node: &mut NodeState,
+    params: &NodeParams,
+    view: &View,
+    guest: &ContainerNet,
+) -> TaskNetState {
+    let (mut state, mut vips) = (TaskNetState::default(), VipTable::new());
+    for wanted in guest.overlay_links() {
+        let confirms = |network: &&Arc<Network>| {
+            network
+                .endpoints
+                .get(&guest.id)
+                .is_some_and(|endpoint| endpoint.addr == wanted.addr)
+        };
+        let Some(network) = view.networks.get(&wanted.network.id).filter(confirms) else {
+            continue;
+        };
+        let link = network_link(params, network, &guest.id, wanted.addr);
+        node.networks
+            .entry(network.vni)
+            .or_insert_with(|| network_state(params, network))
+            .ports
+            .insert(link.peer.clone(), true);
+        add_network(&mut vips, network, params.ipv6_subnet(network));
+        state.ipv6 |= link.addr6.is_some();
+        state.links.insert(wanted.interface.clone(), link);
+    }
+    state.vips = Some(Arc::new(vips));
     state
 }

@@ -11,6 +11,7 @@ mod flows;
 mod gateway;
 mod ingress;
 mod ipv6;
+mod local_rules;
 mod names;
 mod state;
 mod successor;
@@ -18,7 +19,7 @@ mod validate;
 mod vips;
 
 pub use apply::apply;
-pub use desired::{LocalTask, NodeParams, desired, is_internal, keep_inherited};
+pub use desired::{LocalTask, NodeParams, add_guest, desired, is_internal, keep_inherited};
 pub use diff::{NetworkOp, Op, TaskOp, diff, diff_network, diff_task};
 pub use firewall::{
     Filter, ForeignChain, dropping_chain, dropping_filter, examine_filter, link_patterns,
@@ -30,6 +31,7 @@ pub use ingress::{
     INGRESS_IF, INGRESS_TABLE, INGRESS_VNI, IngressRules, ingress_addr, ingress_mark, rule_counts,
 };
 pub use ipv6::ipv6_of;
+pub use local_rules::{LOCAL_PREFIX, LOCAL_TABLE, LocalRules, local_bridge, local_veth};
 pub use names::{
     BRIDGE, GATEWAY_BRIDGE, GATEWAY_IF, HOST_VETH_PREFIX, VXLAN, host_veth, mac_of, network_port,
 };

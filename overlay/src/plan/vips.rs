@@ -55,7 +55,7 @@ pub fn vip_table(params: &NodeParams, view: &View, task: &TaskNet) -> VipTable {
     table
 }
 
-fn add_network(table: &mut VipTable, network: &Network, subnet6: Option<Ipv6Net>) {
+pub(super) fn add_network(table: &mut VipTable, network: &Network, subnet6: Option<Ipv6Net>) {
     let mut backends: BTreeMap<&ServiceId, Vec<Ipv4Addr>> = BTreeMap::new();
     for endpoint in network.endpoints.values().filter(|e| e.ready) {
         if let Some(service) = &endpoint.service {

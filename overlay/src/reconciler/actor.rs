@@ -1,13 +1,12 @@
 //! The event loop: takes commands, views and job results, and reconciles after each.
 
 use super::{
-    blocking::blocking,
     command::Command,
     state::{JobResult, PendingReply, State},
 };
 use crate::{
-    Config, Error, Report, Result, View,
-    linux::{delete_link, restore_firewalls},
+    Config, Error, LocalNetworks, Report, Result, View,
+    linux::{blocking, delete_link, restore_firewalls},
     plan::{GATEWAY_BRIDGE, NodeState, successor},
 };
 use std::{fs, io, path::Path, sync::Arc};
@@ -33,13 +32,14 @@ pub(super) struct Actor {
 impl Actor {
     pub async fn start(
         config: Config,
+        local: Option<Arc<LocalNetworks>>,
         commands: mpsc::Receiver<Command>,
         views: watch::Receiver<Arc<View>>,
         applied: watch::Sender<u64>,
         report: watch::Sender<Report>,
     ) -> Result<Self> {
         Ok(Self {
-            state: State::start(config, report).await?,
+            state: State::start(config, local, report).await?,
             commands,
             received: Arc::default(),
             views,
@@ -49,6 +49,11 @@ impl Actor {
 
     /// Runs until shutdown or purge. Every branch of the `select!` is cancel-safe: no event is lost.
     pub async fn run(mut self) {
+        let mut guests = self
+            .state
+            .local
+            .as_ref()
+            .map(|local| local.registry.guests.subscribe());
         loop {
             let state = &mut self.state;
             let has_room = state.jobs.len() < JOBS_MAX;
@@ -71,6 +76,7 @@ impl Actor {
                     }
                     Some(command) => self.on_command(command).await,
                 },
+                Some(()) = async { guests.as_mut()?.changed().await.ok() } => {}
                 () = sleep_until(state.next_resync) => state.resync().await,
             }
             // One reconciliation covers all jobs that have ended meanwhile.
@@ -180,8 +186,11 @@ impl State {
             let _ = running.await;
         }
         let host = self.context.host.clone();
-        if let Err(e) = blocking(move || restore_firewalls(&host)).await {
-            errors.push(e);
+        match self.dismiss_guests().await {
+            // The node's own containers need the same rules.
+            Ok(true) => {}
+            Ok(false) => errors.extend(blocking(move || restore_firewalls(&host)).await.err()),
+            Err(e) => errors.push(e),
         }
         if let Err(e) = remove_dir(&self.context.netns_dir) {
             errors.push(e);

@@ -127,7 +127,7 @@ impl State {
         };
         let mut reservations = Vec::new();
         for port in &task.ports {
-            match PortReservation::take(&self.context.thread, *port).await {
+            match self.reserve_port(*port).await {
                 Ok(reservation) => reservations.push(reservation),
                 // The host's rules lead the port to the adopted task, even if another program has bound it.
                 Err(e) if adopting => {

@@ -2,7 +2,6 @@
 //! failed changes again.
 
 use super::{
-    blocking::blocking,
     network_netns::NetworkNs,
     state::State,
     task_netns::{change_task, remove_task_netns, route_host_end},
@@ -10,8 +9,8 @@ use super::{
 use crate::{
     Error, Result, TaskId,
     linux::{
-        NftSocket, Ns, Rtnl, create_bridge, create_gateway, create_vxlan, delete_link, join_bridge,
-        read_network, set_fdb, set_neigh, set_sysctl,
+        NftSocket, Ns, Rtnl, blocking, create_bridge, create_gateway, create_vxlan, delete_link,
+        join_bridge, read_network, set_fdb, set_neigh, set_sysctl,
     },
     plan::{
         self, BRIDGE, GATEWAY_BRIDGE, NetworkOp, NodeState, Op, TaskNetState, TaskOp, VXLAN,

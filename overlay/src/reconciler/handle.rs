@@ -4,7 +4,7 @@ use super::{
     actor::Actor,
     command::{Command, Reply},
 };
-use crate::{Attached, Config, Error, Report, Result, TaskId, TaskNet, View};
+use crate::{Attached, Config, Error, LocalNetworks, Report, Result, TaskId, TaskNet, View};
 use futures_util::future::BoxFuture;
 use std::{os::fd::OwnedFd, sync::Arc};
 use tokio::{
@@ -36,15 +36,26 @@ impl Overlay {
     /// A missing requirement of the machine, with its cure. Nothing is changed then.
     // Boxed, so that the reconciler is compiled with this crate and not again with each program that awaits it.
     pub fn start(config: Config) -> BoxFuture<'static, Result<Self>> {
-        Box::pin(Self::set_up(config))
+        Box::pin(Self::set_up(config, None))
     }
 
-    async fn set_up(config: Config) -> Result<Self> {
+    /// Like [`start`](Self::start), and also links the containers of `local` to their overlay networks.
+    ///
+    /// # Errors
+    /// Those of [`start`](Self::start).
+    pub fn start_with(
+        config: Config,
+        local: Arc<LocalNetworks>,
+    ) -> BoxFuture<'static, Result<Self>> {
+        Box::pin(Self::set_up(config, Some(local)))
+    }
+
+    async fn set_up(config: Config, local: Option<Arc<LocalNetworks>>) -> Result<Self> {
         let (view, views) = watch::channel(Arc::new(View::default()));
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (applied_tx, applied) = watch::channel(0);
         let (report_tx, report) = watch::channel(Report::default());
-        let actor = Actor::start(config, queue, views, applied_tx, report_tx).await?;
+        let actor = Actor::start(config, local, queue, views, applied_tx, report_tx).await?;
         Ok(Self {
             commands,
             view,

@@ -1,13 +1,13 @@
 //! Published ports that every node accepts: reserves them on the host, and keeps the link to the other nodes and the
 //! rules as desired.
 
-use super::{blocking::blocking, state::State};
+use super::state::State;
 use crate::{
     Error, Protocol, PublishedPort, Result, TakenPort, TaskId,
     ipv6_ports::Ipv6Port,
     linux::{
-        IngressTable, PortReservation, create_ingress_link, delete_ingress_link, set_ingress_nodes,
-        set_sysctl,
+        IngressTable, PortReservation, blocking, create_ingress_link, delete_ingress_link,
+        set_ingress_nodes, set_sysctl,
     },
     plan::{INGRESS_IF, INGRESS_VNI, IngressRules, Vxlan},
 };
@@ -148,7 +148,7 @@ impl State {
                 published,
                 target: published,
             };
-            let reservation = match PortReservation::take(&self.context.thread, port).await {
+            let reservation = match self.reserve_port(port).await {
                 Ok(reservation) => Ok(reservation),
                 Err(error) => {
                     tracing::warn!(%error, "a published port of the cluster is not accepted on this node");

@@ -17,6 +17,7 @@
 //! | `start` | checks the machine and takes over what an earlier daemon left |
 //! | `reconcile` | one reconciliation, and the replies that wait for it |
 //! | `attach`, `detach` | a task's way in and out |
+//! | `guests` | links of the node's own containers to overlay networks |
 //! | `ingress` | published ports that every node accepts |
 //! | `encryption` | the encrypted link to the other nodes |
 //! | `resync` | reads the actual state from the kernel |
@@ -26,12 +27,12 @@
 
 mod actor;
 mod attach;
-mod blocking;
 mod changes;
 mod command;
 mod context;
 mod detach;
 mod encryption;
+mod guests;
 mod handle;
 mod ingress;
 mod network_netns;

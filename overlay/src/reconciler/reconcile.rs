@@ -12,10 +12,17 @@ impl State {
     /// Brings the node to the desired state. Failures are logged and tried again by an early resync.
     pub async fn reconcile(&mut self) {
         let mut desired = plan::desired(&self.context.params, &self.view, self.locals());
+        let guests = self.plan_guests(&mut desired);
         plan::keep_inherited(&mut desired, &self.inherited);
         let tunnel = self.reconcile_tunnel(&desired).await;
         let mut errors = self.apply_diff(&desired).await;
         errors.extend(tunnel.err());
+        let guests = self.reconcile_guests(guests).await;
+        errors.extend(
+            guests
+                .values()
+                .filter_map(|(_, result)| result.clone().err().map(Error::CantJoin)),
+        );
         errors.extend(self.reconcile_ingress().await.err());
         errors.extend(self.reconcile_ipv6_ports().await.err());
         for error in &errors {
@@ -25,6 +32,7 @@ impl State {
             self.next_resync = self.next_resync.min(Instant::now() + RETRY);
         }
         self.update_zones();
+        self.publish_to_guests(guests);
         for pending in std::mem::take(&mut self.pending) {
             self.send_pending(pending, &mut errors);
         }

@@ -32,6 +32,7 @@ impl State {
         self.ipv6_ports.retain(|_, port| port.is_some());
         self.read_networks().await;
         self.read_tasks().await;
+        self.guests.retain(|_, guest| guest.nft.is_unchanged());
         if self.adoption_finished
             && let Err(e) = self.find_leftovers()
         {

@@ -1,7 +1,6 @@
 //! Start: checks the machine and takes over the host's side of what an earlier daemon left.
 
 use super::{
-    blocking::blocking,
     context::{Context, TASK_PREFIX},
     encryption::EncryptionState,
     ingress::IngressState,
@@ -9,11 +8,11 @@ use super::{
     state::State,
 };
 use crate::{
-    Config, Error, Report, Result, View,
+    Config, Error, LocalNetworks, Report, Result, View,
     dns::{server::Shared, upstream::Upstream, zone::Zones},
     linux::{
-        HostTable, HostThread, IngressTable, Ns, Rtnl, address_of, host_routes, mounted_ids, probe,
-        read_host_links,
+        HostTable, HostThread, IngressTable, Ns, Rtnl, address_of, blocking, host_routes,
+        mounted_ids, probe, read_host_links,
     },
     plan::{self, GATEWAY_BRIDGE, GATEWAY_IF, NodeParams, NodeState},
 };
@@ -30,7 +29,11 @@ use tokio::{sync::watch, task::JoinSet, time::Instant};
 
 impl State {
     /// Checks the machine, then sets up the gateway bridge and the host's table.
-    pub async fn start(config: Config, report: watch::Sender<Report>) -> Result<Self> {
+    pub async fn start(
+        config: Config,
+        local: Option<Arc<LocalNetworks>>,
+        report: watch::Sender<Report>,
+    ) -> Result<Self> {
         let host = Ns::current()?;
         let thread = Arc::new(HostThread::start(host.clone())?);
         let rtnl = Rtnl::open(&host)?;
@@ -65,6 +68,8 @@ impl State {
             unclaimed_addrs: unclaimed_addrs(&context).await?,
             last_gateway_addr: plan::gateway_of(pool),
             tasks: BTreeMap::new(),
+            local,
+            guests: BTreeMap::new(),
             networks: NetworkNamespaces::new(),
             actual: NodeState::default(),
             inherited: NodeState::default(),

@@ -1,14 +1,15 @@
 //! The actor's state, and the methods that need no other module of the reconciler.
 
 use super::{
-    blocking::blocking, command::Reply, context::Context, encryption::EncryptionState,
-    ingress::IngressState, network_netns::NetworkNamespaces, task_netns::TaskNetns,
+    command::Reply, context::Context, encryption::EncryptionState, ingress::IngressState,
+    network_netns::NetworkNamespaces, task_netns::TaskNetns,
 };
 use crate::{
-    Attached, Error, Protocol, Report, Result, TaskId, View,
+    Attached, ContainerNet, Error, LocalNetworks, Protocol, PublishedPort, Report, Result, TaskId,
+    View,
     dns::{server::Server, server::Shared},
     ipv6_ports::Ipv6Port,
-    linux::{HostTable, NftSocket, Ns, PortReservation, ResolverSockets},
+    linux::{HostTable, NftSocket, Ns, PortReservation, ResolverSockets, blocking},
     plan::{self, LocalTask, NodeState, TaskNetState},
 };
 use std::{
@@ -62,6 +63,14 @@ impl TaskEntry {
     }
 }
 
+/// A container of the node on overlay networks.
+pub(super) struct GuestEntry {
+    /// Settings that `actual` belongs to.
+    pub net: Arc<ContainerNet>,
+    pub nft: NftSocket,
+    pub actual: TaskNetState,
+}
+
 /// Reply to send after the next reconciliation.
 pub(super) enum PendingReply {
     Done(Reply<()>),
@@ -94,6 +103,9 @@ impl PendingReply {
 pub(super) struct State {
     pub context: Arc<Context>,
     pub tasks: BTreeMap<TaskId, TaskEntry>,
+    /// Networks of the node's own containers.
+    pub local: Option<Arc<LocalNetworks>>,
+    pub guests: BTreeMap<TaskId, GuestEntry>,
     pub networks: NetworkNamespaces,
     /// The node's network state as last read or changed.
     pub actual: NodeState,
@@ -125,6 +137,22 @@ pub(super) struct State {
 impl State {
     pub fn locals(&self) -> impl Iterator<Item = &LocalTask> {
         self.tasks.values().map(|entry| &entry.local)
+    }
+
+    /// Reserves a port of the host, unless one of the node's own containers publishes it.
+    pub async fn reserve_port(&self, port: PublishedPort) -> Result<PortReservation> {
+        match self
+            .local
+            .as_ref()
+            .and_then(|local| local.registry.container_with(&port.into()))
+        {
+            Some(holder) => Err(Error::PortTaken {
+                protocol: port.protocol,
+                port: port.published,
+                holder,
+            }),
+            None => PortReservation::take(&self.context.thread, port).await,
+        }
     }
 
     /// Returns the desired state of one task's namespace, as if the task were attached.

@@ -1,11 +1,11 @@
 //! Sets up, changes and removes the namespace of one task. Jobs of different tasks run in parallel.
 
-use super::{blocking::blocking, context::Context, network_netns::NetworkNamespaces};
+use super::{context::Context, network_netns::NetworkNamespaces};
 use crate::{
     Error, Result, TaskId,
     linux::{
-        NftSocket, Ns, ResolverSockets, Rtnl, create_link, delete_link, link_exists, loopback_up,
-        read_task, route_veth, set_addr, set_gateway_route, set_sysctl,
+        NftSocket, Ns, ResolverSockets, Rtnl, blocking, configure_container_netns, create_link,
+        delete_link, link_exists, read_task, route_veth, set_addr, set_gateway_route, set_sysctl,
     },
     plan::{
         BRIDGE, GATEWAY_IF, LinkState, NodeState, PeerNs, TaskNetState, TaskOp, diff_task,
@@ -107,7 +107,7 @@ fn open_or_create(
     // A power failure leaves a file without a mount.
     Ns::unmount(path)?;
     let (ns, (rtnl, nft, sockets)) = Ns::create(path, || {
-        configure_new_netns()?;
+        configure_container_netns()?;
         Ok((
             Rtnl::open_here(rt)?,
             open_nft()?,
@@ -121,19 +121,6 @@ fn open_or_create(
         nft,
         sockets,
     })
-}
-
-/// Sets the kernel parameters of a new task's namespace. Call it on a thread inside the namespace.
-fn configure_new_netns() -> Result<()> {
-    // Networks are IPv4 only. The loopback keeps ::1, which programs expect.
-    set_sysctl("ipv6/conf/default/disable_ipv6", "1");
-    // ICMP redirects from the host describe its own side of the address translation.
-    set_sysctl("ipv4/conf/all/accept_redirects", "0");
-    set_sysctl("ipv4/conf/default/accept_redirects", "0");
-    // Any user in a container may bind any port and ping, as in Docker.
-    set_sysctl("ipv4/ip_unprivileged_port_start", "0");
-    set_sysctl("ipv4/ping_group_range", "0 2147483647");
-    loopback_up().map_err(Error::io("bringing up the loopback"))
 }
 
 /// Applies the difference between the namespace's actual and desired state.

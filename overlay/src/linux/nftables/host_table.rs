@@ -5,7 +5,7 @@ use super::{conntrack::forget_host_flows, program, vips::TABLE};
 use crate::{
     Protocol, Result,
     linux::netns::Ns,
-    plan::{HOST_VETH_PREFIX, HostRules, PublishedPorts, gateway_of},
+    plan::{HOST_VETH_PREFIX, HostRules, LOCAL_PREFIX, PublishedPorts, gateway_of},
 };
 use ipnet::Ipv4Net;
 use serde_json::Value;
@@ -174,6 +174,7 @@ table ip clusterd {{
 	chain through {{
 		type filter hook forward priority 0; policy accept;
 		iifname @{INTERNAL} ct state new,invalid,untracked reject with icmp type net-unreachable
+		oifname "{LOCAL_PREFIX}*" accept
 		oifname "{tasks}" ct state established,related accept
 		oifname "{tasks}" ct status dnat accept
 		oifname "{tasks}" drop

@@ -11,11 +11,13 @@ mod batch;
 mod conntrack;
 mod host_table;
 mod ingress_table;
+mod local_table;
 mod program;
 mod socket;
 mod vips;
 
 pub use host_table::HostTable;
 pub use ingress_table::IngressTable;
+pub use local_table::{has_local_rules, set_local_rules};
 pub use socket::NftSocket;
 pub use vips::TABLE;

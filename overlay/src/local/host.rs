@@ -1,0 +1,136 @@
+//! Bridges and rules of the local networks, in the host's namespace.
+
+use super::registry::Registry;
+use crate::{
+    NetworkId, Result, Segment,
+    linux::{
+        HostThread, Ns, Rtnl, blocking, create_local_bridge, delete_link, has_local_rules,
+        local_link_names, open_firewalls, set_local_rules, set_sysctl,
+    },
+    plan::{LocalRules, local_bridge, local_veth},
+};
+use std::{collections::BTreeSet, sync::Arc};
+use tokio::sync::Mutex;
+
+#[derive(Debug)]
+pub(super) struct Host {
+    ns: Ns,
+    pub rtnl: Rtnl,
+    pub thread: Arc<HostThread>,
+    /// Rules in effect; absent if unknown. Callers that wait for the lock share the next transaction.
+    applied: Mutex<Option<LocalRules>>,
+}
+
+impl Host {
+    /// Connects to the calling thread's namespace.
+    pub fn open() -> Result<Self> {
+        let ns = Ns::current()?;
+        Ok(Self {
+            rtnl: Rtnl::open(&ns)?,
+            thread: Arc::new(HostThread::start(ns.clone())?),
+            applied: Mutex::default(),
+            ns,
+        })
+    }
+
+    /// Applies the bridges and ports of all containers. Unused bridges stay, so that the next container starts sooner.
+    pub async fn sync(&self, registry: &Registry) -> Result<()> {
+        self.apply(&mut *self.applied.lock().await, registry, |_| true)
+            .await
+    }
+
+    /// Like [`Self::sync`], but also repairs the table, and removes leftover links and the unused bridges that fail `keep`.
+    pub async fn sweep(
+        &self,
+        registry: &Registry,
+        keep: impl Fn(&NetworkId) -> bool,
+    ) -> Result<()> {
+        let mut applied = self.applied.lock().await;
+        let existing = local_link_names(&self.rtnl).await?;
+        if existing.is_empty() && applied.is_none() && registry.containers().is_empty() {
+            return Ok(());
+        }
+        let ns = self.ns.clone();
+        if !blocking(move || has_local_rules(&ns)).await? {
+            *applied = None;
+        }
+        self.apply(&mut applied, registry, keep).await?;
+        let networks = applied.iter().flat_map(|rules| &rules.networks);
+        let mut wanted: BTreeSet<_> = networks.map(|network| local_bridge(&network.id)).collect();
+        for container in registry.containers() {
+            wanted.extend(container.local_links().map(|link| local_veth(link.addr)));
+        }
+        for name in existing.iter().filter(|name| !wanted.contains(*name)) {
+            delete_link(&self.rtnl, name).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn has_bridges(&self) -> bool {
+        self.applied
+            .lock()
+            .await
+            .as_ref()
+            .is_some_and(|rules| !rules.networks.is_empty())
+    }
+
+    /// Has other firewalls accept containers' packets. Returns warnings about those that don't.
+    pub async fn open_firewalls(&self) -> Result<Vec<String>> {
+        let ns = self.ns.clone();
+        blocking(move || open_firewalls(&ns)).await
+    }
+
+    /// Lets connections from 127.0.0.1 use a link, and keeps containers from reaching the host over IPv6.
+    pub async fn configure_link(&self, name: String) -> Result<()> {
+        self.thread
+            .run(move || {
+                set_sysctl(&format!("ipv4/conf/{name}/route_localnet"), "1");
+                set_sysctl(&format!("ipv6/conf/{name}/disable_ipv6"), "1");
+            })
+            .await
+    }
+
+    async fn apply(
+        &self,
+        applied: &mut Option<LocalRules>,
+        registry: &Registry,
+        keep: impl Fn(&NetworkId) -> bool,
+    ) -> Result<()> {
+        let known = applied
+            .as_ref()
+            .map(|rules| rules.networks.clone())
+            .unwrap_or_default();
+        let mut rules = LocalRules::default();
+        rules
+            .networks
+            .extend(known.iter().filter(|network| keep(&network.id)).cloned());
+        for container in registry.containers() {
+            rules.add(&container);
+        }
+        if applied.as_ref() == Some(&rules) {
+            return Ok(());
+        }
+        for network in rules.networks.difference(&known) {
+            self.create_bridge(network).await?;
+        }
+        if known.is_empty() && !rules.networks.is_empty() {
+            self.thread
+                .run(|| set_sysctl("ipv4/ip_forward", "1"))
+                .await?;
+            for problem in self.open_firewalls().await? {
+                tracing::warn!("{problem}");
+            }
+        }
+        let (ns, old) = (self.ns.clone(), applied.take());
+        *applied = Some(
+            blocking(move || set_local_rules(&ns, old.as_ref(), &rules).map(|()| rules)).await?,
+        );
+        Ok(())
+    }
+
+    async fn create_bridge(&self, network: &Segment) -> Result<()> {
+        let name = local_bridge(&network.id);
+        create_local_bridge(&self.rtnl, &name, network.gateway).await?;
+        self.configure_link(name).await
+    }
+}

@@ -59,9 +59,15 @@ pub async fn run(cli: Cli) -> Result<()> {
         .to_string_lossy()
         .into_owned();
     let socket = cli.socket();
+    let events = engine::events::Events::default();
+    let daemon = docker_socket::daemon_channel(&socket);
+    let networks =
+        engine::networks::Networks::open(&places.state, &places.run, daemon, events.clone())
+            .await?;
+    let engine = engine::Engine::new(events, networks);
     let docker_socket = places.run.join("docker.sock");
     let docker = Arc::new(docker_api::Api {
-        engine: engine::Engine::default(),
+        engine,
         images: images.clone(),
         fetcher: fetcher.clone(),
         daemon: docker_socket::daemon_channel(&socket),

@@ -83,6 +83,20 @@ impl From<PublishedPort> for PortBinding {
 }
 
 impl PortBinding {
+    /// Parses a container's port such as `80` or `53/udp`, and leaves the choice of the node's port open.
+    #[must_use]
+    pub fn of_exposed(text: &str) -> Option<Self> {
+        let (target, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        Some(Self {
+            protocol: Protocol::ALL
+                .into_iter()
+                .find(|known| known.to_string().eq_ignore_ascii_case(protocol))?,
+            host_addr: None,
+            host_port: 0,
+            target: target.parse().ok().filter(|port| *port != 0)?,
+        })
+    }
+
     /// Returns true if both would accept the same connection.
     #[must_use]
     pub fn collides_with(&self, other: &Self) -> bool {

@@ -2,16 +2,26 @@
 
 mod error;
 pub mod events;
+pub mod networks;
 
 pub use error::{Error, Result};
 
 /// The engine of a node. Cheap to clone.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct Engine {
     events: events::Events,
+    networks: networks::Networks,
 }
 
 impl Engine {
+    pub fn new(events: events::Events, networks: networks::Networks) -> Self {
+        Self { events, networks }
+    }
+
+    pub fn networks(&self) -> &networks::Networks {
+        &self.networks
+    }
+
     /// Returns the events of this node.
     pub fn events(&self) -> &events::Events {
         &self.events

@@ -1,8 +1,8 @@
 //! Table of the control API's calls and the functions that implement them.
 
 use super::{
-    Control, address, backup_stream, backups, ca, claims, cluster, events, exec, images, logs, networks,
-    nodes, payloads, roles, services, stacks, status, tasks, tunnel, volumes,
+    Control, address, backup_stream, backups, ca, claims, cluster, events, exec, images, logs,
+    networks, nodes, payloads, roles, services, stacks, status, tasks, tunnel, volumes,
 };
 use crate::ReplyStream;
 use api::proto::control_server;

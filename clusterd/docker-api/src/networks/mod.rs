@@ -1,14 +1,26 @@
-//! Endpoints of the section `networks`.
+//! Endpoints of the section `networks`. Bridge networks belong to this node, overlay networks to the cluster.
+
+mod create;
+mod list;
+mod remove;
+mod show;
 
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result};
 use std::sync::Arc;
 
 pub(crate) async fn route(
-    _api: &Arc<Api>,
-    _method: &str,
-    _path: &[&str],
-    _request: Request,
+    api: &Arc<Api>,
+    method: &str,
+    path: &[&str],
+    request: Request,
 ) -> Result<Response> {
-    Err(ApiError::no_route())
+    match (method, path) {
+        ("GET", ["networks"]) => list::list(api, request).await,
+        ("GET", ["networks", name]) => list::inspect(api, name, request).await,
+        ("POST", ["networks", "create"]) => create::create(api, request).await,
+        ("POST", ["networks", "prune"]) => remove::prune(api, request).await,
+        ("DELETE", ["networks", name]) => remove::delete(api, name).await,
+        _ => Err(ApiError::no_route()),
+    }
 }

@@ -1,0 +1,52 @@
+//! Removes and prunes networks.
+
+use super::show;
+use crate::Api;
+use crate::protocol::{Request, Response, Result, response};
+use api::proto::RemoveNetworkRequest;
+use engine::networks::{Driver, NetworkInfo};
+use http::StatusCode;
+use serde_json::json;
+use tonic::Code;
+
+pub(super) async fn delete(api: &Api, name: &str) -> Result<Response> {
+    remove(api, &api.engine.networks().find(name).await?).await?;
+    Ok(response::no_content())
+}
+
+pub(super) async fn prune(api: &Api, request: Request) -> Result<Response> {
+    let filters = request.filters(&["label", "label!", "until"])?;
+    let until = filters.until()?;
+    let mut unused = api.engine.networks().list().await;
+    unused.retain(|network| {
+        !network.in_use
+            && !network.is_predefined()
+            && filters.labels(&show::labels(network))
+            && until.is_none_or(|until| network.created < until)
+    });
+    let mut deleted = Vec::new();
+    for network in unused {
+        match remove(api, &network).await {
+            Ok(()) => deleted.push(network.name),
+            Err(error) if error.status == StatusCode::INTERNAL_SERVER_ERROR => return Err(error),
+            // The network is in use by now, or this node may not change the cluster.
+            Err(_) => {}
+        }
+    }
+    Ok(response::json(&json!({"NetworksDeleted": deleted})))
+}
+
+async fn remove(api: &Api, network: &NetworkInfo) -> Result<()> {
+    if network.driver != Driver::Overlay {
+        return Ok(api.engine.networks().remove(network).await?);
+    }
+    // The manager waits for tasks that are ending.
+    let request = RemoveNetworkRequest {
+        network: network.id.clone(),
+    };
+    match api.control().remove_network(request).await {
+        // A stack's network goes with its last task.
+        Err(status) if status.code() != Code::NotFound => Err(status.into()),
+        _ => Ok(()),
+    }
+}

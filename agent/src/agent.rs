@@ -6,10 +6,10 @@ use crate::lease::LeaseHolder;
 use crate::node_context::NodeContext;
 use crate::node_report::{self, NodeReport};
 use crate::reconciler::{Reconciler, RemoveAll};
+use crate::running_task::TaskObserver;
 use crate::saved_state::{SavedState, StorageError};
 use crate::session::{Connect, MakeHello, Session};
 use crate::status_outbox::StatusOutbox;
-use crate::supervisor;
 use crate::volumes::Volumes;
 use api::proto::Standing;
 use futures_util::future::BoxFuture;
@@ -39,6 +39,10 @@ pub struct Config {
     pub overlay: Overlay,
     /// Host name of this node, shown with its logs.
     pub hostname: String,
+    /// Volumes of this node.
+    pub volumes: Volumes,
+    /// Receives the tasks that run.
+    pub observer: TaskObserver,
     /// Opens connections to managers.
     pub connect: Connect,
     /// Creates the first message of a session.
@@ -98,7 +102,7 @@ impl Agent {
         let saved_assignments = saved_state.load_assignments()?;
         let statuses = Arc::new(StatusOutbox::default());
         let lease = Arc::new(LeaseHolder::new(config.runtime.clone()));
-        let volumes = Volumes::new(&config.state_dir);
+        let volumes = config.volumes;
         let mut network = config.overlay.watch_report();
         let (report_tx, report) = watch::channel(NodeReport::read(
             &volumes,
@@ -114,6 +118,7 @@ impl Agent {
             hostname: config.hostname.clone(),
             statuses: statuses.clone(),
             lease: lease.clone(),
+            observer: config.observer,
             payloads: Default::default(),
             containers_dir: config.state_dir.join("containers"),
         });
@@ -222,12 +227,6 @@ impl Agent {
     #[must_use]
     pub fn reconnect_trigger(&self) -> Arc<Notify> {
         self.reconnect.clone()
-    }
-
-    /// Returns the images that tasks of this node use.
-    #[must_use]
-    pub fn images_in_use(&self) -> Vec<images::ImageId> {
-        supervisor::images_in_use(&self.node)
     }
 
     /// Returns the gRPC service through which managers read logs and start exec processes.

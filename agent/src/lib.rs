@@ -14,7 +14,7 @@
 //! - Losing contact with the managers stops no container, unless its service demands a lease.
 //! - The content of secrets and configs is kept in memory only, and only while a task uses it.
 //!
-//! Modules import downwards in this order: `agent`; `reconciler`, `agent_service`; `supervisor`, `session`; `node_context`; the others.
+//! Modules import downwards in this order: `agent`; `reconciler`, `agent_service`; `supervisor`, `session`; `node_context`, `launch`; the others.
 
 mod agent;
 mod agent_service;
@@ -23,15 +23,18 @@ mod container;
 pub mod decisions;
 mod image_pull;
 mod known_managers;
+mod launch;
 mod lease;
 mod node_context;
 mod node_report;
 mod overlay_view;
 mod payloads;
 mod reconciler;
+mod running_task;
 mod saved_state;
 mod secret_files;
 mod session;
+pub mod shared;
 mod status_outbox;
 mod supervisor;
 mod task_dir;

@@ -2,6 +2,7 @@
 
 use crate::lease::LeaseHolder;
 use crate::payloads::Payloads;
+use crate::running_task::TaskObserver;
 use crate::saved_state::SavedState;
 use crate::status_outbox::StatusOutbox;
 use crate::task_dir::TaskDir;
@@ -23,6 +24,7 @@ pub(crate) struct NodeContext {
     pub hostname: String,
     pub statuses: Arc<StatusOutbox>,
     pub lease: Arc<LeaseHolder>,
+    pub observer: TaskObserver,
     pub payloads: Payloads,
     /// Parent of the tasks' directories.
     pub containers_dir: PathBuf,

@@ -145,7 +145,7 @@ fn ingress(ingress: &proto::Ingress, problems: &mut Vec<ViewError>) -> overlay::
     made
 }
 
-fn protocol(protocol: Protocol) -> overlay::Protocol {
+pub fn protocol(protocol: Protocol) -> overlay::Protocol {
     match protocol {
         Protocol::Tcp => overlay::Protocol::Tcp,
         Protocol::Udp => overlay::Protocol::Udp,

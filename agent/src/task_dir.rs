@@ -1,6 +1,6 @@
-//! Files that this node keeps for a task, below `<state>/containers/<task id>`.
+//! Files that this node keeps for a task or a single container, below `<state>/containers/<id>`.
 
-use api::model::TaskId;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 /// Directory of a task.
@@ -10,8 +10,8 @@ pub struct TaskDir(PathBuf);
 impl TaskDir {
     /// Returns the directory of a task below `containers`, the parent of all tasks' directories.
     #[must_use]
-    pub fn new(containers: &Path, task: TaskId) -> Self {
-        Self(containers.join(task.to_string()))
+    pub fn new(containers: &Path, id: impl Display) -> Self {
+        Self(containers.join(id.to_string()))
     }
 
     /// Returns the directory itself.
@@ -24,6 +24,18 @@ impl TaskDir {
     #[must_use]
     pub fn image_mount(&self) -> PathBuf {
         self.0.join("root")
+    }
+
+    /// Returns the container's root file system.
+    #[must_use]
+    pub fn rootfs(&self) -> PathBuf {
+        self.image_mount().join("rootfs")
+    }
+
+    /// Returns the container's writable layer.
+    #[must_use]
+    pub fn upper(&self) -> PathBuf {
+        self.image_mount().join("upper")
     }
 
     /// Returns the directory of the container's log.

@@ -98,7 +98,9 @@ async fn start_agent(
     });
     let config = agent::Config {
         state_dir: local.paths.state.clone(),
-        runtime: local.runtime.clone(),
+        runtime: local.engine.runtime().clone(),
+        volumes: local.engine.volumes().clone(),
+        observer: local.engine.task_observer(),
         images: local.images.clone(),
         overlay,
         hostname: local.hostname.clone(),

@@ -21,7 +21,7 @@ pub struct LocalNode {
     pub hostname: String,
     pub images: distribution::Fetcher,
     /// Runs containers.
-    pub runtime: runtime::Runtime,
+    pub engine: engine::Engine,
     /// Routes calls from the local socket to the managers.
     pub control: Control,
     /// Receives the reason when this manager's store has failed, which ends the daemon.

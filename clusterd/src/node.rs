@@ -66,7 +66,7 @@ impl Node {
         problems: Vec<Problem>,
         hostname: String,
         images: distribution::Fetcher,
-        runtime: runtime::Runtime,
+        engine: engine::Engine,
     ) -> Self {
         let (moves_tx, moves) = mpsc::channel(1);
         let local = LocalNode {
@@ -74,7 +74,7 @@ impl Node {
             paths,
             hostname,
             images,
-            runtime,
+            engine,
             control: Control::default(),
             failure: watch::channel(None).0,
             moves: moves_tx,
@@ -137,13 +137,8 @@ impl Node {
     }
 
     /// Returns the images that this node's containers use.
-    pub async fn images_in_use(&self) -> Vec<images::ImageId> {
-        self.member
-            .read()
-            .await
-            .as_ref()
-            .map(|m| m.agent().images_in_use())
-            .unwrap_or_default()
+    pub fn images_in_use(&self) -> Vec<images::ImageId> {
+        self.local.engine.images_in_use()
     }
 
     fn show(&self, member: &Membership) {

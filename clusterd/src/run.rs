@@ -64,17 +64,27 @@ pub async fn run(cli: Cli) -> Result<()> {
     let networks =
         engine::networks::Networks::open(&places.state, &places.run, daemon, events.clone())
             .await?;
-    let engine = engine::Engine::new(events, networks);
+    let engine = engine::Engine::open(engine::Parts {
+        state_dir: places.state.clone(),
+        run_dir: places.run.clone(),
+        hostname: hostname.clone(),
+        runtime,
+        images: images.clone(),
+        volumes: agent::shared::Volumes::new(&places.state),
+        networks,
+        events,
+    })
+    .await?;
     let docker_socket = places.run.join("docker.sock");
     let docker = Arc::new(docker_api::Api {
-        engine,
+        engine: engine.clone(),
         images: images.clone(),
         fetcher: fetcher.clone(),
         daemon: docker_socket::daemon_channel(&socket),
         hostname: hostname.clone(),
         state_dir: places.state.clone(),
     });
-    let node = Arc::new(Node::new(cli, places, problems, hostname, fetcher, runtime));
+    let node = Arc::new(Node::new(cli, places, problems, hostname, fetcher, engine));
     let listener = listen::bind_unix(&socket).await?;
     let stop = CancellationToken::new();
     tokio::spawn(image_collector::run(

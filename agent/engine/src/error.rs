@@ -1,5 +1,6 @@
 //! Errors of the engine, by the way in which a client has to react.
 
+use agent::shared::{LaunchError, VolumeError};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -33,6 +34,10 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn not_running(container: &str) -> Self {
+        Self::Conflict(format!("container {container} is not running"))
+    }
+
     /// Returns a conversion for the error of a file operation.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_owned();
@@ -42,4 +47,62 @@ impl Error {
             source,
         }
     }
+}
+
+impl From<runtime::Error> for Error {
+    fn from(error: runtime::Error) -> Self {
+        use runtime::Error as Runtime;
+        match error {
+            // The command `docker` derives its exit code from these words.
+            Runtime::Start {
+                code: 127, message, ..
+            } => Self::Invalid(format!("executable file not found: {message}")),
+            Runtime::Start {
+                code: 126, message, ..
+            } => Self::Invalid(format!("permission denied: {message}")),
+            Runtime::InvalidSpec { .. } | Runtime::InvalidSignal(_) => {
+                Self::Invalid(error.to_string())
+            }
+            Runtime::NotFound(id) | Runtime::NotRunning(id) => Self::not_running(&id),
+            _ => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+impl From<VolumeError> for Error {
+    fn from(error: VolumeError) -> Self {
+        match error {
+            VolumeError::NotFound(name) => Self::NotFound(format!("get {name}: no such volume")),
+            VolumeError::InUse { .. } | VolumeError::HasMount { .. } => {
+                Self::Conflict(error.to_string())
+            }
+            VolumeError::Io { .. } | VolumeError::Mount { .. } => Self::Failed(error.to_string()),
+            _ => Self::Invalid(error.to_string()),
+        }
+    }
+}
+
+impl From<LaunchError> for Error {
+    fn from(error: LaunchError) -> Self {
+        match error {
+            LaunchError::Volume(error) => error.into(),
+            LaunchError::Container(_) => Self::Invalid(error.to_string()),
+            _ => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+impl From<images::Error> for Error {
+    fn from(error: images::Error) -> Self {
+        Self::Failed(error.full())
+    }
+}
+
+/// Runs work on a thread that may block.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| Error::Failed(error.to_string()))?
 }

@@ -1,34 +1,32 @@
-//! A node's own containers, networks and volumes.
+//! A node's own containers, networks and volumes: what `docker run` makes.
+//!
+//! They are stored on the node, so they work without a cluster and without a quorum. Single containers use the same settings,
+//! runtime and volumes as tasks. Running tasks are listed beside them, but only the cluster changes those.
+//!
+//! Modules import downwards in this order: `containers`; `files`, `build_step`, `volumes`; `handle`; `container`; `record`;
+//! `networks`, `restart`, `chroot`, `names`; `events`, `error`.
 
+mod build_step;
+mod chroot;
+mod container;
+mod containers;
 mod error;
 pub mod events;
+mod files;
+mod handle;
+mod names;
 pub mod networks;
+mod record;
+mod restart;
+mod volumes;
 
+pub use build_step::Step;
+pub use container::{Container, Exec, ExecRequest, ExecState};
+pub use containers::{Streams, WaitFor, exposed_port};
 pub use error::{Error, Result};
-
-/// The engine of a node. Cheap to clone.
-#[derive(Clone)]
-pub struct Engine {
-    events: events::Events,
-    networks: networks::Networks,
-}
-
-impl Engine {
-    pub fn new(events: events::Events, networks: networks::Networks) -> Self {
-        Self { events, networks }
-    }
-
-    pub fn networks(&self) -> &networks::Networks {
-        &self.networks
-    }
-
-    /// Returns the events of this node.
-    pub fn events(&self) -> &events::Events {
-        &self.events
-    }
-
-    /// Returns the images of this node's containers and tasks.
-    pub fn images_in_use(&self) -> Vec<images::ImageId> {
-        Vec::new()
-    }
-}
+pub use files::{Change, FileStat, FileView};
+pub use handle::{Engine, Parts};
+pub use record::{
+    Config, HealthResult, HealthState, HealthStatus, Link, NetworkMode, Record, State, Status,
+};
+pub use restart::RestartPolicy;

@@ -145,6 +145,23 @@ pub(crate) fn disable_oom_kill(cgroups: &[PathBuf]) -> io::Result<()> {
     }
 }
 
+/// Pauses or continues the processes in the cgroups.
+pub(crate) fn freeze(cgroups: &[PathBuf], frozen: bool) -> io::Result<()> {
+    for (name, values) in [
+        ("freezer.state", ["THAWED", "FROZEN"]),
+        ("cgroup.freeze", ["0", "1"]),
+    ] {
+        if let Some(file) = cgroups
+            .iter()
+            .map(|dir| dir.join(name))
+            .find(|file| file.exists())
+        {
+            return fs::write(file, values[usize::from(frozen)]);
+        }
+    }
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Kills all processes in the cgroups and returns their number.
 pub(crate) fn kill(cgroups: &[PathBuf]) -> usize {
     let mut killed = 0;

@@ -9,6 +9,7 @@ use crate::spec::ContainerSpec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::fd::{AsRawFd, RawFd};
 use std::path::{Path, PathBuf};
 
 /// File of the [`StartRecord`]. Written before the shim starts.
@@ -48,6 +49,9 @@ pub(crate) struct RunningRecord {
     pub started_at_ms: i64,
     /// Directories of the container's cgroups.
     pub cgroups: Vec<PathBuf>,
+    /// The shim's descriptor of the container's terminal or open input.
+    #[serde(default)]
+    pub stdin: Option<RawFd>,
 }
 
 /// Exit status of a container.
@@ -63,6 +67,16 @@ pub(crate) struct ExitRecord {
 impl ContainerDir {
     pub fn file(&self, name: &str) -> PathBuf {
         self.0.join(name)
+    }
+
+    /// Calls `open` with a short path of a file: that of a socket is limited to 108 bytes.
+    pub fn with_socket_path<T>(
+        &self,
+        name: &str,
+        open: impl FnOnce(&str) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let dir = File::open(&self.0)?;
+        open(&format!("/proc/self/fd/{}/{name}", dir.as_raw_fd()))
     }
 
     /// Returns true if the directory exists. Another process may remove it at any time.

@@ -111,13 +111,9 @@ impl Runtime {
     /// # Errors
     /// When the container doesn't exist, or its records can't be read.
     pub async fn wait(&self, id: &str) -> Result<ExitStatus> {
-        let dir = self.container_dir(id);
         let running = self.running(id)?;
-        wait_for_exit(running.shim)
-            .await
-            .context(|| format!("container {id}: can't watch its shim"))?;
-        if let Some(exit) = dir.read::<ExitRecord>(EXIT)? {
-            return Ok(exit.into());
+        if let Some(exit) = self.exit_status(id).await? {
+            return Ok(exit);
         }
         // Without its shim, nobody reads the container's output or records its end.
         self.kill_all(id, &running).await?;
@@ -131,9 +127,23 @@ impl Runtime {
         })
     }
 
+    /// Waits until a container's shim has ended, and returns the status that it has recorded. Changes nothing, and fails
+    /// like [`Self::wait`].
+    pub async fn exit_status(&self, id: &str) -> Result<Option<ExitStatus>> {
+        wait_for_exit(self.running(id)?.shim)
+            .await
+            .context(|| format!("container {id}: can't watch its shim"))?;
+        Ok(self
+            .container_dir(id)
+            .read::<ExitRecord>(EXIT)?
+            .map(Into::into))
+    }
+
     async fn kill_all(&self, id: &str, running: &RunningRecord) -> Result<()> {
         let what = || format!("can't kill container {id}");
         running.init.signal(libc::SIGKILL).context(what)?;
+        // A paused process handles no signal. Fails if the container has ended.
+        let _ = cgroup::freeze(&running.cgroups, false);
         let end = tokio::time::Instant::now() + KILL_TIMEOUT;
         while cgroup::kill(&running.cgroups) > 0 && tokio::time::Instant::now() < end {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -173,6 +183,8 @@ impl Runtime {
             .init
             .signal(signal.number())
             .context(|| format!("can't send {signal} to container {id}"))?;
+        // A paused process handles no signal. Fails if the container has ended.
+        let _ = cgroup::freeze(&running.cgroups, false);
         if let Ok(ended) = tokio::time::timeout(grace, self.wait(id)).await {
             return ended;
         }

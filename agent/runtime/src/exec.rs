@@ -3,7 +3,9 @@
 use crate::client::{Runtime, run_blocking};
 use crate::error::{Error, IoContext, Result};
 use crate::process::ProcessId;
-use crate::shim_protocol::{EXEC_CONTROL_FD, KILL_ALL, STATUS_FD, parse_status, write_exec_spec};
+use crate::shim_protocol::{
+    DETACH, EXEC_CONTROL_FD, KILL_ALL, STATUS_FD, parse_status, write_exec_spec,
+};
 use crate::signal::Signal;
 use crate::spec::{ExecSpec, validate_process};
 use crate::start::{START_TIMEOUT, pass_fds, read_to_end};
@@ -14,6 +16,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::process::Child;
 
@@ -30,6 +33,8 @@ pub struct ExecSession {
     pub stdout: Option<pipe::Receiver>,
     /// Standard error. A terminal has none.
     pub stderr: Option<pipe::Receiver>,
+    /// Id of the process on the node.
+    pub pid: i32,
     helper: Child,
     control: ExecControl,
 }
@@ -125,6 +130,76 @@ impl Runtime {
     /// [`Error::Start`] with the shell's exit code (126, 127) when the program can't be executed. Other errors when the
     /// container doesn't exist or doesn't run.
     pub async fn exec(&self, id: &str, spec: ExecSpec) -> Result<ExecSession> {
+        let init = self.check_exec(id, &spec)?;
+        let (runtime, name) = (self.clone(), id.to_owned());
+        let started = run_blocking(move || {
+            let (process, own) = match spec.terminal {
+                Some(size) => Streams::terminal(init, size)
+                    .context(|| format!("container {name}: can't create a terminal"))?,
+                None => {
+                    Streams::pipes().context(|| format!("container {name}: can't create pipes"))?
+                }
+            };
+            let (helper, control, pid) = runtime.start_helper(&name, &spec, process)?;
+            Ok((helper, control, pid, own))
+        });
+        let (helper, control, pid, streams) = started.await?;
+        let context = || format!("container {id}: can't use the streams of a process");
+        // A terminal is read and written like a pipe.
+        let stdin = pipe::Sender::from_owned_fd_unchecked(streams.stdin).context(context)?;
+        let stdout = pipe::Receiver::from_owned_fd_unchecked(streams.stdout).context(context)?;
+        let stderr = streams.stderr.map(pipe::Receiver::from_owned_fd_unchecked);
+        Ok(ExecSession {
+            stdin: Some(stdin),
+            stdout: Some(stdout),
+            stderr: stderr.transpose().context(context)?,
+            pid,
+            helper,
+            control: ExecControl {
+                pipe: Arc::new(control),
+                terminal: streams.terminal.map(Arc::new),
+            },
+        })
+    }
+
+    /// Starts a process without input and output, which outlives its session and the daemon. Fails like [`Self::exec`].
+    pub async fn exec_detached(&self, id: &str, spec: ExecSpec) -> Result<ExecSession> {
+        self.check_exec(id, &spec)?;
+        let (runtime, id) = (self.clone(), id.to_owned());
+        run_blocking(move || {
+            let null = || {
+                let file = std::fs::File::options()
+                    .read(true)
+                    .write(true)
+                    .open("/dev/null");
+                file.map(OwnedFd::from)
+                    .context(|| "can't open /dev/null".to_owned())
+            };
+            let spec = ExecSpec {
+                terminal: None,
+                ..spec
+            };
+            let (helper, pipe, pid) =
+                runtime.start_helper(&id, &spec, [null()?, null()?, null()?])?;
+            let control = ExecControl {
+                pipe: Arc::new(pipe),
+                terminal: None,
+            };
+            control.send(DETACH);
+            Ok(ExecSession {
+                stdin: None,
+                stdout: None,
+                stderr: None,
+                pid,
+                helper,
+                control,
+            })
+        })
+        .await
+    }
+
+    /// Checks that a process can start, and returns the container's first one.
+    fn check_exec(&self, id: &str, spec: &ExecSpec) -> Result<ProcessId> {
         validate_process(
             id,
             &spec.args,
@@ -135,34 +210,7 @@ impl Runtime {
         if !running.init.exists() || !running.shim.exists() {
             return Err(Error::NotRunning(id.to_owned()));
         }
-        let (runtime, name) = (self.clone(), id.to_owned());
-        let started = run_blocking(move || {
-            let (process, own) = match spec.terminal {
-                Some(size) => Streams::terminal(running.init, size)
-                    .context(|| format!("container {name}: can't create a terminal"))?,
-                None => {
-                    Streams::pipes().context(|| format!("container {name}: can't create pipes"))?
-                }
-            };
-            let (helper, control) = runtime.start_helper(&name, &spec, process)?;
-            Ok((helper, control, own))
-        });
-        let (helper, control, streams) = started.await?;
-        let context = || format!("container {id}: can't use the streams of a process");
-        // A terminal is read and written like a pipe.
-        let stdin = pipe::Sender::from_owned_fd_unchecked(streams.stdin).context(context)?;
-        let stdout = pipe::Receiver::from_owned_fd_unchecked(streams.stdout).context(context)?;
-        let stderr = streams.stderr.map(pipe::Receiver::from_owned_fd_unchecked);
-        Ok(ExecSession {
-            stdin: Some(stdin),
-            stdout: Some(stdout),
-            stderr: stderr.transpose().context(context)?,
-            helper,
-            control: ExecControl {
-                pipe: Arc::new(control),
-                terminal: streams.terminal.map(Arc::new),
-            },
-        })
+        Ok(running.init)
     }
 
     /// Starts the helper, and returns once it has started the process.
@@ -171,7 +219,7 @@ impl Runtime {
         id: &str,
         spec: &ExecSpec,
         [stdin, stdout, stderr]: [OwnedFd; 3],
-    ) -> Result<(Child, io::PipeWriter)> {
+    ) -> Result<(Child, io::PipeWriter, i32)> {
         let context = || format!("container {id}: can't create pipes");
         let (mut status, helpers_status) = io::pipe().context(context)?;
         let (helpers_control, mut control) = io::pipe().context(context)?;
@@ -206,14 +254,11 @@ impl Runtime {
         let started = read_to_end(&mut status, START_TIMEOUT)
             .context(|| format!("container {id}: can't read the status of the exec helper"))
             .and_then(|output| parse_status(id, "exec helper", &output, String::new));
-        if let Err(error) = started {
-            // Fails if the helper has ended.
-            let _ = helper.start_kill();
-            return Err(error);
-        }
+        // Killing fails if the helper has ended.
+        let pid = started.inspect_err(|_| drop(helper.start_kill()))?;
         // A helper that doesn't read must not block the daemon.
         fcntl(&control, FcntlArg::F_SETFL(OFlag::O_NONBLOCK)).context(context)?;
-        Ok((helper, control))
+        Ok((helper, control, pid))
     }
 }
 
@@ -266,4 +311,24 @@ pub fn written_output(from: &pipe::Receiver) -> Vec<u8> {
         }
     }
     output
+}
+
+/// Returns the next output of an exec process. Returns `None` at the end of the stream, or when the process has `ended` and its
+/// output is read: processes that it has left behind may keep the stream open for long.
+pub async fn next_output(
+    stream: &mut Option<pipe::Receiver>,
+    ended: impl Future,
+) -> Option<Vec<u8>> {
+    let mut pipe = stream.take()?;
+    let mut data = Vec::with_capacity(32 * 1024);
+    tokio::select! {
+        biased;
+        _ = ended => {
+            data = written_output(&pipe);
+            // A process in the background would be killed when it writes to a closed pipe.
+            tokio::spawn(async move { tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await });
+        }
+        _ = pipe.read_buf(&mut data) => *stream = Some(pipe),
+    }
+    (!data.is_empty()).then_some(data)
 }

@@ -10,11 +10,12 @@
 //! containers there; after a reboot, the run directory is empty.
 //!
 //! Modules import downwards in this order:
-//! `shim` (the shim process); `containers`, `start`, `exec`, `logs`, `aborted_start` (the daemon's operations); `client`;
+//! `shim` (the shim process); `containers`, `start`, `attach`, `exec`, `logs`, `resources`, `aborted_start` (the daemon's operations); `client`;
 //! `container_dir`, `shim_protocol`; `cgroup`, `process`; `spec`; `terminal`, `log_output`; `device_filter`, `seccomp`, `lease`,
 //! `signal`, `error`.
 
 mod aborted_start;
+mod attach;
 mod cgroup;
 mod client;
 mod container_dir;
@@ -27,6 +28,7 @@ pub mod log_output;
 pub mod logs;
 pub mod memory;
 mod process;
+mod resources;
 mod seccomp;
 mod shim;
 mod shim_protocol;
@@ -35,13 +37,15 @@ mod spec;
 mod start;
 mod terminal;
 
+pub use attach::{AttachedInput, AttachedOutput, Attachment};
 pub use cgroup::is_cgroup_v2;
 pub use client::{Runtime, RuntimeConfig, ShimCommand};
 pub use containers::{ContainerState, ExitStatus};
 pub use error::{Error, Result};
-pub use exec::{ExecControl, ExecSession, written_output};
+pub use exec::{ExecControl, ExecSession, next_output, written_output};
 /// Types of the OCI runtime specification, which describe a container.
 pub use oci_spec::runtime as oci;
+pub use resources::{TICK_NS, Usage};
 pub use seccomp::{BpfInstruction, SeccompFilter};
 pub use shim::shim_main;
 pub use signal::Signal;

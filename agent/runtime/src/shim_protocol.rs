@@ -4,6 +4,9 @@
 //!
 //! An exec helper reads its control pipe: the length of its [`ExecSpec`] in 8 bytes, the specification, and then one byte
 //! for each signal to the process.
+//!
+//! On each connection to its attach socket, a shim sends the container's output in frames: the kind in 1 byte, the length in
+//! 2 bytes (big-endian), and the data.
 
 use crate::error::{Error, Result};
 use crate::spec::ExecSpec;
@@ -17,6 +20,14 @@ pub(crate) const STATUS_FD: RawFd = 3;
 pub(crate) const EXEC_CONTROL_FD: RawFd = 4;
 /// Message on the control pipe that kills the process with all that it has started. So does the end of the pipe.
 pub(crate) const KILL_ALL: u8 = 0;
+/// Message on the control pipe after which the process outlives the daemon.
+pub(crate) const DETACH: u8 = 255;
+/// Descriptor of the attach socket of a container's shim.
+pub(crate) const ATTACH_FD: RawFd = 5;
+pub(crate) const STDOUT_FRAME: u8 = 1;
+pub(crate) const STDERR_FRAME: u8 = 2;
+/// Message on the attach socket that ends the container's input.
+pub(crate) const CLOSE_STDIN: u8 = 1;
 /// First of the descriptors that a container's shim holds for the daemon.
 pub(crate) const HELD_FROM: RawFd = 10;
 

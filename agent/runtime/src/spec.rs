@@ -46,6 +46,12 @@ pub struct ContainerSpec {
     /// Gives the first process a terminal. Its output is logged as standard output.
     #[serde(default)]
     pub tty: bool,
+    /// Size of the terminal at the start.
+    #[serde(default)]
+    pub terminal_size: TerminalSize,
+    /// Leaves line ends as they are. Otherwise a terminal adds no carriage returns, and the log's last line gets an end.
+    #[serde(default)]
+    pub raw_output: bool,
     /// Keeps the standard input of the first process open. Without it, and without a terminal, it is empty.
     #[serde(default)]
     pub stdin_open: bool,
@@ -75,6 +81,8 @@ impl ContainerSpec {
             lease: None,
             start_deadline: None,
             tty: false,
+            terminal_size: TerminalSize::default(),
+            raw_output: false,
             stdin_open: false,
             init: false,
             seccomp: None,

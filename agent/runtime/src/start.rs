@@ -1,5 +1,6 @@
 //! Start of a container: creates its directory, starts its shim, and waits for the shim's status.
 
+use crate::attach::{self, Attachment};
 use crate::cgroup::is_cgroup_v2;
 use crate::client::{Runtime, run_blocking};
 use crate::container_dir::{CONFIG, ContainerDir, RUNNING, RunningRecord, START, StartRecord};
@@ -7,7 +8,7 @@ use crate::device_filter::DeviceFilter;
 use crate::error::{Error, IoContext, Result};
 use crate::oci;
 use crate::seccomp;
-use crate::shim_protocol::{HELD_FROM, STATUS_FD, parse_status};
+use crate::shim_protocol::{ATTACH_FD, HELD_FROM, STATUS_FD, parse_status};
 use crate::spec::{ContainerSpec, validate};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -15,6 +16,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::net::UnixListener;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -44,11 +46,23 @@ impl Runtime {
         config: oci::Spec,
         held: Vec<OwnedFd>,
     ) -> Result<Started> {
+        Ok(self.run_attached(spec, config, held, 0).await?.0)
+    }
+
+    /// Does the same as [`Self::run`], and returns `attachments` connections that get the output from its first byte on.
+    pub async fn run_attached(
+        &self,
+        spec: ContainerSpec,
+        config: oci::Spec,
+        held: Vec<OwnedFd>,
+        attachments: usize,
+    ) -> Result<(Started, Vec<Attachment>)> {
         validate(&spec, &config)?;
         let _permit = self.0.start_permits.acquire().await;
         let (runtime, id) = (self.clone(), spec.id.clone());
         let config = complete(config, &spec);
-        let started = run_blocking(move || runtime.run_now(spec, &config, &held)).await;
+        let started =
+            run_blocking(move || runtime.run_now(spec, &config, &held, attachments)).await;
         let created = !matches!(started, Err(Error::Exists(_)));
         if started.is_err()
             && created
@@ -64,7 +78,8 @@ impl Runtime {
         mut spec: ContainerSpec,
         config: &oci::Spec,
         held: &[OwnedFd],
-    ) -> Result<Started> {
+        attachments: usize,
+    ) -> Result<(Started, Vec<Attachment>)> {
         let dir = self.container_dir(&spec.id);
         match DirBuilder::new().mode(0o700).create(&dir.0) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -82,10 +97,25 @@ impl Runtime {
             devices: DeviceFilter::new(config).filter(|_| is_cgroup_v2()),
         };
         dir.write(START, &start)?;
-        self.start_shim(&id, &dir, held)
+        let what = || format!("container {id}: can't create its attach socket");
+        let (listener, sockets) = attach::listen(&dir, attachments).context(what)?;
+        let started = self.start_shim(&id, &dir, held, &listener)?;
+        let attachments = sockets
+            .into_iter()
+            .map(|socket| self.attachment(&id, socket));
+        Ok((
+            started,
+            attachments.collect::<io::Result<_>>().context(what)?,
+        ))
     }
 
-    fn start_shim(&self, id: &str, dir: &ContainerDir, held: &[OwnedFd]) -> Result<Started> {
+    fn start_shim(
+        &self,
+        id: &str,
+        dir: &ContainerDir,
+        held: &[OwnedFd],
+        listener: &UnixListener,
+    ) -> Result<Started> {
         let errors = dir.file("shim.log");
         let stderr =
             File::create(&errors).context(|| format!("can't create {}", errors.display()))?;
@@ -105,6 +135,7 @@ impl Runtime {
         pass_fds(
             &mut command,
             std::iter::once((shims_end.as_raw_fd(), STATUS_FD))
+                .chain([(listener.as_raw_fd(), ATTACH_FD)])
                 .chain(numbered(held))
                 .collect(),
         );

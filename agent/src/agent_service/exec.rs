@@ -1,12 +1,13 @@
 //! Runs a command in the container of a task, and forwards its input, output and signals.
 
 use crate::node_context::NodeContext;
+use crate::task_dir::TaskDir;
 use api::model::{IdError, TaskId};
 use api::proto::exec_input::Input;
 use api::proto::exec_output::Output;
 use api::proto::{self, ExecInput, ExecOutput, ExecStart};
 use runtime::{ExecControl, ExecSession, ExecSpec, TerminalSize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -69,18 +70,8 @@ async fn exec_spec(
     let user = match start.user.as_str() {
         "" => None,
         name => {
-            let rootfs = node.task_dir(task).image_mount().join("rootfs");
-            let name = name.to_owned();
-            let user = tokio::task::spawn_blocking(move || images::resolve_user(&rootfs, &name))
-                .await
-                .map_err(|e| Status::internal(e.to_string()))?
-                .map_err(|e| Status::invalid_argument(e.full()))?;
-            set_home(&mut start.env, &user.home);
-            Some(runtime::User {
-                uid: user.uid,
-                gid: user.gid,
-                additional_gids: user.additional_gids,
-            })
+            let user = exec_user(&node.task_dir(task), name, &mut start.env).await;
+            Some(user.map_err(Status::invalid_argument)?)
         }
     };
     let cwd = Some(start.working_dir)
@@ -93,6 +84,25 @@ async fn exec_spec(
         user,
         terminal: start.terminal.map(terminal_size),
         repeated: false,
+    })
+}
+
+/// Looks up the user of an exec process in the container with the directory `dir`, and adds the user's `HOME` to `env`.
+pub async fn exec_user(
+    dir: &TaskDir,
+    name: &str,
+    env: &mut Vec<String>,
+) -> Result<runtime::User, String> {
+    let (rootfs, name) = (dir.rootfs(), name.to_owned());
+    let user = tokio::task::spawn_blocking(move || images::resolve_user(&rootfs, &name))
+        .await
+        .map_err(|e| e.to_string())?
+        .map_err(|e| e.full())?;
+    set_home(env, &user.home);
+    Ok(runtime::User {
+        uid: user.uid,
+        gid: user.gid,
+        additional_gids: user.additional_gids,
     })
 }
 
@@ -189,42 +199,21 @@ async fn forward_input(
     }
 }
 
-/// Forwards output until the stream ends, or until the process has ended and its output is sent. Processes that it has left
-/// behind may keep the stream open for long.
+/// Forwards one stream of the process until its end.
 async fn forward_output(
-    pipe: Option<pipe::Receiver>,
+    mut pipe: Option<pipe::Receiver>,
     tx: &OutputSender,
     has_ended: &CancellationToken,
     wrap: fn(bytes::Bytes) -> Output,
 ) {
-    let Some(mut pipe) = pipe else { return };
-    let mut buffer = vec![0; CHUNK_LEN];
-    let send = async |data: &[u8]| {
-        let output = wrap(bytes::Bytes::copy_from_slice(data));
-        tx.send(Ok(message_of(output))).await.is_ok()
-    };
-    loop {
-        let read = tokio::select! {
-            biased;
-            () = has_ended.cancelled() => break,
-            read = pipe.read(&mut buffer) => read,
-        };
-        match read {
-            Ok(count) if count > 0 => {
-                if !send(buffer.get(..count).unwrap_or_default()).await {
-                    return;
-                }
+    while let Some(data) = runtime::next_output(&mut pipe, has_ended.cancelled()).await {
+        for chunk in data.chunks(CHUNK_LEN) {
+            let output = wrap(bytes::Bytes::copy_from_slice(chunk));
+            if tx.send(Ok(message_of(output))).await.is_err() {
+                return;
             }
-            _ => return,
         }
     }
-    for data in runtime::written_output(&pipe).chunks(CHUNK_LEN) {
-        if !send(data).await {
-            return;
-        }
-    }
-    // A process in the background would be killed when it writes to a closed pipe.
-    tokio::spawn(async move { tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await });
 }
 
 fn message_of(output: Output) -> ExecOutput {

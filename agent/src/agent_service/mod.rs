@@ -5,6 +5,8 @@ mod exec;
 mod logs;
 mod volumes;
 
+pub use exec::exec_user;
+
 use crate::node_context::NodeContext;
 use api::proto::agent_server;
 use api::proto::{

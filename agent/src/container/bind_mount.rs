@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 /// A file or directory of this node that is mounted into a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct BindMount {
+pub struct BindMount {
     /// Path on the node.
     pub source: PathBuf,
     /// Path in the container.

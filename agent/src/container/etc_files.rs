@@ -14,7 +14,7 @@ const HOST_GATEWAY: &str = "host-gateway";
 
 /// Files on which those of a container are based.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum EtcBase {
+pub enum EtcBase {
     /// The container has addresses of its own. Names are resolved by this node's DNS server.
     Own(Vec<Ipv4Addr>),
     /// The container can reach nothing but itself.

@@ -8,7 +8,7 @@ use images::ImageConfig;
 const SHELL: [&str; 2] = ["/bin/sh", "-c"];
 
 /// Returns the check, or `None` if there is none.
-pub(crate) fn probe(spec: &ContainerSpec, image: &ImageConfig) -> Option<HealthProbe> {
+pub fn probe(spec: &ContainerSpec, image: &ImageConfig) -> Option<HealthProbe> {
     let own = spec.healthcheck.clone().unwrap_or_default();
     let image = &image.healthcheck;
     let test = match own.test.is_empty() {

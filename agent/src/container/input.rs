@@ -4,13 +4,13 @@ use super::bind_mount::{BindMount, TmpfsMount};
 use super::devices::DeviceNode;
 use super::node_support::NodeSupport;
 use crate::task_dir::TaskDir;
-use api::model::{ContainerSpec, Task};
+use api::model::ContainerSpec;
 use images::{ImageConfig, User};
 use std::path::Path;
 
 /// Reason why a task can't be converted to a container.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ContainerError {
+pub enum ContainerError {
     /// Neither the service nor the image has a command.
     #[error("image {0} has no command: give the service an entrypoint or a command")]
     NoCommand(String),
@@ -44,8 +44,10 @@ pub(crate) enum ContainerError {
 /// A task with all that the node has prepared for its container.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ContainerInput<'a> {
-    /// The task.
-    pub task: &'a Task,
+    /// Id of the task or single container.
+    pub id: &'a str,
+    /// Name of the task or single container.
+    pub name: &'a str,
     /// Container settings of the task's service, without placeholders.
     pub spec: &'a ContainerSpec,
     /// Configuration of the image.

@@ -29,10 +29,10 @@ pub(super) fn log_config(input: &ContainerInput<'_>) -> Result<LogConfig, Contai
 }
 
 fn output(input: &ContainerInput<'_>, options: LogOptions) -> Result<to::LogOutput, String> {
-    let (id, name) = (input.task.id.to_string(), input.task.name());
+    let (id, name) = (input.id, input.name);
     let values = TagValues {
-        id: &id,
-        name: &name,
+        id,
+        name,
         image: &input.spec.image,
     };
     let tag = options.tag.as_deref().unwrap_or("{{.Name}}");
@@ -44,9 +44,9 @@ fn output(input: &ContainerInput<'_>, options: LogOptions) -> Result<to::LogOutp
             socket: JOURNAL.into(),
             // The names are those of Docker's driver.
             fields: [
-                ("CONTAINER_ID", id.get(..12).unwrap_or(&id)),
-                ("CONTAINER_ID_FULL", &id),
-                ("CONTAINER_NAME", &name),
+                ("CONTAINER_ID", id.get(..12).unwrap_or(id)),
+                ("CONTAINER_ID_FULL", id),
+                ("CONTAINER_NAME", name),
                 ("CONTAINER_TAG", &tag),
                 ("IMAGE_NAME", &input.spec.image),
                 ("SYSLOG_IDENTIFIER", &tag),

@@ -39,32 +39,30 @@ mod seccomp;
 mod service_mounts;
 mod system_mounts;
 
-pub(crate) use bind_mount::{BindMount, TmpfsMount};
-pub(crate) use health::probe as health_probe;
+pub use bind_mount::BindMount;
+pub(crate) use bind_mount::TmpfsMount;
+pub use health::probe as health_probe;
 pub(crate) use hostname::hostname;
-pub(crate) use input::{ContainerError, ContainerInput};
+pub use input::ContainerError;
+pub(crate) use input::ContainerInput;
 pub(crate) use node_support::NodeSupport;
 pub(crate) use placeholders::replace_placeholders;
 pub(crate) use process::working_dir;
+pub use resources::cgroup_limits;
 
 use serde_json::json;
 
-/// Returns the settings for the container's shim. The caller adds the lease.
+/// Returns the settings for the container's shim. The caller adds the lease and the labels.
 ///
 /// # Errors
 /// When the stop signal doesn't exist, or the seccomp profile is invalid.
 pub(crate) fn shim_spec(
     input: &ContainerInput<'_>,
 ) -> Result<runtime::ContainerSpec, ContainerError> {
-    let mut spec = runtime::ContainerSpec::new(input.task.id.to_string(), input.dir.log());
+    let mut spec = runtime::ContainerSpec::new(input.id, input.dir.log());
     spec.log = logging::log_config(input)?;
     spec.stop_signal = stop_signal(input)?;
     spec.stop_grace_ms = input.spec.stop_grace_ms;
-    let labels = [
-        ("service", input.task.service.to_string()),
-        ("task", input.task.name()),
-    ];
-    spec.labels = labels.map(|(key, value)| (key.to_owned(), value)).into();
     spec.tty = input.spec.tty;
     spec.stdin_open = input.spec.stdin_open;
     spec.init = input.spec.init;

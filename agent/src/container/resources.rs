@@ -10,9 +10,27 @@ use serde_json::{Value, json};
 const CPU_PERIOD_US: u64 = 100_000;
 
 pub(super) fn resources(input: &ContainerInput<'_>) -> Result<Value, ContainerError> {
-    let limits = &input.spec.resources;
-    let mut resources = json!({ "devices": devices::rules(input.spec, input.devices)? });
-    if let Some(memory) = memory(limits, input.support)? {
+    let mut resources = limits(&input.spec.resources, input.support)?;
+    resources["devices"] = json!(devices::rules(input.spec, input.devices)?);
+    Ok(resources)
+}
+
+/// Returns the limits of a container's cgroup on this node, without the rules for devices.
+///
+/// # Errors
+/// When the limits contradict each other, or this node can't apply one.
+pub fn cgroup_limits(
+    resources: &Resources,
+) -> Result<runtime::oci::LinuxResources, ContainerError> {
+    Ok(serde_json::from_value(limits(
+        resources,
+        &NodeSupport::read(),
+    )?)?)
+}
+
+fn limits(limits: &Resources, support: &NodeSupport) -> Result<Value, ContainerError> {
+    let mut resources = json!({});
+    if let Some(memory) = memory(limits, support)? {
         resources["memory"] = memory;
     }
     if let Some(nano_cpus) = limits.nano_cpus_max {

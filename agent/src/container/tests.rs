@@ -58,7 +58,8 @@ fn convert_on(
         options: &["nosuid"],
     };
     let input = ContainerInput {
-        task: &task,
+        id: &task.id.to_string(),
+        name: &task.name(),
         spec,
         image: &ImageConfig {
             stop_signal: Some("SIGQUIT".into()),

@@ -47,6 +47,9 @@ pub(super) async fn adopt(
         // The container runs on, perhaps without DNS. The overlay's reconciler repairs as much as possible.
         tracing::error!(task = %assigned.task.id, "can't take over the container's network: {error:#}");
     }
+    if let (Some(pid), Some(at_ms)) = (found.pid, found.started_at_ms) {
+        assigned.announce(node, runtime::Started { pid, at_ms });
+    }
     match found.pid.and_then(|pid| u32::try_from(pid).ok()) {
         Some(pid) => InitialState::Running {
             pid,

@@ -1,16 +1,68 @@
 //! Tasks of this node, converted from the assignments.
 
 use crate::assignments::Desired;
+use crate::container;
+use crate::node_context::NodeContext;
+use crate::running_task::{RunningTask, TaskEndpoint};
+use crate::volumes::expanded_mounts;
+use api::convert::id_bytes;
 use api::model::{STOP_GRACE_MS, Task, TaskTemplate};
+use ipnet::Ipv4Net;
 
 /// A task with the template that describes its container.
 #[derive(Debug, Clone)]
 pub(crate) struct AssignedTask {
     pub task: Task,
     pub template: TaskTemplate,
+    stack: Option<String>,
+    endpoints: Vec<TaskEndpoint>,
 }
 
 impl AssignedTask {
+    fn new(task: Task, template: TaskTemplate, desired: &Desired) -> Self {
+        let stack = task.addresses.first().and_then(|held| {
+            let key = (id_bytes(held.network.0), id_bytes(task.service.0));
+            desired.services.get(&key)?.stack.clone()
+        });
+        let endpoints = task.addresses.iter().filter_map(|held| {
+            let network = desired.networks.get(&id_bytes(held.network.0))?;
+            let subnet: Ipv4Net = network.subnet.parse().ok()?;
+            Some(TaskEndpoint {
+                network: held.network,
+                network_name: network.name.clone(),
+                addr: Ipv4Net::new(held.addr, subnet.prefix_len()).ok()?,
+            })
+        });
+        Self {
+            endpoints: endpoints.collect(),
+            task,
+            template,
+            stack,
+        }
+    }
+
+    /// Passes the task to the node's observer, once its container runs.
+    pub fn announce(&self, node: &NodeContext, started: runtime::Started) {
+        let Self {
+            task,
+            mut template,
+            stack,
+            endpoints,
+        } = self.clone();
+        // Both have succeeded when the task was prepared.
+        let _ = container::replace_placeholders(&mut template.container, &task, &node.hostname);
+        template.container.mounts =
+            expanded_mounts(&template.container.mounts, &task, &node.hostname).unwrap_or_default();
+        template.container.hostname = Some(container::hostname(&task, &template, &node.hostname));
+        (node.observer)(RunningTask {
+            task,
+            template,
+            stack,
+            endpoints,
+            started,
+        });
+    }
+
     /// Returns the milliseconds between the container's stop signal and its kill.
     pub fn stop_grace_ms(&self) -> u64 {
         self.template
@@ -37,7 +89,7 @@ pub(super) fn assigned_tasks(desired: &Desired) -> Vec<AssignedTask> {
                 Some((Task::try_from(task), TaskTemplate::try_from(template)))
             })();
             match converted {
-                Some((Ok(task), Ok(template))) => Some(AssignedTask { task, template }),
+                Some((Ok(task), Ok(template))) => Some(AssignedTask::new(task, template, desired)),
                 Some((Err(error), _) | (_, Err(error))) => {
                     tracing::error!(%error, "an assigned task is invalid; the managers may run a newer version than this clusterd");
                     None

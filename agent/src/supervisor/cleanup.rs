@@ -151,14 +151,6 @@ pub(super) fn remove_service_logs(node: &NodeContext, service: ServiceId) {
     }
 }
 
-/// Returns the images that tasks of this node use.
-pub(crate) fn images_in_use(node: &NodeContext) -> Vec<images::ImageId> {
-    task_dirs(node)
-        .into_iter()
-        .filter_map(|(_, dir)| fs::read_to_string(dir.image_id()).ok()?.trim().parse().ok())
-        .collect()
-}
-
 fn service_of(dir: &TaskDir) -> String {
     fs::read_to_string(dir.service_id()).unwrap_or_default()
 }

@@ -29,7 +29,7 @@ pub struct HealthProbe {
 
 /// Health of a running container.
 #[derive(Debug)]
-pub(super) struct Health {
+pub struct Health {
     probe: HealthProbe,
     started: Timestamp,
     was_healthy: bool,
@@ -43,7 +43,7 @@ pub(super) struct Health {
 
 /// Meaning of a check's result.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub enum Verdict {
     Healthy,
     /// The container may still become healthy, or be healthy again.
     Failing,
@@ -65,6 +65,11 @@ impl Health {
 
     pub fn probe(&self) -> &HealthProbe {
         &self.probe
+    }
+
+    /// Returns the number of failures in a row that count.
+    pub fn failures(&self) -> u32 {
+        self.failures
     }
 
     /// Returns the time until the next check.

@@ -12,7 +12,6 @@ mod cleanup;
 mod container_end;
 mod driver;
 mod health;
-mod mount_targets;
 mod offline_restart;
 mod prepare;
 mod probe;
@@ -21,12 +20,13 @@ mod start;
 mod task_network;
 mod task_state;
 
-pub(crate) use cleanup::images_in_use;
-pub use health::HealthProbe;
+pub use health::{Health, HealthProbe, Verdict};
 pub use offline_restart::{OFFLINE_AFTER, OfflineRestarts};
+pub use probe::Prober;
 pub use task_state::{Action, End, Exit, InitialState, Input, ProbeResult, TaskMachine};
 
 use crate::assignments::Desired;
+use crate::launch::SINGLE_ID_LEN;
 use crate::node_context::NodeContext;
 use api::convert;
 use api::model::{ServiceId, TaskId, TaskState};
@@ -86,7 +86,9 @@ impl Supervisor {
                 for state in list {
                     match state.id.parse() {
                         Ok(task) => drop(self.unclaimed.insert(task, state)),
-                        // Containers are named by the id of their task, so this one belongs to none.
+                        // Single containers belong to the engine.
+                        Err(_) if state.id.len() == SINGLE_ID_LEN => {}
+                        // Other containers are named by the id of their task, so this one belongs to none.
                         Err(_) => cleanup::remove_container(&self.node, &state.id).await,
                     }
                 }

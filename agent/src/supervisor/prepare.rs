@@ -3,18 +3,16 @@
 use super::adopt::HEALTH_LABEL;
 use super::assigned_task::AssignedTask;
 use super::health::HealthProbe;
-use super::mount_targets;
 use super::task_network::{self, OWNER_LABEL};
-use crate::container::devices::{self, DeviceNode};
-use crate::container::etc_files::{self, EtcFiles};
-use crate::container::{self, BindMount, ContainerError, ContainerInput, NodeSupport, TmpfsMount};
+use crate::container::{self, BindMount, ContainerError};
 use crate::image_pull::{ImageError, image_for};
+use crate::launch::{Files, Launch, LaunchError};
 use crate::node_context::NodeContext;
 use crate::overlay_view::ViewError;
 use crate::payloads::PayloadMap;
 use crate::secret_files::{self, SecretFile};
 use crate::task_dir::TaskDir;
-use crate::volumes::{MountsInput, VolumeError, Volumes, expanded_mounts, prepare_mounts};
+use crate::volumes::{VolumeError, Volumes, expanded_mounts};
 use api::model::{PayloadId, PayloadRef, STOP_GRACE_MS, TaskState, TaskStatus};
 use images::Image;
 use runtime::lease::LeaseTerms;
@@ -33,6 +31,8 @@ pub(super) enum PrepareError {
     ImageFiles(#[from] images::Error),
     #[error(transparent)]
     Volume(#[from] VolumeError),
+    #[error(transparent)]
+    Launch(#[from] LaunchError),
     #[error("network: {0}")]
     Network(#[from] overlay::Error),
     #[error(transparent)]
@@ -85,46 +85,33 @@ pub(super) async fn prepare(
         owner = task_network::find_owner(node, assigned) => owner?,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),
     };
-    let dir = node.task_dir(assigned.task.id);
+    let mut launch = Launch {
+        id: assigned.task.id.to_string(),
+        name: assigned.task.name(),
+        spec: spec.clone(),
+        image: image.config.clone(),
+        hostname,
+        dir: node.task_dir(assigned.task.id),
+    };
+    launch.spec.mounts = expanded_mounts(&spec.mounts, &assigned.task, &node.hostname)?;
     let work = FileWork {
         volumes: node.volumes.clone(),
-        hostname: node.hostname.clone(),
         assigned: assigned.clone(),
         image: image.clone(),
-        dir: dir.clone(),
+        launch: launch.clone(),
         payloads,
     };
     let prepare_files = tokio::task::spawn_blocking(move || work.run());
     let attach = task_network::attach(node, assigned, owner.as_ref());
     let (network, files) = tokio::join!(attach, prepare_files);
     let (network, files) = (network?, files.unwrap_or(Err(PrepareError::Cancelled))?);
-    let etc = EtcFiles {
-        spec,
-        hostname: &hostname,
-        base: &network.etc,
-        gateway: network.gateway,
-        node_resolv_conf: &fs::read_to_string("/etc/resolv.conf").unwrap_or_default(),
-    };
-    etc_files::write(&etc.contents()?, &dir).map_err(|source| PrepareError::Io {
-        action: "write",
-        path: dir.etc(),
-        source,
-    })?;
-    let input = ContainerInput {
-        task: &assigned.task,
-        spec,
-        image: &image.config,
-        rootfs: &files.rootfs,
-        user: &files.user,
-        hostname: &hostname,
-        mounts: &files.mounts,
-        tmpfs: &files.tmpfs,
-        devices: &files.devices,
-        network_namespace: network.namespace.as_deref(),
-        dir: &dir,
-        support: &NodeSupport::read(),
-    };
-    let mut shim = container::shim_spec(&input)?;
+    let configure = tokio::task::spawn_blocking(move || {
+        Ok((launch.configure(&files, &network)?, network.held))
+    });
+    let ((mut shim, config), held) = configure.await.unwrap_or(Err(PrepareError::Cancelled))?;
+    shim.labels
+        .insert("service".to_owned(), assigned.task.service.to_string());
+    shim.labels.insert("task".to_owned(), assigned.task.name());
     let lease_ms = assigned.template.disconnect.lease_ms();
     shim.lease = lease_ms.map(|lease_ms| LeaseTerms {
         lease_ms,
@@ -138,16 +125,10 @@ pub(super) async fn prepare(
     if let Some(text) = health.as_ref().and_then(|h| serde_json::to_string(h).ok()) {
         shim.labels.insert(HEALTH_LABEL.to_owned(), text);
     }
-    let config = container::oci_config(&input)?;
-    let create_targets = tokio::task::spawn_blocking(move || {
-        mount_targets::create(&config)?;
-        Ok::<_, PrepareError>(config)
-    });
-    let config = create_targets.await;
     Ok(Prepared {
-        config: config.unwrap_or(Err(PrepareError::Cancelled))?,
+        config,
         spec: shim,
-        held: network.held,
+        held,
         health,
     })
 }
@@ -179,84 +160,32 @@ async fn wait_for_payloads(node: &NodeContext, assigned: &AssignedTask) -> Paylo
     node.payloads.wait(&ids).await
 }
 
-/// Files of a prepared container.
-struct Files {
-    rootfs: PathBuf,
-    user: images::User,
-    mounts: Vec<BindMount>,
-    tmpfs: Vec<TmpfsMount>,
-    devices: Vec<DeviceNode>,
-}
-
 /// The part of the preparation that works on files, for a blocking thread.
 struct FileWork {
     volumes: Volumes,
-    /// Host name of this node.
-    hostname: String,
     assigned: AssignedTask,
     image: Image,
-    dir: TaskDir,
+    launch: Launch,
     payloads: PayloadMap,
 }
 
 impl FileWork {
     fn run(self) -> Result<Files, PrepareError> {
-        let (dir, config) = (&self.dir, &self.image.config);
+        let dir = &self.launch.dir;
         create_dir(&dir.image_mount())?;
         create_dir(&dir.log_dir())?;
         // Written first, because the image counts as in use from here on.
         write(&dir.image_id(), &self.image.id.to_string())?;
         write(&dir.service_id(), &self.assigned.task.service.to_string())?;
         let rootfs = images::mount_rootfs(&self.image, &dir.image_mount())?;
-        let spec = &self.assigned.template.container;
-        let working_dir = container::working_dir(spec, config);
-        images::create_dir_in(&rootfs, &working_dir)?;
-        let own_user = spec.user.as_deref().filter(|user| !user.is_empty());
-        let mut user = images::resolve_user(&rootfs, own_user.unwrap_or(&config.user))?;
-        let groups = images::resolve_groups(&rootfs, &spec.group_add)?;
-        user.additional_gids.extend(groups);
-        let devices = devices::find(spec)?;
-        let task = &self.assigned.task;
-        let mounts = MountsInput {
-            mounts: &expanded_mounts(&spec.mounts, task, &self.hostname)?,
-            image_volumes: &config.volumes,
-            rootfs: &rootfs,
-            privileged: spec.privileged,
-            task: &task.name(),
-            dir,
-        };
-        let mut mounts = prepare_mounts(mounts, &self.volumes)?;
-        mounts.binds.extend(secret_mounts(
+        let mut files = self.launch.files(rootfs, &self.volumes)?;
+        files.mounts.extend(secret_mounts(
             &self.assigned.template.payloads,
             &self.payloads,
             dir,
         )?);
-        create_in_mount(&mounts.binds, &working_dir)?;
-        Ok(Files {
-            rootfs,
-            user,
-            mounts: mounts.binds,
-            tmpfs: mounts.tmpfs,
-            devices,
-        })
+        Ok(files)
     }
-}
-
-/// Creates the working directory in the volume or bind that covers it, like Docker.
-fn create_in_mount(mounts: &[BindMount], working_dir: &Path) -> Result<(), PrepareError> {
-    let covering = mounts
-        .iter()
-        .filter(|mount| working_dir.starts_with(&mount.target))
-        .max_by_key(|mount| Path::new(&mount.target).components().count());
-    if let Some(mount) = covering
-        && let Ok(below) = working_dir.strip_prefix(&mount.target)
-        && !below.as_os_str().is_empty()
-        && !mount.read_only
-        && mount.source.is_dir()
-    {
-        images::create_dir_in(&mount.source, &Path::new("/").join(below))?;
-    }
-    Ok(())
 }
 
 /// Creates the files of the task's secrets and configs, and returns their mounts.

@@ -4,7 +4,7 @@ use super::health::HealthProbe;
 use super::task_state::ProbeResult;
 use crate::node_context::NodeContext;
 use api::model::TaskId;
-use runtime::{ExecSession, ExecSpec};
+use runtime::{ExecSession, ExecSpec, Runtime};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,16 +16,32 @@ const SHOWN_MAX: usize = 300;
 
 /// Runs the checks of one container. A process that has joined the container starts the command each time.
 #[derive(Debug, Default)]
-pub(super) struct Prober(Option<ExecSession>);
+pub struct Prober(Option<ExecSession>);
 
 impl Prober {
     /// Runs a check once. A container that has just ended counts as a failure.
-    pub async fn run(
+    pub(super) async fn run(
         &mut self,
         node: &NodeContext,
         task: TaskId,
         probe: &HealthProbe,
     ) -> ProbeResult {
+        match self.check(&node.runtime, &task.to_string(), probe).await? {
+            (0, _) => Ok(()),
+            (code, output) => Err(match shown(&output) {
+                output if output.is_empty() => format!("exit code {code}"),
+                output => format!("exit code {code}: {output}"),
+            }),
+        }
+    }
+
+    /// Runs a check once in the container `id`. Returns its exit code and the end of its output, or why there is none.
+    pub async fn check(
+        &mut self,
+        runtime: &Runtime,
+        id: &str,
+        probe: &HealthProbe,
+    ) -> Result<(i32, Vec<u8>), String> {
         let check = async {
             let mut session = match self.0.take() {
                 Some(session) => session,
@@ -35,7 +51,7 @@ impl Prober {
                         repeated: true,
                         ..ExecSpec::default()
                     };
-                    let started = node.runtime.exec(&task.to_string(), spec).await;
+                    let started = runtime.exec(id, spec).await;
                     started.map_err(|error| error.to_string())?
                 }
             };
@@ -48,12 +64,7 @@ impl Prober {
         };
         let limit = Duration::from_millis(probe.timeout_ms);
         match tokio::time::timeout(limit, check).await {
-            Ok(Ok((0, _))) => Ok(()),
-            Ok(Ok((code, output))) => Err(match shown(&output) {
-                output if output.is_empty() => format!("exit code {code}"),
-                output => format!("exit code {code}: {output}"),
-            }),
-            Ok(Err(error)) => Err(error),
+            Ok(result) => result,
             Err(_) => Err(format!("no result within {} ms", probe.timeout_ms)),
         }
     }

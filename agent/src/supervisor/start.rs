@@ -66,7 +66,10 @@ impl Start {
                 held.map_err(|error| format!("can't duplicate the DNS server's sockets: {error}"))?;
             let (spec, config) = (prepared.spec.clone(), prepared.config.clone());
             let error = match self.node.runtime.run(spec, config, held).await {
-                Ok(started) => return Ok(started),
+                Ok(started) => {
+                    self.assigned.announce(&self.node, started);
+                    return Ok(started);
+                }
                 Err(error) => error,
             };
             let deadline = prepared.spec.start_deadline;

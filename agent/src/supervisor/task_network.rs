@@ -4,13 +4,12 @@ use super::assigned_task::AssignedTask;
 use super::prepare::PrepareError;
 use crate::container::ContainerError;
 use crate::container::etc_files::EtcBase;
+use crate::launch::ContainerNetwork;
 use crate::node_context::NodeContext;
 use crate::overlay_view;
+use crate::task_dir::TaskDir;
 use api::model::{NetworkMode, TaskState, TaskStatus};
-use std::fs;
 use std::net::Ipv4Addr;
-use std::os::fd::OwnedFd;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -21,23 +20,11 @@ const OWNER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between two searches for that task.
 const OWNER_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Network of a task that is being prepared.
-pub(super) struct TaskNetwork {
-    /// Namespace of the container; `None` for the node's.
-    pub namespace: Option<PathBuf>,
-    /// Descriptors that the container's shim must hold.
-    pub held: Vec<OwnedFd>,
-    /// Base of the container's files in `/etc`.
-    pub etc: EtcBase,
-    /// Address of the node for the container.
-    pub gateway: Ipv4Addr,
-}
-
 /// Container whose network another one uses.
 pub(super) struct Owner {
     pub id: String,
     pid: i32,
-    etc: PathBuf,
+    dir: TaskDir,
 }
 
 /// Returns the container whose network the task uses, if its service shares that of another one. Waits until such a
@@ -96,8 +83,8 @@ async fn running_task(node: &NodeContext, service: &str, slot: u32) -> Option<Ow
         (name == service).then_some((is_other_slot, container.id, pid))
     });
     let (_, id, pid) = running.min()?;
-    let etc = node.task_dir(id.parse().ok()?).etc();
-    Some(Owner { id, pid, etc })
+    let dir = node.task_dir(id.parse().ok()?);
+    Some(Owner { id, pid, dir })
 }
 
 /// Attaches the task to its networks, or takes the namespace of the node or of `owner`.
@@ -105,30 +92,12 @@ pub(super) async fn attach(
     node: &NodeContext,
     assigned: &AssignedTask,
     owner: Option<&Owner>,
-) -> Result<TaskNetwork, PrepareError> {
-    let read = |path: &Path| fs::read_to_string(path).unwrap_or_default();
+) -> Result<ContainerNetwork, PrepareError> {
     if let Some(owner) = owner {
-        return Ok(TaskNetwork {
-            namespace: Some(format!("/proc/{}/ns/net", owner.pid).into()),
-            held: Vec::new(),
-            etc: EtcBase::Shared {
-                hosts: read(&owner.etc.join("hosts")),
-                resolv_conf: read(&owner.etc.join("resolv.conf")),
-            },
-            gateway: default_gateway(&read(Path::new(&format!("/proc/{}/net/route", owner.pid))))
-                .unwrap_or(Ipv4Addr::LOCALHOST),
-        });
+        return Ok(ContainerNetwork::of_container(owner.pid, &owner.dir));
     }
     if assigned.template.network_mode == NetworkMode::Host {
-        return Ok(TaskNetwork {
-            namespace: None,
-            held: Vec::new(),
-            etc: EtcBase::Shared {
-                hosts: read(Path::new("/etc/hosts")),
-                resolv_conf: read(Path::new("/etc/resolv.conf")),
-            },
-            gateway: Ipv4Addr::LOCALHOST,
-        });
+        return Ok(ContainerNetwork::of_node());
     }
     let request = overlay_view::task_network(&assigned.task, &assigned.template, &node.hostname)?;
     let attached = node.overlay.attach(request).await?;
@@ -136,7 +105,7 @@ pub(super) async fn attach(
     if addresses.is_empty() {
         addresses.push(attached.gateway_addr);
     }
-    Ok(TaskNetwork {
+    Ok(ContainerNetwork {
         namespace: Some(attached.netns),
         held: attached.dns_fds,
         etc: match assigned.template.network_mode {
@@ -145,31 +114,4 @@ pub(super) async fn attach(
         },
         gateway: attached.host_addr,
     })
-}
-
-/// Returns the default gateway in the text of `/proc/PID/net/route`, which has addresses as the kernel stores them.
-fn default_gateway(routes: &str) -> Option<Ipv4Addr> {
-    routes.lines().find_map(|line| {
-        let mut fields = line.split_whitespace().skip(1);
-        let (to, via) = (fields.next()?, fields.next()?);
-        let via = u32::from_str_radix(via, 16).ok()?;
-        (to == "00000000").then(|| Ipv4Addr::from(via.to_ne_bytes()))
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_default_gateway_is_found_in_the_kernels_table() {
-        let routes = "Iface\tDestination\tGateway\tFlags\nup0\t0000FEA9\t00000000\t0001\nup0\t00000000\t01001EAC\t0003\n";
-        let expected = if cfg!(target_endian = "little") {
-            Ipv4Addr::new(172, 30, 0, 1)
-        } else {
-            Ipv4Addr::new(1, 0, 30, 172)
-        };
-        assert_eq!(default_gateway(routes), Some(expected));
-        assert_eq!(default_gateway("Iface\tDestination\tGateway\n"), None);
-    }
 }

@@ -61,7 +61,9 @@ pub(super) fn create_parent(name: &str, dir: &Path) -> Result<(), VolumeError> {
 pub(super) fn fill(name: &str, data: &Path, seed: Option<&Path>) -> Result<(), VolumeError> {
     let Some(seed) = seed else { return Ok(()) };
     let read = |dir| is_empty(dir).map_err(VolumeError::io(name, "read", dir));
-    if !read(data)? || read(seed)? {
+    // An empty directory of the image passes on its owner, unless the volume has one.
+    let is_roots = |dir| fs::metadata(dir).is_ok_and(|meta| meta.uid() == 0);
+    if !read(data)? || (read(seed)? && (is_roots(seed) || !is_roots(data))) {
         return Ok(());
     }
     copy_dir(seed, data).map_err(VolumeError::io(name, COPY, data))
@@ -87,7 +89,7 @@ pub(super) fn remove_all(name: &str, path: &Path) -> Result<(), VolumeError> {
 }
 
 /// Returns the disk space of a directory in bytes, or `None` if it has too many files to count them quickly.
-pub(super) fn size(dir: &Path) -> Option<u64> {
+pub fn size(dir: &Path) -> Option<u64> {
     let device = fs::symlink_metadata(dir).ok()?.dev();
     let (mut bytes, mut count) = (0, 0);
     let mut left = vec![dir.to_owned()];

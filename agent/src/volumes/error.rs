@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 /// Reason why a volume or bind can't be mounted, inspected or removed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum VolumeError {
+pub enum VolumeError {
     /// The volume's name is invalid.
     #[error(
         "volume {0:?}: a name consists of letters, digits, -, _ and ., and begins with a letter or a digit"

@@ -7,7 +7,7 @@ use super::directory::{
 use super::error::VolumeError;
 use super::mount_table::mounts_in;
 use super::prepared_binds;
-use super::record::VolumeRecord;
+use super::record::{ANONYMOUS_LABEL, VolumeRecord};
 use super::users::{VolumeUser, users};
 use crate::task_dir::TaskDir;
 use api::model::MountOptions;
@@ -26,7 +26,7 @@ const NAME_LEN_MAX: usize = 255;
 
 /// Named volumes of this node.
 #[derive(Debug, Clone)]
-pub(crate) struct Volumes(Arc<Inner>);
+pub struct Volumes(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -44,7 +44,7 @@ struct Inner {
 
 /// A volume of this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct VolumeInfo {
+pub struct VolumeInfo {
     /// Name of the volume.
     pub name: String,
     /// Directory with its files.
@@ -126,6 +126,36 @@ impl Volumes {
         Ok(data)
     }
 
+    /// Creates an empty volume unless it exists, and returns true if it is new. A device is mounted on first use.
+    ///
+    /// # Errors
+    /// When the name or an option is invalid, or the directory can't be written.
+    pub fn create(&self, name: &str, record: &VolumeRecord) -> Result<bool, VolumeError> {
+        check_name(name)?;
+        let lock = self.lock_of(name);
+        let _one_at_a_time = lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let dir = self.0.dir.join(name);
+        if self.load(name, &dir)?.is_some() {
+            return Ok(false);
+        }
+        if !record.driver_opts.is_empty() {
+            device_of(name, record)?;
+        }
+        open_or_create(name, &dir, None, || save(name, &dir, record))?;
+        self.0.changed.notify_one();
+        Ok(true)
+    }
+
+    /// Returns the directory with a volume's files.
+    pub fn mountpoint(&self, name: &str) -> PathBuf {
+        data_path(&self.0.dir.join(name))
+    }
+
+    /// Returns the names of the tasks and containers that use a volume.
+    pub fn users(&self, name: &str) -> Vec<String> {
+        users(&self.0.containers, name, None)
+    }
+
     /// Changes the driver options of a volume if no data depends on them.
     fn replace_options(
         &self,
@@ -164,13 +194,16 @@ impl Volumes {
         save(name, dir, existing)
     }
 
-    /// Returns the names of the volumes whose files are on this node, sorted.
+    /// Returns the names of the volumes whose files are on this node, sorted. Leaves out anonymous ones.
     pub fn names_with_data(&self) -> Vec<String> {
         let mut names = self.names();
         names.retain(|name| {
             let record = self.load(name, &self.0.dir.join(name));
             // A volume with an unreadable record has data, too.
-            record.map_or(true, |record| record.is_some_and(|r| r.has_local_data()))
+            record.map_or(true, |record| {
+                record
+                    .is_some_and(|r| r.has_local_data() && !r.labels.contains_key(ANONYMOUS_LABEL))
+            })
         });
         names
     }
@@ -193,6 +226,19 @@ impl Volumes {
 
     /// Returns the volumes with these names, or all if there are none.
     pub fn list(&self, names: &[String]) -> Vec<VolumeInfo> {
+        let mut volumes = self.list_without_sizes(names);
+        // The files of a network file system may be out of reach.
+        for volume in volumes
+            .iter_mut()
+            .filter(|volume| volume.record.driver_opts.is_empty())
+        {
+            volume.size = directory::size(&volume.mountpoint);
+        }
+        volumes
+    }
+
+    /// Does the same as [`Self::list`] without reading the volumes' files.
+    pub fn list_without_sizes(&self, names: &[String]) -> Vec<VolumeInfo> {
         let mut found = self.names();
         found.retain(|name| names.is_empty() || names.contains(name));
         let infos = found.into_iter().filter_map(|name| {
@@ -205,14 +251,11 @@ impl Volumes {
                 }
             };
             let mountpoint = data_path(&dir);
-            // The files of a network file system may be out of reach.
-            let is_plain = record.driver_opts.is_empty();
-            let size = is_plain.then(|| directory::size(&mountpoint)).flatten();
             Some(VolumeInfo {
                 name,
                 mountpoint,
                 record,
-                size,
+                size: None,
             })
         });
         infos.collect()
@@ -340,6 +383,13 @@ fn mounts(name: &str, dir: &Path) -> Result<Vec<PathBuf>, VolumeError> {
     found.map_err(VolumeError::io(name, "read the mounts of", dir))
 }
 
+fn device_of(name: &str, record: &VolumeRecord) -> Result<Device, VolumeError> {
+    Device::from_options(&record.driver_opts).map_err(|problem| VolumeError::DriverOptions {
+        name: name.to_owned(),
+        problem,
+    })
+}
+
 /// Mounts the device of a volume, unless another task has done so. A new volume leaves nothing behind after an error.
 fn open_device(
     name: &str,
@@ -348,11 +398,7 @@ fn open_device(
     seed: Option<&Path>,
     is_new: bool,
 ) -> Result<PathBuf, VolumeError> {
-    let device = Device::from_options(&record.driver_opts);
-    let device = device.map_err(|problem| VolumeError::DriverOptions {
-        name: name.to_owned(),
-        problem,
-    })?;
+    let device = device_of(name, record)?;
     let data = data_path(dir);
     if !is_new && !mounts(name, dir)?.is_empty() {
         return Ok(data);

@@ -18,6 +18,8 @@ mod seed;
 mod tmpfs;
 mod users;
 
-pub(crate) use error::VolumeError;
-pub(crate) use local::{VolumeInfo, Volumes};
+pub use directory::size as directory_size;
+pub use error::VolumeError;
+pub use local::{VolumeInfo, Volumes};
 pub(crate) use mounts::{MountsInput, expanded_mounts, prepare_mounts};
+pub use record::{ANONYMOUS_LABEL, VolumeRecord};

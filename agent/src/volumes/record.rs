@@ -11,10 +11,13 @@ use std::path::Path;
 /// Name of the file in the volume's directory.
 const FILE: &str = "volume.json";
 
+/// Label of a volume with a random name, which was created for a single container.
+pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
+
 /// Properties of a volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct VolumeRecord {
+pub struct VolumeRecord {
     /// Time of the creation in milliseconds since the epoch.
     pub created_at: i64,
     /// Labels.

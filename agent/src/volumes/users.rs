@@ -2,7 +2,6 @@
 //! container is removed.
 
 use crate::task_dir::TaskDir;
-use api::model::TaskId;
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
@@ -45,8 +44,8 @@ pub(super) fn users(containers: &Path, volume: &str, own: Option<&TaskDir>) -> V
     };
     let own = own.map(TaskDir::named_volumes);
     let files = entries.filter_map(|entry| {
-        let task: TaskId = entry.ok()?.file_name().to_str()?.parse().ok()?;
-        Some(TaskDir::new(containers, task).named_volumes())
+        let id = entry.ok()?.file_name();
+        Some(TaskDir::new(containers, id.to_str()?).named_volumes())
     });
     files
         .filter(|file| Some(file) != own.as_ref())

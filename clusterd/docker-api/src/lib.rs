@@ -5,10 +5,14 @@
 //!
 //! A field or filter that has no effect here is refused by name, never ignored.
 
+// For `json!` with the large objects of the API.
+#![recursion_limit = "512"]
+
 mod build;
 mod containers;
 mod context;
 mod image;
+mod machine;
 mod networks;
 mod protocol;
 mod server;
@@ -17,4 +21,5 @@ mod system;
 mod volumes;
 
 pub use context::Api;
-pub use server::{Connection, serve};
+pub use protocol::Connection;
+pub use server::serve;

@@ -1,6 +1,8 @@
 //! Serves a connection, and passes each request to its section.
 
-use crate::protocol::{API_VERSION, ApiError, DOCKER_VERSION, Request, Response, Result};
+use crate::protocol::{
+    API_VERSION, ApiError, Connection, DOCKER_VERSION, Request, Response, Result,
+};
 use crate::{Api, build, containers, image, networks, swarm, system, volumes};
 use futures_util::future::BoxFuture;
 use http::HeaderValue;
@@ -8,12 +10,6 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use std::convert::Infallible;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncWrite};
-
-/// Connection of a client that may use the API.
-pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
 
 /// Answers the requests of a connection until it ends.
 // Boxed, so that the endpoints are compiled with this crate.
@@ -47,6 +43,9 @@ async fn route(api: Arc<Api>, request: http::Request<hyper::body::Incoming>) -> 
     let answer: BoxFuture<'_, _> = match path {
         ["containers" | "exec" | "commit", ..] => {
             Box::pin(containers::route(api, method, path, request))
+        }
+        ["networks", network, action @ ("connect" | "disconnect")] if method == "POST" => {
+            Box::pin(containers::change_networks(api, network, action, request))
         }
         ["images" | "auth" | "distribution", ..] => {
             Box::pin(image::route(api, method, path, request))

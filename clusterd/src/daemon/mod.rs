@@ -183,7 +183,7 @@ impl daemon_server::Daemon for Daemon {
         request: Request<RemoveImageRequest>,
     ) -> Result<Response<RemoveImageReply>, Status> {
         self.0.check_unlocked()?;
-        let in_use = self.0.images_in_use().await;
+        let in_use = self.0.images_in_use();
         images::remove(self.0.images(), request.into_inner(), in_use)
             .await
             .map(Response::new)

@@ -3,7 +3,7 @@
 use crate::cgroup;
 use crate::container_dir::{ContainerDir, RUNNING, RunningRecord};
 use crate::process::started_by;
-use crate::shim_protocol::KILL_ALL;
+use crate::shim_protocol::{DETACH, KILL_ALL};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
@@ -59,6 +59,7 @@ pub(super) fn wait(pid: i32, dir: &ContainerDir, control: File) -> i32 {
             control = None;
         }
         match message {
+            [DETACH] => control = None,
             [KILL_ALL] => kill_all(pid, dir),
             // SAFETY: two numbers. The group exists: its leader has not been waited for.
             [signal] => drop(unsafe { libc::kill(-pid, i32::from(signal)) }),

@@ -184,6 +184,13 @@ impl Lines {
         }
     }
 
+    /// Writes the beginning of a line that has no end yet.
+    pub fn flush(&mut self, log: &mut Log) {
+        if !self.rest.is_empty() {
+            log.line(self.name, &std::mem::take(&mut self.rest), false);
+        }
+    }
+
     /// Writes the rest of a stream that ended without a line end.
     pub fn end(&mut self, log: &mut Log) {
         if !self.rest.is_empty() {

@@ -5,6 +5,7 @@
 //!
 //! Both report the start on their status pipe; see [`crate::shim_protocol`].
 
+mod attachments;
 mod exec;
 mod exec_process;
 mod exec_wait;

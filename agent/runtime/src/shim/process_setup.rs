@@ -6,7 +6,7 @@ use nix::sys::signal::SigSet;
 use nix::sys::stat::{Mode, SFlag, fchmod, fstat, umask};
 use nix::unistd::{Pid, Uid, fchown, setgroups};
 use std::fs;
-use std::io;
+use std::io::{self, IsTerminal};
 use std::os::fd::{AsFd, OwnedFd};
 
 /// File with this process's preference to be killed when memory runs out.
@@ -67,8 +67,12 @@ impl Drop for NeutralOomScore {
 
 /// Lets a container's user `uid` open a standard stream anew, as `/dev/stdout`.
 pub(super) fn give_to_user(stream: impl AsFd, uid: u32) -> io::Result<()> {
-    fchown(&stream, Some(Uid::from_raw(uid)), None)?;
     let kind = fstat(&stream)?.st_mode & SFlag::S_IFMT.bits();
+    if kind == SFlag::S_IFCHR.bits() && !stream.as_fd().is_terminal() {
+        // The node's /dev/null keeps its owner.
+        return Ok(());
+    }
+    fchown(&stream, Some(Uid::from_raw(uid)), None)?;
     if kind == SFlag::S_IFIFO.bits() {
         // A program may change to another user first. Unlike a terminal, a pipe has no path for users of other processes.
         fchmod(&stream, Mode::from_bits_truncate(0o666))?;

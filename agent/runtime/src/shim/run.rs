@@ -1,5 +1,6 @@
 //! The shim of one container: starts the container, writes its log, waits for its end, and records the exit status.
 
+use super::attachments::Attachments;
 use super::lease_enforcer::LeaseEnforcer;
 use super::log::{Lines, Log};
 use super::process_setup::{DefaultSignals, NeutralOomScore, become_subreaper, reset_inherited};
@@ -14,19 +15,18 @@ use crate::container_dir::{
 use crate::lease;
 use crate::memory;
 use crate::process::ProcessId;
-use crate::shim_protocol::{HELD_FROM, StatusPipe};
+use crate::shim_protocol::{ATTACH_FD, HELD_FROM, STDERR_FRAME, STDOUT_FRAME, StatusPipe};
 use crate::spec::ContainerSpec;
 use libcontainer::container::Container;
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
+use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, setsid};
-use std::fs::File;
-use std::io::Read;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,7 @@ fn supervise(dir: &ContainerDir, record: &StartRecord, status: StatusPipe) -> i3
     }
     set_close_on_exec(record.held);
     reset_inherited();
-    let started = match start(dir, record) {
+    let mut started = match start(dir, record) {
         Ok(started) => started,
         Err(text) => {
             status.error(exit_code(&text), &without_prefix(&text));
@@ -99,7 +99,7 @@ fn supervise(dir: &ContainerDir, record: &StartRecord, status: StatusPipe) -> i3
     status.ok(started.running.init.pid);
     memory::release_unused();
     let mut lease = LeaseEnforcer::new(dir, record);
-    let (code, signal) = run_until_end(&started, &record.spec, &signals, &mut lease);
+    let (code, signal) = run_until_end(&mut started, &record.spec, &signals, &mut lease);
     let oom_killed = cgroup::was_oom_killed(&started.running.cgroups);
     let exit = ExitRecord {
         // A container that ends with 0 after the stop signal has not completed its work.
@@ -127,7 +127,7 @@ fn supervise(dir: &ContainerDir, record: &StartRecord, status: StatusPipe) -> i3
 /// Keeps the container from inheriting the descriptors that the shim holds.
 fn set_close_on_exec(held: usize) {
     let count = i32::try_from(held).unwrap_or(0);
-    for fd in HELD_FROM..HELD_FROM + count {
+    for fd in (HELD_FROM..HELD_FROM + count).chain([ATTACH_FD]) {
         // SAFETY: sets a flag of a descriptor that this process was started with.
         unsafe { libc::fcntl(fd, libc::F_SETFD, libc::FD_CLOEXEC) };
     }
@@ -191,7 +191,9 @@ fn start(dir: &ContainerDir, record: &StartRecord) -> Result<StartedContainer, S
         let init = ProcessId::of(pid).ok_or("the container's process has ended")?;
         let own = i32::try_from(std::process::id()).map_err(|e| e.to_string())?;
         let shim = ProcessId::of(own).ok_or("/proc can't be read")?;
+        let streams = streams.receive(record)?;
         let running = RunningRecord {
+            stdin: streams.input(),
             shim,
             init,
             started_at_ms: now_ms(),
@@ -209,7 +211,6 @@ fn start(dir: &ContainerDir, record: &StartRecord) -> Result<StartedContainer, S
         }
         // Checked again, because creating the container takes time.
         check_lease(dir, spec)?;
-        let streams = streams.receive(record.uid)?;
         container.start().map_err(|e| with_causes(&e))?;
         Ok::<_, String>((running, streams))
     })();
@@ -231,16 +232,20 @@ fn start(dir: &ContainerDir, record: &StartRecord) -> Result<StartedContainer, S
 /// Writes the log and enforces the lease until the container has ended and its output pipes are empty. Returns the exit
 /// code and the signal that killed the container.
 fn run_until_end(
-    started: &StartedContainer,
+    started: &mut StartedContainer,
     spec: &ContainerSpec,
     signals: &SignalFd,
     lease: &mut LeaseEnforcer<'_>,
 ) -> (i32, Option<i32>) {
     let mut log = Log::open(spec.log.clone());
-    let mut streams = [
-        (Some(&started.streams.stdout), Lines::new("stdout")),
-        (started.streams.stderr.as_ref(), Lines::new("stderr")),
-    ];
+    let mut attachments = Attachments::take();
+    let mut lines = [Lines::new("stdout"), Lines::new("stderr")];
+    let mut is_open = [true, started.streams.stderr.is_some()];
+    let end_of_stream = if spec.raw_output {
+        Lines::flush
+    } else {
+        Lines::end
+    };
     let mut ended: Option<((i32, Option<i32>), Instant)> = None;
     let init = Pid::from_raw(started.running.init.pid);
     loop {
@@ -257,61 +262,60 @@ fn run_until_end(
             None => lease.check_interval(),
             Some((how, end)) => {
                 let left = end.saturating_duration_since(Instant::now());
-                if left.is_zero() || streams.iter().all(|(fd, _)| fd.is_none()) {
-                    for (_, lines) in &mut streams {
-                        lines.end(&mut log);
+                if left.is_zero() || is_open == [false; 2] {
+                    for lines in &mut lines {
+                        end_of_stream(lines, &mut log);
                     }
+                    attachments.finish();
                     return *how;
                 }
                 PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO)
             }
         };
-        let open: Vec<usize> = (0..streams.len())
-            .filter(|n| streams.get(*n).is_some_and(|s| s.0.is_some()))
+        // A running container waits for its slowest client.
+        let may_read = ended.is_some() || !attachments.is_behind();
+        let outputs = [&started.streams.stdout]
+            .into_iter()
+            .chain(&started.streams.stderr);
+        let outputs: Vec<_> = outputs
+            .enumerate()
+            .filter(|(n, _)| may_read && is_open[*n])
             .collect();
-        let mut fds: Vec<PollFd<'_>> = vec![PollFd::new(signals.as_fd(), PollFlags::POLLIN)];
-        fds.extend(open.iter().filter_map(|n| {
-            let fd: BorrowedFd<'_> = streams.get(*n)?.0?.as_fd();
-            Some(PollFd::new(fd, PollFlags::POLLIN))
-        }));
+        let readable = outputs
+            .iter()
+            .map(|(_, fd)| fd.as_fd())
+            .chain([signals.as_fd()]);
+        let mut fds: Vec<_> = readable
+            .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
+            .collect();
+        fds.extend(attachments.poll_fds());
         if poll(&mut fds, timeout).is_err() {
             continue;
         }
         let ready: Vec<bool> = fds.iter().map(|fd| fd.any().unwrap_or(false)).collect();
-        drop(fds);
-        if ready.first() == Some(&true) {
+        let mut closes_stdin = false;
+        // Before the output is read, so that clients that have waited for the start get all of it.
+        if ready[outputs.len()..].contains(&true) {
             while let Ok(Some(_)) = signals.read_signal() {}
+            closes_stdin = attachments.serve();
         }
-        for (n, _) in open
-            .iter()
-            .zip(ready.iter().skip(1))
-            .filter(|(_, ready)| **ready)
-        {
-            let Some((fd, lines)) = streams.get_mut(*n) else {
-                continue;
-            };
-            if !read_output(fd.as_ref().map(|f| f.as_raw_fd()), lines, &mut log) {
-                lines.end(&mut log);
-                *fd = None;
+        for ((n, fd), _) in outputs.into_iter().zip(ready).filter(|(_, ready)| *ready) {
+            let mut buffer = [0; 16 * 1024];
+            match nix::unistd::read(fd, &mut buffer) {
+                Ok(count @ 1..) => {
+                    lines[n].push(&buffer[..count], &mut log);
+                    attachments.send([STDOUT_FRAME, STDERR_FRAME][n], &buffer[..count]);
+                }
+                Err(Errno::EINTR | Errno::EAGAIN) => {}
+                _ => {
+                    end_of_stream(&mut lines[n], &mut log);
+                    is_open[n] = false;
+                }
             }
         }
-    }
-}
-
-/// Reads output into the log. Returns false at the end of the stream.
-fn read_output(fd: Option<i32>, lines: &mut Lines, log: &mut Log) -> bool {
-    let Some(fd) = fd else { return false };
-    let mut buffer = [0; 16 * 1024];
-    // SAFETY: the descriptor is open as long as its owner, which outlives this call; it is not closed here.
-    let mut file =
-        std::mem::ManuallyDrop::new(unsafe { <File as std::os::fd::FromRawFd>::from_raw_fd(fd) });
-    match file.read(&mut buffer) {
-        Ok(0) => false,
-        Ok(count) => {
-            lines.push(buffer.get(..count).unwrap_or_default(), log);
-            true
+        if closes_stdin {
+            started.streams.close_stdin();
         }
-        Err(error) => error.kind() == std::io::ErrorKind::Interrupted,
     }
 }
 

@@ -2,14 +2,15 @@
 
 use super::process_setup::{give_to_user, pipe};
 use crate::container_dir::{ContainerDir, StartRecord};
-use crate::terminal::open_slave;
+use crate::terminal::{open_slave, resize};
 use libcontainer::container::builder::ContainerBuilder;
 use nix::cmsg_space;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
 use nix::sys::termios::{OutputFlags, SetArg, tcgetattr, tcsetattr};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixListener;
 
 /// Socket in the container's directory over which libcontainer passes the terminal.
@@ -22,7 +23,23 @@ pub(super) struct Streams {
     /// Standard error; `None` with a terminal.
     pub stderr: Option<OwnedFd>,
     /// Other end of the standard input, which stays open as long as this exists.
-    _stdin: Option<OwnedFd>,
+    stdin: Option<OwnedFd>,
+}
+
+impl Streams {
+    /// Returns the descriptor that takes the container's input.
+    pub fn input(&self) -> Option<RawFd> {
+        let terminal = self.stderr.is_none().then_some(&self.stdout);
+        self.stdin.as_ref().or(terminal).map(AsRawFd::as_raw_fd)
+    }
+
+    /// Ends the standard input. Its number stays taken, because the daemon may still duplicate it.
+    pub fn close_stdin(&mut self) {
+        if let Some(stdin) = &mut self.stdin {
+            // The shim's own input is /dev/null, and both descriptors are open.
+            let _ = nix::unistd::dup2(io::stdin(), stdin);
+        }
+    }
 }
 
 /// Streams that the container's process is about to receive.
@@ -47,10 +64,7 @@ fn connect_with(
     record: &StartRecord,
 ) -> io::Result<(ContainerBuilder, Connected)> {
     if record.spec.tty {
-        // The path of a socket is limited to 108 bytes, the container's directory isn't.
-        let parent = File::open(&dir.0)?;
-        let short = format!("/proc/self/fd/{}/{TERMINAL_SOCKET}", parent.as_raw_fd());
-        let listener = UnixListener::bind(short)?;
+        let listener = dir.with_socket_path(TERMINAL_SOCKET, |path| UnixListener::bind(path))?;
         let builder = builder.with_console_socket(Some(dir.file(TERMINAL_SOCKET)));
         return Ok((builder, Connected::Terminal(listener)));
     }
@@ -61,6 +75,7 @@ fn connect_with(
     let (input, stdin) = if record.spec.stdin_open {
         let (input, stdin) = pipe()?;
         give_to_user(&input, record.uid)?;
+        fcntl(&stdin, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
         (input, Some(stdin))
     } else {
         (File::open("/dev/null")?.into(), None)
@@ -68,25 +83,25 @@ fn connect_with(
     let streams = Streams {
         stdout,
         stderr: Some(stderr),
-        _stdin: stdin,
+        stdin,
     };
     let builder = builder.with_stdin(input).with_stdout(out).with_stderr(err);
     Ok((builder, Connected::Pipes(streams)))
 }
 
 impl Connected {
-    /// Returns the streams, for a program of the user `uid`. Call it when the container is created and before its program
+    /// Returns the streams. Call it when the container is created and before its program
     /// runs.
-    pub fn receive(self, uid: u32) -> Result<Streams, String> {
+    pub fn receive(self, record: &StartRecord) -> Result<Streams, String> {
         match self {
             Self::Pipes(streams) => Ok(streams),
-            Self::Terminal(listener) => receive_terminal(&listener, uid)
+            Self::Terminal(listener) => receive_terminal(&listener, record)
                 .map_err(|error| format!("can't receive the terminal: {error}")),
         }
     }
 }
 
-fn receive_terminal(listener: &UnixListener, uid: u32) -> io::Result<Streams> {
+fn receive_terminal(listener: &UnixListener, record: &StartRecord) -> io::Result<Streams> {
     // Otherwise this would wait forever if libcontainer had not connected.
     listener.set_nonblocking(true)?;
     let (socket, _) = listener.accept()?;
@@ -102,14 +117,18 @@ fn receive_terminal(listener: &UnixListener, uid: u32) -> io::Result<Streams> {
     let fd = fd.ok_or_else(|| io::Error::other("the message contains no descriptor"))?;
     // SAFETY: the kernel has just given us this descriptor.
     let terminal = unsafe { OwnedFd::from_raw_fd(fd) };
-    give_to_user(open_slave(&terminal)?, uid)?;
-    // Lines of the log end without a carriage return.
-    let mut settings = tcgetattr(&terminal)?;
-    settings.output_flags.remove(OutputFlags::ONLCR);
-    tcsetattr(&terminal, SetArg::TCSANOW, &settings)?;
+    give_to_user(open_slave(&terminal)?, record.uid)?;
+    resize(&terminal, record.spec.terminal_size)?;
+    fcntl(&terminal, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
+    if !record.spec.raw_output {
+        // Lines of the log end without a carriage return.
+        let mut settings = tcgetattr(&terminal)?;
+        settings.output_flags.remove(OutputFlags::ONLCR);
+        tcsetattr(&terminal, SetArg::TCSANOW, &settings)?;
+    }
     Ok(Streams {
         stdout: terminal,
         stderr: None,
-        _stdin: None,
+        stdin: None,
     })
 }

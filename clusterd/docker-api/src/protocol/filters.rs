@@ -79,6 +79,15 @@ impl Filters {
         }
     }
 
+    /// Returns the values of a key as regular expressions, or `None` if the key is absent.
+    pub fn patterns(&self, key: &str) -> Result<Option<regex::RegexSet>> {
+        let values = Some(self.values(key)).filter(|values| !values.is_empty());
+        values
+            .map(regex::RegexSet::new)
+            .transpose()
+            .map_err(|error| ApiError::invalid(format!("invalid filter '{key}': {error}")))
+    }
+
     pub fn until(&self) -> Result<Option<Timestamp>> {
         self.values("until")
             .first()

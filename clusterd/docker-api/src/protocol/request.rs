@@ -73,6 +73,15 @@ impl Request {
         self.param(name).map(parse).transpose()
     }
 
+    /// Returns a parameter that is a time. 0 counts as absent.
+    pub fn time(&self, name: &str) -> Result<Option<jiff::Timestamp>> {
+        Ok(self
+            .param(name)
+            .map(super::time::parse)
+            .transpose()?
+            .filter(|at| !at.is_zero()))
+    }
+
     /// Returns the parameter `filters`. Refuses keys other than `known`.
     pub fn filters(&self, known: &[&str]) -> Result<Filters> {
         Filters::parse(self.param("filters").unwrap_or("{}"), known)

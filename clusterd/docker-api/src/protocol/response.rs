@@ -58,7 +58,7 @@ pub(crate) fn stream(content_type: &'static str) -> (BodySender, Response) {
 /// doesn't take a part for the whole.
 pub(crate) fn written(
     content_type: &'static str,
-    write: impl FnOnce(&mut dyn Write) -> io::Result<()> + Send + 'static,
+    write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<()> + Send + 'static,
 ) -> Response {
     let (sender, response) = stream(content_type);
     tokio::task::spawn_blocking(move || {

@@ -1,0 +1,29 @@
+//! Operations on containers.
+//!
+//! ```text
+//!             start            end             remove
+//! created ──────────► running ──────► exited ──────────► removed
+//!                     ▲ │ ▲ │ ▲          │
+//!                     │ ▼ │ ▼ └──────────┘ start
+//!                  paused restarting
+//! ```
+//!
+//! Each operation holds the container's lock. Each running container has a monitor, and only the monitor records its end.
+
+mod attach;
+mod create;
+mod exec;
+mod health;
+mod image_defaults;
+mod links;
+mod monitor;
+mod recover;
+mod remove;
+mod start;
+mod stop;
+mod tasks;
+mod update;
+
+pub use attach::Streams;
+pub use image_defaults::exposed_port;
+pub use stop::WaitFor;

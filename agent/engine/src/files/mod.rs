@@ -1,0 +1,183 @@
+//! Files of a container, running or not: copies, changes, and new images.
+
+mod archive;
+mod changes;
+
+pub use archive::{FileStat, FileView};
+pub use changes::Change;
+
+use crate::error::blocking;
+use crate::record::Status;
+use crate::{Container, Engine, Error, Result};
+use agent::shared::{BindMount, Files};
+use images::{ImageId, TargetKind};
+use nix::mount::{MntFlags, umount2};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Paths on which every container has a mount.
+pub(crate) const MOUNT_POINTS: [&str; 6] = [
+    "/dev",
+    "/proc",
+    "/sys",
+    "/etc/hosts",
+    "/etc/hostname",
+    "/etc/resolv.conf",
+];
+
+impl Engine {
+    /// Mounts a container's image, and opens its volumes. The caller holds the lock.
+    pub(crate) async fn mount(&self, container: &Container) -> Result<Files> {
+        let (record, dir, parts) = (
+            container.record(),
+            container.dir.clone(),
+            self.parts.clone(),
+        );
+        blocking(move || {
+            let rootfs =
+                images::mount_rootfs(&parts.images.get(&record.image_id)?, &dir.image_mount())?;
+            Ok(record.launch(&dir).files(rootfs, &parts.volumes)?)
+        })
+        .await
+    }
+
+    /// Opens a container's files. Includes volumes and binds if `with_mounts` is true.
+    pub async fn files(&self, container: &Container, with_mounts: bool) -> Result<FileView> {
+        let _lock = container.lock().await?;
+        let (record, rootfs) = (container.record(), container.dir.rootfs());
+        let is_running = record.state.status.has_process();
+        let mut mounts = match is_running {
+            true => binds_of(&self.runtime().config(&container.id)?),
+            false => self.mount(container).await?.mounts,
+        };
+        mounts.retain(|_| with_mounts);
+        let user = container.file_users.clone();
+        blocking(move || {
+            if !is_running {
+                create_mount_points(&rootfs, &mounts)?;
+            }
+            mounts.push(bind(
+                rootfs.clone(),
+                "/".into(),
+                record.config.spec.read_only,
+            ));
+            mounts.sort_by_key(|mount| Path::new(&mount.target).components().count());
+            Ok(FileView {
+                record,
+                rootfs,
+                mounts,
+                _user: user,
+            })
+        })
+        .await
+    }
+
+    /// Returns the paths in which a container differs from its image.
+    pub async fn changes(&self, container: &Container) -> Result<Vec<(PathBuf, Change)>> {
+        let (record, upper, images) = (
+            container.record(),
+            container.dir.upper(),
+            self.parts.images.clone(),
+        );
+        blocking(move || {
+            changes::list(&upper, &images.get(&record.image_id)?.layers)
+                .map_err(Error::io("read", &upper))
+        })
+        .await
+    }
+
+    /// Makes an unnamed image of a container's files, with `config` as its config file.
+    pub async fn commit(
+        &self,
+        container: &Container,
+        config: serde_json::Value,
+        pause: bool,
+    ) -> Result<ImageId> {
+        let _lock = container.lock().await?;
+        let (record, upper, images) = (
+            container.record(),
+            container.dir.upper(),
+            self.parts.images.clone(),
+        );
+        // A paused task would fail its health checks.
+        let pause = pause && record.state.status == Status::Running && !record.is_task();
+        let is_paused = pause && self.runtime().set_paused(&container.id, true).is_ok();
+        let commit = move || {
+            Ok(images.commit(
+                Some(images.get(&record.image_id)?.id),
+                upper.exists().then_some(&upper),
+                config,
+            )?)
+        };
+        let image = blocking(commit).await;
+        if is_paused {
+            self.runtime().set_paused(&container.id, false)?;
+        }
+        image.inspect(|_| self.publish(container, "commit", &[]))
+    }
+}
+
+/// Unmounts the image of a stopped container and keeps its changes: each mount of the node slows down the start of all
+/// containers. The caller holds the lock.
+pub(crate) async fn unmount(container: &Container) {
+    if Arc::strong_count(&container.file_users) == 1 {
+        let rootfs = container.dir.rootfs();
+        // A mount that is busy stays until the next end or the removal.
+        let _ =
+            tokio::task::spawn_blocking(move || umount2(&rootfs, MntFlags::UMOUNT_NOFOLLOW)).await;
+    }
+}
+
+fn bind(source: PathBuf, target: String, read_only: bool) -> BindMount {
+    BindMount {
+        source,
+        target,
+        read_only,
+        options: &[],
+    }
+}
+
+fn binds_of(config: &runtime::oci::Spec) -> Vec<BindMount> {
+    let binds = config
+        .mounts()
+        .iter()
+        .flatten()
+        .filter(|mount| mount.typ().as_deref() == Some("bind"));
+    let binds = binds.filter_map(|mount| {
+        let read_only = mount
+            .options()
+            .iter()
+            .flatten()
+            .any(|option| option == "ro");
+        Some(bind(
+            mount.source().clone()?,
+            mount.destination().to_str()?.to_owned(),
+            read_only,
+        ))
+    });
+    binds.collect()
+}
+
+/// Creates each mount point in the file system that will contain it.
+fn create_mount_points(rootfs: &Path, mounts: &[BindMount]) -> Result<()> {
+    for mount in mounts {
+        let target = Path::new(&mount.target);
+        let others = mounts.iter().filter(|other| other.target != mount.target);
+        let covering = others.filter_map(|other| {
+            Some((
+                other.source.as_path(),
+                target.strip_prefix(&other.target).ok()?,
+            ))
+        });
+        let (root, path) = covering
+            .min_by_key(|(_, below)| below.components().count())
+            .unwrap_or((rootfs, target));
+        let kind = if mount.source.is_dir() {
+            TargetKind::Dir
+        } else {
+            TargetKind::File
+        };
+        images::create_mount_target(root, path, kind, &|_| false)?;
+    }
+    Ok(())
+}

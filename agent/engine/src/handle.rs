@@ -1,0 +1,216 @@
+//! The engine's handle and its table of containers. Other modules add the operations.
+
+use crate::container::Container;
+use crate::events::Events;
+use crate::networks::{Networks, Sandbox};
+use crate::record::{NetworkMode, Record};
+use crate::{Error, Result};
+use agent::shared::{ContainerNetwork, EtcBase, TaskDir, Volumes};
+use runtime::Runtime;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Parts of the node that the engine works with.
+pub struct Parts {
+    pub state_dir: PathBuf,
+    /// Folder that a reboot empties.
+    pub run_dir: PathBuf,
+    pub hostname: String,
+    pub runtime: Runtime,
+    pub images: images::Store,
+    pub volumes: Volumes,
+    pub networks: Networks,
+    pub events: Events,
+}
+
+/// Containers by id.
+pub(crate) type Table = BTreeMap<String, Arc<Container>>;
+
+/// The engine of a node. Cheap to clone.
+#[derive(Clone)]
+pub struct Engine {
+    pub(crate) parts: Arc<Parts>,
+    table: Arc<Mutex<Table>>,
+}
+
+impl Engine {
+    pub(crate) fn new(parts: Parts) -> Self {
+        Self {
+            parts: Arc::new(parts),
+            table: Arc::default(),
+        }
+    }
+
+    pub fn events(&self) -> &Events {
+        &self.parts.events
+    }
+
+    pub fn networks(&self) -> &Networks {
+        &self.parts.networks
+    }
+
+    pub fn volumes(&self) -> &Volumes {
+        &self.parts.volumes
+    }
+
+    pub fn runtime(&self) -> &Runtime {
+        &self.parts.runtime
+    }
+
+    /// Returns the images of this node's containers and tasks.
+    pub fn images_in_use(&self) -> Vec<images::ImageId> {
+        let image = |id: String| {
+            fs::read_to_string(self.dir(&id).image_id())
+                .ok()?
+                .trim()
+                .parse()
+                .ok()
+        };
+        let mut images: Vec<_> = self.dir_names().into_iter().filter_map(image).collect();
+        images.extend(
+            self.containers().iter().filter_map(|container| {
+                container.record().image_id.parse::<images::ImageId>().ok()
+            }),
+        );
+        images
+    }
+
+    /// Returns all containers, newest first.
+    pub fn containers(&self) -> Vec<Arc<Container>> {
+        let mut all: Vec<_> = self.table().values().cloned().collect();
+        all.sort_by_cached_key(|container| Reverse(container.record().created));
+        all
+    }
+
+    /// Returns the container with this id, name or beginning of an id.
+    pub fn find(&self, name: &str) -> Result<Arc<Container>> {
+        let table = self.table();
+        if let Some(found) = table
+            .get(name)
+            .or_else(|| named(&table, name.trim_start_matches('/')))
+        {
+            return Ok(found.clone());
+        }
+        let mut found = table
+            .values()
+            .filter(|container| !name.is_empty() && container.id.starts_with(name));
+        match (found.next(), found.next()) {
+            (Some(only), None) => Ok(only.clone()),
+            (None, _) => Err(Error::NotFound(format!("No such container: {name}"))),
+            _ => Err(Error::Invalid(format!(
+                "the ids of several containers begin with {name}; give more characters"
+            ))),
+        }
+    }
+
+    /// Publishes an event of a container, with its labels.
+    pub fn publish(&self, container: &Container, action: &str, details: &[(&str, &str)]) {
+        let record = container.record();
+        let spec = &record.config.spec;
+        let mut attributes: Vec<_> = spec
+            .labels
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str()))
+            .collect();
+        attributes.extend([("image", spec.image.as_str()), ("name", &record.name)]);
+        attributes.extend(details);
+        self.events()
+            .publish("container", action, &record.id, &attributes);
+    }
+
+    pub(crate) fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn dir(&self, id: &str) -> TaskDir {
+        TaskDir::new(&self.parts.state_dir.join("containers"), id)
+    }
+
+    /// Returns the ids of all containers and tasks that have a directory.
+    pub(crate) fn dir_names(&self) -> Vec<String> {
+        let entries = fs::read_dir(self.dir("").path()).into_iter().flatten();
+        entries
+            .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
+            .collect()
+    }
+
+    /// Gives a container that is about to start its network.
+    pub(crate) async fn join_network(
+        &self,
+        record: &Record,
+    ) -> Result<(ContainerNetwork, Option<Sandbox>)> {
+        match &record.config.network {
+            NetworkMode::Host => Ok((ContainerNetwork::of_node(), None)),
+            NetworkMode::Container(id) => {
+                let owner = self.find(id)?;
+                Ok((
+                    ContainerNetwork::of_container(owner.running()?.state.pid, &owner.dir),
+                    None,
+                ))
+            }
+            mode => {
+                let (sandbox, held) = self.networks().attach(&record.attach_request()).await?;
+                let etc = match mode {
+                    NetworkMode::None => EtcBase::Isolated,
+                    _ => EtcBase::Own(
+                        sandbox
+                            .endpoints
+                            .iter()
+                            .map(|endpoint| endpoint.addr)
+                            .collect(),
+                    ),
+                };
+                let network = ContainerNetwork {
+                    namespace: Some(sandbox.netns.clone()),
+                    held,
+                    etc,
+                    gateway: sandbox.host_addr,
+                };
+                Ok((network, Some(sandbox)))
+            }
+        }
+    }
+
+    /// Removes a container's processes, cgroups and network, as far as they exist.
+    pub(crate) async fn release(&self, id: &str) {
+        let (deleted, detached) =
+            tokio::join!(self.runtime().delete(id), self.networks().detach(id));
+        for error in [deleted.map_err(Error::from), detached]
+            .into_iter()
+            .filter_map(Result::err)
+        {
+            tracing::error!(container = id, %error, "can't clean up after a container");
+        }
+    }
+
+    /// Unmounts and removes a directory that has no record. After an error, the next start of clusterd tries again. Blocks.
+    pub(crate) fn remove_dir(&self, dir: &TaskDir) {
+        let remove = || {
+            self.volumes().release(dir)?;
+            images::unmount_rootfs(&dir.image_mount())?;
+            fs::remove_dir_all(dir.path()).map_err(Error::io("remove", dir.path()))
+        };
+        if let Err(error) = remove() {
+            tracing::warn!(%error, "files of a removed container remain");
+        }
+    }
+}
+
+pub(crate) fn named<'a>(table: &'a Table, name: &str) -> Option<&'a Arc<Container>> {
+    table
+        .values()
+        .find(|container| container.record().name == name)
+}
+
+/// Creates a container's directory. Only root may enter it, because variables often contain passwords.
+pub(crate) fn create_dir(dir: &TaskDir) -> Result<()> {
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir.log_dir())
+        .map_err(Error::io("create", dir.path()))
+}

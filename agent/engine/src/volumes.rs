@@ -1,0 +1,44 @@
+//! Creation and removal of volumes, with their events. The agent's [`agent::shared::Volumes`] stores them.
+
+use crate::{Engine, Result, names};
+use agent::shared::{ANONYMOUS_LABEL, VolumeError, VolumeInfo, VolumeRecord};
+use api::model::Labels;
+
+/// These methods block.
+impl Engine {
+    /// Creates a volume unless it exists, and returns its name. An anonymous one gets a random name.
+    pub fn create_volume(
+        &self,
+        name: Option<&str>,
+        mut labels: Labels,
+        driver_opts: Labels,
+    ) -> Result<String> {
+        if name.is_none() {
+            labels.insert(ANONYMOUS_LABEL.to_owned(), String::new());
+        }
+        let name = name.map_or_else(names::random_id, str::to_owned);
+        let record = VolumeRecord {
+            created_at: rpc::now().0,
+            labels,
+            driver_opts,
+        };
+        if self.volumes().create(&name, &record)? {
+            self.events()
+                .publish("volume", "create", &name, &[("driver", "local")]);
+        }
+        Ok(name)
+    }
+
+    pub fn volume(&self, name: &str) -> Result<VolumeInfo> {
+        let found = self.volumes().list_without_sizes(&[name.to_owned()]).pop();
+        Ok(found.ok_or_else(|| VolumeError::NotFound(name.to_owned()))?)
+    }
+
+    /// Removes a volume that no container or task uses, and returns its size in bytes.
+    pub fn remove_volume(&self, name: &str) -> Result<u64> {
+        let size = self.volumes().remove(name)?;
+        self.events()
+            .publish("volume", "destroy", name, &[("driver", "local")]);
+        Ok(size.unwrap_or(0))
+    }
+}

@@ -1,0 +1,137 @@
+//! Steps from a mounted image to a container that can start. Tasks and single containers share them. All of them block.
+
+mod mount_targets;
+mod network;
+
+pub use network::ContainerNetwork;
+
+use crate::container::devices::{self, DeviceNode};
+use crate::container::etc_files::{self, EtcFiles};
+use crate::container::{self, BindMount, ContainerError, ContainerInput, NodeSupport, TmpfsMount};
+use crate::task_dir::TaskDir;
+use crate::volumes::{MountsInput, VolumeError, Volumes, prepare_mounts};
+use api::model::ContainerSpec;
+use images::ImageConfig;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// Length of the id of a container that is no task.
+pub const SINGLE_ID_LEN: usize = 64;
+
+/// Reason why a container can't start on this node.
+#[derive(Debug, thiserror::Error)]
+pub enum LaunchError {
+    #[error("{}", .0.full())]
+    Image(#[from] images::Error),
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
+    #[error(transparent)]
+    Container(#[from] ContainerError),
+    #[error("can't write {0}: {1}")]
+    Write(PathBuf, #[source] io::Error),
+}
+
+/// A container that is about to start.
+#[derive(Clone)]
+pub struct Launch {
+    pub id: String,
+    pub name: String,
+    /// Settings without placeholders.
+    pub spec: ContainerSpec,
+    pub image: ImageConfig,
+    pub hostname: String,
+    pub dir: TaskDir,
+}
+
+/// File systems and devices of a container.
+pub struct Files {
+    rootfs: PathBuf,
+    /// Volumes and binds.
+    pub mounts: Vec<BindMount>,
+    tmpfs: Vec<TmpfsMount>,
+    devices: Vec<DeviceNode>,
+}
+
+impl Launch {
+    /// Opens the volumes, binds and devices, and creates the working directory. [`Volumes::release`] undoes it.
+    pub fn files(&self, rootfs: PathBuf, volumes: &Volumes) -> Result<Files, LaunchError> {
+        let working_dir = container::working_dir(&self.spec, &self.image);
+        images::create_dir_in(&rootfs, &working_dir)?;
+        let devices = devices::find(&self.spec)?;
+        let mounts = MountsInput {
+            mounts: &self.spec.mounts,
+            image_volumes: &self.image.volumes,
+            rootfs: &rootfs,
+            privileged: self.spec.privileged,
+            task: &self.name,
+            dir: &self.dir,
+        };
+        let mounts = prepare_mounts(mounts, volumes)?;
+        create_in_mount(&mounts.binds, &working_dir)?;
+        Ok(Files {
+            rootfs,
+            mounts: mounts.binds,
+            tmpfs: mounts.tmpfs,
+            devices,
+        })
+    }
+
+    /// Writes the files in `/etc`, creates the mount points, and returns the input of the runtime.
+    pub fn configure(
+        &self,
+        files: &Files,
+        network: &ContainerNetwork,
+    ) -> Result<(runtime::ContainerSpec, runtime::oci::Spec), LaunchError> {
+        let own_user = self.spec.user.as_deref().filter(|user| !user.is_empty());
+        let mut user = images::resolve_user(&files.rootfs, own_user.unwrap_or(&self.image.user))?;
+        let groups = images::resolve_groups(&files.rootfs, &self.spec.group_add)?;
+        user.additional_gids.extend(groups);
+        let etc = EtcFiles {
+            spec: &self.spec,
+            hostname: &self.hostname,
+            base: &network.etc,
+            gateway: network.gateway,
+            node_resolv_conf: &fs::read_to_string("/etc/resolv.conf").unwrap_or_default(),
+        };
+        etc_files::write(&etc.contents()?, &self.dir)
+            .map_err(|error| LaunchError::Write(self.dir.etc(), error))?;
+        let input = ContainerInput {
+            id: &self.id,
+            name: &self.name,
+            spec: &self.spec,
+            image: &self.image,
+            rootfs: &files.rootfs,
+            user: &user,
+            hostname: &self.hostname,
+            mounts: &files.mounts,
+            tmpfs: &files.tmpfs,
+            devices: &files.devices,
+            network_namespace: network.namespace.as_deref(),
+            dir: &self.dir,
+            support: &NodeSupport::read(),
+        };
+        let (shim, config) = (
+            container::shim_spec(&input)?,
+            container::oci_config(&input)?,
+        );
+        mount_targets::create(&config)?;
+        Ok((shim, config))
+    }
+}
+
+/// Creates the working directory in the volume or bind that covers it, like Docker.
+fn create_in_mount(mounts: &[BindMount], working_dir: &Path) -> Result<(), LaunchError> {
+    let covering = mounts
+        .iter()
+        .filter(|mount| working_dir.starts_with(&mount.target))
+        .max_by_key(|mount| Path::new(&mount.target).components().count());
+    if let Some(mount) = covering
+        && let Ok(below) = working_dir.strip_prefix(&mount.target)
+        && !below.as_os_str().is_empty()
+        && !mount.read_only
+        && mount.source.is_dir()
+    {
+        images::create_dir_in(&mount.source, &Path::new("/").join(below))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,9 @@
+//! Links clusterd at a fixed address.
+//!
+//! Each container's shim is this program. At a random address, each would relocate the program's tables when it starts, and
+//! keep its own copy of them. Libraries, heap and stack still get random addresses.
+
+fn main() {
+    println!("cargo:rustc-link-arg-bins=-no-pie");
+    println!("cargo:rerun-if-changed=build.rs");
+}

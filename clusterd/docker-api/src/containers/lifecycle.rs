@@ -1,0 +1,195 @@
+//! Endpoints that create, change and remove containers.
+
+use super::settings::{self, EndpointSettings, Update};
+use crate::Api;
+use crate::protocol::{ApiError, Request, Response, Result, response};
+use engine::{Container, Engine, WaitFor};
+use http::StatusCode;
+use runtime::Signal;
+use serde::Deserialize;
+use serde_json::json;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> {
+    let config = settings::config(request.value().await?, &|name| {
+        api.engine.find(name).ok().map(|other| other.record())
+    })?;
+    if let Some(platform) = request.param("platform")
+        && let Ok(image) = api.images.get(&config.spec.image)
+        && platform.split('/').nth(1).is_some_and(|wanted| {
+            wanted != image.config.platform.architecture && wanted != std::env::consts::ARCH
+        })
+    {
+        return Err(ApiError::not_found(format!(
+            "No such image: {} for the platform {platform}",
+            config.spec.image
+        )));
+    }
+    let has_ports = !config.ports.is_empty();
+    let record = api
+        .engine
+        .create(request.param("name"), config)
+        .await?
+        .record();
+    let warning = (has_ports && record.config.ports.is_empty()).then_some(
+        "Published ports are discarded, because the container has no network of its own",
+    );
+    Ok(response::created(
+        &json!({ "Id": record.id, "Warnings": warning.as_slice() }),
+    ))
+}
+
+pub(super) async fn change(
+    engine: &Engine,
+    container: &Arc<Container>,
+    action: &str,
+    request: Request,
+) -> Result<Response> {
+    let signal = request
+        .param("signal")
+        .map(str::parse::<Signal>)
+        .transpose()
+        .map_err(ApiError::invalid)?;
+    // A negative time has no limit.
+    let grace = request.number::<i64>("t")?.map(|seconds| {
+        seconds
+            .try_into()
+            .map_or(Duration::MAX, Duration::from_secs)
+    });
+    let mut is_changed = true;
+    match action {
+        "start" if request.param("checkpoint").is_some() => {
+            return Err(ApiError::unsupported(
+                "clusterd does not support checkpoints",
+            ));
+        }
+        "start" => is_changed = engine.start(container).await?,
+        "stop" => is_changed = engine.stop(container, signal, grace).await?,
+        "restart" => engine.restart(container, signal, grace).await?,
+        "kill" => {
+            if !engine
+                .kill(container, signal.unwrap_or(Signal::KILL))
+                .await?
+            {
+                return Err(ApiError::conflict(format!(
+                    "container {} is not running",
+                    container.record().name
+                )));
+            }
+        }
+        "pause" | "unpause" => engine.set_paused(container, action == "pause").await?,
+        "rename" => {
+            engine
+                .rename(container, request.param("name").unwrap_or_default())
+                .await?
+        }
+        _ => return Err(ApiError::no_route()),
+    }
+    Ok(response::empty(if is_changed {
+        StatusCode::NO_CONTENT
+    } else {
+        StatusCode::NOT_MODIFIED
+    }))
+}
+
+/// Sends the headers at once: `docker run` waits for them before it starts the container.
+pub(super) fn wait(container: &Container, request: &Request) -> Result<Response> {
+    let ended = container.wait(match request.param("condition") {
+        None | Some("not-running") => WaitFor::NotRunning,
+        Some("next-exit") => WaitFor::NextExit,
+        Some("removed") => WaitFor::Removed,
+        Some(other) => {
+            return Err(ApiError::invalid(format!(
+                "invalid condition {other:?}; use not-running, next-exit or removed"
+            )));
+        }
+    });
+    let (body, response) = response::stream(response::JSON);
+    tokio::spawn(async move {
+        tokio::select! {
+            code = ended => body.json(&json!({ "StatusCode": code })).await,
+            () = body.closed() => false,
+        }
+    });
+    Ok(response)
+}
+
+pub(super) async fn update(
+    engine: &Engine,
+    container: &Container,
+    mut request: Request,
+) -> Result<Response> {
+    let update = Update::parse(request.value().await?)?;
+    engine
+        .update(container, |config| update.apply(config))
+        .await?;
+    Ok(response::json(&json!({ "Warnings": [] })))
+}
+
+pub(super) async fn remove(
+    engine: &Engine,
+    container: &Container,
+    request: Request,
+) -> Result<Response> {
+    if request.flag("link") {
+        return Err(ApiError::unsupported(
+            "clusterd can't remove a link; create the container anew without it",
+        ));
+    }
+    engine
+        .remove(container, request.flag("force"), request.flag("v"))
+        .await?;
+    Ok(response::no_content())
+}
+
+pub(super) async fn prune(engine: &Engine, request: Request) -> Result<Response> {
+    let filters = request.filters(&["label", "label!", "until"])?;
+    let until = filters.until()?;
+    let (mut removed, mut bytes) = (Vec::new(), 0);
+    for container in engine.containers() {
+        let (record, upper) = (container.record(), container.dir.upper());
+        if record.state.status.is_active()
+            || !filters.labels(&record.config.spec.labels)
+            || until.is_some_and(|until| record.created > until)
+        {
+            continue;
+        }
+        let size =
+            tokio::task::spawn_blocking(move || agent::shared::directory_size(&upper)).await?;
+        match engine.remove(&container, false, false).await {
+            Err(engine::Error::Conflict(_) | engine::Error::Forbidden(_)) => continue,
+            removed => removed?,
+        }
+        removed.push(record.id.clone());
+        bytes += size.unwrap_or(0);
+    }
+    Ok(response::json(
+        &json!({ "ContainersDeleted": removed, "SpaceReclaimed": bytes }),
+    ))
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Connect {
+    container: String,
+    endpoint_config: EndpointSettings,
+}
+
+/// Serves `/networks/N/connect` and `/networks/N/disconnect`.
+pub(crate) async fn change_networks(
+    api: &Api,
+    network: &str,
+    action: &str,
+    mut request: Request,
+) -> Result<Response> {
+    let body: Connect = request.json().await?;
+    let container = api.engine.find(&body.container)?;
+    if action == "connect" {
+        let (endpoint, links) = body.endpoint_config.convert(network)?;
+        api.engine.connect(&container, endpoint, links).await?;
+    } else {
+        api.engine.disconnect(&container, network).await?;
+    }
+    Ok(response::empty(StatusCode::OK))
+}

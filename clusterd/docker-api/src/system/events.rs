@@ -1,0 +1,109 @@
+//! `/events`.
+
+use crate::Api;
+use crate::protocol::{Filters, Request, Response, Result, response};
+use engine::events::Event;
+use futures_util::{StreamExt, stream};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+use std::time::Duration;
+use tokio_stream::wrappers::BroadcastStream;
+
+/// Kinds of objects that a filter can name.
+const KINDS: [&str; 8] = [
+    "container",
+    "image",
+    "network",
+    "volume",
+    "service",
+    "node",
+    "secret",
+    "config",
+];
+
+pub(super) async fn stream(api: &Api, request: &Request) -> Result<Response> {
+    let filters = request.filters(&[&KINDS[..], &["type", "event", "label", "scope"]].concat())?;
+    let (since, until) = (request.time("since")?, request.time("until")?);
+    let (mut past, later) = api.engine.events().subscribe();
+    past.retain(|_| since.or(until).is_some());
+    let mut events = stream::iter(past)
+        .map(Ok)
+        .chain(BroadcastStream::new(later));
+    let (body, response) = response::stream(response::JSON);
+    tokio::spawn(async move {
+        loop {
+            let left = until.map_or(Duration::MAX, |until| {
+                until
+                    .duration_since(Timestamp::now())
+                    .try_into()
+                    .unwrap_or_default()
+            });
+            let next = tokio::select! {
+                biased;
+                () = body.closed() => return,
+                next = events.next() => next,
+                () = tokio::time::sleep(left) => return,
+            };
+            // A client that has missed events is disconnected, so that it reads the state anew.
+            let Some(Ok(event)) = next else { return };
+            let is_in_time = since.is_none_or(|since| event.at >= since)
+                && until.is_none_or(|until| event.at <= until);
+            if is_in_time && matches(&filters, &event) {
+                body.json(&describe(&event)).await;
+            }
+        }
+    });
+    Ok(response)
+}
+
+fn scope(event: &Event) -> &'static str {
+    match event.kind {
+        "service" | "node" | "secret" | "config" => "swarm",
+        _ => "local",
+    }
+}
+
+fn matches(filters: &Filters, event: &Event) -> bool {
+    let attribute = |key| event.attributes.get(key).map_or("", String::as_str);
+    let names = |kind: &str, value: &str| match (kind, event.kind) {
+        ("image", "container" | "image") => {
+            let image = attribute(if event.kind == "image" {
+                "name"
+            } else {
+                "image"
+            });
+            value == event.id
+                || value == image
+                || image
+                    .rsplit_once(':')
+                    .is_some_and(|(repository, _)| repository == value)
+        }
+        _ => kind == event.kind && (event.id.starts_with(value) || attribute("name") == value),
+    };
+    filters.any("type", |kind| kind == event.kind)
+        && filters.any("scope", |wanted| wanted == scope(event))
+        && filters.any("event", |action| {
+            action == event.action || event.action.split(':').next() == Some(action)
+        })
+        && filters.labels(&event.attributes)
+        && KINDS
+            .iter()
+            .all(|kind| filters.any(kind, |value| names(kind, value)))
+}
+
+fn describe(event: &Event) -> Value {
+    let mut shown = json!({
+        "Type": event.kind,
+        "Action": event.action,
+        "Actor": { "ID": event.id, "Attributes": event.attributes },
+        "scope": scope(event),
+        "time": event.at.as_second(),
+        "timeNano": i64::try_from(event.at.as_nanosecond()).unwrap_or(0),
+    });
+    if matches!(event.kind, "container" | "image") {
+        shown["status"] = json!(event.action);
+        shown["id"] = json!(event.id);
+        shown["from"] = json!(event.attributes.get("image"));
+    }
+    shown
+}

@@ -3,7 +3,8 @@
 use crate::client::DEFAULT_HOST;
 use crate::commands::{
     backup, ca, cluster, completions, config, deploy, events, exec, image, init, join, join_token,
-    leave, man, network, node, restore, secret, service, stack, status, unlock, unlock_key, volume,
+    leave, login, logout, man, network, node, restore, secret, service, stack, status, unlock,
+    unlock_key, volume,
 };
 use clap::{Parser, Subcommand};
 
@@ -65,6 +66,10 @@ pub enum Command {
     Image(image::Args),
     Images(image::ls::Args),
     Tag(image::tag::Args),
+    Pull(image::pull::Args),
+    Push(image::push::Args),
+    Login(login::Args),
+    Logout(logout::Args),
     Rmi(image::rm::Args),
     Save(image::save::Args),
     Load(image::load::Args),

@@ -1,8 +1,8 @@
 # A page that counts its visits in redis, on another machine. Network and images come first:
 #
 #   clusterctl network create -d overlay demo
-#   clusterctl image load -i flask-redis.tar     # on node1
-#   clusterctl image load -i redis.tar           # on node2
+#   clusterctl image load -i flask-redis.tar     # on any node
+#   clusterctl image load -i redis.tar
 #   clusterctl deploy -c flask-redis.yml shop
 services:
   redis:

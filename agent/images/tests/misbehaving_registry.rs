@@ -3,6 +3,7 @@
 mod support;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use images::{Auth, Digest, Phase, ProgressFn, PullOptions, Store, no_progress};
@@ -218,4 +219,94 @@ async fn a_cancelled_pull_leaves_nothing() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert!(store.list().is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broken_download_resumes_and_a_busy_registry_is_asked_again() {
+    for has_ranges in [true, false] {
+        let temp = tempfile::tempdir().unwrap();
+        let store = Store::open(&temp.path().join("images")).unwrap();
+        let image = image("x");
+        let (served, requests) = (image.clone(), AtomicUsize::new(0));
+        let (host, _server) = scripted(move |head| {
+            let layer = &served.layers[0].1;
+            if !head.contains(&Digest::of(layer).hex()) {
+                let blobs = served.blobs();
+                let blob = blobs
+                    .values()
+                    .find(|blob| head.contains(&Digest::of(blob).hex()));
+                return Answer::new("200 OK", blob.unwrap_or(&served.manifest));
+            }
+            match requests.fetch_add(1, Ordering::Relaxed) {
+                0 => Answer {
+                    body: layer[..100].to_vec(),
+                    ..Answer::new("200 OK", layer)
+                },
+                1 => Answer::new("429 Too Many Requests\r\nretry-after: 0", b""),
+                _ if !head.contains("range: bytes=100-") => Answer::new("400 Bad Request", b""),
+                _ if has_ranges => Answer::new("206 Partial Content", &layer[100..]),
+                _ => Answer::new("200 OK", layer),
+            }
+        })
+        .await;
+        let pulled = pull(&store, &format!("{host}/app:1"), &Auth::Anonymous).await;
+        assert_eq!(pulled.unwrap().id, image.id());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_registry_supplies_what_its_mirror_lacks() {
+    let image = image("x");
+    let without = |part: &'static str| {
+        changed_registry(&image, move |path, answer| {
+            let is_layer = part == "layers" && !answer.body.starts_with(b"{");
+            if is_layer || path.contains(part) {
+                Answer::new("404 Not Found", b"")
+            } else {
+                answer
+            }
+        })
+    };
+    for (mirror_lacks, registry_lacks) in [
+        ("nothing", "/v2/"),
+        ("/v2/", "nothing"),
+        ("layers", "/manifests/"),
+    ] {
+        let temp = tempfile::tempdir().unwrap();
+        let store = Store::open(&temp.path().join("images")).unwrap();
+        let ((mirror, _mirror), (host, _server)) =
+            (without(mirror_lacks).await, without(registry_lacks).await);
+        let options = PullOptions {
+            mirrors: vec![format!("{host}=http://{mirror}").parse().unwrap()],
+            ..PullOptions::default()
+        };
+        let name = reference(&format!("{host}/app:1"));
+        let pulled = store
+            .pull(&name, &Auth::Anonymous, &options, &no_progress())
+            .await;
+        assert_eq!(pulled.unwrap().references, [name], "{mirror_lacks}");
+    }
+}
+
+#[tokio::test]
+async fn a_node_cannot_send_another_image_than_the_requested_one() {
+    let temp = tempfile::tempdir().unwrap();
+    let store = Store::open(&temp.path().join("images")).unwrap();
+    let (wanted, other) = (image("x"), image("y"));
+    for config in [&other.config, &wanted.config] {
+        let received = store
+            .receive(
+                wanted.id(),
+                other.manifest.clone(),
+                config.clone(),
+                &[],
+                &no_progress(),
+            )
+            .await;
+        let error = received.unwrap_err().to_string();
+        assert!(
+            error.contains("wrong digest") && error.contains(&other.id().hex()),
+            "{error}"
+        );
+    }
 }

@@ -6,6 +6,7 @@ mod plan;
 
 use super::wait;
 use crate::client::Client;
+use crate::credentials::RegistryAuthArg;
 use crate::output::{self, Format};
 use crate::progress::Progress;
 use anyhow::{Result, bail};
@@ -15,7 +16,7 @@ use std::time::Duration;
 /// Deploy a new stack from Compose files, or update an existing stack
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Services that are not in the files are removed from the stack. Deploying unchanged files changes nothing.
+Services that are not in the files are removed from the stack. Deploying unchanged files changes nothing, unless an image is newer.
 
 Examples:
   clusterctl deploy -c flask-redis.yml shop
@@ -44,9 +45,9 @@ pub struct Args {
     /// Remove services that are not in the files, which is always done
     #[arg(long)]
     prune: bool,
-    // Scripts for docker pass these. The cluster needs neither: nodes have their own credentials, and resolve tags.
-    #[arg(long, hide = true)]
-    with_registry_auth: bool,
+    #[command(flatten)]
+    registry_auth: RegistryAuthArg,
+    // Scripts for docker pass this. Here, `pull_policy` decides how tags are resolved.
     #[arg(long, hide = true, value_name = "WHEN")]
     resolve_image: Option<String>,
     #[command(flatten)]
@@ -77,13 +78,15 @@ const STABLE_TIME: Duration = Duration::from_secs(1);
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let files::Stack { name, read, .. } = args.files.read(args.stack, None)?;
-    let spec = match read {
+    let mut spec = match read {
         Ok((spec, warnings)) => {
             check::warn(&warnings);
             spec
         }
         Err(errors) => bail!(check::error_text(&errors, "; nothing was deployed")),
     };
+    args.registry_auth
+        .attach(spec.services.values_mut().map(|service| &mut service.spec));
     if args.plan {
         let request = DeployStackRequest {
             spec: None,

@@ -8,16 +8,15 @@ pub mod load;
 pub mod ls;
 mod node;
 mod prune;
+pub mod pull;
+pub mod push;
 pub mod rm;
 pub mod save;
 pub mod tag;
+mod transfer;
 
 use crate::client::Client;
-use crate::output;
-use anyhow::{Context, Result};
-use api::proto::PullImageRequest;
-use load::follow;
-use std::io::Read;
+use anyhow::Result;
 
 /// Manage a node's images
 #[derive(Debug, clap::Args)]
@@ -29,12 +28,8 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Download an image from a registry
-    #[command(after_help = "\
-Examples:
-  clusterctl image pull redis:7
-  clusterctl image pull --username me --password-stdin registry.example.com/app:1 < password")]
-    Pull(Pull),
+    Pull(pull::Args),
+    Push(push::Args),
     Load(load::Args),
     #[command(visible_alias = "list")]
     Ls(ls::Args),
@@ -48,25 +43,10 @@ Examples:
     Prune(prune::Args),
 }
 
-#[derive(Debug, clap::Args)]
-struct Pull {
-    /// User name at the registry
-    #[arg(short, long)]
-    username: Option<String>,
-    /// Read the password or token from standard input
-    #[arg(long, requires = "username")]
-    password_stdin: bool,
-    /// Connect to the registry with HTTP instead of HTTPS
-    #[arg(long)]
-    plain_http: bool,
-    /// Name of the image
-    #[arg(value_name = "IMAGE")]
-    reference: String,
-}
-
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     match args.command {
-        Command::Pull(pull) => run_pull(client, pull).await,
+        Command::Pull(args) => pull::run(client, args).await,
+        Command::Push(args) => push::run(client, args).await,
         Command::Load(args) => load::run(client, args).await,
         Command::Ls(args) => ls::run(client, args).await,
         Command::Rm(args) => rm::run(client, args).await,
@@ -77,32 +57,4 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::History(args) => history::run(client, args).await,
         Command::Prune(args) => prune::run(client, args).await,
     }
-}
-
-async fn run_pull(client: &Client, pull: Pull) -> Result<()> {
-    let mut password = String::new();
-    if pull.password_stdin {
-        std::io::stdin()
-            .lock()
-            .take(64 * 1024)
-            .read_to_string(&mut password)
-            .context("can't read the password")?;
-        let end = password.trim_end_matches(['\r', '\n']).len();
-        password.truncate(end);
-    }
-    let request = PullImageRequest {
-        reference: pull.reference,
-        username: pull.username.unwrap_or_default(),
-        password,
-        plain_http: pull.plain_http,
-    };
-    let stream = client.daemon().pull_image(request).await?.into_inner();
-    for image in follow(stream).await? {
-        output::line(format!(
-            "pulled {} ({})",
-            output::join(&image.references),
-            image.digest
-        ))?;
-    }
-    Ok(())
 }

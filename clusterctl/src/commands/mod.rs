@@ -14,6 +14,8 @@ pub mod init;
 pub mod join;
 pub mod join_token;
 pub mod leave;
+pub mod login;
+pub mod logout;
 pub mod logs;
 pub mod man;
 pub mod network;
@@ -77,6 +79,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
     // These commands need no connection to clusterd.
     let command = match cli.command {
         Command::Completions(args) => return completions::run(&args).map(|()| 0),
+        Command::Logout(args) => return logout::run(&args).map(|()| 0),
         Command::Man(args) => return man::run(&args).map(|()| 0),
         Command::Backup(args) => return backup::run(&cli.host, args).await.map(|()| 0),
         Command::Deploy(args) if args.is_check() => return args.check(),
@@ -106,12 +109,15 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Image(args) => image::run(&client, args).await?,
         Command::Images(args) => image::ls::run(&client, args).await?,
         Command::Tag(args) => image::tag::run(&client, args).await?,
+        Command::Pull(args) => image::pull::run(&client, args).await?,
+        Command::Push(args) => image::push::run(&client, args).await?,
+        Command::Login(args) => login::run(&client, args).await?,
         Command::Rmi(args) => image::rm::run(&client, args).await?,
         Command::Save(args) => image::save::run(&client, args).await?,
         Command::Load(args) => image::load::run(&client, args).await?,
         Command::Events(args) => events::run(&client, args).await?,
         Command::Restore(args) => restore::run(&client, args).await?,
-        Command::Backup(_) | Command::Completions(_) | Command::Man(_) => {}
+        Command::Backup(_) | Command::Completions(_) | Command::Logout(_) | Command::Man(_) => {}
     }
     Ok(0)
 }

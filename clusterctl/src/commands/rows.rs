@@ -151,6 +151,19 @@ impl ServiceRow {
         }
     }
 
+    /// Returns the image's name, with the start of the deployed build's digest or id.
+    pub fn image(&self) -> String {
+        let container = &self.service.spec.template.container;
+        match &container.pinned_image {
+            Some(build) => format!(
+                "{}@{:.19}",
+                container.image,
+                build.digest.as_ref().unwrap_or(&build.id)
+            ),
+            None => container.image.clone(),
+        }
+    }
+
     /// Returns the PORTS column, such as `*:5000->5000/tcp`.
     pub fn ports(&self) -> String {
         let spec = &self.service.spec;

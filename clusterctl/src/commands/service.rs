@@ -254,7 +254,7 @@ pub async fn ls(
                 row.service.spec.name.clone(),
                 row.mode().into(),
                 row.replicas(),
-                row.service.spec.template.container.image.clone(),
+                row.image(),
                 output::join(&row.networks),
                 row.ports(),
             ]

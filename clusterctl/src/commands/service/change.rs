@@ -6,9 +6,10 @@ use super::settings::{Lists, Removals, Settings, name_for_update};
 use crate::client::Client;
 use crate::commands::deploy::check::warn;
 use crate::commands::wait;
+use crate::credentials::RegistryAuthArg;
 use crate::output;
 use anyhow::{Context, Result};
-use api::model::{NetworkSpec, Service, StackService};
+use api::model::{NetworkSpec, PinnedImage, PullPolicy, Service, StackService};
 use api::proto::{
     CreateNetworkRequest, ListServicesRequest, PutServiceRequest, RollbackServiceRequest,
 };
@@ -103,9 +104,9 @@ pub struct Common {
     quiet: bool,
     #[command(flatten)]
     timeout: wait::TimeoutArg,
-    // Scripts for docker pass these. The cluster needs neither: nodes have their own credentials, and resolve tags.
-    #[arg(long, hide = true)]
-    with_registry_auth: bool,
+    #[command(flatten)]
+    registry_auth: RegistryAuthArg,
+    // Scripts for docker pass this. Here, `pull_policy` decides how tags are resolved.
     #[arg(long, hide = true)]
     no_resolve_image: bool,
 }
@@ -153,6 +154,7 @@ pub async fn create(client: &Client, args: Create) -> Result<()> {
             .networks
             .insert(DEFAULT_NETWORK.into(), vec![name.clone()]);
     }
+    args.common.registry_auth.attach([&mut service.spec]);
     let request = PutServiceRequest {
         service: Some((&service).into()),
         at_revision: None,
@@ -230,6 +232,8 @@ pub async fn update(client: &Client, args: Update) -> Result<()> {
         };
         let mut service = merge::apply(service, changes)?;
         service.spec.template.force += u64::from(args.force);
+        args.common.registry_auth.attach([&mut service.spec]);
+        keep_build(&mut service, !args.force && args.image.is_none());
         Ok(service)
     })
     .await?;
@@ -238,11 +242,18 @@ pub async fn update(client: &Client, args: Update) -> Result<()> {
     args.common.wait(client, vec![name], &undo).await
 }
 
+/// Asks the leader to keep the build that a service runs, or else to resolve its tag again.
+fn keep_build(service: &mut StackService, keep: bool) {
+    service.spec.template.container.pinned_image = keep.then(PinnedImage::default);
+}
+
 pub async fn restart(client: &Client, args: Restart) -> Result<()> {
     let mut names = Vec::new();
     for service in &args.services {
         let force = |mut service: StackService| {
             service.spec.template.force += 1;
+            let policy = service.spec.template.container.pull_policy;
+            keep_build(&mut service, policy != PullPolicy::Always);
             Ok(service)
         };
         let name = change(client, service, force).await?;

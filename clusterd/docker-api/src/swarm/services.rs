@@ -5,7 +5,7 @@ use super::object::{
 };
 use super::spec::{self, Networks};
 use crate::Api;
-use crate::protocol::{ApiError, Filters, Request, Response, Result, response, time};
+use crate::protocol::{ApiError, Filters, Request, Response, Result, credentials, response, time};
 use api::model::{Network, Service, ServiceId, ServiceSpec, UpdateState};
 use api::proto::{
     ListNetworksRequest, ListServicesRequest, PutServiceRequest, RemoveServiceRequest,
@@ -140,6 +140,7 @@ pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> 
     if spec.name.is_empty() {
         spec.name = format!("service-{:.8}", ServiceId::random());
     }
+    spec.registry_auth = credentials::of_request(&request);
     let service = put(api, spec, &networks, None).await?;
     Ok(response::created(&json!({"ID": service.id})))
 }
@@ -157,7 +158,11 @@ pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Resul
         }
         None | Some("none") => {
             let networks = networks(api).await?;
-            let spec = spec::updated(&old.spec, body, &networks, request.version)?;
+            let mut spec = spec::updated(&old.spec, body, &networks, request.version)?;
+            // A request doesn't name its command. `stack deploy` and `--image` resolve the tag again, and scaling doesn't.
+            let keeps_build = spec != old.spec && spec.template == old.spec.template;
+            spec.template.container.pinned_image = keeps_build.then(Default::default);
+            spec.registry_auth = credentials::of_request(&request);
             put(api, spec, &networks, Some(old.meta.revision)).await?;
         }
         Some(other) => {

@@ -41,13 +41,17 @@ pub fn needs_lookup(state: &State, spec: &ServiceSpec) -> bool {
     !keeps && !container.image.contains('@')
 }
 
-/// Returns the credentials of the request, or else the stored ones if they are for the same registry.
+/// Returns the credentials of the request, or else the stored ones if they are for the same registry. Empty
+/// credentials stand for none.
 pub fn credentials(state: &State, spec: &ServiceSpec) -> Option<RegistryAuth> {
-    spec.registry_auth.clone().or_else(|| {
-        let stored = &state.service_by_name(&spec.name)?.spec;
-        let [old, new] = [stored, spec].map(|spec| registry_of(&spec.template.container.image));
-        stored.registry_auth.clone().filter(|_| old == new)
-    })
+    spec.registry_auth
+        .clone()
+        .or_else(|| {
+            let stored = &state.service_by_name(&spec.name)?.spec;
+            let [old, new] = [stored, spec].map(|spec| registry_of(&spec.template.container.image));
+            stored.registry_auth.clone().filter(|_| old == new)
+        })
+        .filter(|auth| *auth != RegistryAuth::default())
 }
 
 impl Pins {

@@ -44,7 +44,8 @@ pub async fn resolve(control: &Control, mut specs: Vec<&ServiceSpec>) -> Pins {
     let mut questions = BTreeMap::new();
     for spec in specs {
         let container = &spec.template.container;
-        let is_missing = !on_nodes.is_partial
+        let is_missing = spec.mode.replicas() != Some(0)
+            && !on_nodes.is_partial
             && on_nodes.newest(&container.image, None).is_none()
             && pinned(spec).is_none_or(|image| on_nodes.has_lost(image));
         let question = (container.image.clone(), pins::credentials(&state, spec));

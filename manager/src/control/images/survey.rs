@@ -14,6 +14,8 @@ use tonic::transport::Channel;
 
 /// Timeout of a node's answer.
 const ANSWER_BOUND: Duration = Duration::from_millis(1_500);
+/// Timeout of the leader's own node, which may be busy but isn't down.
+const OWN_BOUND: Duration = Duration::from_secs(10);
 /// Time for which a survey waits for a node whose last call timed out.
 const SILENT_BOUND: Duration = Duration::from_millis(50);
 
@@ -96,8 +98,13 @@ impl Surveys {
             .lock()
             .contains(&id)
             .then(|| Instant::now() + SILENT_BOUND);
+        let bound = if id == local.id {
+            OWN_BOUND
+        } else {
+            ANSWER_BOUND
+        };
         let call = tokio::spawn(async move {
-            let reply = timeout(ANSWER_BOUND, client.find(request)).await;
+            let reply = timeout(bound, client.find(request)).await;
             match reply {
                 Ok(_) => silent.lock().remove(&id),
                 Err(_) => silent.lock().insert(id),

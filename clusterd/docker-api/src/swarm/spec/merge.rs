@@ -56,10 +56,6 @@ pub(crate) fn updated(
     if !are_payloads_same {
         spec.template.payloads = payloads;
     }
-    if spec.template.force > stored.template.force {
-        // As in Swarm, a forced update runs the build that the tag refers to now.
-        spec.template.container.pinned_image = None;
-    }
     Ok(spec)
 }
 

@@ -1,0 +1,41 @@
+//! `clusterctl push`
+
+use super::node::NodeArg;
+use super::transfer::{TransferArgs, with_tag};
+use crate::client::Client;
+use crate::output::{self, Format, FormatArg};
+use anyhow::{Context, Result};
+use serde_json::json;
+
+/// Upload an image to the registry in its name
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  clusterctl tag app:1 registry.example.com/app:1
+  clusterctl image push registry.example.com/app:1")]
+pub struct Args {
+    #[command(flatten)]
+    transfer: TransferArgs,
+    #[command(flatten)]
+    node: NodeArg,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Name of the image
+    image: String,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let name = with_tag(&args.image);
+    let request = args
+        .node
+        .engine(client)
+        .post(&format!("/images/{name}/push"));
+    let results = args.transfer.send(request, &name).await?;
+    let digest = results.iter().find_map(|result| result["Digest"].as_str());
+    let digest =
+        digest.with_context(|| format!("the push of {name} was interrupted; repeat it"))?;
+    match args.format.format {
+        Format::Json => output::json(&json!({ "name": name, "digest": digest })),
+        Format::Table => output::line(format!("pushed {name} ({digest})")),
+    }
+}

@@ -71,8 +71,11 @@ async fn start_agent(
         // The other managers may have moved, or there are none.
         who.managers.push(own);
     }
-    let overlay =
-        overlay::Overlay::start(overlay::Config::new(local.paths.run.clone(), who.addr)).await?;
+    let overlay = overlay::Overlay::start_with(
+        overlay::Config::new(local.paths.run.clone(), who.addr),
+        local.engine.networks().local(),
+    )
+    .await?;
     let connect = {
         let dialer = dialer.clone();
         Arc::new(move |addr: String| {

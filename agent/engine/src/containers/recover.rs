@@ -66,13 +66,11 @@ impl Engine {
     }
 
     async fn adopt_network(&self, record: &Record) -> Result<()> {
-        let Some(sandbox) = &record.state.sandbox else {
+        if record.state.sandbox.is_none() {
             return Ok(());
-        };
+        }
         let held = self.runtime().held_fds(&record.id).await?;
-        self.networks()
-            .adopt(&record.attach_request(), sandbox, held)
-            .await
+        self.networks().adopt(&record.id, held).await
     }
 
     /// Continues a container that has no process.

@@ -82,13 +82,8 @@ impl Networks {
     }
 
     /// Takes over the network of a container that kept running while the daemon was down.
-    pub async fn adopt(
-        &self,
-        request: &AttachRequest,
-        _sandbox: &Sandbox,
-        fds: Vec<OwnedFd>,
-    ) -> Result<()> {
-        let id = endpoint_id(&request.id)?;
+    pub async fn adopt(&self, container_id: &str, fds: Vec<OwnedFd>) -> Result<()> {
+        let id = endpoint_id(container_id)?;
         let net = self.0.local.adopt(&id, fds).await?;
         self.0.cluster.record(&id, Some(&net));
         self.table().attached.insert(id, net);

@@ -3,7 +3,9 @@
 use super::show;
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response};
+use engine::networks::NetworkInfo;
 use regex::Regex;
+use serde_json::{Map, Value, json};
 
 pub(super) async fn list(api: &Api, request: Request) -> Result<Response> {
     let filters =
@@ -55,5 +57,31 @@ pub(super) async fn inspect(api: &Api, name: &str, request: Request) -> Result<R
                 ApiError::not_found(format!("network {name} not found in scope {scope}"))
             })?;
     }
-    Ok(response::json(&show::network(&network)))
+    let mut shown = show::network(&network);
+    shown["Containers"] = containers(api, &network).into();
+    Ok(response::json(&shown))
+}
+
+/// Returns this node's running containers and tasks on a network.
+fn containers(api: &Api, network: &NetworkInfo) -> Map<String, Value> {
+    let mut found = Map::new();
+    for container in api.engine.containers() {
+        let record = container.record();
+        let mut endpoints = record
+            .state
+            .sandbox
+            .iter()
+            .flat_map(|sandbox| &sandbox.endpoints);
+        if let Some(endpoint) = endpoints.find(|endpoint| endpoint.network_id == network.id) {
+            let shown = json!({
+                "Name": record.name,
+                "EndpointID": record.id,
+                "MacAddress": endpoint.mac,
+                "IPv4Address": format!("{}/{}", endpoint.addr, endpoint.prefix_len),
+                "IPv6Address": "",
+            });
+            found.insert(record.id.clone(), shown);
+        }
+    }
+    found
 }

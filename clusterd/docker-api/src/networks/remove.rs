@@ -3,6 +3,7 @@
 use super::show;
 use crate::Api;
 use crate::protocol::{Request, Response, Result, response};
+use api::model::NetworkId;
 use api::proto::RemoveNetworkRequest;
 use engine::networks::{Driver, NetworkInfo};
 use http::StatusCode;
@@ -10,7 +11,13 @@ use serde_json::json;
 use tonic::Code;
 
 pub(super) async fn delete(api: &Api, name: &str) -> Result<Response> {
-    remove(api, &api.engine.networks().find(name).await?).await?;
+    match api.engine.networks().find(name).await {
+        // The leader collects the networks of a stack while `docker stack rm` removes them by id.
+        Err(engine::Error::NotFound(_)) if name.parse::<NetworkId>().is_ok() => {
+            remove_overlay(api, name).await?
+        }
+        found => remove(api, &found?).await?,
+    }
     Ok(response::no_content())
 }
 
@@ -40,9 +47,13 @@ async fn remove(api: &Api, network: &NetworkInfo) -> Result<()> {
     if network.driver != Driver::Overlay {
         return Ok(api.engine.networks().remove(network).await?);
     }
+    remove_overlay(api, &network.id).await
+}
+
+async fn remove_overlay(api: &Api, id: &str) -> Result<()> {
     // The manager waits for tasks that are ending.
     let request = RemoveNetworkRequest {
-        network: network.id.clone(),
+        network: id.to_owned(),
     };
     match api.control().remove_network(request).await {
         // A stack's network goes with its last task.

@@ -9,36 +9,54 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use jiff::Timestamp;
 use std::collections::BTreeMap;
 
-/// Returns the events of services, nodes, secrets and configs: those from `since` on, and then new ones. The stream is
-/// empty unless this node is a manager.
-pub(crate) async fn cluster_events(
-    api: &Api,
-    since: Option<Timestamp>,
-) -> BoxStream<'static, Event> {
-    if !local_node::get(api)
+/// Past events, and a stream of all later ones.
+type Subscription = (Vec<Event>, BoxStream<'static, Event>);
+
+/// Subscribes to the events of services, nodes, secrets and configs. There are none unless this node is a manager.
+pub(crate) async fn cluster_events(api: &Api, with_past: bool) -> Subscription {
+    if local_node::get(api)
         .await
         .is_ok_and(|node| local_node::is_manager(&node))
     {
-        return stream::empty().boxed();
-    }
-    // Each manager has all events, so the stream needs no quorum and outlasts elections.
-    let request = local_node::stale(EventsRequest {
-        follow: true,
-        after_revision: None,
-        only_new: since.is_none(),
-    });
-    match api.control().events(request).await {
-        Ok(events) => events
-            .into_inner()
-            .filter_map(move |event| async move {
-                translate(event.ok()?).filter(|event| Some(event.at) >= since)
-            })
-            .boxed(),
-        Err(status) => {
-            tracing::warn!("can't read the cluster's events: {}", status.message());
-            stream::empty().boxed()
+        match subscribe(api, with_past).await {
+            Ok(events) => return events,
+            Err(status) => tracing::warn!("can't read the cluster's events: {}", status.message()),
         }
     }
+    (Vec::new(), stream::empty().boxed())
+}
+
+/// Reads this manager's own history, which needs no quorum and outlasts elections.
+async fn subscribe(api: &Api, with_past: bool) -> tonic::Result<Subscription> {
+    let mut request = EventsRequest {
+        follow: false,
+        after_revision: None,
+        only_new: !with_past,
+    };
+    let mut past = Vec::new();
+    if with_past {
+        let mut history = api
+            .control()
+            .events(local_node::stale(request))
+            .await?
+            .into_inner();
+        while let Some(event) = history.message().await? {
+            request.after_revision = Some(event.revision);
+            past.extend(translate(event));
+        }
+    }
+    request.follow = true;
+    let later = api
+        .control()
+        .events(local_node::stale(request))
+        .await?
+        .into_inner();
+    Ok((
+        past,
+        later
+            .filter_map(|event| async { translate(event.ok()?) })
+            .boxed(),
+    ))
 }
 
 fn translate(event: ClusterEvent) -> Option<Event> {

@@ -134,9 +134,24 @@ fn update_status(service: &Service) -> Option<Value> {
     })))
 }
 
+/// Returns the request's body. The docker command refers to `host` and `none` by this node's ids; they get their names.
+async fn posted_spec(api: &Api, request: &mut Request) -> Result<Value> {
+    let mut body = request.value().await?;
+    let Some(Value::Array(attachments)) = body.pointer_mut("/TaskTemplate/Networks") else {
+        return Ok(body);
+    };
+    for name in ["host", "none"] {
+        let id = api.engine.networks().find(name).await?.id;
+        for attachment in attachments.iter_mut().filter(|on| on["Target"] == id) {
+            attachment["Target"] = name.into();
+        }
+    }
+    Ok(body)
+}
+
 pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> {
     let networks = networks(api).await?;
-    let mut spec = spec::read(request.value().await?, &networks)?;
+    let mut spec = spec::read(posted_spec(api, &mut request).await?, &networks)?;
     if spec.name.is_empty() {
         spec.name = format!("service-{:.8}", ServiceId::random());
     }
@@ -146,7 +161,7 @@ pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> 
 }
 
 pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Result<Response> {
-    let body = request.value().await?;
+    let body = posted_spec(api, &mut request).await?;
     let old = find(api, name).await?;
     check_version(&request, old.meta)?;
     match request.param("rollback").map(str::to_owned).as_deref() {

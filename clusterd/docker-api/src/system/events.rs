@@ -1,11 +1,12 @@
 //! `/events`.
 
-use crate::Api;
 use crate::protocol::{Filters, Request, Response, Result, response};
+use crate::{Api, swarm};
 use engine::events::Event;
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_stream::wrappers::BroadcastStream;
 
@@ -25,10 +26,16 @@ pub(super) async fn stream(api: &Api, request: &Request) -> Result<Response> {
     let filters = request.filters(&[&KINDS[..], &["type", "event", "label", "scope"]].concat())?;
     let (since, until) = (request.time("since")?, request.time("until")?);
     let (mut past, later) = api.engine.events().subscribe();
-    past.retain(|_| since.or(until).is_some());
-    let mut events = stream::iter(past)
-        .map(Ok)
-        .chain(BroadcastStream::new(later));
+    let with_past = since.or(until).is_some();
+    past.retain(|_| with_past);
+    let (cluster_past, cluster_later) = swarm::cluster_events(api, with_past).await;
+    past.extend(cluster_past.into_iter().map(Arc::new));
+    past.sort_by_key(|event| event.at);
+    let later = stream::select(
+        BroadcastStream::new(later),
+        cluster_later.map(Arc::new).map(Ok),
+    );
+    let mut events = stream::iter(past).map(Ok).chain(later);
     let (body, response) = response::stream(response::JSON);
     tokio::spawn(async move {
         loop {

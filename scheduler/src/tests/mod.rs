@@ -3,6 +3,7 @@
 mod allocation;
 mod cluster;
 mod companions;
+mod containers;
 mod dependencies;
 mod global;
 mod history;

@@ -294,14 +294,20 @@ impl Node {
         self.remove_state();
     }
 
-    /// Deletes all files that only this membership needs. Images and volumes stay.
+    /// Deletes all files that only this membership needs. Images, volumes and single containers stay.
     fn remove_state(&self) {
         let places = &self.local.paths;
-        for dir in [
-            places.raft(),
-            places.state.join("agent"),
-            places.state.join("containers"),
-        ] {
+        let containers = std::fs::read_dir(places.state.join("containers"));
+        let of_tasks = containers
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter(|entry| entry.file_name().len() != agent::shared::SINGLE_ID_LEN)
+            .map(|entry| entry.path());
+        for dir in [places.raft(), places.state.join("agent")]
+            .into_iter()
+            .chain(of_tasks)
+        {
             match std::fs::remove_dir_all(&dir) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                     tracing::error!(dir = %dir.display(), %error, "can't remove");

@@ -116,6 +116,8 @@ fn local_networks(lab: &Lab) -> Result<()> {
     still_works()?;
     node.ok("clusterctl leave --force")?;
     still_works()?;
+    node.restart_daemon()?;
+    node.prints("docker ps --format {{.Names}} | sort", "db moved vault web")?;
 
     node.ok("docker rm -f $(docker ps -aq)")?;
     node.prints(
@@ -293,9 +295,8 @@ fn attachable_network(lab: &Lab) -> Result<()> {
     manager.0.start()?;
     manager.soon_prints(holders, "flask single")?;
 
-    worker.ok("clusterctl leave --force")?;
+    worker.ok("clusterctl leave")?;
     manager.prints(&format!("get {second} 8080"), "single")?;
-    manager
-        .ok("clusterctl node rm --force node2; docker rm -f flask; clusterctl service rm api")?;
+    manager.ok("docker rm -f flask; clusterctl service rm api")?;
     manager.soon_prints("docker network rm demo", "demo")
 }

@@ -2,9 +2,9 @@
 
 use crate::client::DEFAULT_HOST;
 use crate::commands::{
-    backup, ca, cluster, completions, config, deploy, events, exec, image, init, join, join_token,
-    leave, login, logout, man, network, node, restore, secret, service, stack, status, unlock,
-    unlock_key, volume,
+    backup, build, ca, cluster, completions, config, deploy, events, exec, image, init, join,
+    join_token, leave, login, logout, man, network, node, restore, secret, service, stack, status,
+    unlock, unlock_key, volume,
 };
 use clap::{Parser, Subcommand};
 
@@ -56,6 +56,7 @@ pub enum Command {
     Ca(ca::Args),
     Network(network::Args),
     Volume(volume::Args),
+    Build(build::Args),
     Deploy(deploy::Args),
     Stack(stack::Args),
     Service(service::Args),

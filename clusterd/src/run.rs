@@ -77,6 +77,7 @@ pub async fn run(cli: Cli) -> Result<()> {
     .await?;
     let docker_socket = places.run.join("docker.sock");
     let docker = Arc::new(docker_api::Api {
+        builder: builder::Builder::open(&places.state.join("build"), images.clone()),
         engine: engine.clone(),
         images: images.clone(),
         fetcher: fetcher.clone(),

@@ -4,12 +4,12 @@ pub mod check;
 mod files;
 mod plan;
 
-use super::wait;
+use super::{build, wait};
 use crate::client::Client;
 use crate::credentials::RegistryAuthArg;
 use crate::output::{self, Format};
 use crate::progress::Progress;
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use api::proto::{DeployStackRequest, ListServicesRequest};
 use std::time::Duration;
 
@@ -39,6 +39,9 @@ pub struct Args {
     /// Exit immediately instead of waiting until all tasks run
     #[arg(short, long)]
     detach: bool,
+    /// Use the existing images of services with build: instead of building them
+    #[arg(long)]
+    no_build: bool,
     /// Also wait until all jobs have completed
     #[arg(long, conflicts_with = "detach")]
     wait_jobs: bool,
@@ -77,7 +80,9 @@ impl Args {
 const STABLE_TIME: Duration = Duration::from_secs(1);
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let files::Stack { name, read, .. } = args.files.read(args.stack, None)?;
+    let files::Stack {
+        name, read, builds, ..
+    } = args.files.read(args.stack, None)?;
     let mut spec = match read {
         Ok((spec, warnings)) => {
             check::warn(&warnings);
@@ -93,7 +98,18 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             dry_run: Some((&spec).into()),
         };
         let planned = client.control().deploy_stack(request).await?.into_inner();
+        if !builds.is_empty() && !args.no_build {
+            Progress::start().print(
+                "The plan uses the existing images: those with build: may change in the deploy.",
+            );
+        }
         return plan::show(&planned.changes, args.format.unwrap_or_default());
+    }
+    for image in builds.iter().filter(|_| !args.no_build) {
+        let names = output::join(&image.tags);
+        Progress::start().print(&format!("building image {names}"));
+        let built = build::send(&client.engine(None), image, false).await;
+        built.with_context(|| format!("can't build {names}, so nothing was deployed"))?;
     }
     let request = DeployStackRequest {
         spec: Some((&spec).into()),

@@ -35,6 +35,7 @@ enum Command {
     Ls(ls::Args),
     #[command(visible_alias = "remove")]
     Rm(rm::Args),
+    Build(Box<super::build::Args>),
     Tag(tag::Args),
     Save(save::Args),
     Import(import::Args),
@@ -50,6 +51,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Load(args) => load::run(client, args).await,
         Command::Ls(args) => ls::run(client, args).await,
         Command::Rm(args) => rm::run(client, args).await,
+        Command::Build(args) => super::build::run(client, *args).await,
         Command::Tag(args) => tag::run(client, args).await,
         Command::Save(args) => save::run(client, args).await,
         Command::Import(args) => import::run(client, args).await,

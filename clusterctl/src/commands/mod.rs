@@ -1,6 +1,7 @@
 //! The commands. Each file holds a command's arguments, help text and code.
 
 pub mod backup;
+pub mod build;
 pub mod ca;
 pub mod cluster;
 pub mod completions;
@@ -98,6 +99,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Node(args) => node::run(&client, args).await?,
         Command::Network(args) => network::run(&client, args).await?,
         Command::Volume(args) => volume::run(&client, args).await?,
+        Command::Build(args) => build::run(&client, args).await?,
         Command::Deploy(args) => deploy::run(&client, args).await?,
         Command::Stack(args) => stack::run(&client, args).await?,
         Command::Service(args) => service::run(&client, args).await?,

@@ -43,6 +43,8 @@ pub struct Stack {
     pub name: String,
     /// The files, as the user named them.
     pub files: Vec<PathBuf>,
+    /// Images to build before the deploy.
+    pub builds: Vec<compose::Build>,
     pub read: std::result::Result<(StackSpec, Vec<Warning>), Vec<ComposeError>>,
 }
 
@@ -86,10 +88,14 @@ impl FileArgs {
         };
         crate::names::check_stack(&name)?;
         input.stack = &name;
-        let read = compose::read(input);
+        let (read, builds) = match compose::read_with_builds(input) {
+            Ok((spec, warnings, builds)) => (Ok((spec, warnings)), builds),
+            Err(errors) => (Err(errors), Vec::new()),
+        };
         Ok(Stack {
             name,
             files: paths,
+            builds,
             read,
         })
     }

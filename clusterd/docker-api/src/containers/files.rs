@@ -130,11 +130,8 @@ pub(super) async fn commit(api: &Api, mut request: Request) -> Result<Response> 
     if let Some(history) = file.get_mut("history").and_then(Value::as_array_mut) {
         history.push(entry);
     }
-    if request.param("changes").is_some() {
-        return Err(ApiError::unsupported(
-            "clusterd does not support commit --change",
-        ));
-    }
+    builder::apply_changes(&mut file, &request.params("changes"))
+        .map_err(|error| ApiError::invalid(format!("invalid change: {error}")))?;
     let pause = request.param("pause").is_none() || request.flag("pause");
     let id = api.engine.commit(&container, file, pause).await?;
     if let Some(name) = name {

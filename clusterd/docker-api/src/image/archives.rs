@@ -97,9 +97,8 @@ fn imported_config(request: &Request) -> Result<Value> {
             config[key] = part.into();
         }
     }
-    if request.param("changes").is_some() {
-        return Err(ApiError::unsupported("clusterd does not support --change"));
-    }
+    builder::apply_changes(&mut config, &request.params("changes"))
+        .map_err(|error| ApiError::invalid(format!("invalid change: {error}")))?;
     Ok(config)
 }
 

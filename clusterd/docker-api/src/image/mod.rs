@@ -14,6 +14,7 @@ use crate::protocol::{ApiError, Request, Response, Result};
 use std::sync::Arc;
 
 pub(crate) use list::disk_usage;
+pub(crate) use transfer::message as progress_message;
 
 pub(crate) async fn route(
     api: &Arc<Api>,

@@ -60,7 +60,7 @@ pub(super) fn outcome(result: Result<Vec<Value>>) -> Vec<Value> {
     })
 }
 
-fn message(report: &Progress) -> Value {
+pub(crate) fn message(report: &Progress) -> Value {
     let bytes = json!({ "current": report.done_bytes, "total": report.total_bytes });
     let (status, detail) = match report.phase {
         Phase::Reading | Phase::Downloading => ("Downloading", bytes),

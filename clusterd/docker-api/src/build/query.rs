@@ -1,0 +1,127 @@
+//! The parameters of `POST /build`.
+
+use crate::protocol::{ApiError, Request, Result, typed};
+use api::model::{ContainerSpec, HostEntry, Resources, Ulimit};
+use serde::{Deserialize, de::DeserializeOwned};
+use std::collections::BTreeMap;
+
+/// Header with the secrets of `clusterctl build`: a form whose values are in Base64.
+const SECRETS: &str = "x-build-secrets";
+const CPU_PERIOD_DEFAULT_US: u64 = 100_000;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Limit {
+    name: String,
+    soft: i64,
+    hard: i64,
+}
+
+pub(super) fn options(request: &Request) -> Result<builder::Options> {
+    refuse(
+        request,
+        &["remote", "squash", "outputs", "cpusetmems", "securityopt"],
+    )?;
+    let tag = |name: &str| match name.parse::<images::Reference>()? {
+        tag if tag.digest().is_none() => Ok(tag),
+        _ => Err(ApiError::invalid(format!(
+            "the name {name} has a digest; write NAME:TAG"
+        ))),
+    };
+    Ok(builder::Options {
+        dockerfile: request.param("dockerfile").unwrap_or("Dockerfile").into(),
+        tags: request
+            .params("t")
+            .into_iter()
+            .map(tag)
+            .collect::<Result<_>>()?,
+        args: json(request, "buildargs")?,
+        labels: json(request, "labels")?,
+        target: request.param("target").map(Into::into),
+        platform: request.param("platform").map(Into::into),
+        secrets: secrets(request)?,
+        no_cache: request.flag("nocache"),
+    })
+}
+
+/// Returns the settings that the containers of all RUN instructions share.
+pub(super) fn container(request: &Request) -> Result<ContainerSpec> {
+    let positive = |name| -> Result<Option<u64>> {
+        Ok(request
+            .number::<i64>(name)?
+            .filter(|value| *value > 0)
+            .map(i64::unsigned_abs))
+    };
+    let host = |text: &str| match text.split_once([':', '=']) {
+        Some((name, address))
+            if address == "host-gateway" || address.parse::<std::net::IpAddr>().is_ok() =>
+        {
+            Ok(HostEntry {
+                name: name.into(),
+                address: address.into(),
+            })
+        }
+        _ => Err(ApiError::invalid(format!(
+            "the extra host {text:?} is invalid; write NAME:ADDRESS"
+        ))),
+    };
+    let period = positive("cpuperiod")?.unwrap_or(CPU_PERIOD_DEFAULT_US);
+    let limits: Vec<Limit> = json(request, "ulimits")?;
+    Ok(ContainerSpec {
+        extra_hosts: request
+            .params("extrahosts")
+            .into_iter()
+            .map(host)
+            .collect::<Result<_>>()?,
+        shm_size: positive("shmsize")?,
+        cgroup_parent: request.param("cgroupparent").map(Into::into),
+        ulimits: limits
+            .into_iter()
+            .map(|Limit { name, soft, hard }| Ulimit { name, soft, hard })
+            .collect(),
+        resources: Resources {
+            memory_bytes_max: positive("memory")?,
+            memory_swap_bytes_max: request.number("memswap")?.filter(|bytes| *bytes != 0),
+            nano_cpus_max: positive("cpuquota")?
+                .map(|quota| quota.saturating_mul(1_000_000_000) / period),
+            cpu_shares: positive("cpushares")?,
+            cpuset: request.param("cpusetcpus").map(Into::into),
+            ..Resources::default()
+        },
+        ..ContainerSpec::default()
+    })
+}
+
+/// Returns true if a parameter has a value other than zero or an empty list.
+pub(super) fn is_set(request: &Request, name: &str) -> bool {
+    request.flag(name) && !matches!(request.param(name), Some("[]" | "null"))
+}
+
+pub(super) fn refuse(request: &Request, names: &[&str]) -> Result<()> {
+    match names.iter().find(|name| is_set(request, name)) {
+        Some(name) => Err(ApiError::invalid(format!(
+            "clusterd does not support the build option {name}; leave it out"
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn json<T: DeserializeOwned + Default>(request: &Request, name: &str) -> Result<T> {
+    let value = serde_json::from_str(request.param(name).unwrap_or("null"));
+    let value =
+        value.map_err(|error| ApiError::invalid(format!("{name} is not valid JSON: {error}")))?;
+    Ok(typed::<Option<T>>(&value)?.unwrap_or_default())
+}
+
+fn secrets(request: &Request) -> Result<BTreeMap<String, Vec<u8>>> {
+    form_urlencoded::parse(request.header(SECRETS).unwrap_or_default().as_bytes())
+        .map(
+            |(id, text)| match data_encoding::BASE64URL_NOPAD.decode(text.as_bytes()) {
+                Ok(content) => Ok((id.into_owned(), content)),
+                Err(_) => Err(ApiError::invalid(format!(
+                    "the secret {id} is not in Base64"
+                ))),
+            },
+        )
+        .collect()
+}

@@ -1,0 +1,52 @@
+//! Builds images with `docker`, docker-py and `clusterctl`, and deploys one without a registry.
+//!
+//! Most Dockerfiles check their own results: a RUN instruction fails the build if a file is wrong.
+
+mod cache;
+mod clients;
+mod failures;
+mod instructions;
+mod project;
+
+use anyhow::Result;
+use cluster_tests::{Lab, paths};
+
+/// Runs scenarios in a cluster whose first node has `busybox:1`.
+fn run(nodes: usize, scenarios: &[fn(&Lab) -> Result<()>]) -> Result<()> {
+    let lab = Lab::builder().nodes(nodes).up()?;
+    lab.node(1).run_ok([
+        "docker",
+        "load",
+        "-i",
+        &paths::image("busybox")?.to_string_lossy(),
+    ])?;
+    lab.passes(scenarios.iter().try_for_each(|scenario| scenario(&lab)));
+    Ok(())
+}
+
+#[test]
+fn dockerfiles_are_built_and_cached() -> Result<()> {
+    run(
+        1,
+        &[
+            instructions::files_and_settings,
+            instructions::downloads,
+            instructions::stages_run_in_parallel,
+            cache::only_changed_steps_run,
+            failures::errors_show_the_line,
+            failures::a_disconnect_leaves_nothing,
+        ],
+    )
+}
+
+#[test]
+fn all_clients_build() -> Result<()> {
+    run(
+        2,
+        &[
+            clients::python_clients,
+            clients::secrets_on_another_node,
+            clients::deploy_builds,
+        ],
+    )
+}

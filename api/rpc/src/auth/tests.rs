@@ -89,6 +89,7 @@ fn expected(path: &str) -> [bool; 5] {
         ("Control", "GetStatus" | "InspectCluster" | "GetCa" | "Events" | "Logs" | "Exec") => {
             [false, true, true, true, true]
         }
+        ("Control", "ClaimAddresses") => [false, true, true, true, true],
         ("Control", method) if method.starts_with("List") => [false, true, true, true, true],
         ("Control", _) => [false, false, true, true, true],
         _ => panic!("{path} has no rule"),

@@ -15,6 +15,14 @@ pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> 
     let config = settings::config(request.value().await?, &|name| {
         api.engine.find(name).ok().map(|other| other.record())
     })?;
+    // After a failure the image is missing, and the client pulls it.
+    if let Err(error) = api
+        .fetcher
+        .in_cluster(&config.spec.image, &images::no_progress())
+        .await
+    {
+        tracing::info!(image = config.spec.image, %error, "can't get an image from other nodes");
+    }
     if let Some(platform) = request.param("platform")
         && let Ok(image) = api.images.get(&config.spec.image)
         && platform.split('/').nth(1).is_some_and(|wanted| {

@@ -62,7 +62,7 @@ pub(super) async fn info(api: &Api) -> Value {
         "DefaultRuntime": "runc",
         "SecurityOptions": ["name=seccomp,profile=builtin"],
         "IndexServerAddress": "https://index.docker.io/v1/",
-        "RegistryConfig": { "IndexConfigs": {}, "InsecureRegistryCIDRs": ["127.0.0.0/8"], "Mirrors": [] },
+        "RegistryConfig": { "IndexConfigs": {}, "InsecureRegistryCIDRs": ["127.0.0.0/8"], "Mirrors": mirrors(api) },
         "OSType": "linux",
         "OperatingSystem": machine::distribution(),
         "KernelVersion": machine::kernel(),
@@ -82,4 +82,13 @@ pub(super) async fn info(api: &Api) -> Value {
         info[feature] = json!(true);
     }
     info
+}
+
+fn mirrors(api: &Api) -> Vec<&str> {
+    api.fetcher
+        .options()
+        .mirrors
+        .iter()
+        .map(|mirror| mirror.url.as_str())
+        .collect()
 }

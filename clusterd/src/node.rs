@@ -136,6 +136,10 @@ impl Node {
         self.local.paths.docker_socket()
     }
 
+    pub fn events(&self) -> engine::events::Events {
+        self.local.engine.events().clone()
+    }
+
     /// Returns the images that this node's containers use.
     pub fn images_in_use(&self) -> Vec<images::ImageId> {
         self.local.engine.images_in_use()

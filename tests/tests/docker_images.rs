@@ -129,6 +129,7 @@ fn removal(sh: &Shell<'_>) -> Result<()> {
     )?;
     sh.ok("docker tag localhost:5000/a/json:1 base; docker rmi localhost:5000/a/json:{1,2}")?;
     sh.ok("docker run --pull never --network none --name one base sh -c 'echo kept > /new'")?;
+    sh.prints("docker images --format {{.Containers}} base", "1")?;
     sh.refuses("docker rmi base", "in use")?;
     sh.refuses("clusterctl rmi base", "in use")?;
     sh.ok("docker create --pull never --name two $(docker commit one); docker commit two app; docker rm two")?;

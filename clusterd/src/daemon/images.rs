@@ -119,6 +119,7 @@ async fn finish(
 /// Loads the archive from the stream. If the stream breaks, nothing is kept.
 pub fn load(
     store: Store,
+    events: engine::events::Events,
     mut input: Streaming<LoadImageInput>,
 ) -> ReceiverStream<Result<ImageProgress, Status>> {
     let (reports, replies) = mpsc::channel(REPORTS);
@@ -143,8 +144,13 @@ pub fn load(
             rest: bytes::Bytes::new(),
         };
         let options = LoadOptions::default();
-        let work =
-            tokio::task::spawn_blocking(move || store.load(&name, archive, &options, &progress));
+        let work = tokio::task::spawn_blocking(move || {
+            let loaded = store.load(&name, archive, &options, &progress)?;
+            for id in loaded.iter().map(|image| image.id.to_string()) {
+                events.publish("image", "load", &id, &[("name", &id)]);
+            }
+            Ok(loaded)
+        });
         pass(&mut input, chunks).await;
         finish(&reports, work.await).await;
     });

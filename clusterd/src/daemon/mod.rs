@@ -158,6 +158,7 @@ impl daemon_server::Daemon for Daemon {
         self.0.check_unlocked()?;
         Ok(Response::new(images::load(
             self.0.images(),
+            self.0.events(),
             request.into_inner(),
         )))
     }

@@ -29,7 +29,10 @@ impl Store {
                 .is_none_or(|own| own.at_ms <= origin.at_ms);
             if name.digest().is_none() && is_newer {
                 index.tag(id, name.clone());
-                index.local_names.remove(name);
+                // Without a registry, this copy may become the last one, so it is never collected.
+                if origin.digest.is_some() {
+                    index.local_names.remove(name);
+                }
                 index.origins.insert(name.clone(), origin);
             }
             Ok(())

@@ -225,7 +225,11 @@ impl Record {
     }
 
     pub(crate) fn load(dir: &TaskDir) -> io::Result<Self> {
-        Ok(serde_json::from_slice(&fs::read(Self::path(dir))?)?)
+        match fs::read(Self::path(dir))?.as_slice() {
+            // Only the record of a container with `auto_remove` can be empty, after a power loss.
+            [] => Err(io::ErrorKind::NotFound.into()),
+            bytes => Ok(serde_json::from_slice(bytes)?),
+        }
     }
 
     /// Replaces the file as a whole. Waits for the disk, unless a reboot removes the container anyway.

@@ -23,10 +23,14 @@ impl Engine {
             driver_opts,
         };
         if self.volumes().create(&name, &record)? {
-            self.events()
-                .publish("volume", "create", &name, &[("driver", "local")]);
+            self.publish_volume("create", &name);
         }
         Ok(name)
+    }
+
+    pub(crate) fn publish_volume(&self, action: &str, name: &str) {
+        self.events()
+            .publish("volume", action, name, &[("driver", "local")]);
     }
 
     pub fn volume(&self, name: &str) -> Result<VolumeInfo> {
@@ -37,8 +41,7 @@ impl Engine {
     /// Removes a volume that no container or task uses, and returns its size in bytes.
     pub fn remove_volume(&self, name: &str) -> Result<u64> {
         let size = self.volumes().remove(name)?;
-        self.events()
-            .publish("volume", "destroy", name, &[("driver", "local")]);
+        self.publish_volume("destroy", name);
         Ok(size.unwrap_or(0))
     }
 }

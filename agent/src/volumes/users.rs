@@ -17,9 +17,16 @@ pub(super) struct VolumeUser {
 }
 
 impl VolumeUser {
-    /// Writes the file.
+    /// Writes the file durably: it protects the volumes of a stopped container over a reboot.
     pub fn save(&self, dir: &TaskDir) -> io::Result<()> {
-        fs::write(dir.named_volumes(), serde_json::to_vec(self)?)
+        let (path, bytes) = (dir.named_volumes(), serde_json::to_vec(self)?);
+        if fs::read(&path).is_ok_and(|saved| saved == bytes) {
+            return Ok(());
+        }
+        let temporary = path.with_extension("new");
+        fs::write(&temporary, bytes)?;
+        fs::File::open(&temporary)?.sync_data()?;
+        fs::rename(temporary, path)
     }
 
     /// Reads the file and removes it. Returns `None` if there is none.

@@ -5,7 +5,7 @@ use crate::error::blocking;
 use crate::handle::{Table, create_dir, named};
 use crate::record::{Config, NetworkMode, Record};
 use crate::{Container, Engine, Error, RestartPolicy, Result, names};
-use agent::shared::cgroup_limits;
+use agent::shared::{ANONYMOUS_LABEL, cgroup_limits};
 use api::model::MountSource;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -34,6 +34,7 @@ impl Engine {
         let mut record = Record::new(names::random_id(), String::new(), config);
         record.image_id = image.id.to_string();
         validate(&record)?;
+        name_anonymous_volumes(&mut record);
         let dir = self.dir(&record.id);
         let container = Container::new(record, dir);
         let mut pending = container.lock().await?;
@@ -99,37 +100,45 @@ impl Engine {
         Ok(())
     }
 
-    async fn create_files(&self, container: &Arc<Container>) -> Result<()> {
-        let (engine, new) = (self.clone(), container.clone());
-        blocking(move || {
-            create_dir(&new.dir)?;
-            for (index, mount) in new.record().config.spec.mounts.iter().enumerate() {
-                let name = match &mount.source {
-                    MountSource::Volume(name) => Some(name.as_str()),
-                    MountSource::Anonymous => None,
-                    MountSource::Bind(_) | MountSource::Tmpfs(_) => continue,
-                };
-                let made = engine.create_volume(
-                    name,
-                    mount.options.labels.clone(),
-                    mount.options.driver_opts.clone(),
-                )?;
-                new.change(|record| {
-                    record
-                        .state
-                        .anonymous_volumes
-                        .extend(name.is_none().then(|| made.clone()));
-                    record.config.spec.mounts[index].source = MountSource::Volume(made);
-                });
-            }
-            Ok(())
-        })
-        .await?;
-        if !container.record().config.spec.mounts.is_empty() {
-            // Fills new volumes, and marks all as used.
+    async fn create_files(&self, container: &Container) -> Result<()> {
+        create_dir(&container.dir)?;
+        let record = container.record();
+        let mounts = &record.config.spec.mounts;
+        if !mounts.is_empty() {
+            let new: BTreeSet<&String> = mounts
+                .iter()
+                .filter_map(|mount| match &mount.source {
+                    MountSource::Volume(name) if !self.volumes().mountpoint(name).exists() => {
+                        Some(name)
+                    }
+                    _ => None,
+                })
+                .collect();
+            // Marks all volumes as used, and creates and fills the new ones.
             self.mount(container).await?;
+            for name in new {
+                self.publish_volume("create", name);
+            }
         }
         container.save().await
+    }
+}
+
+fn name_anonymous_volumes(record: &mut Record) {
+    for mount in record
+        .config
+        .spec
+        .mounts
+        .iter_mut()
+        .filter(|mount| mount.source == MountSource::Anonymous)
+    {
+        let name = names::random_id();
+        record.state.anonymous_volumes.push(name.clone());
+        mount.source = MountSource::Volume(name);
+        mount
+            .options
+            .labels
+            .insert(ANONYMOUS_LABEL.to_owned(), String::new());
     }
 }
 

@@ -29,10 +29,11 @@ impl Engine {
                 .iter()
                 .any(|endpoint| endpoint.aliases.contains(alias))
         };
-        if !is_default_network && (alias == container || other.as_deref().is_ok_and(has_alias)) {
+        if !is_default_network && (alias == container || other.as_deref().map_or(true, has_alias)) {
             return Ok(());
         }
-        let other = other?;
+        let other =
+            other.map_err(|error| Error::Conflict(format!("--link {container}: {error}")))?;
         let mut endpoints = other
             .state
             .sandbox

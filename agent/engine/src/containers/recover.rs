@@ -35,6 +35,10 @@ impl Engine {
             });
         // Before any start, which could take the address of a running container.
         for container in &running {
+            // Ends the pause of an interrupted commit. Fails if the container has just ended.
+            let _ = self
+                .runtime()
+                .set_paused(&container.id, container.status() == Status::Paused);
             if let Err(error) = self.adopt_network(&container.record()).await {
                 tracing::error!(container = %container.id, %error, "can't take over the container's network");
             }
@@ -79,13 +83,15 @@ impl Engine {
         if record.state.status.has_process() {
             self.on_exit(container, self.runtime().wait(&container.id).await.ok())
                 .await;
-            return;
+            if container.status() != Status::Exited {
+                return;
+            }
         }
         // Undoes a start that the earlier daemon didn't finish.
         self.release(&container.id).await;
         if is_reboot
             && record.config.restart == RestartPolicy::Always
-            && record.state.status == Status::Exited
+            && container.status() == Status::Exited
         {
             container.change(|record| record.state.status = Status::Restarting);
         }

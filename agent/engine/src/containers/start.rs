@@ -17,7 +17,6 @@ impl Engine {
     /// Starts a container. Returns false if it runs already.
     pub async fn start(&self, container: &Arc<Container>) -> Result<bool> {
         let mut pending = container.lock_own().await?;
-        pending.is_restart = false;
         match container.status() {
             Status::Paused => {
                 return Err(Error::Conflict(
@@ -27,6 +26,7 @@ impl Engine {
             Status::Running | Status::Restarting => return Ok(false),
             _ => {}
         }
+        pending.is_restart = false;
         pending.backoff = Duration::ZERO;
         container.change(|record| record.state.restarts = 0);
         let started = self.start_locked(container, &mut pending).await;

@@ -94,7 +94,9 @@ impl Engine {
     ) -> Result<()> {
         container.lock_own().await?.is_restart = true;
         let stopped = self.stop(container, signal, grace).await;
-        stopped.and(self.start(container).await)?;
+        let started = self.start(container).await;
+        container.changing.lock().await.is_restart = false;
+        stopped.and(started)?;
         self.publish(container, "restart", &[]);
         Ok(())
     }

@@ -237,7 +237,12 @@ fn unpack(folder: &Path, from: &mut dyn Read, owner: Option<&images::User>) -> i
         entry.unpack(&path)?;
         make_special(&path, entry.header())?;
         if let Some(owner) = owner {
+            let meta = path.symlink_metadata()?;
             lchown(&path, Some(owner.uid), Some(owner.gid))?;
+            if meta.is_file() {
+                // A change of the owner clears the set-uid bit.
+                fs::set_permissions(&path, meta.permissions())?;
+            }
         }
     }
     // The client fails if the connection closes while it still sends the archive's padding.

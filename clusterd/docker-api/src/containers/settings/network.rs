@@ -100,7 +100,10 @@ impl NetworkSettings {
                 .push(EndpointSettings::default().convert(first)?.0);
         }
         config.publish_all = self.publish_all_ports;
-        for (port, hosts) in self.port_bindings {
+        for (port, mut hosts) in self.port_bindings {
+            if hosts.is_empty() {
+                hosts.push(HostPort::default());
+            }
             for host in hosts {
                 config.ports.push(binding(&port, host)?);
             }

@@ -1,10 +1,9 @@
 //! The command line's definition. Help, man pages and shell completions are generated from it.
 
-use crate::client::DEFAULT_HOST;
 use crate::commands::{
-    backup, build, ca, cluster, completions, config, deploy, events, exec, image, init, join,
-    join_token, leave, login, logout, man, network, node, restore, secret, service, stack, status,
-    unlock, unlock_key, volume,
+    backup, build, ca, cluster, completions, config, container, context, deploy, dial_stdio,
+    events, exec, image, init, join, join_token, leave, login, logout, man, network, node, restore,
+    secret, service, stack, status, unlock, unlock_key, volume,
 };
 use clap::{Parser, Subcommand};
 
@@ -26,13 +25,24 @@ Examples:
 With --stale, `exec` and commands that only read use the local manager's state, or on a worker that of any manager. \
 Other commands ignore the option.
 
-Exit codes: 0 success, 1 refused or failed, 2 wrong usage, 130 interrupted. `clusterctl exec` returns the exit code \
-of its command."
+Exit codes: 0 success, 1 refused or failed, 2 wrong usage, 130 interrupted. `exec`, `run` and `attach` return the exit code \
+of their command."
 )]
 pub struct Cli {
-    /// Socket of the clusterd to connect to: unix:///PATH
-    #[arg(short = 'H', long, global = true, env = "CLUSTERCTL_HOST", default_value = DEFAULT_HOST, value_name = "HOST")]
-    pub host: String,
+    /// clusterd to connect to: unix:///PATH or ssh://[USER@]HOST[:PORT] [default: the current context's, at first
+    /// unix:///run/clusterd/clusterd.sock]
+    #[arg(
+        short = 'H',
+        long,
+        global = true,
+        env = "CLUSTERCTL_HOST",
+        value_name = "HOST"
+    )]
+    pub host: Option<String>,
+
+    /// Context to use instead of the current one
+    #[arg(long = "context", global = true, value_name = "NAME")]
+    pub context_name: Option<String>,
 
     /// Read a manager's local state, which may be out of date; works without a leader
     #[arg(long, global = true)]
@@ -62,6 +72,8 @@ pub enum Command {
     Service(service::Args),
     Secret(secret::Args),
     Config(config::Args),
+    #[command(flatten)]
+    Container(container::Command),
     Exec(exec::Args),
     Events(events::Args),
     Image(image::Args),
@@ -76,6 +88,9 @@ pub enum Command {
     Load(image::load::Args),
     Backup(backup::Args),
     Restore(restore::Args),
+    Context(context::Args),
+    #[command(flatten)]
+    Relay(dial_stdio::Command),
     Completions(completions::Args),
     Man(man::Args),
 }

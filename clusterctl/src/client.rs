@@ -1,19 +1,14 @@
-//! The connection to clusterd over its Unix socket.
+//! The connection to clusterd.
 
 use crate::engine::Engine;
+use crate::host::Host;
 use crate::slow_reply::NoticeChannel;
 use crate::stale::StaleHeader;
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result};
 use api::proto::{control_client::ControlClient, daemon_client::DaemonClient};
 use hyper_util::rt::TokioIo;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
-use tokio::net::UnixStream;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint, Uri};
-
-/// Default of `--host`: clusterd's socket.
-pub const DEFAULT_HOST: &str = "unix:///run/clusterd/clusterd.sock";
 
 /// Largest accepted message, in bytes. A list of many thousand tasks stays below it.
 const MESSAGE_LIMIT: usize = 64 << 20;
@@ -62,78 +57,28 @@ impl Client {
     }
 }
 
-/// Parses the value of `--host`: `unix:///PATH` or an absolute path.
-fn socket_path(host: &str) -> Result<PathBuf> {
-    match host.split_once("://") {
-        Some(("unix", path)) if path.starts_with('/') => Ok(path.into()),
-        None if host.starts_with('/') => Ok(host.into()),
-        _ => bail!(
-            "invalid host {host:?}: use a socket, unix:///PATH, such as {DEFAULT_HOST}; for another machine, \
-             run clusterctl there, with `ssh HOST clusterctl ...`"
-        ),
-    }
-}
-
 /// Connects to clusterd.
 ///
 /// # Errors
 /// Names the socket, why it can't be reached, and the cure.
 pub async fn connect(host: &str, stale: bool) -> Result<Client> {
-    let path = socket_path(host)?;
-    // The channel's own error is the same for a missing socket and missing permissions: connect once directly.
-    UnixStream::connect(&path)
-        .await
-        .map_err(|error| unreachable_text(&path, &error))?;
+    let host = Host::parse(host)?;
+    // The channel's own error would hide the cause: make the first connection here.
+    let mut first = Some(host.connect().await?);
     let endpoint =
         Endpoint::from_static("http://clusterd").initial_connection_window_size(CONNECTION_WINDOW);
     let connector = tower::service_fn(move |_: Uri| {
-        let path = path.clone();
-        async move { Ok::<_, std::io::Error>(TokioIo::new(UnixStream::connect(path).await?)) }
+        let (host, first) = (host.clone(), first.take());
+        async move {
+            match first {
+                Some(first) => Ok(TokioIo::new(first)),
+                None => host.connect().await.map(TokioIo::new),
+            }
+        }
     });
     let channel = endpoint
         .connect_with_connector(connector)
         .await
         .context("can't connect to clusterd")?;
     Ok(Client { channel, stale })
-}
-
-fn unreachable_text(path: &Path, error: &std::io::Error) -> anyhow::Error {
-    let shown = path.display();
-    match error.kind() {
-        ErrorKind::NotFound | ErrorKind::ConnectionRefused => anyhow!(
-            "can't connect to clusterd at {shown}: it is not running; start it with `systemctl start clusterd` \
-             (or run `clusterd` as root), or set CLUSTERCTL_HOST to its socket"
-        ),
-        ErrorKind::PermissionDenied => {
-            let has_group = matches!(nix::unistd::Group::from_name("clusterd"), Ok(Some(_)));
-            let first = match has_group {
-                true => "",
-                false => "create the group with `groupadd clusterd`, restart clusterd, ",
-            };
-            anyhow!(
-                "permission denied on {shown}: run this as root, or {first}add yourself to the group with `usermod -aG clusterd $USER` and log in again"
-            )
-        }
-        _ => anyhow!("can't connect to clusterd at {shown}: {error}"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_host_must_be_an_absolute_socket_path() {
-        assert_eq!(socket_path("unix:///a/b").unwrap(), Path::new("/a/b"));
-        assert_eq!(socket_path("/a/b").unwrap(), Path::new("/a/b"));
-        for wrong in ["tcp://1.2.3.4:2377", "unix://a", "a/b", ""] {
-            assert!(
-                socket_path(wrong)
-                    .unwrap_err()
-                    .to_string()
-                    .contains("unix:///PATH"),
-                "{wrong}"
-            );
-        }
-    }
 }

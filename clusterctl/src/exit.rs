@@ -11,6 +11,11 @@ use std::process::ExitCode;
 #[error("{0}")]
 pub struct Interrupted(pub String);
 
+/// Context of an error that replaces the exit code 1. It adds no text.
+#[derive(Debug, thiserror::Error)]
+#[error("")]
+pub struct WithCode(pub u8);
+
 /// Prints the error and returns the exit code.
 pub fn report(error: &anyhow::Error) -> ExitCode {
     if is_broken_pipe(error) {
@@ -23,7 +28,9 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
     if error.downcast_ref::<Interrupted>().is_some() {
         ExitCode::from(130)
     } else {
-        ExitCode::FAILURE
+        error
+            .downcast_ref::<WithCode>()
+            .map_or(ExitCode::FAILURE, |code| code.0.into())
     }
 }
 

@@ -3,14 +3,17 @@
 mod cli;
 mod client;
 mod commands;
+mod contexts;
 mod credentials;
 mod engine;
 mod exit;
+mod host;
 mod names;
 mod output;
 mod passphrase;
 mod progress;
 mod slow_reply;
+mod ssh;
 mod stale;
 mod terminal;
 mod time;

@@ -81,6 +81,12 @@ pub fn line(text: impl std::fmt::Display) -> Result<()> {
     Ok(writeln!(std::io::stdout().lock(), "{text}")?)
 }
 
+/// Prints a remark to stderr.
+pub fn note(text: impl std::fmt::Display) {
+    // A closed stderr is no reason to fail.
+    let _ = writeln!(std::io::stderr().lock(), "clusterctl: {text}");
+}
+
 /// Prints each item on its own line.
 ///
 /// # Errors

@@ -2,7 +2,8 @@
 
 use crate::registries::RegistryArgs;
 use clap::{Parser, Subcommand};
-use std::net::{Ipv4Addr, SocketAddrV4};
+use std::ffi::OsString;
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::PathBuf;
 
 /// The node daemon of the cluster
@@ -55,6 +56,12 @@ pub struct Cli {
         env = "CLUSTERD_IMAGE_CACHE_GB"
     )]
     pub image_cache_gb: u32,
+    /// Link this path, usually /var/run/docker.sock, to the Docker socket, unless the path exists or belongs to an installed Docker
+    // Not a `PathBuf`, so that an empty value turns it off.
+    #[arg(long, value_name = "PATH", env = "CLUSTERD_LINK_DOCKER_SOCKET")]
+    pub link_docker_socket: Option<OsString>,
+    #[command(flatten)]
+    pub docker_tls: DockerTls,
     /// Log level: error, warn, info, debug, trace, or one per module, as in RUST_LOG
     #[arg(
         long,
@@ -63,6 +70,24 @@ pub struct Cli {
         env = "CLUSTERD_LOG"
     )]
     pub log: String,
+}
+
+// Options of the Docker API on TCP: all or none.
+#[derive(Debug, Clone, clap::Args)]
+#[group(requires_all = ["docker_listen_addr", "tlscacert", "tlscert", "tlskey"])]
+pub struct DockerTls {
+    /// Also serve the Docker API on this address, usually port 2376, to clients with a certificate
+    #[arg(long, value_name = "IP:PORT", env = "CLUSTERD_DOCKER_LISTEN_ADDR")]
+    pub docker_listen_addr: Option<SocketAddr>,
+    /// Certificate of the CA whose clients may use the Docker API, which makes them root on this machine
+    #[arg(long, value_name = "FILE", env = "CLUSTERD_TLSCACERT")]
+    pub tlscacert: Option<PathBuf>,
+    /// Server certificate of the Docker API
+    #[arg(long, value_name = "FILE", env = "CLUSTERD_TLSCERT")]
+    pub tlscert: Option<PathBuf>,
+    /// Private key of that certificate
+    #[arg(long, value_name = "FILE", env = "CLUSTERD_TLSKEY")]
+    pub tlskey: Option<PathBuf>,
 }
 
 /// Commands that run instead of the daemon.

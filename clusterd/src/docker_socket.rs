@@ -1,13 +1,22 @@
 //! The socket of the Docker Engine API.
 
+use crate::listen;
+use anyhow::{Result, bail};
 use docker_api::Api;
 use hyper_util::rt::TokioIo;
+use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
+use std::io::IoSlice;
+use std::os::fd::{AsRawFd, FromRawFd};
+use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
+
+/// Name of the socket in systemd's store of file descriptors.
+const FD_NAME: &str = "docker";
 
 /// Returns a channel to this daemon's own socket. Calls through it have the rights of this node's users, and no more.
 pub fn daemon_channel(socket: &Path) -> Channel {
@@ -33,5 +42,89 @@ pub async fn serve(api: Arc<Api>, listener: UnixListener, stop: CancellationToke
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
+    }
+}
+
+/// Opens the socket, or takes over the one that systemd has kept.
+///
+/// A container that mounts the socket stays bound to that file, so a new one would be out of its reach.
+///
+/// # Errors
+/// If the socket can't be created.
+pub async fn bind(path: &Path) -> Result<UnixListener> {
+    if let Some(listener) = inherited(path) {
+        listen::set_access(path)?;
+        return Ok(listener);
+    }
+    let listener = listen::bind_unix(path).await?;
+    if let Err(error) = store(&listener) {
+        tracing::warn!(%error, "can't pass the Docker socket to systemd");
+    }
+    Ok(listener)
+}
+
+/// Replaces the socket that systemd keeps. Does nothing unless systemd started the daemon.
+fn store(listener: &UnixListener) -> Result<()> {
+    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else {
+        return Ok(());
+    };
+    let systemd = UnixDatagram::unbound()?;
+    systemd.connect(path)?;
+    systemd.send(format!("FDSTOREREMOVE=1\nFDNAME={FD_NAME}\n").as_bytes())?;
+    let text = format!("FDSTORE=1\nFDNAME={FD_NAME}\n");
+    sendmsg::<()>(
+        systemd.as_raw_fd(),
+        &[IoSlice::new(text.as_bytes())],
+        &[ControlMessage::ScmRights(&[listener.as_raw_fd()])],
+        MsgFlags::empty(),
+        None,
+    )?;
+    Ok(())
+}
+
+fn inherited(path: &Path) -> Option<UnixListener> {
+    let (fd, _) = sd_notify::listen_fds_with_names()
+        .ok()?
+        .find(|(_, name)| name == FD_NAME)?;
+    // SAFETY: systemd passed this open descriptor to this process, which takes it only here, once.
+    let listener = unsafe { std::os::unix::net::UnixListener::from_raw_fd(fd) };
+    if listener.local_addr().ok()?.as_pathname() != Some(path) || !path.exists() {
+        return None;
+    }
+    listener.set_nonblocking(true).ok()?;
+    UnixListener::from_std(listener).ok()
+}
+
+/// Makes `link` a symbolic link to the socket.
+///
+/// # Errors
+/// If something else is at that path, or the path belongs to an installed Docker, which may start later.
+pub fn link(socket: &Path, link: &Path) -> Result<()> {
+    if link.read_link().is_ok_and(|target| target == socket) {
+        return Ok(());
+    }
+    let folders = std::env::var_os("PATH").unwrap_or_default();
+    if ["/var/run/docker.sock", "/run/docker.sock"]
+        .map(Path::new)
+        .contains(&link)
+        && std::env::split_paths(&folders).any(|folder| folder.join("dockerd").exists())
+    {
+        bail!("Docker is installed");
+    }
+    Ok(std::os::unix::fs::symlink(socket, link)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_replaces_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let [ours, other, path] = ["ours", "other", "link"].map(|name| dir.path().join(name));
+        link(&ours, &path).unwrap();
+        link(&ours, &path).unwrap();
+        assert!(link(&other, &path).is_err());
+        assert_eq!(path.read_link().unwrap(), ours);
     }
 }

@@ -129,13 +129,23 @@ pub async fn bind_unix(path: &Path) -> Result<UnixListener> {
             .with_context(|| format!("can't remove the old socket {shown}"))?;
     }
     let listener = UnixListener::bind(path).with_context(|| format!("can't listen on {shown}"))?;
+    set_access(path)?;
+    Ok(listener)
+}
+
+/// Lets root use a socket, and the group if it exists.
+///
+/// # Errors
+/// If the file can't be changed.
+pub fn set_access(path: &Path) -> Result<()> {
+    let shown = path.display();
     let group = Group::from_name(GROUP).ok().flatten().map(|g| g.gid);
     let mode = if group.is_some() { 0o660 } else { 0o600 };
     chown(path, None, Some(group.unwrap_or(Gid::from_raw(0))))
         .with_context(|| format!("can't give {shown} its group"))?;
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))
         .with_context(|| format!("can't set the mode of {shown}"))?;
-    Ok(listener)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod daemon;
 mod description;
 mod disconnected_agent;
 mod docker_socket;
+mod docker_tls;
 mod identity;
 mod identity_reconciler;
 mod image_collector;

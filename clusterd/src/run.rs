@@ -4,6 +4,7 @@ use crate::checks;
 use crate::cli::Cli;
 use crate::daemon::Daemon;
 use crate::docker_socket;
+use crate::docker_tls;
 use crate::image_collector;
 use crate::listen;
 use crate::node::Node;
@@ -48,6 +49,17 @@ pub async fn run(cli: Cli) -> Result<()> {
     );
     let image_cache_gb = cli.image_cache_gb;
     let places = Paths::open(&cli.state_dir, &cli.run_dir)?;
+    // Before any container starts, since it may mount the socket.
+    let docker_listener = docker_socket::bind(&places.docker_socket()).await?;
+    if let Some(link) = cli
+        .link_docker_socket
+        .as_ref()
+        .filter(|link| !link.is_empty())
+        && let Err(error) = docker_socket::link(&places.docker_socket(), link.as_ref())
+    {
+        tracing::warn!("{} is not linked to clusterd: {error}", link.display());
+    }
+    let docker_tls = docker_tls::Listener::bind(&cli.docker_tls).await?;
     let images = images::Store::open(&places.images()).map_err(|e| anyhow::anyhow!(e.full()))?;
     let fetcher = distribution::Fetcher::new(images.clone(), cli.registries.options());
     let runtime = runtime::Runtime::new(runtime::RuntimeConfig::new(
@@ -75,7 +87,6 @@ pub async fn run(cli: Cli) -> Result<()> {
         events,
     })
     .await?;
-    let docker_socket = places.run.join("docker.sock");
     let docker = Arc::new(docker_api::Api {
         builder: builder::Builder::open(&places.state.join("build"), images.clone()),
         engine: engine.clone(),
@@ -97,7 +108,9 @@ pub async fn run(cli: Cli) -> Result<()> {
     // Calls wait until the membership has started. Before, "belongs to no cluster" would be wrong.
     let (begin, begun) = oneshot::channel();
     let server = tokio::spawn(serve_socket(node.clone(), listener, begun, stop.clone()));
-    let docker_listener = listen::bind_unix(&docker_socket).await?;
+    if let Some(listener) = docker_tls {
+        tokio::spawn(listener.serve(docker.clone(), stop.clone()));
+    }
     tokio::spawn(docker_socket::serve(docker, docker_listener, stop.clone()));
     let quiet = tokio::spawn(give_memory_back());
     tracing::info!(version = env!("CARGO_PKG_VERSION"), socket = %socket.display(), "clusterd is up");
@@ -138,9 +151,8 @@ pub async fn run(cli: Cli) -> Result<()> {
     if tokio::time::timeout(DRAIN_BOUND, server).await.is_err() {
         tracing::debug!("closed some calls");
     }
-    // If it can't be removed, the next start replaces it.
+    // If it can't be removed, the next start replaces it. The Docker socket stays, as systemd may keep it open.
     let _ = std::fs::remove_file(&socket);
-    let _ = std::fs::remove_file(&docker_socket);
     ended
 }
 

@@ -1,5 +1,6 @@
 //! `clusterctl exec`
 
+use super::container::{self, find::NodeArg};
 use crate::client::Client;
 use crate::exit::Interrupted;
 use crate::terminal::{self, RawMode};
@@ -7,11 +8,10 @@ use anyhow::{Result, bail};
 use api::proto::exec_input::Input;
 use api::proto::exec_output::Output;
 use api::proto::{ExecInput, ExecStart};
-use std::cell::Cell;
 use std::io::{IsTerminal, Write};
 use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::mpsc;
+use tokio::sync::{SetOnce, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Run a command in a running container, on any node
@@ -27,6 +27,11 @@ Examples:
   echo 'set hits 0' | clusterctl exec -i shop_redis redis-cli"
 )]
 pub struct Args {
+    #[command(flatten)]
+    node: NodeArg,
+    /// Run the command in the background
+    #[arg(short, long, conflicts_with = "interactive")]
+    detach: bool,
     /// Pass standard input to the command
     #[arg(short, long)]
     interactive: bool,
@@ -42,8 +47,8 @@ pub struct Args {
     /// Working directory inside the container
     #[arg(short, long, value_name = "DIR")]
     workdir: Option<String>,
-    /// Name, id or id prefix of a task, or of a service with a running task
-    #[arg(value_name = "TASK|SERVICE")]
+    /// Name, id or id prefix of a container or task, or of a service with a running task
+    #[arg(value_name = "CONTAINER|TASK|SERVICE")]
     target: String,
     /// Command and its arguments
     #[arg(required = true, value_name = "COMMAND", allow_hyphen_values = true)]
@@ -71,23 +76,37 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
         user: args.user.unwrap_or_default(),
         terminal: args.tty.then(terminal::size),
     };
-    let needs_raw_mode = args.tty && args.interactive;
-    if needs_raw_mode && !std::io::stdin().is_terminal() {
+    if args.tty && args.interactive && !std::io::stdin().is_terminal() {
         bail!(
             "exec -t: the standard input is not a terminal; leave out -t to pass it to the command"
         );
     }
+    if args.detach {
+        let found = args.node.find(client, &start.target).await?;
+        return container::exec::start(&found, &start).await.map(|()| 0);
+    }
+    let in_task = run_in_task(client, start.clone(), args.interactive);
+    let in_container = async |found| container::exec::run(&found, &start, args.interactive).await;
+    args.node
+        .dispatch(client, &start.target, in_task, in_container)
+        .await
+}
+
+/// Runs the command through the managers. Reads no input unless they find the task.
+async fn run_in_task(client: &Client, start: ExecStart, interactive: bool) -> Result<u8> {
+    let tty = start.terminal.is_some();
+    let needs_raw_mode = tty && interactive;
     let (tx, rx) = mpsc::channel(QUEUED_MESSAGES);
     tx.send(ExecInput {
         input: Some(Input::Start(start)),
     })
     .await?;
-    let has_started = Cell::new(false);
-    let input = pass_input(tx, args.interactive, args.tty, &has_started);
+    let has_started = SetOnce::new();
+    let input = pass_input(tx, interactive, tty, &has_started);
     let output = async {
         let request = ReceiverStream::new(rx);
         let mut stream = client.control().exec(request).await?.into_inner();
-        has_started.set(true);
+        has_started.set(())?;
         let _raw_mode = needs_raw_mode.then(RawMode::start).transpose()?;
         let mut code = None;
         while let Some(message) = stream.message().await? {
@@ -123,7 +142,7 @@ async fn pass_input(
     tx: mpsc::Sender<ExecInput>,
     interactive: bool,
     tty: bool,
-    has_started: &Cell<bool>,
+    has_started: &SetOnce<()>,
 ) {
     // Fails if the connection has ended, which the output reports.
     let send = async |input: Input| drop(tx.send(ExecInput { input: Some(input) }).await);
@@ -147,7 +166,7 @@ async fn pass_input(
     let mut signals = 0;
     loop {
         let number = tokio::select! {
-            read = stdin.read(&mut buffer), if open => {
+            read = async { has_started.wait().await; stdin.read(&mut buffer).await }, if open => {
                 match read {
                     Ok(count) if count > 0 => {
                         let data = buffer.get(..count).unwrap_or_default().to_vec();
@@ -174,7 +193,7 @@ async fn pass_input(
         signals += 1;
         // Shells ignore SIGTERM while they have a terminal.
         let is_ignored = tty && number == nix::libc::SIGTERM;
-        if signals == SIGNALS_MAX || is_ignored || !has_started.get() {
+        if signals == SIGNALS_MAX || is_ignored || !has_started.initialized() {
             return;
         }
         send(Input::Signal(number)).await;

@@ -13,7 +13,7 @@ pub mod push;
 pub mod rm;
 pub mod save;
 pub mod tag;
-mod transfer;
+pub mod transfer;
 
 use crate::client::Client;
 use anyhow::Result;

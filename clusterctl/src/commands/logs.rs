@@ -20,21 +20,8 @@ Examples:
   clusterctl service logs -f --tail 20 -t shop_web.1
   clusterctl service logs --since 10m shop_redis")]
 pub struct Args {
-    /// Follow log output
-    #[arg(short, long)]
-    follow: bool,
-    /// Number of lines to show from the end of each task's logs
-    #[arg(short = 'n', long, value_name = "LINES")]
-    tail: Option<u64>,
-    /// Show logs since a timestamp (2026-01-02T03:04:05Z) or a duration before now (10m)
-    #[arg(long, value_name = "TIME")]
-    since: Option<String>,
-    /// Show logs before a timestamp or a duration before now
-    #[arg(long, value_name = "TIME")]
-    until: Option<String>,
-    /// Show timestamps
-    #[arg(short, long)]
-    timestamps: bool,
+    #[command(flatten)]
+    selection: Selection,
     /// Omit the task and node in front of each line
     #[arg(long)]
     raw: bool,
@@ -43,18 +30,43 @@ pub struct Args {
     target: String,
 }
 
+// Options that `logs` and `service logs` share.
+#[derive(Debug, clap::Args)]
+pub struct Selection {
+    /// Follow log output
+    #[arg(short, long)]
+    pub follow: bool,
+    /// Number of lines to show from the end of each log
+    #[arg(short = 'n', long, value_name = "LINES")]
+    pub tail: Option<u64>,
+    /// Show logs since a timestamp (2026-01-02T03:04:05Z) or a duration before now (10m)
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<String>,
+    /// Show logs before a timestamp or a duration before now
+    #[arg(long, value_name = "TIME")]
+    pub until: Option<String>,
+    /// Show timestamps
+    #[arg(short, long)]
+    pub timestamps: bool,
+}
+
 pub async fn run(client: &Client, args: Args) -> Result<()> {
+    print(client, &args.target, &args.selection, args.raw).await
+}
+
+/// Prints the logs of a service or task. `raw` omits the task and node in front of each line.
+pub async fn print(client: &Client, target: &str, args: &Selection, raw: bool) -> Result<()> {
     let now = jiff::Timestamp::now();
     let time = |text: &Option<String>| text.as_deref().map(|t| parse_time(t, now)).transpose();
     let mut request = LogsRequest {
-        target: args.target.clone(),
+        target: target.to_owned(),
         follow: args.follow,
         tail: args.tail,
         since: time(&args.since)?,
         until: time(&args.until)?,
         resume: Vec::new(),
     };
-    let mut printer = Printer::new(&args);
+    let mut printer = Printer::new(args.timestamps, raw);
     let mut stream = client.control().logs(request.clone()).await?.into_inner();
     loop {
         let read = async {
@@ -96,10 +108,10 @@ struct Printer {
 }
 
 impl Printer {
-    fn new(args: &Args) -> Self {
+    fn new(timestamps: bool, raw: bool) -> Self {
         Self {
-            timestamps: args.timestamps,
-            raw: args.raw,
+            timestamps,
+            raw,
             positions: BTreeMap::new(),
             notice: String::new(),
             is_complete: true,

@@ -6,7 +6,10 @@ pub mod ca;
 pub mod cluster;
 pub mod completions;
 pub mod config;
+pub mod container;
+pub mod context;
 pub mod deploy;
+pub mod dial_stdio;
 pub mod events;
 pub mod exec;
 pub mod filter;
@@ -39,6 +42,7 @@ pub mod wait;
 
 use crate::cli::{Cli, Command};
 use crate::client;
+use crate::contexts;
 use crate::exit::{self, Interrupted};
 use anyhow::Result;
 
@@ -77,17 +81,24 @@ impl Errors {
 /// # Errors
 /// The error to print; see [`crate::exit`].
 pub async fn run(cli: Cli) -> Result<u8> {
+    let host = || contexts::choose_host(cli.host.clone(), cli.context_name.as_deref());
     // These commands need no connection to clusterd.
     let command = match cli.command {
         Command::Completions(args) => return completions::run(&args).map(|()| 0),
         Command::Logout(args) => return logout::run(&args).map(|()| 0),
+        Command::Context(args) => return context::run(args).map(|()| 0),
+        Command::Relay(command) => {
+            return dial_stdio::run(cli.host.as_deref(), &command)
+                .await
+                .map(|()| 0);
+        }
         Command::Man(args) => return man::run(&args).map(|()| 0),
-        Command::Backup(args) => return backup::run(&cli.host, args).await.map(|()| 0),
+        Command::Backup(args) => return backup::run(&host()?, args).await.map(|()| 0),
         Command::Deploy(args) if args.is_check() => return args.check(),
         Command::Stack(args) if args.is_check() => return args.check(),
         command => command,
     };
-    let client = client::connect(&cli.host, cli.stale).await?;
+    let client = client::connect(&host()?, cli.stale).await?;
     match command {
         Command::Init(args) => init::run(&client, args).await?,
         Command::Join(args) => join::run(&client, args).await?,
@@ -107,6 +118,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Config(args) => config::run(&client, args).await?,
         Command::Unlock(args) => unlock::run(&client, args).await?,
         Command::UnlockKey(args) => unlock_key::run(&client, args).await?,
+        Command::Container(command) => return container::run(&client, command).await,
         Command::Exec(args) => return exec::run(&client, args).await,
         Command::Image(args) => image::run(&client, args).await?,
         Command::Images(args) => image::ls::run(&client, args).await?,
@@ -119,7 +131,12 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Load(args) => image::load::run(&client, args).await?,
         Command::Events(args) => events::run(&client, args).await?,
         Command::Restore(args) => restore::run(&client, args).await?,
-        Command::Backup(_) | Command::Completions(_) | Command::Logout(_) | Command::Man(_) => {}
+        Command::Backup(_)
+        | Command::Completions(_)
+        | Command::Context(_)
+        | Command::Logout(_)
+        | Command::Man(_)
+        | Command::Relay(_) => {}
     }
     Ok(0)
 }

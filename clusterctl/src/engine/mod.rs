@@ -29,6 +29,11 @@ impl Engine {
         Self(Route { channel, node })
     }
 
+    /// Opens a connection for another HTTP client.
+    pub async fn connect(&self) -> anyhow::Result<tunnel::Tunnel> {
+        self.0.connect().await
+    }
+
     /// Starts a request. The path has neither version nor query, and is not yet percent-encoded.
     pub fn request(&self, method: Method, path: &str) -> Request {
         Request::new(self.0.clone(), method, path)

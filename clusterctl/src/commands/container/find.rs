@@ -1,0 +1,267 @@
+//! Finds a container: on this node, then among the cluster's tasks, then on the other nodes.
+//!
+//! A name such as `db` can also be the beginning of an id. So short prefixes count last, and only if all nodes answered.
+
+use super::nodes::{Node, OtherNodes, PARALLEL_MAX};
+use crate::client::Client;
+use crate::commands::rows::TaskRow;
+use crate::commands::tasks;
+use crate::engine::{Request, has_status};
+use crate::{exit, output};
+use anyhow::{Context, Result, bail};
+use api::proto::ListTasksRequest;
+use futures_util::{StreamExt, stream};
+use http::{Method, StatusCode};
+use serde_json::Value;
+use tonic::{Code, Status};
+
+/// Label of a task's container.
+pub const TASK_LABEL: &str = "com.docker.swarm.task.id";
+/// Length from which the prefix of an id counts like a name.
+const SHORT_ID_LEN: usize = 12;
+
+#[derive(Debug, thiserror::Error)]
+#[error("no container or task {0:?}{1}")]
+pub struct NotFound(String, String);
+
+#[derive(Clone)]
+pub struct Container {
+    pub node: Node,
+    pub id: String,
+    pub name: String,
+    /// Response of `inspect`.
+    pub details: Value,
+}
+
+impl Container {
+    /// Returns the container with this name, id or id prefix on a node.
+    pub async fn on_node(node: Node, text: &str) -> Result<Option<Self>> {
+        if text.is_empty() || text.contains('/') {
+            return Ok(None);
+        }
+        let details: Value = match node
+            .engine
+            .get(&format!("/containers/{text}/json"))
+            .send()
+            .await
+        {
+            Err(error) if has_status(&error, StatusCode::NOT_FOUND) => return Ok(None),
+            response => response?.json().await?,
+        };
+        let id = details["Id"]
+            .as_str()
+            .context("the node sent a container without an id")?
+            .to_owned();
+        let name = details["Name"]
+            .as_str()
+            .unwrap_or(text)
+            .trim_start_matches('/')
+            .to_owned();
+        Ok(Some(Self {
+            node,
+            id,
+            name,
+            details,
+        }))
+    }
+
+    pub fn request(&self, method: Method, action: &str) -> Request {
+        self.node
+            .engine
+            .request(method, &format!("/containers/{}/{action}", self.id))
+    }
+
+    pub fn get(&self, action: &str) -> Request {
+        self.request(Method::GET, action)
+    }
+
+    pub fn post(&self, action: &str) -> Request {
+        self.request(Method::POST, action)
+    }
+
+    pub fn has_terminal(&self) -> bool {
+        self.details["Config"]["Tty"] == true
+    }
+
+    pub fn check_running(&self) -> Result<()> {
+        if self.details["State"]["Running"] != true {
+            bail!(
+                "container {0} is not running; start it with `clusterctl start {0}`",
+                self.name
+            );
+        }
+        Ok(())
+    }
+
+    fn is_named_by(&self, text: &str) -> bool {
+        self.name == text || text.len() >= SHORT_ID_LEN
+    }
+}
+
+// The `--node` option of commands for existing containers.
+#[derive(Debug, clap::Args)]
+pub struct NodeArg {
+    /// Node of the container [default: this node, then any other]
+    #[arg(long, value_name = "NODE")]
+    pub node: Option<String>,
+}
+
+impl NodeArg {
+    pub async fn find(&self, client: &Client, text: &str) -> Result<Container> {
+        let first = Node::get(client, self.node.as_deref()).await?;
+        let mut found = match Container::on_node(first.clone(), text).await? {
+            Some(container) if container.is_named_by(text) => return Ok(container),
+            by_prefix => Vec::from_iter(by_prefix),
+        };
+        let others = OtherNodes::get(client).await?;
+        let only_on = self.node.as_ref().map(|_| first.hostname.as_str());
+        if others.has_cluster
+            && let Some(task) = find_task(client, text, only_on).await?
+        {
+            return of_task(client, &task).await;
+        }
+        let mut gaps = Vec::new();
+        if only_on.is_none() {
+            gaps.extend(
+                others
+                    .down
+                    .iter()
+                    .map(|name| format!("node {name} is down")),
+            );
+            let mut answers = stream::iter(others.up)
+                .map(|node| Container::on_node(node, text))
+                .buffered(PARALLEL_MAX);
+            while let Some(answer) = answers.next().await {
+                match answer {
+                    Ok(container) => found.extend(container),
+                    Err(error) => gaps.push(exit::one_line(&error)),
+                }
+            }
+        }
+        if !gaps.is_empty() || found.iter().any(|container| container.is_named_by(text)) {
+            found.retain(|container| container.is_named_by(text));
+        }
+        if found.len() > 1 {
+            let nodes = output::few(
+                found
+                    .iter()
+                    .map(|container| container.node.hostname.as_str()),
+            );
+            bail!("{text:?} matches containers on {nodes}; choose one with --node");
+        }
+        let advice = match only_on {
+            Some(node) => format!(" on {node}; see `clusterctl ps -a`"),
+            None if others.is_worker => {
+                " on this node, which is a worker; for other nodes, run it on a manager".to_owned()
+            }
+            None if gaps.is_empty() => "; see `clusterctl ps -a`".to_owned(),
+            None => format!(
+                " on the nodes that answered: {}",
+                output::few(gaps.iter().map(String::as_str))
+            ),
+        };
+        Ok(found
+            .pop()
+            .ok_or_else(|| NotFound(text.to_owned(), advice))?)
+    }
+
+    /// Runs a command that the managers serve for services and tasks, also to users on workers. For another container,
+    /// runs `by_node`.
+    pub async fn dispatch<T>(
+        &self,
+        client: &Client,
+        text: &str,
+        by_managers: impl Future<Output = Result<T>>,
+        by_node: impl AsyncFnOnce(Container) -> Result<T>,
+    ) -> Result<T> {
+        if self.node.is_some() {
+            return by_node(self.find(client, text).await?).await;
+        }
+        // Fails with a clusterd that has no Docker API, which still serves tasks.
+        let local = Container::on_node(Node::get(client, None).await?, text)
+            .await
+            .ok()
+            .flatten();
+        if let Some(local) = local
+            && local.details["Config"]["Labels"][TASK_LABEL].is_null()
+            && (local.is_named_by(text) || !OtherNodes::get(client).await?.has_cluster)
+        {
+            return by_node(local).await;
+        }
+        match by_managers.await {
+            Err(no_task) if has_code(&no_task, Code::NotFound) => {
+                match self.find(client, text).await {
+                    Ok(container) => by_node(container).await,
+                    Err(error) => match error.downcast::<NotFound>() {
+                        Ok(NotFound(_, advice)) => bail!(
+                            "{} (no such container either{advice})",
+                            exit::one_line(&no_task)
+                        ),
+                        Err(error) => Err(error),
+                    },
+                }
+            }
+            result => result,
+        }
+    }
+}
+
+fn has_code(error: &anyhow::Error, code: Code) -> bool {
+    error
+        .downcast_ref::<Status>()
+        .is_some_and(|status| status.code() == code)
+}
+
+/// Returns the task with this name or id, or the only running task of the service with this name.
+async fn find_task(client: &Client, text: &str, only_on: Option<&str>) -> Result<Option<TaskRow>> {
+    let by_task = ListTasksRequest {
+        tasks: vec![text.to_owned()],
+        ..Default::default()
+    };
+    let by_service = ListTasksRequest {
+        service: Some(text.to_owned()),
+        running_only: true,
+        ..Default::default()
+    };
+    for request in [by_service, by_task] {
+        let mut rows = match tasks::fetch(&client.with_stale_reads(), request).await {
+            Err(error)
+                if has_code(&error, Code::NotFound) || has_code(&error, Code::InvalidArgument) =>
+            {
+                continue;
+            }
+            rows => rows?,
+        };
+        rows.retain(|row| {
+            row.name == text || *row.task.service_name == *text || text.len() >= SHORT_ID_LEN
+        });
+        rows.retain(|row| only_on.is_none() || row.hostname.as_deref() == only_on);
+        match rows.len() {
+            0 => {}
+            1 => return Ok(rows.pop()),
+            _ => bail!(
+                "service {text} has several tasks; name one: {}",
+                output::few(rows.iter().map(|row| row.name.as_str()))
+            ),
+        }
+    }
+    Ok(None)
+}
+
+async fn of_task(client: &Client, row: &TaskRow) -> Result<Container> {
+    let missing = || {
+        format!(
+            "task {} has no container: it is {}",
+            row.name,
+            row.task.status.state.as_str()
+        )
+    };
+    let node = Node::get(
+        client,
+        Some(&row.task.node.with_context(missing)?.to_string()),
+    )
+    .await?;
+    Container::on_node(node, &row.task.id.to_string())
+        .await?
+        .with_context(missing)
+}

@@ -1,0 +1,35 @@
+//! `clusterctl inspect`
+
+use super::find::NodeArg;
+use crate::client::Client;
+use crate::commands::Errors;
+use crate::output::{self, JsonArg};
+use anyhow::Result;
+use serde_json::json;
+
+/// Show the details of containers or tasks, as `docker inspect` does
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  clusterctl inspect web\n  clusterctl inspect shop_redis.1 | jq '.[0].State'"
+)]
+pub struct Args {
+    #[command(flatten)]
+    node: NodeArg,
+    #[command(flatten)]
+    format: JsonArg,
+    /// Names, ids or id prefixes
+    #[arg(required = true, value_name = "CONTAINER")]
+    names: Vec<String>,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let (mut found, mut errors) = (Vec::new(), Errors::default());
+    for name in &args.names {
+        errors.add(args.node.find(client, name).await.map(|mut container| {
+            container.details["Node"] = json!({ "Name": container.node.hostname });
+            found.push(container.details);
+        }));
+    }
+    output::json(&found)?;
+    errors.into_result()
+}

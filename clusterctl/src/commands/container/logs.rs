@@ -1,0 +1,54 @@
+//! `clusterctl logs`
+
+use super::find::{Container, NodeArg};
+use super::streams;
+use crate::client::Client;
+use crate::commands::logs::{self, Selection};
+use crate::time::parse_time;
+use anyhow::Result;
+
+/// Fetch the logs of a container, a task or a service
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  clusterctl logs -f --tail 20 web\n  clusterctl logs --since 10m shop_redis.1"
+)]
+pub struct Args {
+    #[command(flatten)]
+    node: NodeArg,
+    #[command(flatten)]
+    selection: Selection,
+    /// Name, id or id prefix
+    #[arg(value_name = "CONTAINER|TASK|SERVICE")]
+    target: String,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let of_tasks = logs::print(client, &args.target, &args.selection, true);
+    let of_container = async |container| {
+        tokio::select! {
+            printed = print(&container, &args.selection) => printed,
+            // Ctrl-C is the normal way to stop following.
+            _ = tokio::signal::ctrl_c(), if args.selection.follow => Ok(()),
+        }
+    };
+    args.node
+        .dispatch(client, &args.target, of_tasks, of_container)
+        .await
+}
+
+async fn print(container: &Container, selection: &Selection) -> Result<()> {
+    let mut request = container
+        .get("logs")
+        .query("stdout", true)
+        .query("stderr", true)
+        .query("follow", selection.follow)
+        .query("timestamps", selection.timestamps)
+        .query_each("tail", selection.tail);
+    for (key, time) in [("since", &selection.since), ("until", &selection.until)] {
+        if let Some(time) = time {
+            let ms = parse_time(time, jiff::Timestamp::now())?.max(1);
+            request = request.query(key, format!("{}.{:03}000000", ms / 1000, ms % 1000));
+        }
+    }
+    streams::print(request.send().await?.reader(), container.has_terminal()).await
+}

@@ -1,0 +1,207 @@
+//! `clusterctl ps`
+
+use super::find::TASK_LABEL;
+use super::nodes::{Node, OtherNodes, PARALLEL_MAX};
+use crate::client::Client;
+use crate::commands::rows::TaskRow;
+use crate::commands::{Errors, tasks};
+use crate::output::{self, FormatArg, short_id};
+use crate::time::ago;
+use anyhow::{Context, Result};
+use api::proto::ListTasksRequest;
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// List the containers and tasks of all nodes
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+On a worker, the list has this node's containers, and without a filter the running tasks of the other nodes.
+
+Examples:
+  clusterctl ps
+  clusterctl ps -a --node node2
+  clusterctl ps -q -f status=exited -f is-task=false")]
+pub struct Args {
+    /// Only display the containers of this node; `self` is the one you are on
+    #[arg(long)]
+    node: Option<String>,
+    /// Also display containers that don't run
+    #[arg(short, long)]
+    all: bool,
+    /// Only display containers that match; keys: id, name, label, status, exited, health, ancestor, network, volume, publish, is-task
+    #[arg(short, long, value_name = "KEY=VALUE")]
+    filter: Vec<String>,
+    /// Only display ids
+    #[arg(short, long)]
+    quiet: bool,
+    /// Don't truncate ids
+    #[arg(long)]
+    no_trunc: bool,
+    #[command(flatten)]
+    format: FormatArg,
+}
+
+#[derive(Serialize)]
+pub struct Row {
+    pub id: String,
+    name: String,
+    node: String,
+    image: String,
+    is_task: bool,
+    /// Milliseconds since the Unix epoch.
+    created_at: i64,
+    state: String,
+    status: String,
+    ports: Vec<String>,
+}
+
+impl Row {
+    fn of_container(node: &Node, summary: &Value) -> Self {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let port = |port: &Value| {
+            let target = format!("{}/{}", port["PrivatePort"], text(&port["Type"]));
+            match port["PublicPort"].as_u64() {
+                Some(published) => format!("{}:{published}->{target}", text(&port["IP"])),
+                None => target,
+            }
+        };
+        let id = text(&summary["Id"]);
+        Self {
+            name: short_name(&text(&summary["Names"][0]), &id),
+            id,
+            node: node.hostname.clone(),
+            image: text(&summary["Image"]),
+            is_task: summary["Labels"][TASK_LABEL].is_string(),
+            created_at: summary["Created"]
+                .as_i64()
+                .unwrap_or(0)
+                .saturating_mul(1000),
+            state: text(&summary["State"]),
+            status: text(&summary["Status"]),
+            ports: summary["Ports"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(port)
+                .collect(),
+        }
+    }
+
+    fn of_running_task(row: TaskRow) -> Self {
+        Self {
+            id: row.task.id.to_string(),
+            name: row.name,
+            node: row.hostname.unwrap_or_default(),
+            image: row.image,
+            is_task: true,
+            created_at: row.task.meta.created_at.0,
+            state: "running".to_owned(),
+            status: "Up".to_owned(),
+            ports: Vec::new(),
+        }
+    }
+}
+
+/// Returns a container's name, and for a task its name in the cluster, which lacks the id.
+pub fn short_name(name: &str, id: &str) -> String {
+    name.trim_start_matches('/')
+        .trim_end_matches(&format!(".{id}"))
+        .to_owned()
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let mut filters = BTreeMap::<_, Vec<_>>::new();
+    for filter in &args.filter {
+        let (key, value) = filter
+            .split_once('=')
+            .with_context(|| format!("invalid filter {filter:?}: use KEY=VALUE"))?;
+        filters.entry(key).or_default().push(value);
+    }
+    let filters = json!(filters);
+    let first = Node::get(client, args.node.as_deref()).await?;
+    let mut rows = list(&first, args.all, &filters).await?;
+    let others = match args.node {
+        Some(_) => OtherNodes::default(),
+        None => OtherNodes::get(client).await?,
+    };
+    let mut errors = Errors::default();
+    let mut lists = stream::iter(&others.up)
+        .map(|node| list(node, args.all, &filters))
+        .buffered(PARALLEL_MAX);
+    while let Some(more) = lists.next().await {
+        errors.add(more.map(|more| rows.extend(more)));
+    }
+    if others.is_worker && args.filter.is_empty() {
+        errors.add(
+            tasks_elsewhere(client, &first)
+                .await
+                .map(|more| rows.extend(more)),
+        );
+    }
+    rows.sort_by(|a, b| (&a.node, &a.name).cmp(&(&b.node, &b.name)));
+    print(&rows, &args)?;
+    if others.is_worker && !args.quiet {
+        output::note(
+            "this node is a worker: for all containers of other nodes, run it on a manager",
+        );
+    }
+    for name in &others.down {
+        output::note(format!(
+            "node {name} is down: its containers are not listed"
+        ));
+    }
+    errors.into_result()
+}
+
+/// Returns the containers of one node.
+pub async fn list(node: &Node, all: bool, filters: &Value) -> Result<Vec<Row>> {
+    let request = node
+        .engine
+        .get("/containers/json")
+        .query("all", all)
+        .query("filters", filters);
+    let summaries: Vec<Value> = request.send().await?.json().await?;
+    Ok(summaries
+        .iter()
+        .map(|summary| Row::of_container(node, summary))
+        .collect())
+}
+
+async fn tasks_elsewhere(client: &Client, own: &Node) -> Result<Vec<Row>> {
+    let request = ListTasksRequest {
+        running_only: true,
+        ..Default::default()
+    };
+    let mut rows = tasks::fetch(&client.with_stale_reads(), request).await?;
+    rows.retain(|row| row.task.is_running() && row.hostname.as_ref() != Some(&own.hostname));
+    Ok(rows.into_iter().map(Row::of_running_task).collect())
+}
+
+fn print(rows: &[Row], args: &Args) -> Result<()> {
+    let id = |row: &Row| {
+        if args.no_trunc {
+            row.id.clone()
+        } else {
+            short_id(&row.id)
+        }
+    };
+    if args.quiet {
+        return rows.iter().map(id).try_for_each(output::line);
+    }
+    let now = jiff::Timestamp::now();
+    let header = ["ID", "NAME", "NODE", "IMAGE", "CREATED", "STATUS", "PORTS"];
+    output::list(args.format.format, rows, &header, |row| {
+        let image = row.image.split('@').next().unwrap_or_default().to_owned();
+        vec![
+            id(row),
+            row.name.clone(),
+            row.node.clone(),
+            image,
+            ago(row.created_at, now),
+            row.status.clone(),
+            output::join(&row.ports),
+        ]
+    })
+}

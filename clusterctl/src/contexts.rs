@@ -1,0 +1,129 @@
+//! The user's named hosts, in `~/.config/clusterctl/contexts.json`.
+
+use crate::host::{DEFAULT_HOST, Host};
+use anyhow::{Context, Result, bail, ensure};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+/// Context of this machine's clusterd, which always exists.
+pub const DEFAULT_NAME: &str = "default";
+const FILE: &str = "contexts.json";
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Contexts {
+    current: Option<String>,
+    pub hosts: BTreeMap<String, String>,
+}
+
+/// Returns the host to connect to: of `--context` or `--host`, else of `CLUSTERCTL_HOST`, else of the current context.
+pub fn choose_host(host: Option<String>, context: Option<&str>) -> Result<String> {
+    match (host, context) {
+        (Some(host), None) => Ok(host),
+        (host @ Some(_), Some(_)) if host != std::env::var("CLUSTERCTL_HOST").ok() => {
+            bail!("give either --host or --context")
+        }
+        (_, context) => {
+            let contexts = Contexts::load()?;
+            contexts
+                .host(context.unwrap_or(contexts.current()))
+                .map(str::to_owned)
+        }
+    }
+}
+
+fn folder() -> Option<PathBuf> {
+    let variable = |name| {
+        std::env::var_os(name)
+            .map(PathBuf::from)
+            .filter(|path| path.is_absolute())
+    };
+    let config = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")))?;
+    Some(config.join("clusterctl"))
+}
+
+impl Contexts {
+    pub fn load() -> Result<Self> {
+        let Some(path) = folder()
+            .map(|folder| folder.join(FILE))
+            .filter(|path| path.exists())
+        else {
+            return Ok(Self::default());
+        };
+        let text =
+            fs::read_to_string(&path).with_context(|| format!("can't read {}", path.display()))?;
+        serde_json::from_str(text.trim_start_matches('\u{feff}'))
+            .with_context(|| format!("{} is invalid; correct or remove it", path.display()))
+    }
+
+    /// Changes the file as a whole or not at all, one process at a time.
+    pub fn change(edit: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let folder =
+            folder().context("there is no folder for contexts; set HOME or XDG_CONFIG_HOME")?;
+        let failed = || format!("can't write to {}", folder.display());
+        let lock = fs::create_dir_all(&folder)
+            .and_then(|()| File::create(folder.join("lock")))
+            .with_context(failed)?;
+        lock.lock().with_context(failed)?;
+        let mut contexts = Self::load()?;
+        edit(&mut contexts)?;
+        let write = || -> io::Result<()> {
+            let partial = folder.join("contexts.partial");
+            let mut file = File::create(&partial)?;
+            writeln!(file, "{}", serde_json::to_string_pretty(&contexts)?)?;
+            file.sync_all()?;
+            fs::rename(partial, folder.join(FILE))
+        };
+        write().with_context(failed)
+    }
+
+    pub fn current(&self) -> &str {
+        self.current.as_deref().unwrap_or(DEFAULT_NAME)
+    }
+
+    fn host(&self, name: &str) -> Result<&str> {
+        match self.hosts.get(name) {
+            _ if name == DEFAULT_NAME => Ok(DEFAULT_HOST),
+            Some(host) => Ok(host),
+            None => bail!("no context {name:?}; see `clusterctl context ls`"),
+        }
+    }
+
+    pub fn create(&mut self, name: &str, host: &str) -> Result<()> {
+        let is_valid = name.starts_with(char::is_alphanumeric)
+            && name
+                .chars()
+                .all(|c| c.is_alphanumeric() || "-_.".contains(c));
+        ensure!(
+            is_valid,
+            "invalid context name {name:?}: use letters, digits, -, _ and ."
+        );
+        ensure!(
+            self.host(name).is_err(),
+            "context {name} exists already; choose another name"
+        );
+        Host::parse(host)?;
+        self.hosts.insert(name.to_owned(), host.to_owned());
+        Ok(())
+    }
+
+    pub fn select(&mut self, name: &str) -> Result<()> {
+        self.host(name)?;
+        self.current = Some(name.to_owned());
+        Ok(())
+    }
+
+    pub fn remove(&mut self, name: &str) -> Result<()> {
+        self.host(name)?;
+        ensure!(name != DEFAULT_NAME, "the default context can't be removed");
+        ensure!(
+            name != self.current(),
+            "context {name} is in use; first run `clusterctl context use default`"
+        );
+        self.hosts.remove(name);
+        Ok(())
+    }
+}

@@ -1,0 +1,10 @@
+from pathlib import Path
+
+from flask import Flask
+
+app = Flask(__name__)
+
+
+@app.route("/")
+def version():
+    return Path("version").read_text()

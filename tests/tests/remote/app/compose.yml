@@ -1,0 +1,5 @@
+services:
+  web:
+    image: shop:${TAG}
+    init: true
+    ports: ["8080:5000"]

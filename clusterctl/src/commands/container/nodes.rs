@@ -19,16 +19,18 @@ pub struct Node {
 impl Node {
     /// Returns the node with this name or id, or the user's own.
     pub async fn get(client: &Client, name: Option<&str>) -> Result<Self> {
-        let hostname = own_info(client).await?.hostname;
-        let Some(name) = name.filter(|name| *name != hostname && *name != "self") else {
-            let engine = client.engine(None);
-            return Ok(Self { hostname, engine });
-        };
-        let rows = list(client, vec![name.to_owned()]).await?;
-        Ok(Self::of_row(
-            client,
-            rows.first().with_context(|| format!("no node {name:?}"))?,
-        ))
+        let own = own_info(client).await?;
+        if let Some(name) = name.filter(|name| *name != own.hostname && *name != "self") {
+            let rows = list(client, vec![name.to_owned()]).await?;
+            let row = rows.first().with_context(|| format!("no node {name:?}"))?;
+            if row.node.id != api::convert::node_id(&own.node_id)? {
+                return Ok(Self::of_row(client, row));
+            }
+        }
+        Ok(Self {
+            hostname: own.hostname,
+            engine: client.engine(None),
+        })
     }
 
     fn of_row(client: &Client, row: &NodeRow) -> Self {

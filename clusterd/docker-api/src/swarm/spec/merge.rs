@@ -40,6 +40,11 @@ pub(crate) fn updated(
             "the mode of service {name} can't be changed; remove the service first"
         )));
     }
+    // Clients add the default tag to each update, also when they only scale.
+    let image = &mut posted.template.container.image;
+    if image.strip_suffix(":latest") == Some(stored.template.container.image.as_str()) {
+        image.clone_from(&stored.template.container.image);
+    }
     let mut visible = read(show(stored), networks)?;
     restore_newer(
         &mut posted.template.container,

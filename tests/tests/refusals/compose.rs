@@ -5,6 +5,8 @@ use super::*;
 #[test]
 fn a_compose_file_with_errors_deploys_nothing() {
     let lab = Lab::builder().up().expect("a lab");
+    // Keeps the leader from asking a registry for the tag.
+    load_busybox(&lab.node(1));
     let (manager, worker) = (lab.node(1), lab.node(2));
     let refuses = |text: &str, parts: &[&str]| {
         let before = listed(&manager, &["status"])["revision"].clone();

@@ -126,7 +126,7 @@ impl Request {
     /// Sends the request, and returns the raw connection.
     ///
     /// # Errors
-    /// As [`Request::send`].
+    /// Fails like [`Request::send`].
     pub async fn upgrade(self) -> Result<TokioIo<Upgraded>> {
         let request = self
             .header("connection", "Upgrade")

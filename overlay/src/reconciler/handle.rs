@@ -42,7 +42,7 @@ impl Overlay {
     /// Like [`start`](Self::start), and also links the containers of `local` to their overlay networks.
     ///
     /// # Errors
-    /// Those of [`start`](Self::start).
+    /// Fails like [`start`](Self::start).
     pub fn start_with(
         config: Config,
         local: Arc<LocalNetworks>,

@@ -22,7 +22,7 @@ mod volumes;
 
 pub use build_step::Step;
 pub use container::{Container, Exec, ExecRequest, ExecState};
-pub use containers::{Streams, WaitFor, exposed_port};
+pub use containers::{Streams, WaitFor};
 pub use error::{Error, Result};
 pub use files::{Change, FileStat, FileView};
 pub use handle::{Engine, Parts};

@@ -4,7 +4,6 @@ use crate::networks::PortBinding;
 use crate::record::Config;
 use api::model::{HealthCheck, Mount, MountOptions, MountSource};
 use images::ImageConfig;
-use overlay::Protocol;
 use std::path::Path;
 
 pub(super) fn apply(config: &mut Config, image: ImageConfig) {
@@ -72,7 +71,11 @@ pub(super) fn apply(config: &mut Config, image: ImageConfig) {
     }
     config.exposed.extend(image.exposed_ports);
     if config.publish_all {
-        for port in config.exposed.iter().filter_map(|port| exposed_port(port)) {
+        for port in config
+            .exposed
+            .iter()
+            .filter_map(|port| PortBinding::of_exposed(port))
+        {
             if !config
                 .ports
                 .iter()
@@ -84,22 +87,10 @@ pub(super) fn apply(config: &mut Config, image: ImageConfig) {
     }
 }
 
-/// Parses a container's port such as `80` or `53/udp`, and leaves the choice of the node's port open.
-pub fn exposed_port(text: &str) -> Option<PortBinding> {
-    let (target, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    Some(PortBinding {
-        protocol: Protocol::ALL
-            .into_iter()
-            .find(|known| known.to_string().eq_ignore_ascii_case(protocol))?,
-        host_addr: None,
-        host_port: 0,
-        target: target.parse().ok().filter(|port| *port != 0)?,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use overlay::Protocol;
 
     #[test]
     fn own_settings_win_and_the_image_adds_the_rest() {

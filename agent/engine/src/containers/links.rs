@@ -1,6 +1,5 @@
 //! `--link`: a host name for another container and, on the default network, its variables.
 
-use super::image_defaults::exposed_port;
 use crate::networks::{PortBinding, Sandbox};
 use crate::record::{Link, Record};
 use crate::{Engine, Error, Result};
@@ -68,7 +67,7 @@ fn variables(alias: &str, other: &Record, addr: Ipv4Addr) -> Vec<String> {
         .config
         .exposed
         .iter()
-        .filter_map(|port| exposed_port(port))
+        .filter_map(|port| PortBinding::of_exposed(port))
         .collect();
     ports.sort_by_key(|port| port.target);
     let url = |port: &PortBinding| format!("{}://{addr}:{}", port.protocol, port.target);

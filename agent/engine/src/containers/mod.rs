@@ -25,5 +25,4 @@ mod tasks;
 mod update;
 
 pub use attach::Streams;
-pub use image_defaults::exposed_port;
 pub use stop::WaitFor;

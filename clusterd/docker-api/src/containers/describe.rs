@@ -31,7 +31,7 @@ pub(super) fn ports(record: &Record) -> Vec<PortBinding> {
         .config
         .exposed
         .iter()
-        .filter_map(|port| engine::exposed_port(port));
+        .filter_map(|port| PortBinding::of_exposed(port));
     let closed = exposed.filter(|port| {
         !sandbox
             .ports

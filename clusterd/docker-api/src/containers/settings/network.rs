@@ -160,7 +160,7 @@ fn binding(port: &str, host: HostPort) -> Result<PortBinding> {
     Ok(PortBinding {
         host_addr: address(&host.host_ip)?,
         host_port,
-        ..engine::exposed_port(port).ok_or_else(|| invalid(port))?
+        ..PortBinding::of_exposed(port).ok_or_else(|| invalid(port))?
     })
 }
 

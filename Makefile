@@ -26,7 +26,6 @@ images: ## Build the test images from Debian packages: target/images (root)
 
 test: ## Run all tests, those with namespaces and containers too (root)
 	@tests/deps test
-	@tests/images/build
 	@tests/run
 
 soak: ## Run the long tests for about an hour: simulator, black box, crashes, large state (root)

@@ -131,6 +131,15 @@ struct Ear(mpsc::Sender<Vec<String>>);
 
 #[tonic::async_trait]
 impl Machine for Ear {
+    type TunnelStream = tonic::codegen::BoxStream<api::proto::TunnelData>;
+
+    async fn tunnel(
+        &self,
+        _: tonic::Request<tonic::Streaming<api::proto::TunnelData>>,
+    ) -> Result<tonic::Response<Self::TunnelStream>, tonic::Status> {
+        Err(tonic::Status::unimplemented("this test opens no tunnel"))
+    }
+
     async fn note_managers(
         &self,
         request: Request<NoteManagersRequest>,

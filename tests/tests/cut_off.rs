@@ -366,7 +366,6 @@ fn waiting(lab: &Lab, registry: &mut std::process::Child) -> Result<()> {
     let (manager, slow, other) = (lab.node(1), lab.node(2), lab.node(3));
     let dir = tempfile::tempdir()?;
     let archive = renamed_image(dir.path())?;
-    other.run_ok(["clusterctl", "image", "load", "-i", &archive])?;
     let available = |to: &str| {
         let update = ["clusterctl", "node", "update", "--availability", to];
         manager.run_ok(update.into_iter().chain([other.name()]))
@@ -385,6 +384,8 @@ fn waiting(lab: &Lab, registry: &mut std::process::Child) -> Result<()> {
         first = now.first().map(|(id, ..)| id.clone()).unwrap_or_default();
         Ok(now.iter().any(|(.., state)| state == "preparing"))
     })?;
+    // Only now, because the slow node would have copied the image from there.
+    other.run_ok(["clusterctl", "image", "load", "-i", &archive])?;
     available("active")?;
     manager.drop_packets_from(&[slow.address()])?;
     slow.drop_packets_from(&[manager.address()])?;

@@ -57,7 +57,7 @@ pub(super) fn read_networks(
             (None, "none") => template.network_mode = NetworkMode::None,
             (None, _) => {
                 return Err(ApiError::not_found(format!(
-                    "network {target} not found in the cluster; create one for services with `docker network create -d overlay`"
+                    "network {target} not found in the cluster, and services can't use a node's bridge networks; use `docker network create -d overlay`, or `driver: overlay` in a stack file"
                 )));
             }
         }

@@ -2,7 +2,7 @@
 //! waits most of the time.
 
 /// Returns memory that this process has used and doesn't need while it waits: pages of read-only files, which the kernel
-/// can read again, and free heap memory.
+/// can read again, and free memory of heap and stack.
 pub fn release_unused() {
     let Ok(maps) = std::fs::read_to_string("/proc/self/smaps") else {
         return;
@@ -20,6 +20,9 @@ pub fn release_unused() {
                         usize::from_str_radix(to, 16).ok()?,
                     ))
                 });
+                if let Some((from, to)) = ends.filter(|_| line.ends_with("[stack]")) {
+                    release_stack(from..to);
+                }
                 file = ends.filter(|_| backed && read_only);
             }
             // All pages of the mapping are unmodified pages of its file.
@@ -38,4 +41,26 @@ pub fn release_unused() {
     }
     // SAFETY: returns free heap memory to the system; memory in use doesn't move.
     unsafe { libc::malloc_trim(0) };
+}
+
+/// Returns the pages that deeper calls have used, if this thread runs on `stack`.
+#[inline(never)]
+fn release_stack(stack: std::ops::Range<usize>) {
+    /// Bytes below this function's variable that stay, for its own frame and that of the system call.
+    const MARGIN: usize = 4096;
+    let variable = 0_u8;
+    let here = std::hint::black_box(&raw const variable).addr();
+    // SAFETY: reads a constant of the system.
+    let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) });
+    if let (true, Ok(page)) = (stack.contains(&here), page) {
+        let unused = here.saturating_sub(stack.start + MARGIN) / page * page;
+        // SAFETY: the stack grows downwards, so whole pages below this function's frame belong to calls that have returned.
+        unsafe {
+            libc::madvise(
+                stack.start as *mut libc::c_void,
+                unused,
+                libc::MADV_DONTNEED,
+            )
+        };
+    }
 }

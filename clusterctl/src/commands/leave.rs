@@ -30,7 +30,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = LeaveRequest { force: args.force };
     let mut daemon = client.daemon();
     let left = notify_after(PROGRESS_AFTER, daemon.leave(request), || {
-        progress.show("leaving the cluster: notifying its managers and stopping the tasks on this machine");
+        progress.show(
+            "leaving the cluster: notifying its managers and stopping the tasks on this machine",
+        );
     })
     .await?
     .into_inner();

@@ -272,7 +272,9 @@ fn check_networks(node: &Node<'_>) -> Result<()> {
         own
     );
     assert_eq!(links("s_alone")?.trim(), "lo");
-    assert_eq!(links("s_host")?, node.run_ok(["ls", "/sys/class/net"])?);
+    // The node's links can't be compared: they change with each restart of `s_greedy`.
+    let namespace = ["readlink", "/proc/self/ns/net"];
+    assert_eq!(exec(node, "s_host", &namespace)?, node.run_ok(namespace)?);
     Ok(())
 }
 

@@ -65,7 +65,7 @@ impl Row {
                 .saturating_sub(count(&format!("/precpu_stats/{key}"))) as f64
         };
         let share = increase("cpu_usage/total_usage") / increase("system_cpu_usage").max(1.0);
-        // As in `docker stats`, cache that the kernel can drop doesn't count. The first name is that of cgroup v1.
+        // Cache that the kernel can drop doesn't count, as in `docker stats`. The first name is that of cgroup v1.
         let cache = number("/memory_stats/stats/total_inactive_file")
             .unwrap_or(count("/memory_stats/stats/inactive_file"));
         let network = |key: &str| {

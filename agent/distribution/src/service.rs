@@ -9,6 +9,7 @@ use api::proto::{
 };
 use images::{Digest, Reference, RemoteImage, Store};
 use std::io::{self, Read};
+use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -16,6 +17,8 @@ use tonic::{Request, Response, Status};
 const CHUNK_BYTES: usize = 512 << 10;
 /// Number of chunks that are read ahead.
 const QUEUE_LEN: usize = 2;
+/// Longest time for which a lookup can delay changes of the store.
+const REUSE_MAX: Duration = Duration::from_secs(1);
 
 type Reply<T> = Result<Response<T>, Status>;
 
@@ -27,9 +30,13 @@ impl Images for ImageService {
     type ReadLayerStream = ReceiverStream<Result<LayerChunk, Status>>;
 
     async fn find(&self, request: Request<FindImagesRequest>) -> Reply<FindImagesReply> {
-        let names = request.into_inner().names.into_iter();
-        let found = self.0.with_store(|store| {
+        let FindImagesRequest { names, reuse_ms } = request.into_inner();
+        let found = self.0.with_store(move |store| {
+            store.allow_reuse(
+                Instant::now() + Duration::from_millis(reuse_ms.into()).min(REUSE_MAX),
+            );
             Ok(names
+                .into_iter()
                 .filter_map(|name| find(store, &name).map(|image| (name, image)))
                 .collect())
         });

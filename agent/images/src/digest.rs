@@ -106,7 +106,7 @@ impl From<Digest> for String {
 }
 
 /// Digest of data that comes in pieces.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub(crate) struct Hasher(Sha256);
 
 impl Hasher {
@@ -127,6 +127,36 @@ impl std::io::Write for Hasher {
 
     fn flush(&mut self) -> std::io::Result<()> {
         Ok(())
+    }
+}
+
+/// Reader that computes the size and the digest of what has been read.
+pub(crate) struct HashingReader<R> {
+    inner: R,
+    hasher: Hasher,
+    pub(crate) bytes: u64,
+}
+
+impl<R> HashingReader<R> {
+    pub(crate) fn new(inner: R) -> Self {
+        Self {
+            inner,
+            hasher: Hasher::default(),
+            bytes: 0,
+        }
+    }
+
+    pub(crate) fn digest(&self) -> Digest {
+        self.hasher.clone().finish()
+    }
+}
+
+impl<R: std::io::Read> std::io::Read for HashingReader<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let n = self.inner.read(buffer)?;
+        self.hasher.update(&buffer[..n]);
+        self.bytes += n as u64;
+        Ok(n)
     }
 }
 

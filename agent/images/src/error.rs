@@ -263,11 +263,6 @@ impl Error {
         }
     }
 
-    /// Does the same as [`io`](Self::io), with an owned path.
-    pub(crate) fn io_of(action: &'static str, path: PathBuf) -> impl FnOnce(io::Error) -> Self {
-        move |source| Self::io(action, &path)(source)
-    }
-
     /// Does the same as [`io`](Self::io) for a bare errno.
     pub(crate) fn os<'a>(
         action: &'static str,

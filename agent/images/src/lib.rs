@@ -23,6 +23,7 @@
 
 mod archive;
 mod blocking;
+mod chunk_reader;
 mod digest;
 mod documents;
 mod error;

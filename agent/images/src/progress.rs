@@ -11,10 +11,8 @@ const STEP_BYTES: u64 = 1 << 20;
 pub enum Phase {
     /// The archive is being read.
     Reading,
-    /// The layer is being downloaded.
+    /// The layer is being downloaded and unpacked.
     Downloading,
-    /// The layer is being unpacked.
-    Unpacking,
     /// The layer is in the store.
     Done,
     /// The layer is being compressed for a push.

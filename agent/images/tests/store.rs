@@ -4,11 +4,13 @@ mod support;
 
 use std::fs;
 use std::io::Read;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Arc, Barrier, Mutex};
-use std::time::{Duration, SystemTime};
+use std::sync::{Arc, Barrier};
+use std::time::{Duration, Instant, SystemTime};
 
-use images::{CacheLimit, Error, LoadOptions, Phase, ProgressFn, Store, no_progress};
+use futures_util::{StreamExt, future::BoxFuture, stream};
+use images::{CacheLimit, Error, LoadOptions, Store, no_progress};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use support::*;
 
@@ -260,11 +262,10 @@ fn concurrent_loads_share_layers() {
     let store = Store::open(dir).unwrap();
     let barrier = Arc::new(Barrier::new(8));
     let images: Vec<TestImage> = (0..4).map(|n| image(&format!("{n}"))).collect();
-    let unpacked = Arc::new(Mutex::new(0));
     std::thread::scope(|scope| {
         for thread in 0..8 {
             // Loads each image twice. All share the lowest layer, and one image is damaged.
-            let (store, barrier, unpacked) = (store.clone(), barrier.clone(), unpacked.clone());
+            let (store, barrier) = (store.clone(), barrier.clone());
             let bad = thread == 7;
             let mut image = images[thread % 4].clone();
             if bad {
@@ -273,17 +274,12 @@ fn concurrent_loads_share_layers() {
                 image.describe();
             }
             scope.spawn(move || {
-                let progress: ProgressFn = Arc::new(move |report| {
-                    if report.phase == Phase::Unpacking && report.done_bytes == 0 {
-                        *unpacked.lock().unwrap() += 1;
-                    }
-                });
                 let archive = pack(&image.layout(Some(&format!("t:{}", thread % 4))));
                 let result = store.load(
                     "t",
                     BarrierReader(&archive, Some(barrier)),
                     &LoadOptions::default(),
-                    &progress,
+                    &no_progress(),
                 );
                 assert_eq!(result.is_err(), bad, "{result:?}");
             });
@@ -298,11 +294,6 @@ fn concurrent_loads_share_layers() {
             n.to_string()
         );
     }
-    assert_eq!(
-        *unpacked.lock().unwrap(),
-        6,
-        "each layer is unpacked once, including the attempt at the damaged one"
-    );
 }
 
 /// Small file system, unmounted when dropped.
@@ -337,7 +328,7 @@ fn a_full_disk_is_reported_and_cleaned_up() {
         .file("big", &"0123456789abcdef".repeat(1 << 19))
         .tar();
     for (what, image) in [
-        // The archive doesn't fit; the archive fits but its layer doesn't; the layer has too many files.
+        // A plain layer doesn't fit; a compressed one doesn't; a layer has too many files.
         ("archive", TestImage::new(vec![(PLAIN, big.clone())])),
         ("layer", TestImage::new(vec![(GZIP, big.clone())])),
         ("files", {
@@ -373,4 +364,79 @@ fn an_image_is_removed_from_a_full_disk() {
     fs::write(disk.0.join("filler"), vec![1; 1 << 20]).unwrap_err();
     store.remove("a:1", &[], false).unwrap();
     assert_eq!(file_counts(&disk.0), (0, 0, 0));
+}
+
+struct OneBlob(Vec<u8>);
+
+impl images::LayerSource for OneBlob {
+    fn read(
+        &self,
+        _: images::Digest,
+        offset: u64,
+    ) -> BoxFuture<'_, images::Result<images::Chunks<'_>>> {
+        let data = self.0[offset as usize..].to_vec();
+        Box::pin(async { Ok(stream::iter([Ok(data.into())]).boxed()) })
+    }
+}
+
+#[tokio::test]
+async fn a_layer_needs_disk_space_only_once() {
+    let temp = tempfile::tempdir().unwrap();
+    let disk = SmallDisk::new(&temp.path().join("disk"), "size=4m");
+    let store = Store::open(&disk.0).unwrap();
+    let tar = Layer::new().file("big", &"x".repeat(3 << 20)).tar();
+    let image = TestImage::new(vec![(PLAIN, tar.clone())]);
+    load(&store, &pack(&image.saved(&["a:1"]))).unwrap();
+    // A layout names its layers, so a stored one needs no space at all.
+    load(&store, &pack(&image.layout(Some("a:1")))).unwrap();
+    store.remove("a:1", &[], false).unwrap();
+    store
+        .receive(
+            image.id(),
+            image.manifest,
+            image.config,
+            &[&OneBlob(tar)],
+            &no_progress(),
+        )
+        .await
+        .unwrap();
+}
+
+#[test]
+fn a_layer_that_occurs_twice_inherits_from_its_own_lower_layers() {
+    let temp = tempfile::tempdir().unwrap();
+    let store = Store::open(temp.path()).unwrap();
+    let lower = |mode| {
+        (
+            GZIP,
+            Layer::new().dir("implied", mode).dir("late", mode).tar(),
+        )
+    };
+    let upper = Layer::new()
+        .file("implied/a", "a")
+        .file("late/b", "b")
+        .dir("late", 0o711)
+        .tar();
+    let upper = (GZIP, upper);
+    let image = TestImage::new(vec![lower(0o700), upper.clone(), lower(0o1777), upper]);
+    load(&store, &pack(&image.layout(Some("a:1")))).unwrap();
+    let layers = store.get("a:1").unwrap().layers;
+    let modes = |at: usize| {
+        ["implied", "late"].map(|dir| fs::metadata(layers[at].join(dir)).unwrap().mode() & 0o7777)
+    };
+    assert_eq!([modes(1), modes(3)], [[0o700, 0o711], [0o1777, 0o711]]);
+}
+
+#[test]
+fn a_change_of_names_completes_after_reused_lookups_have_expired() {
+    let temp = tempfile::tempdir().unwrap();
+    let store = Store::open(temp.path()).unwrap();
+    load(&store, &pack(&image("a").layout(Some("a:1")))).unwrap();
+    // A new name, and the same name again.
+    for _ in 0..2 {
+        let until = Instant::now() + Duration::from_millis(200);
+        store.allow_reuse(until);
+        store.tag("a:1", &reference("b:1")).unwrap();
+        assert!(Instant::now() >= until);
+    }
 }

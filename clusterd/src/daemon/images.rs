@@ -69,7 +69,6 @@ fn reporter(reports: &Reports) -> ProgressFn {
         let doing = match progress.phase {
             Phase::Reading => "reading",
             Phase::Downloading => "downloading",
-            Phase::Unpacking => "unpacking",
             Phase::Compressing | Phase::Uploading => "pushing",
             Phase::Done | Phase::Uploaded | Phase::Present => "done:",
         };

@@ -2,25 +2,69 @@
 
 use std::io::{self, BufReader, Read};
 
+use crate::error::Error;
 use crate::fault::Fault;
 
-const BUFFER_BYTES: usize = 256 << 10;
+const BUFFER_BYTES: usize = 32 << 10;
 
 /// Returns the decompressed data. Ignores media types and file names, because some image builders write wrong ones.
 pub fn decompress<'a>(reader: impl Read + Send + 'a) -> io::Result<Box<dyn Read + Send + 'a>> {
-    let mut reader = BufReader::with_capacity(BUFFER_BYTES, reader);
-    // Reads all four bytes, even if the first read of a pipe or socket returns fewer.
-    let mut head = Vec::with_capacity(4);
-    reader.by_ref().take(4).read_to_end(&mut head)?;
-    let magic = head.clone();
-    let whole = io::Cursor::new(head).chain(reader);
-    Ok(match magic.as_slice() {
-        [0x1f, 0x8b, ..] => Box::new(flate2::bufread::MultiGzDecoder::new(whole)),
-        [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18] => {
-            Box::new(zstd::Decoder::with_buffer(whole)?)
-        }
-        _ => Box::new(whole),
-    })
+    let (format, whole) = sniff(reader)?;
+    format.decoder(whole)
+}
+
+/// Format of a file, by its first bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    Gzip,
+    Zstd,
+    Tar,
+    /// Anything else, which includes empty tar archives and those of the oldest format.
+    Unknown,
+}
+
+/// Returns the format of the data, and a reader of all of it.
+pub(crate) fn sniff<R: Read>(mut reader: R) -> io::Result<(Format, impl Read + use<R>)> {
+    const TAR_MAGIC: std::ops::Range<usize> = 257..262;
+    let mut head = Vec::with_capacity(TAR_MAGIC.end);
+    reader
+        .by_ref()
+        .take(TAR_MAGIC.end as u64)
+        .read_to_end(&mut head)?;
+    let format = match head.as_slice() {
+        [0x1f, 0x8b, ..] => Format::Gzip,
+        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => Format::Zstd,
+        // JSON may have the same word there, but no zero bytes.
+        _ if head.get(TAR_MAGIC) == Some(b"ustar") && head.contains(&0) => Format::Tar,
+        _ => Format::Unknown,
+    };
+    Ok((format, io::Cursor::new(head).chain(reader)))
+}
+
+impl Format {
+    pub(crate) fn is_compressed(self) -> bool {
+        matches!(self, Self::Gzip | Self::Zstd)
+    }
+
+    pub(crate) fn decoder<'a>(
+        self,
+        reader: impl Read + Send + 'a,
+    ) -> io::Result<Box<dyn Read + Send + 'a>> {
+        let reader = BufReader::with_capacity(BUFFER_BYTES, reader);
+        Ok(match self {
+            Self::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(reader)),
+            Self::Zstd => Box::new(zstd::Decoder::with_buffer(reader)?),
+            Self::Tar | Self::Unknown => Box::new(reader),
+        })
+    }
+}
+
+/// Returns the error for a failed read of the archive `object`.
+pub(crate) fn read_error(object: &str, error: io::Error) -> Error {
+    match fault_of(&error) {
+        Some(fault) => Error::invalid(object, fault),
+        None => Error::io("read", object.as_ref())(error),
+    }
 }
 
 /// Returns the defect of the data that a failed read reports, or `None` if the system failed.

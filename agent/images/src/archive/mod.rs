@@ -10,7 +10,7 @@ mod tar_writer;
 mod tests;
 
 pub use decompress::decompress;
-pub(crate) use decompress::fault_of;
+pub(crate) use decompress::{Format, read_error, sniff};
 pub(crate) use entry::{Entry, Kind, normalise, printable};
 pub(crate) use tar_reader::{TarError, TarReader};
 pub(crate) use tar_writer::{TAR_END, padding};

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::source::StagedFile;
+use super::staged_file::StagedFile;
 use crate::documents::ParsedImage;
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::reference::Reference;
 
-/// Image whose files have all been found. Its layers aren't unpacked yet.
+/// Image whose files have all been found. Its layers aren't in the store yet.
 pub(super) struct FoundImage {
     pub(super) doc: ParsedImage,
     pub(super) manifest: Vec<u8>,

@@ -5,6 +5,7 @@ mod docker_archive;
 mod found_image;
 mod layout;
 mod source;
+mod staged_file;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -14,10 +15,10 @@ use std::time::SystemTime;
 
 use crate::error::{Error, Result};
 use crate::fault::Fault;
-use crate::limits::{Budget, Limits};
+use crate::limits::Limits;
 use crate::progress::ProgressFn;
 use crate::reference::Reference;
-use crate::store::{ImageInfo, ImageRecord, Inner, LayerJob, LayerRecord, Store, seconds};
+use crate::store::{ImageInfo, ImageRecord, Inner, LayerJob, Store, seconds};
 use docker_archive::{add_names, from_docker_archive};
 use found_image::FoundImage;
 use layout::from_layout;
@@ -43,9 +44,7 @@ impl Store {
         progress: &ProgressFn,
     ) -> Result<Vec<ImageInfo>> {
         let ingest = self.inner.ingest();
-        // The limits apply separately to the archive's blobs and to the unpacked layers.
-        let budget = Budget::new(options.limits);
-        let source = Source::archive(object, reader, ingest.inner.temp_dir()?, &budget, progress)?;
+        let source = Source::archive(object, reader, &ingest.inner, options.limits, progress)?;
         load_source(&ingest.inner, source, options, progress)
     }
 
@@ -59,7 +58,7 @@ impl Store {
         let metadata = fs::metadata(path).map_err(Error::io("read", path))?;
         if metadata.is_dir() {
             let ingest = self.inner.ingest();
-            let source = Source::folder(path, ingest.inner.temp_dir()?, options.limits);
+            let source = Source::folder(path, &ingest.inner, options.limits)?;
             return load_source(&ingest.inner, source, options, progress);
         }
         let file = File::open(path).map_err(Error::io("read", path))?;
@@ -85,7 +84,6 @@ fn load_source(
             }
         }
     }
-    let budget = Budget::new(options.limits);
     let now = seconds(SystemTime::now());
     let mut records = Vec::new();
     for image in found {
@@ -98,15 +96,11 @@ fn load_source(
                 image: &source.object,
                 layer,
                 below,
-                budget: &budget,
                 progress,
             };
-            let bytes = inner.unpack_layer(&job, &staged.path)?;
-            layers.push(LayerRecord {
-                diff_id: layer.diff_id,
-                chain_id: layer.chain_id,
-                bytes,
-            });
+            layers.push(inner.add_layer(&job, |object| {
+                source.staging.take_layer(object, staged, layer.chain_id)
+            })?);
         }
         inner.put_blob(&doc.manifest_digest, &image.manifest)?;
         inner.put_blob(&doc.id, &image.config)?;
@@ -121,7 +115,7 @@ fn load_source(
         };
         records.push((doc.id, record));
     }
-    // Removed before the sync, so that the copy of the archive need not reach the disk.
+    // Removed before the sync, so that unused layers need not reach the disk.
     drop(source);
     inner.commit(records)
 }

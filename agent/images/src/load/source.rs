@@ -1,34 +1,28 @@
 //! Files to load images from: a tar archive, extracted to a temporary folder, or a folder with an OCI layout.
 
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::fs::{self, File};
-use std::io::{Read, Write};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use crate::archive::{Kind, TarError, TarReader, decompress, fault_of, normalise, printable};
-use crate::digest::{Digest, Hasher};
+use super::staged_file::{StagedFile, Staging};
+use crate::archive::{Kind, TarError, TarReader, decompress, normalise, printable, read_error};
+use crate::digest::Digest;
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::limits::{Budget, Limits, within};
 use crate::progress::{Counter, CountingReader, Phase, ProgressFn};
-use crate::store::TempDir;
+use crate::store::{Inner, TempDir};
 
 /// Maximum number of symlinks between files of an archive to follow.
 const LINKS_MAX: usize = 8;
 
-/// Copy of a file in the store's temporary folder.
-#[derive(Debug, Clone)]
-pub(crate) struct StagedFile {
-    pub(crate) path: PathBuf,
-    pub(crate) bytes: u64,
-    pub(crate) digest: Digest,
-}
-
 /// Files of an archive or layout, by name.
-pub(crate) struct Source {
+pub(crate) struct Source<'a> {
     /// Path or name of the source, for messages.
     pub(crate) object: String,
-    limits: Limits,
+    pub(super) staging: Staging<'a>,
     temp: TempDir,
     files: Files,
 }
@@ -38,22 +32,26 @@ enum Files {
         files: HashMap<Vec<u8>, StagedFile>,
         links: HashMap<Vec<u8>, Vec<u8>>,
     },
-    Folder(PathBuf),
+    /// A folder, with the files that were read from it.
+    Folder(PathBuf, RefCell<HashMap<String, StagedFile>>),
 }
 
-impl Source {
+impl<'a> Source<'a> {
     /// Extracts a tar archive, which may be compressed.
     pub(crate) fn archive(
         object: &str,
         reader: impl Read + Send,
-        temp: TempDir,
-        budget: &Budget,
+        inner: &'a Inner,
+        limits: Limits,
         progress: &ProgressFn,
     ) -> Result<Self> {
         let fault = |fault| Error::invalid(object, fault);
-        let read_error = |error: std::io::Error| match fault_of(&error) {
-            Some(fault) => Error::invalid(object, fault),
-            None => Error::io("read", Path::new(object))(error),
+        let read_error = |error| read_error(object, error);
+        // The limits apply separately to the archive's blobs and to the unpacked layers.
+        let (budget, temp) = (Budget::new(limits), inner.temp_dir()?);
+        let staging = Staging {
+            inner,
+            budget: Budget::new(limits),
         };
         let tar_error = |error| match error {
             TarError::Fault(fault) => Error::invalid(object, fault),
@@ -80,7 +78,7 @@ impl Source {
                     budget.take_bytes(entry.size).map_err(fault)?;
                     count += 1;
                     let path = temp.path().join(count.to_string());
-                    let staged = stage(&mut reader, path, read_error)?;
+                    let staged = staging.stage(object, &name, &mut reader, path)?;
                     if staged.bytes != entry.size {
                         return Err(fault(Fault::Truncated));
                     }
@@ -114,35 +112,38 @@ impl Source {
         let files = Files::Archive { files, links };
         Ok(Self {
             object: object.to_owned(),
-            limits: budget.limits,
+            staging,
             temp,
             files,
         })
     }
 
     /// Opens a folder with an OCI layout.
-    pub(crate) fn folder(path: &Path, temp: TempDir, limits: Limits) -> Self {
-        Self {
+    pub(crate) fn folder(path: &Path, inner: &'a Inner, limits: Limits) -> Result<Self> {
+        Ok(Self {
             object: path.display().to_string(),
-            limits,
-            temp,
-            files: Files::Folder(path.to_owned()),
-        }
+            staging: Staging {
+                inner,
+                budget: Budget::new(limits),
+            },
+            temp: inner.temp_dir()?,
+            files: Files::Folder(path.to_owned(), RefCell::default()),
+        })
     }
 
     /// Returns the content of a JSON file, or `None` if there is no such file.
     pub(crate) fn document(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let path = match &self.files {
-            Files::Archive { .. } => match self.staged(name)? {
-                Some(staged) => staged.path,
+            Files::Archive { .. } => match self.staged(name)?.and_then(|staged| staged.path()) {
+                Some(path) => path,
                 None => return Ok(None),
             },
-            Files::Folder(folder) => match regular(&folder.join(name))? {
+            Files::Folder(folder, _) => match regular(&folder.join(name))? {
                 Some(path) => path,
                 None => return Ok(None),
             },
         };
-        let limit = self.limits.metadata_bytes_max;
+        let limit = self.staging.budget.limits.metadata_bytes_max;
         let file = File::open(&path).map_err(Error::io("read", &path))?;
         let mut bytes = Vec::new();
         file.take(limit.saturating_add(1))
@@ -153,8 +154,8 @@ impl Source {
         Ok(Some(bytes))
     }
 
-    /// Copies a file of any size to the temporary folder. Returns `None` if there is no such file.
-    pub(crate) fn staged(&self, name: &str) -> Result<Option<StagedFile>> {
+    /// Returns a file of any size, or `None` if there is no such file.
+    pub(super) fn staged(&self, name: &str) -> Result<Option<StagedFile>> {
         match &self.files {
             Files::Archive { files, links } => {
                 let mut name = normalise(name.as_bytes()).unwrap_or_default();
@@ -167,13 +168,20 @@ impl Source {
                 }
                 Ok(None)
             }
-            Files::Folder(folder) => {
+            Files::Folder(folder, read) => {
+                if let Some(staged) = read.borrow().get(name) {
+                    return Ok(Some(staged.clone()));
+                }
                 let Some(path) = regular(&folder.join(name))? else {
                     return Ok(None);
                 };
                 let file = File::open(&path).map_err(Error::io("read", &path))?;
                 let to = self.temp.path().join(Digest::of(name.as_bytes()).hex());
-                stage(file, to, Error::io_of("read", path)).map(Some)
+                let staged = self
+                    .staging
+                    .stage(&self.object, name.as_bytes(), file, to)?;
+                read.borrow_mut().insert(name.to_owned(), staged.clone());
+                Ok(Some(staged))
             }
         }
     }
@@ -196,35 +204,6 @@ fn regular(path: &Path) -> Result<Option<PathBuf>> {
         }
         Err(error) => Err(Error::io("read", path)(error)),
     }
-}
-
-/// Copies data to a file and computes its digest.
-fn stage(
-    mut from: impl Read,
-    to: PathBuf,
-    read_error: impl FnOnce(std::io::Error) -> Error,
-) -> Result<StagedFile> {
-    let mut file = File::create(&to).map_err(Error::io("create", &to))?;
-    let mut hasher = Hasher::default();
-    let mut buffer = vec![0; 256 << 10];
-    let mut bytes = 0_u64;
-    loop {
-        let n = match from.read(&mut buffer) {
-            Ok(0) => break,
-            Ok(n) => n,
-            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
-            Err(error) => return Err(read_error(error)),
-        };
-        hasher.update(&buffer[..n]);
-        file.write_all(&buffer[..n])
-            .map_err(Error::io("write", &to))?;
-        bytes += n as u64;
-    }
-    Ok(StagedFile {
-        path: to,
-        bytes,
-        digest: hasher.finish(),
-    })
 }
 
 /// Returns the target of a symlink at `name` as a path in the archive, or `None` if it leads outside.

@@ -1,21 +1,17 @@
 //! Pulls images from registries and from other nodes.
 //!
-//! A few layers are downloaded at a time. They are unpacked in order while later ones are still being downloaded.
-//! Each layer stays locked from its download until it is unpacked, so that a concurrent pull waits and then finds the
+//! A few layers are downloaded at a time, and unpacked as they arrive. They enter the store in order.
+//! Each layer stays locked from its download until it is stored, so that a concurrent pull waits and then finds the
 //! layer in the store. Locks are taken in the order of the layers, so pulls can't deadlock.
 //!
-//! Cancel safety: dropping the future stops the downloads. A layer that is being unpacked continues on its blocking
-//! thread, and garbage collection removes it afterwards, because no image refers to it.
+//! Cancel safety: dropping the future stops the downloads. Their blocking threads then remove the partial layers.
 
 mod download;
 mod remote;
 mod source;
 
-use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -23,7 +19,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::blocking::blocking;
-use crate::digest::{Digest, Hasher, ImageId};
+use crate::chunk_reader::ChunkReader;
+use crate::digest::{Digest, ImageId};
 use crate::documents::{ParsedImage, parse_image, parse_manifest};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
@@ -32,7 +29,7 @@ use crate::progress::{Counter, Phase, ProgressFn};
 use crate::reference::Reference;
 use crate::registry::{Auth, PullOptions};
 use crate::store::{
-    ImageInfo, ImageRecord, Ingest, LayerGuard, LayerJob, LayerRecord, Store, TempDir, seconds,
+    ImageInfo, ImageRecord, Ingest, LayerGuard, LayerJob, LayerRecord, StagedBlob, Store, seconds,
 };
 use download::Download;
 
@@ -41,8 +38,8 @@ pub use source::{Chunks, LayerSource};
 
 /// Maximum number of downloads at a time, the same as Docker's default.
 const DOWNLOADS_MAX: usize = 3;
-/// Maximum number of chunks of a download that wait to be written to disk.
-const CHUNKS_MAX: usize = 32;
+/// Maximum number of chunks of a download that wait to be unpacked.
+const CHUNKS_MAX: usize = 16;
 
 /// Image whose documents are verified, and whose layers are still to come.
 struct Incoming {
@@ -58,17 +55,10 @@ struct Incoming {
 /// Returns the sources of the layer with this number, in the order in which they are tried.
 type Sources<'a> = dyn Fn(usize) -> Vec<&'a dyn LayerSource> + Sync + 'a;
 
-/// Downloaded layer with its lock.
-struct Fetched {
-    guard: LayerGuard,
-    /// Downloaded file. `None` if the store already has the layer.
-    blob: Option<PathBuf>,
-}
-
 /// Data shared by the blocking threads of a pull. Dropped with the last of them.
 struct Shared {
-    // Dropped before `ingest`, so that the files are gone when garbage collection starts.
-    temp: TempDir,
+    /// Downloaded layers by number. Dropped before `ingest`, so that the files are gone when garbage collection starts.
+    staged: Mutex<BTreeMap<usize, StagedBlob>>,
     ingest: Ingest,
     doc: ParsedImage,
     budget: Budget,
@@ -76,6 +66,12 @@ struct Shared {
     name: String,
     /// Dropped last. This closes the channel, which signals that all threads have ended.
     _done: oneshot::Sender<()>,
+}
+
+impl Shared {
+    fn staged(&self) -> MutexGuard<'_, BTreeMap<usize, StagedBlob>> {
+        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Store {
@@ -201,7 +197,7 @@ impl Store {
         .map_err(|fault| Error::invalid(&object, fault))?;
         let (done, all_done) = oneshot::channel();
         let shared = Arc::new(Shared {
-            temp: ingest.inner.temp_dir()?,
+            staged: Mutex::default(),
             ingest,
             doc,
             budget: Budget::new(limits),
@@ -251,7 +247,7 @@ async fn layers(sources: &Sources<'_>, shared: &Arc<Shared>) -> Result<Vec<Layer
         .doc
         .layers
         .iter()
-        .map(|_| oneshot::channel::<Fetched>())
+        .map(|_| oneshot::channel::<LayerGuard>())
         .unzip();
     let fetches: Vec<_> = senders
         .into_iter()
@@ -262,19 +258,19 @@ async fn layers(sources: &Sources<'_>, shared: &Arc<Shared>) -> Result<Vec<Layer
     let downloads = stream::iter(fetches)
         .buffer_unordered(DOWNLOADS_MAX)
         .try_collect::<()>();
-    let unpacking = async {
+    let adding = async {
         let mut layers = Vec::new();
         for (at, receiver) in receivers.into_iter().enumerate() {
             // The download failed and returns its own error.
-            let Ok(fetched) = receiver.await else {
+            let Ok(guard) = receiver.await else {
                 return Ok(Vec::new());
             };
             let shared = shared.clone();
-            layers.push(blocking(move || unpack_fetched(&shared, at, fetched)).await?);
+            layers.push(blocking(move || add_fetched(&shared, at, guard)).await?);
         }
         Ok(layers)
     };
-    let ((), layers) = futures_util::try_join!(downloads, unpacking)?;
+    let ((), layers) = futures_util::try_join!(downloads, adding)?;
     Ok(layers)
 }
 
@@ -282,61 +278,39 @@ async fn fetch_and_send(
     sources: &Sources<'_>,
     shared: &Arc<Shared>,
     at: usize,
-    sender: oneshot::Sender<Fetched>,
+    sender: oneshot::Sender<LayerGuard>,
 ) -> Result<()> {
-    // Sending fails after unpacking has failed. That error is the one to return.
+    // Sending fails after a lower layer was refused. That error is the one to return.
     let _ = sender.send(fetch(sources, shared, at).await?);
     Ok(())
 }
 
-async fn fetch(sources: &Sources<'_>, shared: &Arc<Shared>, at: usize) -> Result<Fetched> {
+async fn fetch(sources: &Sources<'_>, shared: &Arc<Shared>, at: usize) -> Result<LayerGuard> {
     let layer = &shared.doc.layers[at];
     let inner = &shared.ingest.inner;
     let guard = inner.layer_locks.lock(layer.chain_id).await;
-    if inner.layer_bytes(&layer.chain_id).is_some() {
-        return Ok(Fetched { guard, blob: None });
+    if inner.layer_bytes(&layer.chain_id).is_none() {
+        download(sources, shared, at).await?;
     }
-    let path = shared.temp.path().join(at.to_string());
-    download(sources, shared, at, &path).await?;
-    Ok(Fetched {
-        guard,
-        blob: Some(path),
-    })
+    Ok(guard)
 }
 
-fn unpack_fetched(shared: &Shared, at: usize, fetched: Fetched) -> Result<LayerRecord> {
-    let layer = &shared.doc.layers[at];
+fn add_fetched(shared: &Shared, at: usize, _guard: LayerGuard) -> Result<LayerRecord> {
     let job = LayerJob {
         image: &shared.name,
-        layer,
+        layer: &shared.doc.layers[at],
         below: &shared.doc.layers[..at],
-        budget: &shared.budget,
         progress: &shared.progress,
     };
-    let blob = fetched.blob.as_deref();
-    let bytes = shared
-        .ingest
-        .inner
-        .unpack_layer(&job, blob.unwrap_or(Path::new("")))?;
-    if let Some(blob) = blob {
-        // Frees the space for the next layers. The temporary folder is removed in any case.
-        let _ = std::fs::remove_file(blob);
-    }
-    drop(fetched.guard);
-    Ok(LayerRecord {
-        diff_id: layer.diff_id,
-        chain_id: layer.chain_id,
-        bytes,
+    shared.ingest.inner.add_layer(&job, |object| {
+        let blob = shared.staged().remove(&at);
+        blob.map_or(Err(Fault::Truncated), |blob| blob.layer)
+            .map_err(|fault| Error::invalid(object, fault))
     })
 }
 
-/// Downloads a blob to a file and checks its size and digest. A blocking thread writes and hashes the data.
-async fn download(
-    sources: &Sources<'_>,
-    shared: &Arc<Shared>,
-    at: usize,
-    path: &Path,
-) -> Result<()> {
+/// Downloads a blob and checks its size and digest. Blocking threads hash and unpack the data.
+async fn download(sources: &Sources<'_>, shared: &Arc<Shared>, at: usize) -> Result<()> {
     let layer = &shared.doc.layers[at];
     let object = format!("{}: layer {}", shared.name, layer.blob);
     let counter = Counter::new(
@@ -345,12 +319,14 @@ async fn download(
         Phase::Downloading,
         Some(layer.size),
     );
-    let (sender, receiver) = mpsc::channel::<Bytes>(CHUNKS_MAX);
-    let (to, held) = (path.to_owned(), shared.clone());
+    let (sender, mut receiver) = mpsc::channel::<Bytes>(CHUNKS_MAX);
+    let (name, held) = (object.clone(), shared.clone());
     let writing = blocking(move || {
-        let written = write(receiver, &to);
-        drop(held);
-        written
+        let data = ChunkReader::new(std::iter::from_fn(move || receiver.blocking_recv().map(Ok)));
+        let blob = held.ingest.inner.stage_blob(&name, data, &held.budget)?;
+        let received = (blob.size, blob.digest);
+        held.staged().insert(at, blob);
+        Ok(received)
     });
     let download = Download {
         object: &object,
@@ -376,16 +352,4 @@ async fn download(
         ));
     }
     Ok(())
-}
-
-fn write(mut chunks: mpsc::Receiver<Bytes>, path: &Path) -> Result<(u64, Digest)> {
-    let mut file = File::create(path).map_err(Error::io("create", path))?;
-    let mut hasher = Hasher::default();
-    let mut bytes = 0;
-    while let Some(chunk) = chunks.blocking_recv() {
-        hasher.update(&chunk);
-        file.write_all(&chunk).map_err(Error::io("write", path))?;
-        bytes += chunk.len() as u64;
-    }
-    Ok((bytes, hasher.finish()))
 }

@@ -64,9 +64,9 @@ impl Store {
         archive: impl Read + Send,
         config: Value,
     ) -> Result<ImageId> {
-        let layer =
-            self.inner
-                .stage_layer(object, archive, &[], &Budget::new(Limits::default()))?;
+        let layer = self
+            .inner
+            .stage_layer(object, archive, &Budget::new(Limits::default()))?;
         let id = self.add_image(None, Some(layer), config)?;
         self.sync()?;
         Ok(id)
@@ -77,9 +77,9 @@ impl Store {
         std::thread::scope(|scope| {
             let packing = scope.spawn(move || pack(upper, &mut writer, None));
             // The archive describes all its folders, so the lower layers aren't needed.
-            let staged =
-                self.inner
-                    .stage_layer(OBJECT, reader, &[], &Budget::new(Limits::default()));
+            let staged = self
+                .inner
+                .stage_layer(OBJECT, reader, &Budget::new(Limits::default()));
             match packing
                 .join()
                 .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -110,6 +110,7 @@ impl Store {
             temp,
             diff_id: hasher.finish(),
             bytes,
+            implied: Default::default(),
         })
     }
 

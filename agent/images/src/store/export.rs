@@ -82,8 +82,7 @@ impl Store {
         for (id, chain_id) in places {
             let _hold = self.hold(id);
             if inner.layer_bytes(&chain_id).is_some() {
-                let layer =
-                    LayerReader::open(&inner.recipe_path(&chain_id), &inner.layer_path(&chain_id))?;
+                let layer = inner.open_layer(&chain_id)?;
                 return Ok(Some(Box::new(HeldLayer { layer, _hold })));
             }
         }

@@ -145,6 +145,7 @@ impl Store {
         if image.references.contains(new) {
             self.inner
                 .change_in_memory(|index| index.renew(image.id, new));
+            self.inner.outwait_reuse();
             return Ok(());
         }
         self.inner.sync_and_change(|index| {

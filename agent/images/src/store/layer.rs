@@ -1,24 +1,28 @@
-//! Unpacks a layer's blob to its folder in `layers`.
+//! Unpacks a layer while its blob arrives, and moves it to its folder in `layers` once it is verified.
 //!
 //! Two threads share the work: one reads, decompresses and hashes, the other creates the files.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
-use std::path::Path;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 
+use bytes::Bytes;
+
+use super::index::LayerRecord;
 use super::state::Inner;
 use super::temp_dir::TempDir;
-use crate::archive::{decompress, fault_of};
-use crate::digest::{Digest, Hasher};
+use crate::archive::{read_error, sniff};
+use crate::chunk_reader::ChunkReader;
+use crate::digest::{Digest, Hasher, HashingReader};
 use crate::documents::ParsedLayer;
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::limits::Budget;
-use crate::progress::{Counter, CountingReader, Phase, Progress, ProgressFn};
+use crate::progress::{Phase, Progress, ProgressFn};
+use crate::recipe::LayerReader;
 use crate::root_dir::RootDir;
-use crate::unpack::unpack;
+use crate::unpack::{ImpliedDirs, unpack};
 
 const CHUNK_BYTES: usize = 256 << 10;
 /// Maximum number of chunks between the threads: 4 MiB.
@@ -29,73 +33,129 @@ pub(super) const TREE: &str = "diff";
 pub(super) const RECIPE: &str = "recipe";
 
 /// Complete layer in a temporary folder.
-pub(super) struct StagedLayer {
+pub(crate) struct StagedLayer {
     pub(super) temp: TempDir,
     pub(super) diff_id: Digest,
     /// Size of all files in bytes.
     pub(super) bytes: u64,
+    pub(super) implied: ImpliedDirs,
 }
 
-/// Input for unpacking a layer.
+/// Blob that has been read to its end.
+pub(crate) struct StagedBlob {
+    pub(crate) digest: Digest,
+    pub(crate) size: u64,
+    /// The unpacked blob, or its defect. A wrong digest explains a defect, so callers report that first.
+    pub(crate) layer: Result<StagedLayer, Fault>,
+}
+
+/// Place of a layer in an image.
 pub(crate) struct LayerJob<'a> {
     /// Name of the image, for messages.
     pub(crate) image: &'a str,
     pub(crate) layer: &'a ParsedLayer,
-    /// Unpacked layers below this one, lowest first.
+    /// Layers below this one, lowest first. The store has them.
     pub(crate) below: &'a [ParsedLayer],
-    pub(crate) budget: &'a Budget,
     pub(crate) progress: &'a ProgressFn,
 }
 
 impl Inner {
-    /// Unpacks a layer unless the store has it already. The caller has checked the digest of `blob` and locked the
-    /// layer. Returns the unpacked size in bytes.
-    pub(crate) fn unpack_layer(&self, job: &LayerJob<'_>, blob: &Path) -> Result<u64> {
-        if let Some(bytes) = self.layer_bytes(&job.layer.chain_id) {
-            self.report_done(job);
-            return Ok(bytes);
-        }
-        self.unpack_stream(job, File::open(blob).map_err(Error::io("read", blob))?)
+    /// Adds the layer that `stage` returns, unless the store has it already. `stage` gets the layer's name for messages.
+    /// The caller has checked the digest of the blob and locked the layer.
+    pub(crate) fn add_layer(
+        &self,
+        job: &LayerJob<'_>,
+        stage: impl FnOnce(&str) -> Result<StagedLayer>,
+    ) -> Result<LayerRecord> {
+        let ParsedLayer {
+            diff_id, chain_id, ..
+        } = *job.layer;
+        let bytes = match self.layer_bytes(&chain_id) {
+            Some(bytes) => bytes,
+            None => {
+                let object = format!("{}: layer {}", job.image, job.layer.blob);
+                let staged = stage(&object)?;
+                if staged.diff_id != diff_id {
+                    let fault = Fault::WrongDiffId {
+                        expected: diff_id,
+                        actual: staged.diff_id,
+                    };
+                    return Err(Error::invalid(object, fault));
+                }
+                let lowers = job
+                    .below
+                    .iter()
+                    .map(|layer| RootDir::open(&self.layer_path(&layer.chain_id)));
+                let lowers: Vec<RootDir> = lowers.collect::<Result<_>>()?;
+                staged
+                    .implied
+                    .inherit(&staged.temp.path().join(TREE), &lowers)?;
+                let bytes = staged.bytes;
+                self.install_layer(staged, chain_id)?;
+                bytes
+            }
+        };
+        self.report_done(job);
+        Ok(LayerRecord {
+            diff_id,
+            chain_id,
+            bytes,
+        })
     }
 
-    /// Unpacks a layer from its blob and verifies its diff id. Returns the unpacked size in bytes.
-    pub(crate) fn unpack_stream(&self, job: &LayerJob<'_>, blob: impl Read + Send) -> Result<u64> {
-        let object = format!("{}: layer {}", job.image, job.layer.blob);
-        let lowers: Vec<RootDir> = job
-            .below
-            .iter()
-            .map(|layer| RootDir::open(&self.layer_path(&layer.chain_id)))
-            .collect::<Result<_>>()?;
-        let counter = Counter::new(
-            job.progress,
-            job.layer.diff_id.short(),
-            Phase::Unpacking,
-            Some(job.layer.size),
-        );
-        let source = CountingReader {
-            inner: blob,
-            counter,
+    /// Returns the uncompressed archive of a stored layer.
+    pub(crate) fn open_layer(&self, chain_id: &Digest) -> Result<LayerReader> {
+        LayerReader::open(&self.recipe_path(chain_id), &self.layer_path(chain_id))
+    }
+
+    /// Returns the chain id of a stored layer with this content.
+    pub(crate) fn find_layer(&self, diff_id: Digest) -> Option<Digest> {
+        let places: Vec<Digest> = self.read(|index| {
+            let layers = index.images.values().flat_map(|record| &record.layers);
+            layers
+                .filter(|layer| layer.diff_id == diff_id)
+                .map(|layer| layer.chain_id)
+                .collect()
+        });
+        places
+            .into_iter()
+            .find(|chain_id| self.layer_bytes(chain_id).is_some())
+    }
+
+    /// Unpacks a blob of limited size to a temporary folder.
+    pub(crate) fn stage_blob(
+        &self,
+        object: &str,
+        blob: impl Read + Send,
+        budget: &Budget,
+    ) -> Result<StagedBlob> {
+        let mut blob = HashingReader::new(blob);
+        let layer = match self.stage(object, &mut blob, budget) {
+            Err(Error::Invalid { fault, .. }) => Err(fault),
+            staged => Ok(staged?),
         };
-        let staged = self.stage_layer(&object, source, &lowers, job.budget)?;
-        if staged.diff_id != job.layer.diff_id {
-            let fault = Fault::WrongDiffId {
-                expected: job.layer.diff_id,
-                actual: staged.diff_id,
-            };
-            return Err(Error::invalid(object, fault));
-        }
-        let bytes = staged.bytes;
-        self.install_layer(staged, job.layer.chain_id)?;
-        self.report_done(job);
-        Ok(bytes)
+        io::copy(&mut blob, &mut io::sink()).map_err(|error| read_error(object, error))?;
+        Ok(StagedBlob {
+            digest: blob.digest(),
+            size: blob.bytes,
+            layer,
+        })
     }
 
     /// Unpacks an archive to a temporary folder.
-    pub(super) fn stage_layer(
+    pub(crate) fn stage_layer(
         &self,
         object: &str,
         source: impl Read + Send,
-        lowers: &[RootDir],
+        budget: &Budget,
+    ) -> Result<StagedLayer> {
+        self.stage(object, &mut HashingReader::new(source), budget)
+    }
+
+    fn stage(
+        &self,
+        object: &str,
+        source: &mut HashingReader<impl Read + Send>,
         budget: &Budget,
     ) -> Result<StagedLayer> {
         let temp = self.temp_dir()?;
@@ -107,27 +167,23 @@ impl Inner {
         // Sets the mode again, because the umask applies to new folders.
         fs::set_permissions(&tree, fs::Permissions::from_mode(0o755))
             .map_err(Error::io("create", &tree))?;
+        let (format, data) = sniff(&mut *source).map_err(|error| read_error(object, error))?;
+        let data = format
+            .decoder(data)
+            .map_err(|error| read_error(object, error))?;
+        // Without compression, the digest of the source is the diff id.
+        let mut hasher = format.is_compressed().then(Hasher::default);
         let (sender, receiver) = sync_channel(CHUNKS_MAX);
-        let (unpacked, diff_id) = std::thread::scope(|scope| {
-            let reading = scope.spawn(|| read_ahead(source, budget, sender));
-            let recipe = temp.path().join(RECIPE);
-            let unpacked = unpack(
-                object,
-                ChunkReader::new(receiver),
-                &tree,
-                &recipe,
-                lowers,
-                budget,
-            );
-            let diff_id = reading
-                .join()
-                .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            (unpacked, diff_id)
-        });
+        let (bytes, implied) = std::thread::scope(|scope| {
+            scope.spawn(|| read_ahead(data, &mut hasher, budget, sender));
+            let tar = ChunkReader::new(receiver.into_iter());
+            unpack(object, tar, &tree, &temp.path().join(RECIPE), budget)
+        })?;
         Ok(StagedLayer {
-            bytes: unpacked?,
             temp,
-            diff_id,
+            diff_id: hasher.map_or_else(|| source.digest(), Hasher::finish),
+            bytes,
+            implied,
         })
     }
 
@@ -160,71 +216,32 @@ impl Inner {
 }
 
 /// Reads up to the end or the first error and sends the data, then the error. Stops when the receiver is dropped.
-/// Returns the digest of the decompressed data.
 fn read_ahead(
-    source: impl Read + Send,
+    mut reader: impl Read,
+    hasher: &mut Option<Hasher>,
     budget: &Budget,
-    sender: SyncSender<io::Result<Vec<u8>>>,
-) -> Digest {
-    let mut hasher = Hasher::default();
-    let mut reader = match decompress(source) {
-        Ok(reader) => reader,
-        Err(error) => {
-            let _ = sender.send(Err(error));
-            return hasher.finish();
-        }
-    };
+    sender: SyncSender<io::Result<Bytes>>,
+) {
     loop {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
         let result = reader
             .by_ref()
             .take(CHUNK_BYTES as u64)
             .read_to_end(&mut chunk);
-        // Data before an error is still sent, because unpacking it may reveal an earlier error.
-        hasher.update(&chunk);
+        if let Some(hasher) = hasher {
+            hasher.update(&chunk);
+        }
         if let Err(fault) = budget.take_bytes(chunk.len() as u64) {
             let _ = sender.send(Err(io::Error::other(fault)));
-            return hasher.finish();
+            return;
         }
-        if (!chunk.is_empty() && sender.send(Ok(chunk)).is_err()) || matches!(result, Ok(0)) {
-            return hasher.finish();
+        // Data before an error is still sent, because unpacking it may reveal an earlier error.
+        if sender.send(Ok(chunk.into())).is_err() || matches!(result, Ok(0)) {
+            return;
         }
         if let Err(error) = result {
-            let _ = sender.send(Err(match fault_of(&error) {
-                Some(fault) => io::Error::other(fault),
-                None => error,
-            }));
-            return hasher.finish();
-        }
-    }
-}
-
-/// Reader of the chunks that [`read_ahead`] sends.
-struct ChunkReader {
-    receiver: Receiver<io::Result<Vec<u8>>>,
-    chunk: io::Cursor<Vec<u8>>,
-}
-
-impl ChunkReader {
-    fn new(receiver: Receiver<io::Result<Vec<u8>>>) -> Self {
-        Self {
-            receiver,
-            chunk: io::Cursor::default(),
-        }
-    }
-}
-
-impl Read for ChunkReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        loop {
-            let n = self.chunk.read(buffer)?;
-            if n > 0 || buffer.is_empty() {
-                return Ok(n);
-            }
-            match self.receiver.recv() {
-                Ok(chunk) => self.chunk = io::Cursor::new(chunk?),
-                Err(_) => return Ok(0),
-            }
+            let _ = sender.send(Err(error));
+            return;
         }
     }
 }

@@ -14,7 +14,7 @@
 //!   Other files are garbage. They are removed right after a failure, or at the next start after a crash.
 //! - Garbage collection pauses while a load or pull is in progress, because the index doesn't refer to new layers
 //!   yet. The last load or pull to finish starts it.
-//! - A layer's blob is removed once it is unpacked. Its recipe and its files give the uncompressed archive again.
+//! - A layer's blob is unpacked as it arrives, and never stored. Its recipe and its files give the uncompressed archive again.
 //! - Layers of earlier releases have no recipe. They count as missing for loads and pulls, which then add the recipe.
 
 mod blobs;
@@ -38,7 +38,7 @@ pub use hold::Hold;
 pub use image_info::{Image, ImageInfo};
 pub(crate) use index::{ImageRecord, seconds};
 pub use index::{LayerRecord, Removed, TagOrigin};
-pub(crate) use layer::LayerJob;
+pub(crate) use layer::{LayerJob, StagedBlob, StagedLayer};
 pub(crate) use layer_locks::LayerGuard;
 pub use prune::{CacheLimit, Pruned};
 pub(crate) use state::{Ingest, Inner};

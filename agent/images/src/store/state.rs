@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use nix::fcntl::Flock;
 
@@ -37,6 +37,8 @@ struct State {
     ingests: usize,
     /// Set when files may have become garbage since the last collection.
     may_have_garbage: bool,
+    /// Time until which others may reuse the result of a lookup.
+    reused_until: Instant,
 }
 
 impl Inner {
@@ -56,6 +58,7 @@ impl Inner {
                 layer_bytes,
                 ingests: 0,
                 may_have_garbage: true,
+                reused_until: Instant::now(),
             }),
             layer_locks: LayerLocks::default(),
             temp_dirs: AtomicU64::new(0),
@@ -83,7 +86,20 @@ impl Inner {
         }
         state.index = index;
         state.may_have_garbage = true;
+        drop(state);
+        self.outwait_reuse();
         Ok(result)
+    }
+
+    pub(super) fn allow_reuse(&self, until: Instant) {
+        let mut state = self.state();
+        state.reused_until = state.reused_until.max(until);
+    }
+
+    /// Waits until the lookups from before a change have expired.
+    pub(super) fn outwait_reuse(&self) {
+        let until = self.state().reused_until;
+        std::thread::sleep(until.saturating_duration_since(Instant::now()));
     }
 
     /// Changes the index without writing it.

@@ -7,6 +7,12 @@ use crate::error::Result;
 use crate::reference::Reference;
 
 impl Store {
+    /// Lets the caller reuse the results of its next lookups until this time. A change of names returns no earlier, so
+    /// whoever has seen a change complete never gets an older result.
+    pub fn allow_reuse(&self, until: std::time::Instant) {
+        self.inner.allow_reuse(until);
+    }
+
     /// Returns the origin of a name, which is empty if an earlier release stored the name.
     pub fn tag_origin(&self, name: &Reference) -> TagOrigin {
         self.inner

@@ -9,6 +9,7 @@
 //! - Paths stay inside the folder: a leading `/` stands for it, `..` is refused, and links in parent paths are
 //!   resolved within it. Only newly created files are opened.
 
+mod implied;
 mod metadata;
 mod target;
 
@@ -22,18 +23,17 @@ use std::path::Path;
 
 use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag, openat};
-use nix::sys::stat::{
-    FileStat, Mode, SFlag, UtimensatFlags, fchmod, fstat, makedev, mkdirat, mknodat, utimensat,
-};
-use nix::unistd::{Gid, Uid, fchown, linkat, symlinkat};
+use nix::sys::stat::{FileStat, Mode, SFlag, UtimensatFlags, makedev, mkdirat, mknodat, utimensat};
+use nix::unistd::{linkat, symlinkat};
 
 use crate::archive::{Entry, Kind, TarError, TarReader, normalise, printable};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::limits::Budget;
 use crate::recipe::Recorder;
-use crate::root_dir::{RootDir, file_type, open_dir_at, remove_at, split, stat_at};
+use crate::root_dir::{file_type, open_dir_at, remove_at, split, stat_at};
 
+pub(crate) use implied::ImpliedDirs;
 pub(crate) use metadata::OPAQUE_XATTR;
 use metadata::{set_opaque, timespec};
 use target::Target;
@@ -42,21 +42,21 @@ pub(crate) const WHITEOUT: &[u8] = b".wh.";
 const WHITEOUT_META: &[u8] = b".wh..wh.";
 pub(crate) const WHITEOUT_OPAQUE: &[u8] = b".wh..wh..opq";
 
-/// Unpacks the archive into `into`, an empty folder. `lowers` are the layers below, lowest first. `object` names the
-/// layer in errors. Returns the size of all files in bytes. After a failure, the caller must remove the partly filled
-/// folder. The archive's recipe is written to the file `recipe`.
+/// Unpacks the archive into `into`, an empty folder, and writes its recipe to the file `recipe`. `object` names the
+/// layer in errors. Returns the size of all files in bytes, and the folders that still need the attributes of the lower
+/// layers. After a failure, the caller must remove the partly filled folder.
 pub(crate) fn unpack(
     object: &str,
     tar: impl Read,
     into: &Path,
     recipe: &Path,
-    lowers: &[RootDir],
     budget: &Budget,
-) -> Result<u64> {
+) -> Result<(u64, ImpliedDirs)> {
     let mut reader = TarReader::new(Recorder::create(tar, recipe)?, budget.limits);
     let mut unpacker = Unpacker {
         target: Target::open(object, into)?,
-        lowers,
+        budget,
+        implied: ImpliedDirs::default(),
         parent: None,
         dir_times: HashMap::new(),
         bytes: 0,
@@ -77,12 +77,13 @@ pub(crate) fn unpack(
     std::io::copy(&mut rest, &mut std::io::sink())
         .map_err(|error| unpacker.target.tar_error(TarError::Read(error)))?;
     rest.finish()?;
-    Ok(unpacker.bytes)
+    Ok((unpacker.bytes, unpacker.implied))
 }
 
 struct Unpacker<'a> {
     target: Target<'a>,
-    lowers: &'a [RootDir],
+    budget: &'a Budget,
+    implied: ImpliedDirs,
     /// Last parent folder used, because most entries follow others of the same folder. Cleared when an entry replaces
     /// another.
     parent: Option<(Vec<u8>, OwnedFd)>,
@@ -138,13 +139,29 @@ impl Unpacker<'_> {
         {
             return Ok(fd);
         }
-        let lowers = self.lowers;
-        self.target
-            .root
-            .make_dirs(path, &mut |dir, path| {
-                copy_lower_attributes(lowers, dir, path)
-            })
-            .map_err(self.target.failed("create", path))
+        let mut counted = Ok(());
+        let dir = self.target.root.make_dirs(path, &mut |dir, path| {
+            counted = self.budget.take_entry();
+            self.implied.add(dir, path)
+        });
+        counted.map_err(|fault| self.target.fault(fault))?;
+        dir.map_err(self.target.failed("create", path))
+    }
+
+    /// Sets the attributes of an existing folder.
+    fn describe_dir(
+        &mut self,
+        entry: &Entry,
+        path: &[u8],
+        parent: &OwnedFd,
+        name: &[u8],
+    ) -> Result<()> {
+        let dir = open_dir_at(parent, name).map_err(self.target.failed("open", path))?;
+        self.implied
+            .remove(&dir)
+            .map_err(self.target.failed("stat", path))?;
+        self.dir_times.insert(path.to_vec(), entry.mtime);
+        self.target.open_metadata(entry, &dir, path)
     }
 
     fn place(
@@ -159,9 +176,7 @@ impl Unpacker<'_> {
         let mut opaque = false;
         if let Some(old) = stat_at(dir, name).map_err(self.target.failed("stat", path))? {
             if entry.kind == Kind::Directory && file_type(&old) == SFlag::S_IFDIR {
-                let made = open_dir_at(dir, name).map_err(self.target.failed("open", path))?;
-                self.target.open_metadata(entry, &made, path)?;
-                self.dir_times.insert(path.to_vec(), entry.mtime);
+                self.describe_dir(entry, path, dir, name)?;
                 return Ok(placed);
             }
             // This layer hides the lower folder, so the new one must not be merged with it.
@@ -178,9 +193,7 @@ impl Unpacker<'_> {
             Kind::Directory => {
                 mkdirat(dir, os_name, Mode::from_bits_truncate(0o700))
                     .map_err(self.target.failed("create", path))?;
-                let made = open_dir_at(dir, name).map_err(self.target.failed("open", path))?;
-                self.target.open_metadata(entry, &made, path)?;
-                self.dir_times.insert(path.to_vec(), entry.mtime);
+                self.describe_dir(entry, path, dir, name)?;
                 if opaque {
                     set_opaque(dir, name).map_err(self.target.failed("mark opaque", path))?;
                 }
@@ -350,18 +363,6 @@ impl Unpacker<'_> {
 enum Placed {
     Added,
     Replaced,
-}
-
-/// Copies the attributes of the lower layers' folder to a folder that this layer doesn't describe.
-fn copy_lower_attributes(lowers: &[RootDir], dir: &OwnedFd, path: &[u8]) -> nix::Result<()> {
-    // Sets all attributes, because the umask and a parent's setgid affect new folders.
-    let (mut uid, mut gid, mut mode) = (0, 0, 0o755);
-    if let Some(lower) = lowers.iter().rev().find_map(|lower| lower.dir(path).ok()) {
-        let stat = fstat(&lower)?;
-        (uid, gid, mode) = (stat.st_uid, stat.st_gid, stat.st_mode & 0o7777);
-    }
-    fchown(dir, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
-    fchmod(dir, Mode::from_bits_truncate(mode))
 }
 
 pub(crate) fn is_whiteout(stat: &FileStat) -> bool {

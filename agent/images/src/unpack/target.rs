@@ -4,7 +4,7 @@ use std::path::Path;
 
 use nix::errno::Errno;
 
-use crate::archive::{TarError, fault_of, printable};
+use crate::archive::{TarError, printable, read_error};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::root_dir::RootDir;
@@ -35,10 +35,7 @@ impl<'a> Target<'a> {
     pub(super) fn tar_error(&self, error: TarError) -> Error {
         match error {
             TarError::Fault(fault) => self.fault(fault),
-            TarError::Read(error) => match fault_of(&error) {
-                Some(fault) => self.fault(fault),
-                None => Error::io("read", Path::new(self.object))(error),
-            },
+            TarError::Read(error) => read_error(self.object, error),
         }
     }
 

@@ -222,7 +222,7 @@ proptest! {
         let temp = tempfile::tempdir().unwrap();
         let budget = Budget::new(Limits::default());
         let recipe = tempfile::NamedTempFile::new().unwrap();
-        let bytes = unpack("test", &tar[..], temp.path(), recipe.path(), &[], &budget).unwrap();
+        let (bytes, _) = unpack("test", &tar[..], temp.path(), recipe.path(), &budget).unwrap();
         let mut again = Vec::new();
         LayerReader::open(recipe.path(), temp.path()).unwrap().read_to_end(&mut again).unwrap();
         prop_assert!(again == tar, "the recipe gives another archive");
@@ -260,7 +260,7 @@ proptest! {
             builder.append(&header, data).unwrap();
             let tar = builder.into_inner().unwrap();
             let recipe = tempfile::NamedTempFile::new().unwrap();
-            let _ = unpack("test", &tar[..], &into, recipe.path(), &[], &Budget::new(Limits::default()));
+            let _ = unpack("test", &tar[..], &into, recipe.path(), &Budget::new(Limits::default()));
         }
         let mut names: Vec<_> = fs::read_dir(temp.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
         names.sort();

@@ -64,7 +64,6 @@ pub(crate) fn message(report: &Progress) -> Value {
     let bytes = json!({ "current": report.done_bytes, "total": report.total_bytes });
     let (status, detail) = match report.phase {
         Phase::Reading | Phase::Downloading => ("Downloading", bytes),
-        Phase::Unpacking => ("Extracting", bytes),
         Phase::Done => ("Pull complete", json!({})),
         Phase::Compressing => ("Preparing", bytes),
         Phase::Uploading => ("Pushing", bytes),

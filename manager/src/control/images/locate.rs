@@ -69,7 +69,7 @@ async fn search(
         let found = control
             .images
             .surveys
-            .find(&control.local, [name.clone()].into())
+            .find(&control.local, [name.clone()].into(), 0)
             .await;
         if let Some(image) = found.newest(name, Some(architecture)) {
             let mut nodes = found.holders.get(&image.id).cloned().unwrap_or_default();

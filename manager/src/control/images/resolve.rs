@@ -16,6 +16,8 @@ use tokio::time::{Instant, timeout_at};
 const REGISTRY_BOUND: Duration = Duration::from_secs(5);
 /// Time for which a registry's answer or failure is reused, unless the policy is `always`.
 const REUSE: Duration = Duration::from_secs(10);
+/// Time for which the nodes' answers are reused, so that a series of requests doesn't ask all nodes for each.
+const SURVEY_REUSE_MS: u32 = 200;
 /// Maximum number of a deploy's lookups in registries at a time.
 const LOOKUPS_MAX: usize = 16;
 
@@ -40,7 +42,11 @@ pub async fn resolve(control: &Control, mut specs: Vec<&ServiceSpec>) -> Pins {
         names.insert(spec.template.container.image.clone());
         names.extend(pinned(spec).map(|image| image.id.clone()));
     }
-    let on_nodes = control.images.surveys.find(&control.local, names).await;
+    let on_nodes = control
+        .images
+        .surveys
+        .find(&control.local, names, SURVEY_REUSE_MS)
+        .await;
     let mut questions = BTreeMap::new();
     for spec in specs {
         let container = &spec.template.container;

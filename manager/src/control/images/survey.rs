@@ -22,7 +22,7 @@ const SILENT_BOUND: Duration = Duration::from_millis(50);
 /// Surveys in progress.
 #[derive(Default)]
 pub struct Surveys {
-    calls: SharedCall<BTreeSet<String>, Arc<Inventory>>,
+    calls: SharedCall<(BTreeSet<String>, u32), Arc<Inventory>>,
     silent: SilentNodes,
 }
 
@@ -37,13 +37,24 @@ impl SilentNodes {
 }
 
 impl Surveys {
-    /// Returns the images that the nodes have now under these names and ids.
-    pub async fn find(&self, local: &LocalNode, names: BTreeSet<String>) -> Arc<Inventory> {
+    /// Returns the images that the nodes have now under these names and ids. The answer serves equal questions for
+    /// `reuse_ms`; the nodes delay the completion of their changes until then.
+    pub async fn find(
+        &self,
+        local: &LocalNode,
+        names: BTreeSet<String>,
+        reuse_ms: u32,
+    ) -> Arc<Inventory> {
         let request = FindImagesRequest {
             names: names.iter().cloned().collect(),
+            reuse_ms,
         };
         self.calls
-            .answer(names, Duration::ZERO, self.ask_all(local, request))
+            .answer(
+                (names, reuse_ms),
+                Duration::from_millis(reuse_ms.into()),
+                self.ask_all(local, request),
+            )
             .await
     }
 

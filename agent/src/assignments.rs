@@ -160,6 +160,7 @@ mod tests {
         Endpoint {
             network: id(network),
             task: id(task),
+            service: id(9),
             ..Endpoint::default()
         }
     }
@@ -167,6 +168,7 @@ mod tests {
     fn network(n: u8) -> NetworkView {
         NetworkView {
             id: id(n),
+            subnet: "10.0.0.0/24".into(),
             ..NetworkView::default()
         }
     }
@@ -215,6 +217,19 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn an_updated_view_equals_one_that_is_built_anew(messages in proptest::collection::vec(message(), 1..6)) {
+            use crate::overlay_view::{from_assignments, updated};
+            let mut desired = Desired::default();
+            desired.apply(Assignments { networks: (0..4).map(network).collect(), ..Assignments::default() });
+            for message in messages {
+                let message = Assignments { networks: vec![], networks_removed: vec![], ..message };
+                let view = updated(&from_assignments(&desired).0, &message);
+                desired.apply(message);
+                prop_assert_eq!(view, Some(from_assignments(&desired).0));
+            }
+        }
+
         #[test]
         fn applying_a_message_twice_has_no_further_effect(messages in proptest::collection::vec(message(), 1..6)) {
             let mut desired = Desired::default();

@@ -90,6 +90,38 @@ pub fn from_assignments(desired: &Desired) -> (overlay::View, Vec<ViewError>) {
     (view, problems)
 }
 
+/// Returns the view after a message that changes only endpoints and published ports, as most do. Returns `None` for other
+/// messages and invalid ones, which need [`from_assignments`].
+#[must_use]
+pub fn updated(view: &overlay::View, message: &proto::Assignments) -> Option<overlay::View> {
+    let others = message.networks.len()
+        + message.networks_removed.len()
+        + message.services.len()
+        + message.services_removed.len();
+    if message.full || others > 0 || message.keys.is_some() {
+        return None;
+    }
+    let mut view = view.clone();
+    view.revision = message.revision;
+    for key in &message.endpoints_removed {
+        let network = view.networks.get_mut(&network_id(&key.network).ok()?)?;
+        Arc::make_mut(network)
+            .endpoints
+            .remove(&task_id(&key.task).ok()?);
+    }
+    for endpoint in &message.endpoints {
+        let network = view
+            .networks
+            .get_mut(&network_id(&endpoint.network).ok()?)?;
+        add_endpoint(Arc::make_mut(network), endpoint).ok()?;
+    }
+    let mut problems = Vec::new();
+    if let Some(ports) = &message.ingress {
+        view.ingress = Arc::new(ingress(ports, &mut problems));
+    }
+    problems.is_empty().then_some(view)
+}
+
 /// Returns the nodes' public keys by address. Leaves out invalid ones and adds their errors.
 fn keys(keys: &proto::NodeKeys, problems: &mut Vec<ViewError>) -> BTreeMap<Ipv4Addr, [u8; 32]> {
     let mut made = BTreeMap::new();
@@ -169,6 +201,12 @@ fn service_id(bytes: &Bytes) -> Result<overlay::ServiceId, ViewError> {
     )?)
 }
 
+fn network_id(bytes: &Bytes) -> Result<overlay::NetworkId, ViewError> {
+    Ok(overlay::NetworkId::new(
+        convert::network_id(bytes)?.to_string(),
+    )?)
+}
+
 fn task_id(bytes: &Bytes) -> Result<overlay::TaskId, ViewError> {
     Ok(overlay::TaskId::new(convert::task_id(bytes)?.to_string())?)
 }
@@ -176,7 +214,7 @@ fn task_id(bytes: &Bytes) -> Result<overlay::TaskId, ViewError> {
 fn empty_network(
     network: &proto::NetworkView,
 ) -> Result<(overlay::NetworkId, overlay::Network), ViewError> {
-    let id = overlay::NetworkId::new(convert::network_id(&network.id)?.to_string())?;
+    let id = network_id(&network.id)?;
     let subnet = network.subnet.parse().map_err(|_| ViewError::Subnet {
         network: network.name.clone(),
         subnet: network.subnet.clone(),
@@ -219,7 +257,7 @@ fn add_endpoint(
         aliases: Vec::new(),
         ready: endpoint.ready,
     };
-    network.endpoints.insert(id, made);
+    network.endpoints.insert(id, Arc::new(made));
     Ok(())
 }
 

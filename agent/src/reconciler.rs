@@ -23,6 +23,8 @@ pub(crate) struct RemoveAll(pub oneshot::Sender<Vec<String>>);
 pub(crate) struct Reconciler {
     node: Arc<NodeContext>,
     desired: Desired,
+    /// Networks of `desired`.
+    view: overlay::View,
     supervisor: Supervisor,
     /// True if the saved assignments are older than `desired`.
     needs_save: bool,
@@ -43,11 +45,13 @@ impl Reconciler {
         removal: watch::Receiver<Option<String>>,
     ) -> Self {
         let mut supervisor = Supervisor::new(node.clone());
-        apply_networks(&node, &saved);
+        let view = whole_view(&saved);
+        node.overlay.set_view(view.clone());
         supervisor.recover(&saved).await;
         Self {
             node,
             desired: saved,
+            view,
             supervisor,
             needs_save: false,
             connected_manager,
@@ -91,13 +95,15 @@ impl Reconciler {
     async fn apply(&mut self, session: u64, message: Assignments) {
         let is_full = message.full;
         let is_first = is_full && !self.supervisor.has_full_assignments();
+        let updated = overlay_view::updated(&self.view, &message);
         let changes = self.desired.apply(message);
         // Secrets and networks come before the tasks that use them.
         if changes.payloads {
             self.node.payloads.set(self.desired.payloads.clone());
         }
         if changes.networks {
-            apply_networks(&self.node, &self.desired);
+            self.view = updated.unwrap_or_else(|| whole_view(&self.desired));
+            self.node.overlay.set_view(self.view.clone());
             self.needs_save = true;
         }
         if changes.tasks {
@@ -145,10 +151,10 @@ impl Reconciler {
     }
 }
 
-fn apply_networks(node: &NodeContext, desired: &Desired) {
+fn whole_view(desired: &Desired) -> overlay::View {
     let (view, errors) = overlay_view::from_assignments(desired);
     for error in errors {
         tracing::error!(%error, "a part of this node's networks is invalid and was left out");
     }
-    node.overlay.set_view(view);
+    view
 }

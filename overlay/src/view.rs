@@ -1,6 +1,6 @@
 //! The cluster's networks, as the managers describe them to this node.
 //!
-//! Networks are shared by pointer, so that a new view copies only the networks that changed.
+//! Networks and endpoints are shared by pointer, so that a new view copies only those that changed.
 
 use crate::ids::{NetworkId, ServiceId, TaskId};
 use crate::task::Protocol;
@@ -73,7 +73,7 @@ pub struct Network {
     #[serde(default)]
     pub mtu: Option<u32>,
     /// Endpoints by task, until the task is removed.
-    pub endpoints: BTreeMap<TaskId, Endpoint>,
+    pub endpoints: BTreeMap<TaskId, Arc<Endpoint>>,
     /// Services by id.
     pub services: BTreeMap<ServiceId, Service>,
 }

@@ -14,7 +14,7 @@ fn service(names: &[&str], stack: &str, vip: Option<u8>) -> Service {
     }
 }
 
-fn endpoint(last: u8, service: &str, ready: bool) -> (TaskId, Endpoint) {
+fn endpoint(last: u8, service: &str, ready: bool) -> (TaskId, Arc<Endpoint>) {
     let id = TaskId::new(format!("id{last}")).unwrap();
     let endpoint = Endpoint {
         addr: ip(last),
@@ -27,7 +27,7 @@ fn endpoint(last: u8, service: &str, ready: bool) -> (TaskId, Endpoint) {
         aliases: vec![format!("alias{last}")],
         ready,
     };
-    (id, endpoint)
+    (id, endpoint.into())
 }
 
 /// Returns one network with two stacks that have a `redis` each. `shop_web` uses DNS round robin.

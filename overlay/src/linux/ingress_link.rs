@@ -1,7 +1,7 @@
 //! The host's VXLAN link to the other nodes, for connections to published ports, and the routes to each of them.
 
 use super::{
-    link::{delete_link, find, index, is_errno, set_addr, set_fdb, set_neigh},
+    link::{delete_link, find, index, is_errno, set_addr, set_fdb, set_neigh, vxlan_link},
     read::{links, read_neigh},
     rtnl::Rtnl,
 };
@@ -16,7 +16,7 @@ use netlink_packet_route::{
     route::{RouteMessage, RouteScope},
     rule::{RuleAction, RuleAttribute, RuleMessage},
 };
-use rtnetlink::{IpVersion, LinkVxlan, RouteMessageBuilder};
+use rtnetlink::{IpVersion, RouteMessageBuilder};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
@@ -36,11 +36,7 @@ pub async fn create_ingress_link(rtnl: &Rtnl, vxlan: &Vxlan) -> Result<()> {
         if existing.is_some() {
             delete_link(rtnl, INGRESS_IF).await?;
         }
-        let message = LinkVxlan::new(INGRESS_IF, vxlan.vni)
-            .port(vxlan.port)
-            .local(vxlan.local)
-            .learning(false)
-            .mtu(vxlan.mtu)
+        let message = vxlan_link(INGRESS_IF, vxlan)
             .address(mac_of(ingress_addr(vxlan.local)).to_vec())
             .up()
             .build();

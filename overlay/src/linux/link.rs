@@ -94,6 +94,18 @@ pub async fn create_bridge(rtnl: &Rtnl) -> Result<()> {
     set(rtnl, "bringing up a network's bridge", up).await
 }
 
+/// Returns the settings that all VXLAN links have.
+pub(super) fn vxlan_link(name: &str, vxlan: &Vxlan) -> LinkMessageBuilder<LinkVxlan> {
+    LinkVxlan::new(name, vxlan.vni)
+        .port(vxlan.port)
+        // Hosts track a flow for each source port. With the default range, each connection inside would add two to
+        // both hosts. 256 ports are enough to spread packets over queues and paths.
+        .port_range(49_152, 49_408)
+        .local(vxlan.local)
+        .learning(false)
+        .mtu(vxlan.mtu)
+}
+
 /// Creates the VXLAN port of a network, up and in the bridge. The request goes to the host's namespace, so that the
 /// port's UDP socket is on the underlay; the port itself is created in `ns`, which `rtnl` is connected to.
 ///
@@ -102,12 +114,8 @@ pub async fn create_bridge(rtnl: &Rtnl) -> Result<()> {
 pub async fn create_vxlan(host: &Rtnl, rtnl: &Rtnl, ns: &Ns, vxlan: &Vxlan) -> Result<()> {
     let bridge = index(rtnl, BRIDGE).await?;
     // The port has no lower link, so that the host's routing table determines the path to each node.
-    let message = LinkVxlan::new(VXLAN, vxlan.vni)
-        .port(vxlan.port)
-        .local(vxlan.local)
-        .learning(false)
+    let message = vxlan_link(VXLAN, vxlan)
         .proxy(true)
-        .mtu(vxlan.mtu)
         .controller(bridge)
         .setns_by_fd(ns.as_fd().as_raw_fd())
         .up()

@@ -4,13 +4,14 @@ use super::{
     state::{
         HostRules, HostState, LinkState, Mac, NetworkState, NodeState, PeerNs, TaskNetState, Vxlan,
     },
-    vips::{VipChange, vip_change},
+    vips::{VipChange, VipComparisons},
 };
 use crate::TaskId;
 use ipnet::Ipv4Net;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr},
+    sync::Arc,
 };
 
 /// Change of the node's network state.
@@ -80,7 +81,7 @@ pub enum TaskOp {
     /// Set the default route.
     SetGateway(Ipv4Addr),
     /// Change the virtual addresses.
-    Vips(VipChange),
+    Vips(Arc<VipChange>),
 }
 
 /// Returns the changes from `actual` to `desired`. An object is created before others that need it, and new entries
@@ -97,12 +98,16 @@ pub fn diff(desired: &NodeState, actual: &NodeState) -> Vec<Op> {
         let steps = diff_network(network, existing.unwrap_or(&NetworkState::default()));
         ops.extend(steps.into_iter().map(|op| Op::Network(*vni, op)));
     }
+    let missing = TaskNetState::default();
+    let mut vips = VipComparisons::default();
     for (id, task) in &desired.tasks {
         let existing = actual.tasks.get(id);
         if existing.is_none() {
             ops.push(Op::CreateTask(id.clone()));
         }
-        let steps = diff_task(task, existing.unwrap_or(&TaskNetState::default()), actual);
+        let existing = existing.unwrap_or(&missing);
+        let mut steps = diff_links(task, existing, actual);
+        steps.extend(vips.change(task, existing).map(TaskOp::Vips));
         ops.extend(steps.into_iter().map(|op| Op::Task(id.clone(), op)));
     }
     // Published ports lead to tasks, so they follow the tasks.
@@ -190,6 +195,10 @@ pub fn diff_network(desired: &NetworkState, actual: &NetworkState) -> Vec<Networ
     } else {
         (&no_fdb, &no_neigh)
     };
+    // Most changes concern only the readiness of endpoints.
+    if (fdb, neigh) == (&desired.fdb, &desired.neigh) {
+        return ops;
+    }
     for (mac, node) in &desired.fdb {
         if fdb.get(mac) != Some(node) {
             ops.push(NetworkOp::SetFdb(*mac, *node));
@@ -216,6 +225,16 @@ pub fn diff_network(desired: &NetworkState, actual: &NetworkState) -> Vec<Networ
 /// Returns the changes within one task's namespace. `peers` says which of the links' other ends exist.
 #[must_use]
 pub fn diff_task(desired: &TaskNetState, actual: &TaskNetState, peers: &NodeState) -> Vec<TaskOp> {
+    let mut ops = diff_links(desired, actual, peers);
+    ops.extend(
+        VipComparisons::default()
+            .change(desired, actual)
+            .map(TaskOp::Vips),
+    );
+    ops
+}
+
+fn diff_links(desired: &TaskNetState, actual: &TaskNetState, peers: &NodeState) -> Vec<TaskOp> {
     let mut ops = Vec::new();
     let mut gateway = actual.gateway;
     for (name, want) in &desired.links {
@@ -247,11 +266,6 @@ pub fn diff_task(desired: &TaskNetState, actual: &TaskNetState, peers: &NodeStat
         && gateway != desired.gateway
     {
         ops.push(TaskOp::SetGateway(via));
-    }
-    if let Some(want) = &desired.vips
-        && let Some(change) = vip_change(want, actual.vips.as_deref(), desired.ipv6)
-    {
-        ops.push(TaskOp::Vips(change));
     }
     ops
 }

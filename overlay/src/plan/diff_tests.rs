@@ -60,7 +60,7 @@ fn state_of(scenario: &Scenario) -> NodeState {
                         aliases: Vec::new(),
                         ready: *ready,
                     };
-                    (id, endpoint)
+                    (id, endpoint.into())
                 })
                 .collect(),
             services: [(

@@ -10,6 +10,7 @@
 use super::{
     flows::Flow,
     names::{HOST_VETH_PREFIX, mac_of},
+    port_rule::PortRule,
     state::Mac,
 };
 use crate::{Ingress, Protocol, TaskId};
@@ -66,8 +67,8 @@ type ChainKey = (Origin, Protocol, u16);
 struct Chain {
     /// The only address of this node that accepts the port.
     addr: Option<Ipv4Addr>,
-    /// Destinations, one of which is chosen at random. Without one, the host refuses the connection.
-    targets: Vec<SocketAddrV4>,
+    /// Destinations with their numbers of tasks. Without one, the host refuses the connection.
+    targets: BTreeMap<SocketAddrV4, u32>,
 }
 
 /// Contents of the table for published ports.
@@ -91,16 +92,21 @@ impl IngressRules {
     ) -> Self {
         let mut chains = BTreeMap::new();
         for (&(protocol, port), published) in &ingress.ports {
-            let (mut local, mut all) = (Vec::new(), Vec::new());
-            let local_target = |addr: &Ipv4Addr| SocketAddrV4::new(*addr, published.target);
+            let (mut local, mut nodes) = (BTreeMap::new(), BTreeMap::new());
+            let local_target = |addr: &Ipv4Addr| (SocketAddrV4::new(*addr, published.target), 1);
             for (task, node) in &published.tasks {
                 if *node == own {
                     local.extend(locals.get(task).map(local_target));
                 } else {
-                    all.push(SocketAddrV4::new(ingress_addr(*node), port));
+                    *nodes.entry(*node).or_insert(0) += 1;
                 }
             }
-            all.extend(&local);
+            let mut all = local.clone();
+            all.extend(
+                nodes
+                    .into_iter()
+                    .map(|(node, tasks)| (SocketAddrV4::new(ingress_addr(node), port), tasks)),
+            );
             if local.is_empty() {
                 // Another node that sends connections here has older or newer information than this one.
                 let others = published.others.iter().filter_map(|task| locals.get(task));
@@ -196,6 +202,18 @@ impl IngressRules {
         text
     }
 
+    /// Returns the chains that differ from `old` with their rules, or `None` if the ports or nodes differ too.
+    #[must_use]
+    pub fn changed_chains(&self, old: &Self) -> Option<Vec<(String, Vec<PortRule>)>> {
+        (self.nodes == old.nodes && self.chains.keys().eq(old.chains.keys())).then(|| {
+            let pairs = self.chains.iter().zip(old.chains.values());
+            let changed = pairs.filter(|((_, new), old)| new != old);
+            changed
+                .map(|((key, chain), _)| (name(key), chain.rules(key.1)))
+                .collect()
+        })
+    }
+
     /// Returns true if the UDP ports lead elsewhere than those of `old`.
     #[must_use]
     pub fn moves_udp(&self, old: Option<&Self>) -> bool {
@@ -214,34 +232,27 @@ impl IngressRules {
         own.contains(&flow.to.ip())
             && self.chains.get(&key).is_some_and(|chain| {
                 chain.addr.is_none_or(|addr| flow.to.ip() == addr)
-                    && !chain.targets.iter().any(|to| flow.reaches == (*to).into())
+                    && !chain.targets.keys().any(|to| flow.reaches == (*to).into())
             })
     }
 }
 
 impl Chain {
-    /// Returns the rules that choose one of the targets at random. A packet that meets the rules while they are replaced
-    /// may find the map empty; the last rule covers it.
-    fn rules(&self, protocol: Protocol) -> Vec<String> {
-        let mut rules = Vec::new();
-        if let Some(addr) = self.addr {
-            rules.push(format!("ip daddr != {addr} return"));
-        }
-        if self.targets.len() > 1 {
-            let targets = self.targets.iter().enumerate();
-            let map: Vec<String> = targets
-                .map(|(n, to)| format!("{n} : {} . {}", to.ip(), to.port()))
-                .collect();
-            rules.push(format!(
-                "meta l4proto {protocol} dnat ip to numgen random mod {} map {{ {} }}",
-                map.len(),
-                map.join(", ")
-            ));
-        }
-        if let Some(first) = self.targets.first() {
-            rules.push(format!("meta l4proto {protocol} dnat ip to {first}"));
-        }
-        rules
+    /// Returns rules that give each task the same chance.
+    fn rules(&self, protocol: Protocol) -> Vec<PortRule> {
+        let mut total = self.targets.values().sum();
+        let rule = |(&to, &weight)| {
+            let rule = PortRule {
+                addr: self.addr,
+                protocol,
+                to,
+                weight,
+                total,
+            };
+            total -= weight;
+            rule
+        };
+        self.targets.iter().map(rule).collect()
     }
 }
 
@@ -382,7 +393,11 @@ mod tests {
         let port = IngressPort {
             target: 80,
             addr: None,
-            tasks: BTreeMap::from([(task("a"), node(1)), (task("b"), node(2))]),
+            tasks: BTreeMap::from([
+                (task("a"), node(1)),
+                (task("b"), node(2)),
+                (task("d"), node(2)),
+            ]),
             others: BTreeSet::from([task("c")]),
         };
         let ingress = Ingress {
@@ -394,7 +409,8 @@ mod tests {
         let open = rules(locals.clone(), BTreeSet::new());
         let text = open.replace();
         for line in [
-            "numgen random mod 2 map { 0 : 250.0.0.2 . 8080, 1 : 172.30.0.5 . 80 }",
+            "numgen random mod 3 < 1 meta l4proto tcp dnat ip to 172.30.0.5:80",
+            "\tmeta l4proto tcp dnat ip to 250.0.0.2:8080",
             "tcp . 8080 : goto clients-tcp-8080,",
             "tcp . 8080 : goto nodes-tcp-8080,",
             "02:42:fa:00:00:02 : 0xfa000002,",

@@ -13,6 +13,8 @@ mod ingress;
 mod ipv6;
 mod local_rules;
 mod names;
+mod port_rule;
+mod slots;
 mod state;
 mod successor;
 mod validate;
@@ -35,6 +37,8 @@ pub use local_rules::{LOCAL_PREFIX, LOCAL_TABLE, LocalRules, local_bridge, local
 pub use names::{
     BRIDGE, GATEWAY_BRIDGE, GATEWAY_IF, HOST_VETH_PREFIX, VXLAN, host_veth, mac_of, network_port,
 };
+pub use port_rule::PortRule;
+pub use slots::EndpointChange;
 pub use state::{
     HostRules, HostState, LinkState, Mac, NetworkState, NodeState, PeerNs, PublishedPorts,
     TaskNetState, Vxlan,

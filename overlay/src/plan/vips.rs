@@ -1,11 +1,14 @@
 //! Virtual addresses (VIPs) and the endpoints behind them.
 
-use super::{desired::NodeParams, flows::Flow, ipv6::ipv6_of};
+use super::{
+    desired::NodeParams, flows::Flow, ipv6::ipv6_of, slots::EndpointChange, state::TaskNetState,
+};
 use crate::{Network, ServiceId, TaskNet, View};
 use ipnet::Ipv6Net;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr},
+    sync::Arc,
 };
 
 /// Addresses of the ready endpoints behind each VIP, sorted. A VIP without endpoints refuses connections.
@@ -18,6 +21,8 @@ pub struct VipChange {
     pub reset: bool,
     /// New and changed VIPs.
     pub set: VipTable,
+    /// Difference of each VIP in `set`.
+    pub endpoints: BTreeMap<IpAddr, EndpointChange>,
     /// VIPs to delete.
     pub del: BTreeSet<IpAddr>,
     /// True if the namespace has virtual addresses of IPv6 too.
@@ -79,33 +84,51 @@ pub(super) fn add_network(table: &mut VipTable, network: &Network, subnet6: Opti
 /// whole table.
 #[must_use]
 pub fn vip_change(desired: &VipTable, actual: Option<&VipTable>, ipv6: bool) -> Option<VipChange> {
-    let Some(actual) = actual else {
-        return Some(VipChange {
-            reset: true,
-            set: desired.clone(),
-            del: BTreeSet::new(),
-            ipv6,
-            withdraws: true,
-        });
-    };
-    let keeps = |vip, before: &Vec<IpAddr>| {
-        let now: Option<&Vec<IpAddr>> = desired.get(vip);
-        now.is_some_and(|now| before.iter().all(|addr| now.binary_search(addr).is_ok()))
-    };
-    let change = VipChange {
-        reset: false,
+    let mut change = VipChange {
+        reset: actual.is_none(),
         ipv6,
-        withdraws: !actual.iter().all(|(vip, before)| keeps(vip, before)),
-        set: desired
-            .iter()
-            .filter(|(vip, backends)| actual.get(vip) != Some(backends))
-            .map(|(vip, backends)| (*vip, backends.clone()))
-            .collect(),
-        del: actual
-            .keys()
-            .filter(|vip| !desired.contains_key(vip))
-            .copied()
-            .collect(),
+        ..VipChange::default()
     };
+    for (vip, backends) in desired {
+        let before = actual.and_then(|actual| actual.get(vip));
+        if before != Some(backends) {
+            let endpoints = EndpointChange::between(before.map_or(&[], Vec::as_slice), backends);
+            change.withdraws |= !endpoints.removed.is_empty();
+            change.endpoints.insert(*vip, endpoints);
+            change.set.insert(*vip, backends.clone());
+        }
+    }
+    let known = actual.into_iter().flat_map(VipTable::keys);
+    change
+        .del
+        .extend(known.filter(|vip| !desired.contains_key(vip)));
+    change.withdraws |= change.reset || !change.del.is_empty();
     (!change.is_empty()).then_some(change)
+}
+
+/// Results of [`vip_change`]. The tasks of a network share their tables, so one comparison serves them all.
+#[derive(Default)]
+pub(super) struct VipComparisons<'a>(
+    Vec<(&'a TaskNetState, &'a TaskNetState, Option<Arc<VipChange>>)>,
+);
+
+impl<'a> VipComparisons<'a> {
+    pub fn change(
+        &mut self,
+        desired: &'a TaskNetState,
+        actual: &'a TaskNetState,
+    ) -> Option<Arc<VipChange>> {
+        let key = |task: &TaskNetState| (task.vips.as_ref().map(Arc::as_ptr), task.ipv6);
+        let known = self
+            .0
+            .iter()
+            .find(|(d, a, _)| (key(d), key(a)) == (key(desired), key(actual)));
+        if let Some((_, _, change)) = known {
+            return change.clone();
+        }
+        let change =
+            vip_change(desired.vips.as_ref()?, actual.vips.as_deref(), desired.ipv6).map(Arc::new);
+        self.0.push((desired, actual, change.clone()));
+        change
+    }
 }

@@ -20,7 +20,7 @@ use crate::{
 use std::{collections::BTreeMap, sync::Arc};
 
 /// Changes of tasks' virtual addresses, with the sockets to make them by.
-type VipChanges = Vec<(TaskId, NftSocket, VipChange)>;
+type VipChanges = Vec<(TaskId, NftSocket, Arc<VipChange>)>;
 
 impl State {
     /// Changes the node from its actual to the desired state. Returns the changes that failed.
@@ -45,7 +45,7 @@ impl State {
                 Err(e) => errors.push(e),
             }
         }
-        errors.extend(self.change_vips(vips).await);
+        errors.extend(self.change_vips(vips, desired).await);
         errors
     }
 
@@ -185,14 +185,14 @@ impl State {
     }
 
     /// Changes tasks' virtual addresses: one transaction per namespace, all on one blocking thread.
-    async fn change_vips(&mut self, changes: VipChanges) -> Vec<Error> {
+    async fn change_vips(&mut self, changes: VipChanges, desired: &NodeState) -> Vec<Error> {
         if changes.is_empty() {
             return Vec::new();
         }
         let done = blocking(move || {
             let each = changes.into_iter().map(|(id, mut nft, change)| {
                 let done = nft.change_vips(&change);
-                (id, nft, change, done)
+                (id, nft, done)
             });
             Ok(each.collect::<Vec<_>>())
         })
@@ -202,11 +202,15 @@ impl State {
             Err(e) => return vec![e],
         };
         let mut errors = Vec::new();
-        for (id, nft, change, done) in done {
+        for (id, nft, done) in done {
             match done {
                 Ok(()) => {
-                    let op = Op::Task(id.clone(), TaskOp::Vips(change));
-                    plan::apply(&op, &mut self.actual);
+                    // Shares the table, so that the next comparison serves all these tasks again.
+                    if let Some((have, want)) =
+                        self.actual.tasks.get_mut(&id).zip(desired.tasks.get(&id))
+                    {
+                        (have.vips, have.ipv6) = (want.vips.clone(), want.ipv6);
+                    }
                 }
                 Err(e) => {
                     errors.push(Error::io(format!("setting virtual addresses of task {id}"))(e));

@@ -33,6 +33,10 @@ impl NetworkNs {
             for conf in ["all", "default"] {
                 set_sysctl(&format!("ipv6/conf/{conf}/disable_ipv6"), "1");
             }
+            // The namespace has no rules, so bridged packets need not pass netfilter.
+            for family in ["ip", "ip6", "arp"] {
+                set_sysctl(&format!("bridge/bridge-nf-call-{family}tables"), "0");
+            }
             Rtnl::open_here(&rt)
         })?;
         Ok(Self { ns, rtnl })

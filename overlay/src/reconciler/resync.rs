@@ -9,7 +9,7 @@ use crate::{
     linux::{
         Rtnl, host_routes, mounted_ids, open_firewalls, read_host_links, read_network, read_task,
     },
-    plan::{HostState, TaskNetState, private_routes},
+    plan::{HostState, TaskNetState, desired, private_routes},
 };
 use std::collections::BTreeMap;
 use tokio::time::Instant;
@@ -98,13 +98,14 @@ impl State {
     }
 
     async fn read_tasks(&mut self) {
+        let mut all = desired(&self.context.params, &self.view, self.locals()).tasks;
         let attached: BTreeMap<TaskId, _> = self
             .tasks
             .iter()
             .filter(|(_, entry)| matches!(entry.phase, Phase::Attached))
             .filter_map(|(id, entry)| {
                 let unchanged = entry.nft.as_ref().is_some_and(|nft| nft.is_unchanged());
-                let desired = self.desired_task(&entry.local);
+                let desired = all.remove(id)?;
                 Some((id.clone(), (entry.ns.clone()?, unchanged, desired)))
             })
             .collect();

@@ -84,7 +84,8 @@ impl Cluster {
                 names: names.clone(),
                 aliases: Vec::new(),
                 ready: true,
-            },
+            }
+            .into(),
         );
         TaskNet {
             id,
@@ -114,13 +115,13 @@ impl Cluster {
                 aliases: Vec::new(),
                 ready: true,
             };
-            network.endpoints.insert(task.id.clone(), endpoint);
+            network.endpoints.insert(task.id.clone(), endpoint.into());
         }
     }
 
     pub fn set_ready(&mut self, task: &TaskNet, ready: bool) {
         if let Some(endpoint) = self.network().endpoints.get_mut(&task.id) {
-            endpoint.ready = ready;
+            Arc::make_mut(endpoint).ready = ready;
         }
     }
 

@@ -149,6 +149,15 @@ pub fn table(figures: &[Figure]) -> String {
     out
 }
 
+/// Returns the 99th percentile.
+#[must_use]
+pub fn p99(values: &[f64]) -> f64 {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let rank = (sorted.len() * 99).div_ceil(100).max(1);
+    sorted.get(rank - 1).copied().unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

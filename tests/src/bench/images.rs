@@ -9,11 +9,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use overlay::linux::Ns;
 
 use super::docker::{Docker, repeat_ms, seconds};
-use super::{IMAGE, System, figure::Figure};
-use crate::{Lab, Node, paths};
+use super::{IMAGE, System, figure::Figure, net::open_on};
+use crate::{Lab, paths};
 
 const REPEATS: usize = 3;
 /// Test image to unpack and copy.
@@ -173,10 +172,10 @@ fn copy(system: &dyn System, docker: &Docker, report: Report<'_>) -> Result<()> 
 
 /// Sends a file from node1 to node2 over one connection, and syncs the copy.
 fn tcp_copy(lab: &Lab, from: &Path, to: &Path) -> Result<()> {
-    let listener = in_network_of(lab.node(2), || {
+    let listener = open_on(lab.node(2), || {
         TcpListener::bind((lab.node(2).address(), 0))
     })?;
-    let mut sender = in_network_of(lab.node(1), || TcpStream::connect(listener.local_addr()?))?;
+    let mut sender = open_on(lab.node(1), || TcpStream::connect(listener.local_addr()?))?;
     let mut source = File::open(from)?;
     let sending = thread::spawn(move || io::copy(&mut source, &mut sender));
     let mut copy = io::BufWriter::with_capacity(256 << 10, File::create(to)?);
@@ -185,17 +184,4 @@ fn tcp_copy(lab: &Lab, from: &Path, to: &Path) -> Result<()> {
         .join()
         .map_err(|_| anyhow!("the sender panicked"))??;
     Ok(copy.into_inner()?.sync_all()?)
-}
-
-fn in_network_of<T: Send>(
-    node: Node<'_>,
-    open: impl FnOnce() -> io::Result<T> + Send,
-) -> Result<T> {
-    let namespace = Ns::open(Path::new(&format!("/proc/{}/ns/net", node.holder_pid()?)))?;
-    let inside = || {
-        namespace.enter()?;
-        Ok(open()?)
-    };
-    thread::scope(|scope| scope.spawn(inside).join())
-        .map_err(|_| anyhow!("opening a socket panicked"))?
 }

@@ -26,7 +26,7 @@ use super::{
     ours::Ours,
     tunnel::ManualTunnel,
 };
-use crate::{Lab, paths, procfs::ProcessId, run};
+use crate::{Lab, run};
 
 /// Measurements of this project only, in this order.
 pub const ROWS: [&str; 3] = ["published", "encrypted", "port-change"];
@@ -41,15 +41,8 @@ const MANUAL_PORT: u16 = 5203;
 const PERIOD: Duration = Duration::from_secs(3);
 /// Number of parallel clients.
 const CLIENTS: usize = 8;
-/// Nodes, tasks and changes of the row `port-change`.
-const MANY_NODES: usize = 50;
-const MANY_TASKS: usize = 1_000;
-const CHANGES: usize = 10;
-/// Time in which all nodes together have handled a change, on two cores.
-const CHANGE_PERIOD: Duration = Duration::from_secs(4);
-const SETTLING: Duration = Duration::from_secs(10);
 
-fn deploy(lab: &Lab, stack: &str, file: &str) -> Result<()> {
+pub(super) fn deploy(lab: &Lab, stack: &str, file: &str) -> Result<()> {
     let words = ["clusterctl", "deploy", "-c", "-", stack];
     let mut command = lab.node(1).command(words)?;
     let done = run::with_timeout(&mut command, file.as_bytes(), LIMIT)?;
@@ -84,9 +77,15 @@ pub fn published(bin_dir: &Path) -> Result<Vec<Figure>> {
     // client's address, and over the VXLAN.
     let entry_node = lab.node(1);
     entry_node.run_ok(["sh", "-c", &manual_mesh()])?;
-    let mut rates: [Vec<f64>; 2] = Default::default();
+    let mut rates: [Vec<f64>; 3] = Default::default();
     for _ in 0..REPEATS {
         rates[0].push(connections(client, task.pid, entry, PORT)?);
+        rates[2].push(connections(
+            client,
+            entry_node.holder_pid()?,
+            entry,
+            MANUAL_PORT + 1,
+        )?);
         rates[1].push(connections(
             client,
             manual.server_pid(),
@@ -99,7 +98,7 @@ pub fn published(bin_dir: &Path) -> Result<Vec<Figure>> {
         of.iter().zip(to).map(|(of, to)| of / to * 100.0).collect()
     };
     let [through, entering, own, vxlan] = &streams;
-    let [mesh, by_hand] = &rates;
+    let [mesh, by_hand, direct] = &rates;
     let figures = [
         ("published-other-node", "Gbit/s", through.clone()),
         ("published-own-node", "Gbit/s", own.clone()),
@@ -115,6 +114,7 @@ pub fn published(bin_dir: &Path) -> Result<Vec<Figure>> {
             percent(entering, vxlan),
         ),
         ("published-own-node-of-vxlan", "%", percent(own, vxlan)),
+        ("published-connections-direct", "/s", direct.clone()),
         ("published-connections", "/s", mesh.clone()),
         ("published-connections-by-hand", "/s", by_hand.clone()),
         (
@@ -267,61 +267,4 @@ pub fn encrypted(bin_dir: &Path) -> Result<Vec<Figure>> {
         .into_iter()
         .collect::<Option<_>>()
         .context("no figure")
-}
-
-/// Measures the processor time that the removal of one task costs each node of a large cluster, until no node knows the task
-/// any more. On machines of their own, nodes do this at the same time.
-///
-/// # Errors
-/// If the cluster doesn't start or a change fails.
-pub fn changes(bin_dir: &Path) -> Result<Vec<Figure>> {
-    let lab = Lab::builder()
-        .nodes(MANY_NODES)
-        .bin_dir(bin_dir.to_owned())
-        .up()?;
-    let image = paths::image("busybox")?.display().to_string();
-    for node in lab.nodes() {
-        node.run_ok(["clusterctl", "image", "load", "-i", &image])?;
-    }
-    let file = format!(
-        "services: {{t: {{image: '{IMAGE}', command: sleep 1000000, ports: ['8080:80'], deploy: {{replicas: {MANY_TASKS}}}}}}}"
-    );
-    deploy(&lab, "many", &file)?;
-    let workers = lab.nodes().skip(1).map(|node| node.clusterd());
-    let workers: Option<Vec<ProcessId>> = workers.collect::<Result<_>>()?;
-    let workers = workers.context("a clusterd has ended")?;
-    let used = || -> Result<f64> {
-        let each = workers.iter().map(|process| cpu_with_children(process.pid));
-        Ok(each.sum::<Result<f64>>()? / workers.len() as f64)
-    };
-    // The start of the tasks has effects for some seconds.
-    thread::sleep(SETTLING);
-    let (start, before) = (Instant::now(), used()?);
-    thread::sleep(SETTLING);
-    let idle = (used()? - before) / start.elapsed().as_secs_f64();
-    let mut costs = Vec::new();
-    for change in 1..=CHANGES {
-        let (start, before) = (Instant::now(), used()?);
-        let replicas = format!("many_t={}", MANY_TASKS - change);
-        lab.node(1)
-            .run_ok(["clusterctl", "service", "scale", "--detach", &replicas])?;
-        thread::sleep(CHANGE_PERIOD);
-        let cost = used()? - before - idle * start.elapsed().as_secs_f64();
-        costs.push(cost * 1_000.0);
-    }
-    let figure = Figure::of("port-change", "ours", "ms", &costs);
-    Ok(vec![figure.context("no figure")?])
-}
-
-/// Returns the processor time of a process and of its children that have ended, in seconds.
-fn cpu_with_children(pid: i32) -> Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    let (_, fields) = stat.rsplit_once(')').context("an unreadable stat")?;
-    // utime, stime, cutime and cstime, in hundredths of a second.
-    let ticks = fields
-        .split_whitespace()
-        .skip(11)
-        .take(4)
-        .map(str::parse::<f64>);
-    Ok(ticks.sum::<Result<f64, _>>()? / 100.0)
 }

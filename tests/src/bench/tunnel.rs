@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::Ipv4Addr,
+    net::{IpAddr, Ipv4Addr},
     path::Path,
     process::{Child, Command, Stdio},
     sync::mpsc,
@@ -11,7 +11,12 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use overlay::linux::{KeyPair, Ns, Rtnl, Tunnel, TunnelSettings, find_backend};
+use gotatun::{
+    device::{DeviceBuilder, Peer},
+    tun::tun_async_device::TunDevice,
+    udp::socket::UdpSocketFactory,
+};
+use overlay::linux::{Backend, KeyPair, Ns, Rtnl, Tunnel, TunnelSettings, find_backend};
 use tempfile::TempDir;
 
 use super::net;
@@ -40,8 +45,8 @@ impl ManualTunnel {
     /// # Errors
     /// If the machine has neither WireGuard nor TUN devices.
     pub fn create(lab: &Lab) -> Result<Self> {
-        let keys = [KeyPair::random(), KeyPair::random()];
         let addresses = [1, 2].map(|number| lab.node(number).address());
+        let keys = addresses.map(private_key).map(KeyPair::from_private);
         let mut ends = Vec::new();
         for (own, other) in [(0, 1), (1, 0)] {
             let settings = TunnelSettings {
@@ -90,10 +95,16 @@ impl End {
             runtime.block_on(async {
                 let rtnl = Rtnl::open(&host)?;
                 let backend = find_backend(&rtnl).await?;
+                let serve = async {
+                    let _ = ready.send(());
+                    let _ = tokio::task::spawn_blocking(move || stopped.recv()).await;
+                };
+                if backend == Backend::UserSpace {
+                    return plain_gotatun(&at, own, &settings, serve).await;
+                }
                 let mut tunnel = Tunnel::open(&rtnl, &at, backend, own, PORT, MTU).await?;
                 tunnel.set(&settings).await?;
-                let _ = ready.send(());
-                let _ = tokio::task::spawn_blocking(move || stopped.recv()).await;
+                serve.await;
                 tunnel.remove(&at).await?;
                 Ok(())
             })
@@ -123,6 +134,51 @@ impl End {
             _dir: dir,
         })
     }
+}
+
+/// Returns the key of a node's end. The tunnel carries nothing secret.
+fn private_key(node: Ipv4Addr) -> [u8; 32] {
+    [node.octets()[3]; 32]
+}
+
+/// Runs gotatun with its own socket in a new namespace at `path`, until `serve` ends. The buffers equal clusterd's.
+async fn plain_gotatun(
+    path: &Path,
+    own: Ipv4Addr,
+    settings: &TunnelSettings,
+    serve: impl Future<Output = ()>,
+) -> Result<()> {
+    let runtime = tokio::runtime::Handle::current();
+    let script = format!(
+        "ip link set wg0 mtu {MTU} up && ip addr add {own} dev wg0 && ip route add default dev wg0"
+    );
+    let (_ns, (tun, configured)) = Ns::create(path, || {
+        let _runtime = runtime.enter();
+        Ok((
+            TunDevice::from_name("wg0"),
+            Command::new("sh").args(["-c", &script]).status(),
+        ))
+    })?;
+    anyhow::ensure!(configured?.success(), "{script} failed");
+    let peers = settings.peers.iter().map(|(addr, key)| {
+        Peer::new((*key).into())
+            .with_endpoint((*addr, PORT).into())
+            .with_allowed_ip(IpAddr::from(*addr).into())
+    });
+    let device = DeviceBuilder::new()
+        .with_udp(UdpSocketFactory {
+            recv_buffer_size: Some(4 << 20),
+            send_buffer_size: Some(4 << 20),
+        })
+        .with_listen_port(PORT)
+        .with_ip(tun?)
+        .with_private_key(private_key(own).into())
+        .with_peers(peers)
+        .build()
+        .await?;
+    serve.await;
+    device.stop().await;
+    Ok(Ns::unmount(path)?)
 }
 
 impl Drop for End {

@@ -11,7 +11,7 @@ use prost::Message;
 
 use super::{
     COMMAND, IMAGE,
-    figure::Figure,
+    figure::{Figure, p99},
     load::{self, Call},
 };
 
@@ -37,10 +37,7 @@ impl Writes {
     /// Returns the 99th percentile of the latencies, in milliseconds.
     #[must_use]
     pub fn p99_ms(&self) -> f64 {
-        let mut sorted = self.latencies_ms.clone();
-        sorted.sort_by(f64::total_cmp);
-        let rank = (sorted.len() * 99).div_ceil(100).max(1);
-        sorted.get(rank - 1).copied().unwrap_or_default()
+        p99(&self.latencies_ms)
     }
 
     /// Returns the rate and the 99th percentile as figures.

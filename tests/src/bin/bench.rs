@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 use cluster_tests::{
     bench::{
-        System,
+        System, changes,
         figure::{Figure, ratios, table},
         measure,
         ours::Ours,
@@ -107,7 +107,7 @@ fn run(cli: &Cli) -> Result<()> {
                 "health-100" => services::health(&bin_dir),
                 "published" => ports::published(&bin_dir),
                 "encrypted" => ports::encrypted(&bin_dir),
-                "port-change" => ports::changes(&bin_dir),
+                "port-change" => changes::measure(&bin_dir),
                 _ => services::requests(&bin_dir),
             };
             match measured {

@@ -20,6 +20,7 @@ pub(super) enum Kind {
     NewRule = 6,
     DelRule = 8,
     NewSet = 9,
+    DelSet = 11,
     NewSetElem = 12,
     DelSetElem = 14,
     GetGen = 16,
@@ -40,6 +41,8 @@ pub(super) const ACK: u16 = 4;
 pub(super) const DUMP: u16 = 0x300;
 /// Flag that appends a rule to its chain.
 pub(super) const APPEND: u16 = 0x800;
+/// `NFT_REG_1`.
+pub(super) const REG: u32 = 1;
 
 /// Builder of a transaction, which the kernel applies as a whole or not at all.
 #[derive(Debug, Default)]

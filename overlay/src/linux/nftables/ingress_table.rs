@@ -1,11 +1,11 @@
 //! The host's table for published ports that every node accepts. A change writes only what differs, in one transaction;
 //! open connections continue.
 
-use super::{conntrack::forget_host_flows, program};
+use super::{conntrack::forget_host_flows, port_rules, program, socket::NftSocket};
 use crate::{
-    Result,
+    Error, Result,
     linux::netns::Ns,
-    plan::{INGRESS_TABLE, IngressRules, rule_counts},
+    plan::{INGRESS_TABLE, IngressRules, PortRule, rule_counts},
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub struct IngressTable {
     host: Ns,
+    /// Stays open, because closing it waits until the kernel has freed the old rules.
+    socket: Option<NftSocket>,
     /// `None` if the table has to be written as a whole.
     rules: Option<IngressRules>,
 }
@@ -22,7 +24,11 @@ impl IngressTable {
     /// Returns a handle for the host's namespace. Changes nothing yet.
     #[must_use]
     pub fn new(host: Ns) -> Self {
-        Self { host, rules: None }
+        Self {
+            host,
+            socket: None,
+            rules: None,
+        }
     }
 
     /// Changes the table to these rules, and moves UDP flows that now lead elsewhere.
@@ -31,17 +37,31 @@ impl IngressTable {
     /// If nft refuses the rules. Nothing is changed then.
     pub fn set(&mut self, rules: IngressRules) -> Result<()> {
         let before = self.rules.take();
-        let change = match &before {
-            Some(before) => rules.change_from(before),
-            None => rules.replace(),
-        };
-        if !change.is_empty() {
-            program::apply(&self.host, &change)?;
+        match before.as_ref().map(|old| (old, rules.changed_chains(old))) {
+            Some((_, Some(chains))) => self.replace_chains(&chains)?,
+            Some((old, None)) => program::apply(&self.host, &rules.change_from(old))?,
+            None => program::apply(&self.host, &rules.replace())?,
         }
         if rules.moves_udp(before.as_ref()) {
             forget_host_flows(&self.host, |flow, own| rules.is_stale(flow, own))?;
         }
         self.rules = Some(rules);
+        Ok(())
+    }
+
+    fn replace_chains(&mut self, chains: &[(String, Vec<PortRule>)]) -> Result<()> {
+        if chains.is_empty() {
+            return Ok(());
+        }
+        let failed = || Error::io("changing the rules of published ports");
+        let socket = match self.socket.take() {
+            Some(socket) => socket,
+            None => self.host.run(|| NftSocket::open().map_err(failed()))?,
+        };
+        socket
+            .commit(&port_rules::transaction(chains))
+            .map_err(failed())?;
+        self.socket = Some(socket);
         Ok(())
     }
 
@@ -85,4 +105,49 @@ fn counts_of(listing: &[Value]) -> BTreeMap<String, usize> {
         }
     }
     counts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Ingress, IngressPort, Protocol, TaskId};
+    use std::{collections::BTreeSet, net::Ipv4Addr};
+
+    #[test]
+    fn netlink_and_the_nft_program_write_the_same_rules() {
+        let node = |n| Ipv4Addr::new(10, 0, 0, n);
+        let rules = |tasks: u8| {
+            let port = |addr| IngressPort {
+                target: 80,
+                addr,
+                tasks: (0..tasks)
+                    .map(|n| (TaskId::new(n.to_string()).unwrap(), node(2 + n % 3)))
+                    .collect(),
+                others: BTreeSet::new(),
+            };
+            let ingress = Ingress {
+                nodes: (1..5).map(node).collect(),
+                ports: Protocol::ALL
+                    .into_iter()
+                    .flat_map(|p| [((p, 80), port(None)), ((p, 81), port(Some(node(1))))])
+                    .collect(),
+            };
+            IngressRules::new(node(1), &ingress, &BTreeMap::new(), &BTreeSet::new())
+        };
+        let listing_after = |steps: &[u8]| {
+            let mut table = IngressTable::new(Ns::anonymous().unwrap());
+            for tasks in steps {
+                table.set(rules(*tasks)).unwrap();
+            }
+            assert_eq!(table.socket.is_some(), steps.len() > 1);
+            let listing = program::list_table(&table.host, INGRESS_TABLE)
+                .unwrap()
+                .unwrap();
+            listing
+                .iter()
+                .map(|object| object["rule"]["expr"].clone())
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(listing_after(&[2, 0, 7]), listing_after(&[7]));
+    }
 }

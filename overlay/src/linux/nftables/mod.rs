@@ -2,16 +2,19 @@
 //!
 //! - [`HostTable`]: published ports and the way out, in the host's namespace. It changes rarely, so the `nft` program
 //!   applies it.
-//! - [`IngressTable`]: published ports that every node accepts, in the host's namespace.
+//! - [`IngressTable`]: published ports that every node accepts, in the host's namespace. The `nft` program adds
+//!   ports and nodes; changes of tasks go over netlink.
 //! - [`NftSocket`]: virtual addresses, in each task's namespace. They change whenever a task of the same networks
 //!   starts or ends. A process per change would cost more than all the rest, so a netlink socket opened in the
 //!   namespace stays open and carries the messages. It also removes flows that lead to a task which has ended.
 
 mod batch;
 mod conntrack;
+mod expressions;
 mod host_table;
 mod ingress_table;
 mod local_table;
+mod port_rules;
 mod program;
 mod socket;
 mod vips;

@@ -1,7 +1,7 @@
 //! Netlink connection to the nftables of one namespace.
 
 use super::batch::{Batch, Reply, replies};
-use super::vips::{counter_of, counter_request, transaction};
+use super::vips::{Slots, counter_of, counter_request, transaction};
 use crate::plan::{Flow, VipChange};
 use nix::sys::socket::{
     AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, recv, sendto,
@@ -25,6 +25,7 @@ pub struct NftSocket {
     has_udp: bool,
     /// Number of UDP flows that the rules had counted at the last look.
     counted: u64,
+    slots: Slots,
 }
 
 impl NftSocket {
@@ -53,10 +54,11 @@ impl NftSocket {
             generation: None,
             has_udp: false,
             counted: 0,
+            slots: Slots::new(),
         })
     }
 
-    /// Changes the virtual addresses in one transaction.
+    /// Changes the virtual addresses in one transaction. The first change on a socket must be a reset.
     ///
     /// # Errors
     /// The kernel's refusal. Nothing is changed then.
@@ -64,13 +66,47 @@ impl NftSocket {
         if change.is_empty() {
             return Ok(());
         }
+        let families = match change.ipv6 {
+            true => &[libc::AF_INET, libc::AF_INET6][..],
+            false => &[libc::AF_INET],
+        };
         if change.reset {
             // The counter goes with the table.
-            self.count_udp();
+            self.count_udp(families);
             self.counted = 0;
         }
         self.generation = None;
-        self.send(&transaction(change))?;
+        let (bytes, slots) = transaction(change, &self.slots);
+        self.commit(&bytes)?;
+        if change.reset {
+            self.slots.clear();
+        }
+        for vip in &change.del {
+            self.slots.remove(vip);
+        }
+        self.slots.extend(slots);
+        self.generation = self.read_generation().ok();
+        if change.withdraws && self.count_udp(families) {
+            let remaining = Cell::new(false);
+            let is_stale = |flow: Flow| {
+                let is_stale = change.is_stale(flow);
+                let is_counted = !flow.to.ip().is_loopback();
+                remaining.set(remaining.get() || is_counted && !is_stale);
+                is_stale
+            };
+            match self.forget_flows(families, is_stale) {
+                Ok(()) => self.has_udp = remaining.get(),
+                Err(error) => {
+                    tracing::warn!(%error, "UDP flows to a task that has ended may continue");
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a transaction and returns its result.
+    pub(super) fn commit(&self, transaction: &[u8]) -> io::Result<()> {
+        self.send(transaction)?;
         // The kernel has queued all replies by now. One message's refusal cancels the transaction, even if another
         // message was acknowledged.
         let mut all = self.receive(MsgFlags::empty())?;
@@ -83,33 +119,13 @@ impl NftSocket {
         }) {
             return Err(io::Error::from_raw_os_error(errno));
         }
-        self.generation = self.read_generation().ok();
-        if change.withdraws && self.count_udp() {
-            let remaining = Cell::new(false);
-            let is_stale = |flow: Flow| {
-                let is_stale = change.is_stale(flow);
-                let is_counted = !flow.to.ip().is_loopback();
-                remaining.set(remaining.get() || is_counted && !is_stale);
-                is_stale
-            };
-            let families = match change.ipv6 {
-                true => &[libc::AF_INET, libc::AF_INET6][..],
-                false => &[libc::AF_INET],
-            };
-            match self.forget_flows(families, is_stale) {
-                Ok(()) => self.has_udp = remaining.get(),
-                Err(error) => {
-                    tracing::warn!(%error, "UDP flows to a task that has ended may continue");
-                }
-            }
-        }
         Ok(())
     }
 
     /// Returns true if the namespace may have UDP flows.
-    fn count_udp(&mut self) -> bool {
+    fn count_udp(&mut self, families: &[i32]) -> bool {
         let mut counted = 0;
-        for family in [libc::AF_INET, libc::AF_INET6] {
+        for &family in families {
             // Fails if the family has no table.
             let _ = self.request(&counter_request(family), |_, rule| {
                 counted += counter_of(rule).unwrap_or_default();

@@ -4,20 +4,21 @@
 //! table ip clusterd {
 //!   map vips { type ipv4_addr : verdict; elements = { VIP : goto v-VIP, … } }
 //!   chain output { type nat hook output priority -100; ip protocol udp … counter; ct state new ip daddr vmap @vips }
-//!   chain v-VIP { dnat to numgen random mod N map { 0 : a, 1 : b, … }; dnat to a }
+//!   map v-VIP { 0 : a, 1 : b, … }
+//!   chain v-VIP { dnat to numgen random mod N map @v-VIP; dnat to a }
 //!   chain v-VIP { meta l4proto tcp reject with tcp reset; reject }      # no endpoint is ready
 //! }
 //! ```
-//! A change of one service replaces one chain, in one transaction. Packets in flight meet either the old or the new
-//! rules. The map's elements switch to the new transaction independently of the rule, though: a packet that read the
-//! old rule may find the map empty. The second rule of the chain, which needs no map, covers it. Without that rule,
-//! the packet would be sent to the virtual address itself, which no host has, and its connection would fail.
+//! A change of one endpoint replaces one chain and at most two elements, in one transaction. The map's elements switch to
+//! the new transaction independently of the rule: a packet that read the old rule may not find its number. The second
+//! rule of the chain, which needs no map, covers it. Without that rule, the packet would be sent to the virtual address
+//! itself, which no host has, and its connection would fail.
 //!
 //! A table `ip6 clusterd` does the same for networks with IPv6.
 
-use super::batch::{ACK, APPEND, Attrs, Batch, CREATE, DUMP, Kind, attributes, standalone};
+use super::batch::{ACK, APPEND, Attrs, Batch, CREATE, DUMP, Kind, REG, attributes, standalone};
 use crate::plan::VipChange;
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
 /// Name of the overlay's table, in tasks' namespaces and in the host's.
 pub const TABLE: &str = "clusterd";
@@ -26,16 +27,16 @@ pub const TABLE: &str = "clusterd";
 const GET_RULE: u16 = 10 << 8 | 7;
 const VIPS: &str = "vips";
 /// Type numbers of the `nft` program, which make `nft list` print the table readably.
-const TYPE_INTEGER: u32 = 4;
+const TYPE_MARK: u32 = 19;
 const TYPE_VERDICT: u32 = 0xffff_ff00;
 const SET_MAP: u32 = 8;
-const SET_ANONYMOUS_CONSTANT_MAP: u32 = 1 | 2 | 8;
 /// `NFT_GOTO`, -4.
 const GOTO: u32 = 0xffff_fffc;
 /// `NF_CT_STATE_BIT(IP_CT_NEW)`.
 const STATE_NEW: u32 = 8;
-/// `NFT_REG_1`.
-const REG: u32 = 1;
+
+/// Endpoints of each virtual address, in the order of their numbers in its map.
+pub(super) type Slots = BTreeMap<IpAddr, Vec<IpAddr>>;
 
 fn chain_name(vip: IpAddr) -> String {
     format!("v-{vip}")
@@ -88,8 +89,8 @@ fn octets(addr: &IpAddr) -> Vec<u8> {
     }
 }
 
-/// Returns the transaction for `change`.
-pub(super) fn transaction(change: &VipChange) -> Vec<u8> {
+/// Returns the transaction for `change`, and the new slots of the addresses that it sets.
+pub(super) fn transaction(change: &VipChange, known: &Slots) -> (Vec<u8>, Slots) {
     let mut batch = Batch::begin();
     let families = match change.ipv6 {
         true => vec![IPV4, IPV6],
@@ -111,18 +112,44 @@ pub(super) fn transaction(change: &VipChange) -> Vec<u8> {
         element(&mut batch, Kind::DelSetElem, *vip);
         chain(&mut batch, Kind::DelRule, *vip);
         chain(&mut batch, Kind::DelChain, *vip);
+        batch.message(family(*vip).number, Kind::DelSet, 0, |a| {
+            a.text(1, TABLE);
+            a.text(2, &chain_name(*vip));
+        });
     }
-    for (set_id, (vip, backends)) in (IPV6.vips_id + 1..).zip(&change.set) {
-        chain(&mut batch, Kind::NewChain, *vip);
-        chain(&mut batch, Kind::DelRule, *vip);
-        if backends.is_empty() {
-            refuse(&mut batch, *vip);
-        } else {
-            balance(&mut batch, set_id, *vip, backends);
+    let mut changed = Slots::new();
+    for (set_id, (&vip, endpoints)) in (IPV6.vips_id + 1..).zip(&change.endpoints) {
+        let mut slots = match known.get(&vip).filter(|_| !change.reset) {
+            Some(slots) => {
+                chain(&mut batch, Kind::DelRule, vip);
+                slots.clone()
+            }
+            None => {
+                chain(&mut batch, Kind::NewChain, vip);
+                element(&mut batch, Kind::NewSetElem, vip);
+                slot_map(&mut batch, set_id, vip);
+                Vec::new()
+            }
+        };
+        let before = slots.len();
+        let numbers = endpoints.renumber(&mut slots);
+        let old = numbers
+            .iter()
+            .filter(|at| **at < before)
+            .map(|at| (*at, None));
+        slot_elements(&mut batch, Kind::DelSetElem, vip, old.collect());
+        let new = numbers
+            .iter()
+            .filter(|at| **at < slots.len())
+            .map(|at| (*at, slots.get(*at)));
+        slot_elements(&mut batch, Kind::NewSetElem, vip, new.collect());
+        match slots.first() {
+            Some(first) => balance(&mut batch, vip, slots.len(), first),
+            None => refuse(&mut batch, vip),
         }
-        element(&mut batch, Kind::NewSetElem, *vip);
+        changed.insert(vip, slots);
     }
-    batch.end()
+    (batch.end(), changed)
 }
 
 /// Returns the request for the rules of the first chain, which have the number of UDP flows.
@@ -191,27 +218,10 @@ fn base(batch: &mut Batch, family: Family) {
     });
     // Counts the UDP flows, so that a namespace without any is known at little cost. Those to the resolver don't count.
     rule(batch, family, "output", |a| {
-        a.expr("meta", |a| {
-            a.be32(2, 16); // l4proto
-            a.be32(1, REG);
-        });
-        a.expr("cmp", |a| {
-            a.be32(1, REG);
-            a.be32(2, 0); // equal
-            a.nest(3, |a| a.bytes(1, &[17]));
-        });
+        a.match_protocol(17);
         if family.number == IPV4.number {
-            a.expr("payload", |a| {
-                a.be32(1, REG);
-                a.be32(2, 1); // network header
-                a.be32(3, family.destination);
-                a.be32(4, 1);
-            });
-            a.expr("cmp", |a| {
-                a.be32(1, REG);
-                a.be32(2, 1); // not equal
-                a.nest(3, |a| a.bytes(1, &[127]));
-            });
+            a.load_header(family.destination, 1);
+            a.compare(libc::NFT_CMP_NEQ, &[127]);
         }
         a.expr("counter", |_| {});
     });
@@ -227,17 +237,8 @@ fn base(batch: &mut Batch, family: Family) {
             a.nest(4, |a| a.bytes(1, &STATE_NEW.to_ne_bytes()));
             a.nest(5, |a| a.bytes(1, &[0; 4]));
         });
-        a.expr("cmp", |a| {
-            a.be32(1, REG);
-            a.be32(2, 1); // not equal
-            a.nest(3, |a| a.bytes(1, &[0; 4]));
-        });
-        a.expr("payload", |a| {
-            a.be32(1, REG);
-            a.be32(2, 1); // network header
-            a.be32(3, family.destination);
-            a.be32(4, family.addr_len);
-        });
+        a.compare(libc::NFT_CMP_NEQ, &[0; 4]);
+        a.load_header(family.destination, family.addr_len);
         a.expr("lookup", |a| {
             a.be32(2, REG);
             a.be32(3, 0);
@@ -275,64 +276,60 @@ fn element(batch: &mut Batch, kind: Kind, vip: IpAddr) {
     });
 }
 
-fn balance(batch: &mut Batch, set_id: u32, vip: IpAddr, backends: &[IpAddr]) {
-    const MAP: &str = "__map%d";
+fn slot_map(batch: &mut Batch, set_id: u32, vip: IpAddr) {
     let family = family(vip);
-    let count = u32::try_from(backends.len()).unwrap_or(u32::MAX);
     batch.message(family.number, Kind::NewSet, CREATE, |a| {
         a.text(1, TABLE);
-        a.text(2, MAP);
-        a.be32(3, SET_ANONYMOUS_CONSTANT_MAP);
-        a.be32(4, TYPE_INTEGER);
+        a.text(2, &chain_name(vip));
+        a.be32(3, SET_MAP);
+        a.be32(4, TYPE_MARK);
         a.be32(5, 4);
         a.be32(6, family.addr_type);
         a.be32(7, family.addr_len);
         a.be32(10, set_id);
-        a.nest(9, |a| a.be32(1, count));
         // Byte orders for `nft list`: keys are in host order, data is big-endian.
         a.bytes(13, &[0, 4, 1, 0, 0, 0, 1, 4, 2, 0, 0, 0]);
     });
+}
+
+/// Adds numbers with their endpoints, or deletes numbers.
+fn slot_elements(batch: &mut Batch, kind: Kind, vip: IpAddr, slots: Vec<(usize, Option<&IpAddr>)>) {
     // An attribute holds at most 64 KiB, and an element takes up to 40 bytes.
-    for (chunk_no, chunk) in backends.chunks(1000).enumerate() {
-        batch.message(family.number, Kind::NewSetElem, CREATE, |a| {
+    for chunk in slots.chunks(1000) {
+        batch.message(family(vip).number, kind, create(kind), |a| {
             a.text(1, TABLE);
-            a.text(2, MAP);
-            a.be32(4, set_id);
+            a.text(2, &chain_name(vip));
             a.nest(3, |a| {
-                for (index, addr) in chunk.iter().enumerate() {
-                    let key = u32::try_from(chunk_no * 1000 + index).unwrap_or(u32::MAX);
+                for (number, addr) in chunk {
+                    let key = u32::try_from(*number).unwrap_or(u32::MAX);
                     a.nest(1, |a| {
                         a.nest(1, |a| a.bytes(1, &key.to_ne_bytes()));
-                        a.nest(2, |a| a.bytes(1, &octets(addr)));
+                        if let Some(addr) = addr {
+                            a.nest(2, |a| a.bytes(1, &octets(addr)));
+                        }
                     });
                 }
             });
         });
     }
-    rule(batch, family, &chain_name(vip), |a| {
-        a.expr("numgen", |a| {
-            a.be32(1, REG);
-            a.be32(2, count);
-            a.be32(3, 1); // random: with a counter, every task's first connection would go to the same endpoint
-            a.be32(4, 0);
-        });
+}
+
+fn balance(batch: &mut Batch, vip: IpAddr, count: usize, first: &IpAddr) {
+    let (family, name) = (family(vip), chain_name(vip));
+    rule(batch, family, &name, |a| {
+        // With a counter, every task's first connection would go to the same endpoint.
+        a.load_random(u32::try_from(count).unwrap_or(u32::MAX));
         a.expr("lookup", |a| {
             a.be32(2, REG);
             a.be32(3, REG);
-            a.text(1, MAP);
-            a.be32(4, set_id);
+            a.text(1, &name);
         });
         destination(a, family);
     });
-    if let Some(first) = backends.first() {
-        rule(batch, family, &chain_name(vip), |a| {
-            a.expr("immediate", |a| {
-                a.be32(1, REG);
-                a.nest(2, |a| a.bytes(1, &octets(first)));
-            });
-            destination(a, family);
-        });
-    }
+    rule(batch, family, &name, |a| {
+        a.load_bytes(REG, &octets(first));
+        destination(a, family);
+    });
 }
 
 /// Appends the expression that sends the connection to the address in the register.
@@ -347,15 +344,7 @@ fn destination(a: &mut Attrs, family: Family) {
 fn refuse(batch: &mut Batch, vip: IpAddr) {
     let family = family(vip);
     rule(batch, family, &chain_name(vip), |a| {
-        a.expr("meta", |a| {
-            a.be32(2, 16); // l4proto
-            a.be32(1, REG);
-        });
-        a.expr("cmp", |a| {
-            a.be32(1, REG);
-            a.be32(2, 0);
-            a.nest(3, |a| a.bytes(1, &[6]));
-        });
+        a.match_protocol(6);
         a.expr("reject", |a| {
             a.be32(1, 1); // TCP reset
             a.bytes(2, &[0]);

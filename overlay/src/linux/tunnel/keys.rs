@@ -45,7 +45,9 @@ impl KeyPair {
         Self::from_private(rand::random())
     }
 
-    fn from_private(bytes: [u8; 32]) -> Self {
+    /// Returns the pair of a private key.
+    #[must_use]
+    pub fn from_private(bytes: [u8; 32]) -> Self {
         let private = StaticSecret::from(bytes);
         let public = Point::from(&private).to_bytes();
         Self { private, public }

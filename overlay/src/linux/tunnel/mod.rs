@@ -5,6 +5,7 @@
 
 mod in_kernel;
 mod keys;
+mod segmenting;
 mod user_space;
 
 pub use keys::{KeyPair, PublicKey, parse_public_key, show_public_key};

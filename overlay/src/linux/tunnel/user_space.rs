@@ -1,6 +1,6 @@
 //! WireGuard in this process, for kernels without it.
 
-use super::{KEEPALIVE, TunnelSettings};
+use super::{KEEPALIVE, TunnelSettings, segmenting::SegmentingSocket};
 use crate::{Error, Result, linux::netns::Ns};
 use gotatun::{
     device::{Device, DeviceBuilder, Peer},
@@ -25,15 +25,15 @@ const SOCKET_BUFFER: usize = 4 << 20;
 struct OneSocket(Option<UdpSocket>);
 
 impl UdpTransportFactory for OneSocket {
-    type Send = UdpSocket;
+    type Send = SegmentingSocket;
     type Recv = UdpSocket;
 
     async fn bind(
         &mut self,
         params: &UdpTransportFactoryParams,
-    ) -> io::Result<(UdpSocket, UdpSocket)> {
+    ) -> io::Result<(SegmentingSocket, UdpSocket)> {
         if let Some(socket) = &self.0 {
-            return Ok((socket.clone(), socket.clone()));
+            return Ok((SegmentingSocket(socket.clone()), socket.clone()));
         }
         let mut factory = UdpSocketFactory {
             recv_buffer_size: Some(SOCKET_BUFFER),
@@ -41,7 +41,7 @@ impl UdpTransportFactory for OneSocket {
         };
         let (socket, other) = factory.bind(params).await?;
         self.0 = Some(socket.clone());
-        Ok((socket, other))
+        Ok((SegmentingSocket(socket), other))
     }
 }
 

@@ -1,0 +1,50 @@
+//! Expressions that several kinds of rules use. Values pass from one to the next in the register [`REG`].
+
+use super::batch::{Attrs, REG};
+
+impl Attrs<'_> {
+    /// Loads a constant.
+    pub fn load_bytes(&mut self, register: u32, value: &[u8]) {
+        self.expr("immediate", |a| {
+            a.be32(1, register);
+            a.nest(2, |a| a.bytes(1, value));
+        });
+    }
+
+    /// Loads bytes of the IP header.
+    pub fn load_header(&mut self, offset: u32, len: u32) {
+        self.expr("payload", |a| {
+            a.be32(1, REG);
+            a.be32(2, 1); // network header
+            a.be32(3, offset);
+            a.be32(4, len);
+        });
+    }
+
+    /// Loads a random number below `limit`, in the host's byte order.
+    pub fn load_random(&mut self, limit: u32) {
+        self.expr("numgen", |a| {
+            a.be32(1, REG);
+            a.be32(2, limit);
+            a.be32(3, 1); // random
+        });
+    }
+
+    /// Ends the rule unless the comparison holds. `operator` is one of `NFT_CMP_*`.
+    pub fn compare(&mut self, operator: i32, value: &[u8]) {
+        self.expr("cmp", |a| {
+            a.be32(1, REG);
+            a.be32(2, operator.unsigned_abs());
+            a.nest(3, |a| a.bytes(1, value));
+        });
+    }
+
+    /// Ends the rule unless the packet has this transport protocol.
+    pub fn match_protocol(&mut self, number: u8) {
+        self.expr("meta", |a| {
+            a.be32(2, 16); // l4proto
+            a.be32(1, REG);
+        });
+        self.compare(libc::NFT_CMP_EQ, &[number]);
+    }
+}

@@ -1,7 +1,7 @@
 //! Managers that restart with another address: the others learn it and the cluster continues.
 
-mod common;
-
+use crate::common::agent::Agent;
+use crate::common::{TestManager, TestWorker, eventually, refused};
 use api::convert;
 use api::model::{ClusterSpec, NodeId};
 use api::proto::machine_server::{Machine, MachineServer};
@@ -11,8 +11,6 @@ use api::proto::{
     NoteManagersRequest, SetAddressReply, SetAddressRequest,
 };
 use bytes::Bytes;
-use common::agent::Agent;
-use common::{TestManager, TestWorker, eventually, refused};
 use manager::Founding;
 use tokio::sync::mpsc;
 use tonic::service::Routes;
@@ -166,7 +164,7 @@ async fn a_worker_without_a_session_receives_the_managers_new_addresses() {
     let (agent, _) = Agent::open(&hand, &boss).await.unwrap();
     drop(agent);
     boss.comes_back_elsewhere().await;
-    let managers = tokio::time::timeout(common::BOUND, heard.recv());
+    let managers = tokio::time::timeout(crate::common::BOUND, heard.recv());
     assert_eq!(managers.await.unwrap().unwrap(), [boss.addr.clone()]);
     // The caller receives the node's answer about its addresses.
     let asked = api::proto::SetNodeAddressRequest {

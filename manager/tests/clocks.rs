@@ -1,11 +1,9 @@
 //! Clock of a connected node that becomes wrong.
 
-mod common;
-
+use crate::common::agent::Agent;
+use crate::common::{TestManager, TestWorker, eventually};
 use api::model::ClusterSpec;
 use api::proto::{GetStatusRequest, ListNodesRequest};
-use common::agent::Agent;
-use common::{TestManager, TestWorker, eventually};
 use rpc::now;
 use tonic::Request;
 

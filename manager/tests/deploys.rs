@@ -1,10 +1,8 @@
 //! Concurrent deploys give the same result as one after another.
 
-mod common;
-
+use crate::common::TestManager;
 use api::model::{ClusterSpec, ServiceMode, StackService, StackSpec};
 use api::proto::*;
-use common::TestManager;
 use std::collections::BTreeMap;
 use tokio::task::JoinSet;
 

@@ -1,12 +1,10 @@
 //! Log entries between managers: many requests on one call.
 
-mod common;
-
+use crate::common::{TestManager, eventually, refused};
 use api::model::ClusterSpec;
 use api::proto::append_entries_reply::Result as Answer;
 use api::proto::raft_client::RaftClient;
 use api::proto::*;
-use common::{TestManager, eventually, refused};
 use futures_util::{FutureExt, stream};
 use std::time::Duration;
 use tokio::sync::mpsc;

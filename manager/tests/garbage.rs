@@ -1,12 +1,10 @@
 //! Invalid data and oversized frames sent to a manager: it refuses them, closes the connection, allocates no memory for
 //! announced sizes, and continues.
 
-mod common;
-
+use crate::common::*;
 use api::model::{ClusterSpec, JoinToken};
 use api::proto::GetJoinTokensRequest;
 use bytes::Bytes;
-use common::*;
 use http_body_util::{BodyExt, Full};
 use rpc::tls;
 use rustls::pki_types::ServerName;

@@ -1,13 +1,11 @@
 //! Certificates over TLS: renewal, expiry, revocation, another root, and unauthorised requests.
 
-mod common;
-
+use crate::common::agent::Agent;
+use crate::common::{TestManager, TestWorker, enrol, eventually, refused};
 use api::model::ClusterSpec;
 use api::proto::ca_client::CaClient;
 use api::proto::raft_client::RaftClient;
 use api::proto::*;
-use common::agent::Agent;
-use common::{TestManager, TestWorker, enrol, eventually, refused};
 use manager::Founding;
 use rpc::certificate::Certificate;
 use rpc::identity::{KeyRequest, Material};

@@ -1,11 +1,9 @@
 //! Leases of nodes: acknowledged heartbeats, and the managers that may acknowledge them.
 
-mod common;
-
+use crate::common::agent::Agent;
+use crate::common::{TestManager, TestWorker, eventually, refused};
 use api::model::{ClusterSpec, NodeState};
 use api::proto::*;
-use common::agent::Agent;
-use common::{TestManager, TestWorker, eventually, refused};
 use tonic::Code;
 
 fn patient() -> ClusterSpec {

@@ -1,11 +1,9 @@
 //! A leader that was cut off from the others: it answers only stale reads and sends nothing to nodes.
 
-mod common;
-
+use crate::common::agent::Agent;
+use crate::common::{TestManager, TestWorker, refused, stale};
 use api::model::ClusterSpec;
 use api::proto::*;
-use common::agent::Agent;
-use common::{TestManager, TestWorker, refused, stale};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Code;

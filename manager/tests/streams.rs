@@ -1,14 +1,12 @@
 //! Logs and exec across nodes with scripted agents.
 
-mod common;
-
+use crate::common::{TestManager, TestWorker, description, refused};
 use api::convert;
 use api::model::{ClusterSpec, ServiceMode};
 use api::proto::agent_message::Message as FromAgent;
 use api::proto::agent_server::{self, AgentServer};
 use api::proto::manager_message::Message as ToAgent;
 use api::proto::*;
-use common::{TestManager, TestWorker, description, refused};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use tokio::sync::mpsc;
@@ -178,7 +176,7 @@ async fn deploy(boss: &TestManager, replicas: u32) {
         })
         .await
         .unwrap();
-    common::eventually("all run", async || {
+    crate::common::eventually("all run", async || {
         let status = boss
             .control()
             .get_status(GetStatusRequest {})
@@ -264,7 +262,7 @@ async fn a_log_says_that_a_node_is_down() {
     let session = run_all(&dead, &boss).await;
     deploy(&boss, 1).await;
     session.abort();
-    common::eventually("it is down", async || {
+    crate::common::eventually("it is down", async || {
         let status = boss
             .control()
             .get_status(GetStatusRequest {})

@@ -1,8 +1,6 @@
 //! Encrypted networks: nothing leaves a node in plain text.
 
-mod lab;
-
-use lab::{Cluster, Lab, eventually, inside, ip};
+use crate::lab::{Cluster, Lab, eventually, inside, ip};
 use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, socket};
 use overlay::{linux::Ns, linux::parse_public_key};
 use std::{

@@ -1,9 +1,7 @@
-//! Measurements without assertions. Run them with `cargo test --release -p overlay --test figures -- --ignored
+//! Measurements without assertions. Run them with `cargo test --release -p overlay figures:: -- --ignored
 //! --nocapture --test-threads 1`.
 
-mod lab;
-
-use lab::{Cluster, Lab, eventually, node_addr, run_in};
+use crate::lab::{Cluster, Lab, eventually, node_addr, run_in};
 use overlay::linux::Ns;
 use std::{
     os::fd::{AsFd, AsRawFd},
@@ -26,7 +24,7 @@ fn cpu() -> Duration {
 fn cost_of_100_tasks() {
     let lab = Lab::new(1);
     let node = &lab.nodes[0];
-    let mut cluster = Cluster::with_network(lab::cluster::NET, "demo", 4097, "10.0.0.0/20");
+    let mut cluster = Cluster::with_network(crate::lab::cluster::NET, "demo", 4097, "10.0.0.0/20");
     for service in 0..20_u8 {
         cluster.service(&format!("s{service}"), Some(&format!("10.0.1.{service}")));
     }
@@ -65,12 +63,15 @@ fn cost_of_100_tasks() {
     );
     cluster.set_ready(&tasks[0], false);
     let name = format!("{}.", tasks[0].names[0]);
-    let question = lab::dns::question(&name, 1);
+    let question = crate::lab::dns::question(&name, 1);
     let (start, used) = (Instant::now(), cpu());
     node.overlay().set_view(cluster.view.clone());
     // Names are updated after the rules of all namespaces.
-    lab::inside(&first, || {
-        while lab::dns::rcode(&lab::ask_udp([127, 0, 0, 11].into(), 53, &question).unwrap()) == 0 {}
+    crate::lab::inside(&first, || {
+        while crate::lab::dns::rcode(
+            &crate::lab::ask_udp([127, 0, 0, 11].into(), 53, &question).unwrap(),
+        ) == 0
+        {}
     });
     println!(
         "one service changes in 100 namespaces, then its name: {:?} wall, {:?} cpu",

@@ -1,8 +1,6 @@
 //! The host's side: published ports, outgoing connections, refused settings.
 
-mod lab;
-
-use lab::{Cluster, Lab, OUTSIDE, dns::rcode, eventually, get, inside, ip, run_in, tcp};
+use crate::lab::{Cluster, Lab, OUTSIDE, dns::rcode, eventually, get, inside, ip, run_in, tcp};
 use overlay::{Error, Protocol, PublishedPort};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
@@ -32,7 +30,7 @@ fn a_published_port_keeps_the_clients_address() {
     task.serve_udp(7000, "echo ");
     let seen = inside(&lab.underlay, || get(node.addr, 8080)).unwrap();
     assert_eq!(seen, format!("web {OUTSIDE}"));
-    let udp = inside(&lab.underlay, || lab::ask_udp(node.addr, 8080, b"x"));
+    let udp = inside(&lab.underlay, || crate::lab::ask_udp(node.addr, 8080, b"x"));
     assert_eq!(udp.unwrap(), b"echo x");
     // From the node itself, through its address and its loopback.
     let own = inside(&node.ns, || get(node.addr, 8080)).unwrap();
@@ -185,7 +183,7 @@ fn a_udp_flow_to_a_port_of_the_node_moves_to_the_new_task() {
     (old.ports, new.ports) = (vec![port], vec![port]);
     lab.set_view(&cluster.view);
     let to = format!("{}:514", node.addr);
-    let flow = inside(&lab.underlay, || lab::Flow::start(&to));
+    let flow = inside(&lab.underlay, || crate::lab::Flow::start(&to));
     node.attach(&old).serve_udp(7000, "old");
     flow.wait_for("old");
     node.detach(&old);

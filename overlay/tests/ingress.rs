@@ -1,8 +1,6 @@
 //! Published ports that every node accepts.
 
-mod lab;
-
-use lab::{Cluster, Lab, OUTSIDE, get, inside, ip, node_addr};
+use crate::lab::{Cluster, Lab, OUTSIDE, get, inside, ip, node_addr};
 use overlay::{Ingress, IngressPort, Protocol, TaskNet};
 use std::{
     collections::BTreeSet,
@@ -53,18 +51,18 @@ fn every_node_accepts_a_published_port_and_the_task_sees_the_client() {
     for node in &lab.nodes {
         let seen = inside(&lab.underlay, || get(node.addr, 8080)).unwrap();
         assert_eq!(seen, format!("web {OUTSIDE}"), "through {}", node.addr);
-        let udp = inside(&lab.underlay, || lab::ask_udp(node.addr, 8080, b"x"));
+        let udp = inside(&lab.underlay, || crate::lab::ask_udp(node.addr, 8080, b"x"));
         assert_eq!(udp.unwrap(), b"echo x");
         // Over IPv6, the node is the client.
         let ipv6 = inside(&node.ns, || {
-            lab::eventually("the port is open over IPv6", || {
-                lab::get_from((Ipv6Addr::LOCALHOST, 8080).into()).ok()
+            crate::lab::eventually("the port is open over IPv6", || {
+                crate::lab::get_from((Ipv6Addr::LOCALHOST, 8080).into()).ok()
             })
         });
         assert!(ipv6.starts_with("web "), "{ipv6}");
         let udp = inside(&node.ns, || {
             let socket = UdpSocket::bind("[::1]:0").unwrap();
-            socket.set_read_timeout(Some(lab::TIMEOUT)).unwrap();
+            socket.set_read_timeout(Some(crate::lab::TIMEOUT)).unwrap();
             socket.send_to(b"6", "[::1]:8080").unwrap();
             let mut answer = [0; 10];
             let n = socket.recv(&mut answer).unwrap();
@@ -116,7 +114,7 @@ fn connections_are_balanced_over_the_tasks_of_all_nodes() {
     }
     for node in &lab.nodes {
         let mut seen = BTreeSet::new();
-        lab::eventually("all tasks answer", || {
+        crate::lab::eventually("all tasks answer", || {
             let text = inside(&lab.underlay, || get(node.addr, 8080)).unwrap();
             assert!(text.ends_with(&OUTSIDE.to_string()), "{text}");
             seen.insert(text);
@@ -166,7 +164,7 @@ fn a_udp_flow_to_a_published_port_moves_to_the_new_task() {
     }
     // Starts before any task is ready.
     let to = format!("{}:8080", lab.nodes[0].addr);
-    let flow = inside(&lab.underlay, || lab::Flow::start(&to));
+    let flow = inside(&lab.underlay, || crate::lab::Flow::start(&to));
     for ((node, word), spec) in tasks.iter().zip(&specs) {
         let task = lab.nodes[usize::from(*node)].attach(spec);
         task.serve_udp(7000, word);

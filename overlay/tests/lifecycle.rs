@@ -1,8 +1,6 @@
 //! Removal, restart and repair of the node's network state.
 
-mod lab;
-
-use lab::{Cluster, Lab, Task, eventually, inside, ip, run_in, tcp};
+use crate::lab::{Cluster, Lab, Task, eventually, inside, ip, run_in, tcp};
 use overlay::{Error, TaskId, linux::Ns};
 use std::{
     io::{Read, Write},
@@ -144,7 +142,7 @@ fn a_restart_loses_no_packet_and_no_dns_question() {
     let node = &lab.nodes[0];
     assert!(run_in(&lab.underlay, "true").is_empty());
     let node_addr = node.addr;
-    assert!(inside(&lab.underlay, || lab::get(node_addr, 8080)).is_ok());
+    assert!(inside(&lab.underlay, || crate::lab::get(node_addr, 8080)).is_ok());
     node.overlay().set_view(cluster.view.clone());
     let again = node.adopt(&a, shim).unwrap();
     assert_eq!(again.gateway_addr, first.attached.gateway_addr);
@@ -158,7 +156,7 @@ fn a_restart_loses_no_packet_and_no_dns_question() {
     eventually("data flows after the restart", || {
         (received.load(Ordering::Relaxed) > before + 50_000).then_some(())
     });
-    assert!(inside(&lab.underlay, || lab::get(node_addr, 8080)).is_ok());
+    assert!(inside(&lab.underlay, || crate::lab::get(node_addr, 8080)).is_ok());
     stop.store(true, Ordering::Relaxed);
     let sent = sender.join().unwrap();
     receiver.join().unwrap();
@@ -171,11 +169,11 @@ fn a_restart_loses_no_packet_and_no_dns_question() {
 fn one_question(name: &str) -> Vec<std::net::Ipv4Addr> {
     let socket = std::net::UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect("127.0.0.11:53").unwrap();
-    socket.set_read_timeout(Some(lab::TIMEOUT)).unwrap();
-    socket.send(&lab::dns::question(name, 1)).unwrap();
+    socket.set_read_timeout(Some(crate::lab::TIMEOUT)).unwrap();
+    socket.send(&crate::lab::dns::question(name, 1)).unwrap();
     let mut buffer = [0; 512];
     let n = socket.recv(&mut buffer).unwrap();
-    lab::dns::addresses(&buffer[..n])
+    crate::lab::dns::addresses(&buffer[..n])
 }
 
 #[test]
@@ -295,13 +293,13 @@ fn works(lab: &Lab, task: &Task, what: &str) {
     eventually(what, || {
         let there = task.get(ip("10.0.9.3"), 80).ok()?;
         let vip = task.get(ip("10.0.9.100"), 80).ok()?;
-        let published = inside(&lab.underlay, || lab::get(addr, 8080)).ok()?;
+        let published = inside(&lab.underlay, || crate::lab::get(addr, 8080)).ok()?;
         (there.starts_with("second") && !vip.is_empty() && published.starts_with("first"))
             .then_some(())
     });
     run_in(
         &task.ns,
-        &format!("busybox ping -c 1 -W 2 {}", lab::OUTSIDE),
+        &format!("busybox ping -c 1 -W 2 {}", crate::lab::OUTSIDE),
     );
 }
 

@@ -1,8 +1,6 @@
 //! Overlay networks across nodes: packets, virtual addresses, names.
 
-mod lab;
-
-use lab::{
+use crate::lab::{
     Cluster, Lab,
     dns::{addresses, question, rcode},
     eventually, inside, ip, run_in,
@@ -39,7 +37,7 @@ fn packets_reach_other_nodes_over_vxlan() {
     let large = a.ask_udp(ip("10.0.9.3"), 7000, &[b'x'; 1450 - 28 - 5]);
     assert_eq!(large.unwrap().len(), 1450 - 28);
     // An unused address gets no reply.
-    assert!(!lab::try_in(&a.ns, "busybox ping -c 1 -W 1 10.0.9.99").0);
+    assert!(!crate::lab::try_in(&a.ns, "busybox ping -c 1 -W 1 10.0.9.99").0);
 }
 
 #[test]
@@ -67,10 +65,10 @@ fn tasks_reach_only_tasks_of_their_own_networks() {
     c.serve(80, "c");
     assert_eq!(a.get(ip("10.0.9.3"), 80).unwrap(), "b 10.0.9.2");
     assert_eq!(a.get(ip("10.0.10.4"), 80).unwrap(), "c 10.0.10.2");
-    assert!(!lab::try_in(&b.ns, "busybox ping -c 1 -W 1 10.0.10.4").0);
+    assert!(!crate::lab::try_in(&b.ns, "busybox ping -c 1 -W 1 10.0.10.4").0);
     // The gateway bridge doesn't connect tasks either.
     let gw = c.attached.gateway_addr;
-    assert!(!lab::try_in(&b.ns, &format!("busybox ping -c 1 -W 1 {gw}")).0);
+    assert!(!crate::lab::try_in(&b.ns, &format!("busybox ping -c 1 -W 1 {gw}")).0);
 }
 
 #[test]
@@ -228,7 +226,7 @@ fn no_connection_fails_while_endpoints_change() {
                     inside(&tasks[0].ns, || {
                         let mut made = 0;
                         while !changed.load(Ordering::Relaxed) {
-                            let answer = lab::get(vip, 80);
+                            let answer = crate::lab::get(vip, 80);
                             answer.unwrap_or_else(|e| panic!("connection {made}: {e}"));
                             made += 1;
                         }
@@ -379,7 +377,7 @@ fn a_network_with_ipv6_has_addresses_names_and_virtual_addresses() {
     }
     let get = |addr: &str| {
         let to = std::net::SocketAddr::new(addr.parse().unwrap(), 80);
-        inside(&client.ns, || lab::get_from(to)).unwrap()
+        inside(&client.ns, || crate::lab::get_from(to)).unwrap()
     };
     assert_eq!(get("fd00:1::a00:903"), "host1 fd00:1::a00:902");
     assert_eq!(get("fd00:1::a00:904"), "host2 fd00:1::a00:902");
@@ -399,7 +397,7 @@ fn a_network_with_ipv6_has_addresses_names_and_virtual_addresses() {
     lab.set_view(&cluster.view);
     eventually("connections are refused", || {
         let to = (vip.parse::<std::net::Ipv6Addr>().unwrap(), 80).into();
-        inside(&client.ns, || lab::get_from(to)).err()
+        inside(&client.ns, || crate::lab::get_from(to)).err()
     });
 }
 
@@ -437,7 +435,7 @@ fn a_udp_flow_to_a_virtual_address_moves_to_the_new_task() {
     lab.set_view(&cluster.view);
     let client = lab.nodes[0].attach(&client);
     lab.nodes[0].attach(&old).serve_udp(514, "old");
-    let flow = inside(&client.ns, || lab::Flow::start("10.0.9.100:514"));
+    let flow = inside(&client.ns, || crate::lab::Flow::start("10.0.9.100:514"));
     flow.wait_for("old");
     let new = cluster.task("log", 2, 1, "10.0.9.4");
     cluster.set_ready(&old, false);

@@ -1,11 +1,9 @@
 //! Damaged images are refused with a clear error and leave nothing behind.
 
-mod support;
-
 use std::collections::BTreeMap;
 
+use crate::support::*;
 use images::{LoadOptions, Store};
-use support::*;
 
 #[test]
 fn damaged_images_are_refused() {

@@ -1,15 +1,13 @@
 //! Images that leave the store: exact layers, commits, and stores of earlier releases.
 
-mod support;
-
 use std::fs;
 use std::io::Read;
 use std::path::Path;
 use std::process::Command;
 
+use crate::support::*;
 use images::{Digest, Error, ImageId, Store, mount_rootfs, unmount_rootfs};
 use serde_json::json;
-use support::*;
 
 fn saved(store: &Store, name: &str) -> Vec<u8> {
     let mut archive = Vec::new();

@@ -1,13 +1,11 @@
 //! Hostile and damaged archives are refused with a clear error. They change nothing outside and leave nothing behind.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use crate::support::*;
 use images::{Digest, Limits, LoadOptions, Store, no_progress};
-use support::*;
 use tar::EntryType;
 
 #[test]

@@ -1,14 +1,12 @@
 //! Pulls from registries that send wrong data.
 
-mod support;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crate::support::registry::*;
+use crate::support::*;
 use images::{Auth, Digest, Phase, ProgressFn, PullOptions, Store, no_progress};
-use support::registry::*;
-use support::*;
 
 async fn pull(store: &Store, name: &str, auth: &Auth) -> images::Result<images::ImageInfo> {
     store

@@ -1,15 +1,13 @@
 //! Pulls from a real registry, Debian's docker-registry, on the loopback.
 
-mod support;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
+use crate::support::registry::*;
+use crate::support::*;
 use images::{Auth, Digest, Error, Limits, Phase, ProgressFn, PullOptions, Store, no_progress};
 use rcgen::SigningKey;
-use support::registry::*;
-use support::*;
 
 fn basic(password: &str) -> Auth {
     Auth::Basic {

@@ -1,13 +1,11 @@
 //! Mounts images with overlayfs. Needs root.
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 
+use crate::support::*;
 use images::{LoadOptions, Store, mount_rootfs, no_progress, resolve_user, unmount_rootfs};
-use support::*;
 use tar::EntryType;
 
 /// Returns an image of three layers with different compressions and all kinds of files.

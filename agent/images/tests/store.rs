@@ -1,7 +1,5 @@
 //! The store: names, removal, crashes, a full disk, concurrent loads.
 
-mod support;
-
 use std::fs;
 use std::io::Read;
 use std::os::unix::fs::MetadataExt;
@@ -9,10 +7,10 @@ use std::path::Path;
 use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant, SystemTime};
 
+use crate::support::*;
 use futures_util::{StreamExt, future::BoxFuture, stream};
 use images::{CacheLimit, Error, LoadOptions, Store, no_progress};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use support::*;
 
 fn image(text: &str) -> TestImage {
     let base = Layer::new()

@@ -40,7 +40,7 @@ async fn a_lost_leader_is_replaced_and_a_lost_majority_is_reported() {
     );
     assert!(text.contains(&second.addr), "{text}");
     // The remaining manager was a follower, and its leader is gone.
-    let request = common::stale(ListNodesRequest::default());
+    let request = crate::common::stale(ListNodesRequest::default());
     let listed = bosses[0].control().list_nodes(request).await.unwrap();
     let managers = || listed.get_ref().nodes.iter().filter(|row| row.manager);
     assert_eq!(

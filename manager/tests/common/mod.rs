@@ -1,5 +1,4 @@
 //! Managers and workers in one process, with real TLS over loopback.
-#![allow(dead_code)]
 
 pub mod agent;
 

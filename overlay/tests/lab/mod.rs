@@ -1,6 +1,5 @@
 //! A test network: nodes in network namespaces, joined by a bridge. Each node's overlay runs on its own thread inside
 //! the node's namespace.
-#![allow(dead_code)]
 
 pub mod cluster;
 pub mod dns;

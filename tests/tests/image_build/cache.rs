@@ -1,6 +1,6 @@
 //! The cache of steps, and cache mounts.
 
-use crate::project::Project;
+use super::project::Project;
 use anyhow::{Result, ensure};
 use cluster_tests::Lab;
 

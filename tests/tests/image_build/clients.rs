@@ -1,6 +1,6 @@
 //! Features of the single clients.
 
-use crate::project::Project;
+use super::project::Project;
 use anyhow::{Result, ensure};
 use cluster_tests::Lab;
 

@@ -1,6 +1,6 @@
 //! Builds that fail or lose their client.
 
-use crate::project::Project;
+use super::project::Project;
 use anyhow::{Result, ensure};
 use cluster_tests::{Lab, wait_for};
 use std::io::{BufRead, BufReader};

@@ -1,6 +1,6 @@
 //! The effect of instructions.
 
-use crate::project::Project;
+use super::project::Project;
 use anyhow::{Result, ensure};
 use cluster_tests::Lab;
 use std::io::{BufRead, BufReader, Write};

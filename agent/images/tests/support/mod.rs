@@ -1,5 +1,4 @@
 //! Builds images and archives in memory.
-#![allow(dead_code)]
 
 pub mod registry;
 

@@ -50,3 +50,16 @@ fn all_clients_build() -> Result<()> {
         ],
     )
 }
+
+#[test]
+#[ignore = "Debian has no BuildKit: set BUILDX to the plugin's path, and BUILDKIT_ARCHIVE to a saved moby/buildkit"]
+fn buildx_builds_with_its_container_driver() -> Result<()> {
+    run(
+        1,
+        &[|lab| {
+            project::Project::new(lab, "")?
+                .run(concat!("set -ux\n", include_str!("buildx.sh")))
+                .map(drop)
+        }],
+    )
+}

@@ -2,7 +2,7 @@
 //!
 //! `tests/released/VERSION.json` has the exit code and the JSON fields of each command, as that version gave them. Later
 //! versions may add fields, but keep those. To record a version, build its binaries and run
-//! `RELEASED_BIN_DIR=... cargo test -p cluster-tests --test released record -- --ignored`.
+//! `RELEASED_BIN_DIR=... cargo test -p cluster-tests released::record -- --ignored`.
 
 use anyhow::{Context, Result};
 use cluster_tests::{Lab, Node, paths};

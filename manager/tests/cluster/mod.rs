@@ -1,16 +1,14 @@
 //! Three managers over TLS: joining, writes through each of them, and access rights.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod lost;
 
+use crate::common::agent::Agent;
+use crate::common::{BOUND, TestManager, TestWorker, description, enrol, eventually, refused};
 use api::convert;
 use api::model::{ClusterSpec, Role};
 use api::proto::dispatch_client::DispatchClient;
 use api::proto::raft_client::RaftClient;
 use api::proto::*;
-use common::agent::Agent;
-use common::{BOUND, TestManager, TestWorker, description, enrol, eventually, refused};
 use manager::{Founding, LEADER_KEY};
 use rpc::dialer::{Dialer, without_certificate};
 use rpc::identity::Material;

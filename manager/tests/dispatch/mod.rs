@@ -1,15 +1,13 @@
 //! Sessions of a scripted agent: assignments, statuses, heartbeats, and the life of a stack.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod secrets;
 
+use crate::common::agent::Agent;
+use crate::common::{TestManager, TestWorker, eventually};
 use api::model::{ClusterSpec, NodeState, ServiceMode, TaskState};
 use api::proto::agent_message::Message as FromAgent;
 use api::proto::*;
 use bytes::Bytes;
-use common::agent::Agent;
-use common::{TestManager, TestWorker, eventually};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tonic::Code;
@@ -293,7 +291,7 @@ async fn a_new_volume_is_recorded_and_known_while_the_node_is_down() {
     let (mut boss, founding) = TestManager::found(spec).await;
     let hand = TestWorker::join(&founding.tokens.worker, &boss.addr, "node2", None).await;
     let (agent, _) = Agent::open(&hand, &boss).await.unwrap();
-    let mut changed = common::description("node2");
+    let mut changed = crate::common::description("node2");
     changed.volumes = vec!["shop_data".into()];
     let message = Some(FromAgent::Description((&changed).into()));
     agent.tx.send(AgentMessage { message }).await.unwrap();

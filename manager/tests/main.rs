@@ -1,0 +1,15 @@
+//! Tests of the crate's public interface, as one program.
+
+mod address;
+mod backups;
+mod clocks;
+mod cluster;
+mod common;
+mod deploys;
+mod dispatch;
+mod entries;
+mod garbage;
+mod identity;
+mod leases;
+mod stale;
+mod streams;

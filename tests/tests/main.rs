@@ -1,0 +1,32 @@
+//! End-to-end tests, each with a lab of its own. They are one program, because each further one is linked separately.
+
+mod address;
+mod autolock;
+mod availability;
+mod blackbox;
+mod blips;
+mod clocks;
+mod compose_files;
+mod cut_off;
+mod docker_containers;
+mod docker_images;
+mod docker_networks;
+mod docker_swarm;
+mod exec_and_logs;
+mod flask_redis;
+mod hostile;
+mod image_build;
+mod image_distribution;
+mod lab;
+mod networks;
+mod recovery;
+mod refusals;
+mod released;
+mod remote;
+mod restart;
+mod roles;
+mod secrets;
+mod settings;
+mod updates;
+mod volumes;
+mod wordpress;

@@ -182,6 +182,32 @@ mod tests {
         }
     }
 
+    /// Returns a port with eight tasks, of which those with a bit in `ready` are ready.
+    fn ingress(ready: u64) -> Option<Ingress> {
+        let (tasks, others): (Vec<u8>, _) = (0..8).partition(|n| ready >> n & 1 == 1);
+        let port = api::proto::IngressPort {
+            published: 80,
+            target: 80,
+            protocol: api::proto::Protocol::Tcp.into(),
+            ..Default::default()
+        };
+        let route = api::proto::IngressRoute {
+            port: Some(port),
+            tasks: tasks
+                .into_iter()
+                .map(|n| api::proto::IngressTask {
+                    task: id(n),
+                    node: n.into(),
+                })
+                .collect(),
+            others: others.into_iter().map(id).collect(),
+        };
+        Some(Ingress {
+            nodes: vec![1],
+            routes: vec![route],
+        })
+    }
+
     fn message() -> impl Strategy<Value = Assignments> {
         let few = || proptest::collection::vec(0u8..4, 0..4);
         let pairs = || proptest::collection::vec((0u8..4, 0u8..4), 0..4);
@@ -221,10 +247,10 @@ mod tests {
         fn an_updated_view_equals_one_that_is_built_anew(messages in proptest::collection::vec(message(), 1..6)) {
             use crate::overlay_view::{from_assignments, updated};
             let mut desired = Desired::default();
-            desired.apply(Assignments { networks: (0..4).map(network).collect(), ..Assignments::default() });
+            desired.apply(Assignments { networks: (0..4).map(network).collect(), ingress: ingress(0), ..Assignments::default() });
             for message in messages {
-                let message = Assignments { networks: vec![], networks_removed: vec![], ..message };
-                let view = updated(&from_assignments(&desired).0, &message);
+                let message = Assignments { networks: vec![], networks_removed: vec![], ingress: ingress(message.revision), ..message };
+                let view = updated(&from_assignments(&desired).0, &desired, &message);
                 desired.apply(message);
                 prop_assert_eq!(view, Some(from_assignments(&desired).0));
             }

@@ -91,9 +91,13 @@ pub fn from_assignments(desired: &Desired) -> (overlay::View, Vec<ViewError>) {
 }
 
 /// Returns the view after a message that changes only endpoints and published ports, as most do. Returns `None` for other
-/// messages and invalid ones, which need [`from_assignments`].
+/// messages and invalid ones, which need [`from_assignments`]. `view` belongs to `before`.
 #[must_use]
-pub fn updated(view: &overlay::View, message: &proto::Assignments) -> Option<overlay::View> {
+pub fn updated(
+    view: &overlay::View,
+    before: &Desired,
+    message: &proto::Assignments,
+) -> Option<overlay::View> {
     let others = message.networks.len()
         + message.networks_removed.len()
         + message.services.len()
@@ -115,11 +119,65 @@ pub fn updated(view: &overlay::View, message: &proto::Assignments) -> Option<ove
             .get_mut(&network_id(&endpoint.network).ok()?)?;
         add_endpoint(Arc::make_mut(network), endpoint).ok()?;
     }
-    let mut problems = Vec::new();
     if let Some(ports) = &message.ingress {
-        view.ingress = Arc::new(ingress(ports, &mut problems));
+        update_ingress(Arc::make_mut(&mut view.ingress), &before.ingress, ports)?;
     }
-    problems.is_empty().then_some(view)
+    Some(view)
+}
+
+/// Converts only the tasks that differ. Returns `None` if nodes or ports differ too.
+fn update_ingress(
+    view: &mut overlay::Ingress,
+    old: &proto::Ingress,
+    new: &proto::Ingress,
+) -> Option<()> {
+    if old.nodes != new.nodes
+        || old.routes.len() != new.routes.len()
+        || view.ports.len() != new.routes.len()
+    {
+        return None;
+    }
+    for (old, new) in old
+        .routes
+        .iter()
+        .zip(&new.routes)
+        .filter(|(old, new)| old != new)
+    {
+        let port = IngressPort::try_from(new.port.filter(|_| old.port == new.port)?).ok()?;
+        let route = view
+            .ports
+            .get_mut(&(protocol(port.protocol), port.published))?;
+        let (removed, added) = differing(&old.tasks, &new.tasks);
+        for task in removed {
+            route.tasks.remove(&task_id(&task.task).ok()?);
+        }
+        for task in added {
+            route
+                .tasks
+                .insert(task_id(&task.task).ok()?, task.node.into());
+        }
+        let (removed, added) = differing(&old.others, &new.others);
+        for task in removed {
+            route.others.remove(&task_id(task).ok()?);
+        }
+        for task in added {
+            route.others.insert(task_id(task).ok()?);
+        }
+    }
+    Some(())
+}
+
+/// Returns two lists without their common beginning and end.
+fn differing<'a, T: PartialEq>(old: &'a [T], new: &'a [T]) -> (&'a [T], &'a [T]) {
+    let head = old.iter().zip(new).take_while(|(a, b)| a == b).count();
+    let (old, new) = (&old[head..], &new[head..]);
+    let tail = old
+        .iter()
+        .rev()
+        .zip(new.iter().rev())
+        .take_while(|(a, b)| a == b)
+        .count();
+    (&old[..old.len() - tail], &new[..new.len() - tail])
 }
 
 /// Returns the nodes' public keys by address. Leaves out invalid ones and adds their errors.

@@ -95,7 +95,7 @@ impl Reconciler {
     async fn apply(&mut self, session: u64, message: Assignments) {
         let is_full = message.full;
         let is_first = is_full && !self.supervisor.has_full_assignments();
-        let updated = overlay_view::updated(&self.view, &message);
+        let updated = overlay_view::updated(&self.view, &self.desired, &message);
         let changes = self.desired.apply(message);
         // Secrets and networks come before the tasks that use them.
         if changes.payloads {

@@ -55,11 +55,12 @@ fn main() -> std::process::ExitCode {
 
 /// Limits malloc's arenas, and returns freed memory to the system: the daemon is idle most of the time.
 fn spare_memory() {
-    const LARGE: libc::c_int = 128 * 1024;
+    // Above the buffers of transfers, which would otherwise be mapped and cleared for each piece.
+    const LARGE: libc::c_int = 1 << 20;
     for (setting, value) in [
         (libc::M_ARENA_MAX, 2),
         (libc::M_MMAP_THRESHOLD, LARGE),
-        (libc::M_TRIM_THRESHOLD, LARGE),
+        (libc::M_TRIM_THRESHOLD, 2 * LARGE),
     ] {
         // SAFETY: called before there is a second thread; a setting that is refused stays as it was.
         unsafe { libc::mallopt(setting, value) };

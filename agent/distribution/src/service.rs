@@ -14,9 +14,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-const CHUNK_BYTES: usize = 512 << 10;
+const CHUNK_BYTES: usize = 250 << 10;
 /// Number of chunks that are read ahead.
-const QUEUE_LEN: usize = 2;
+const QUEUE_LEN: usize = 4;
 /// Longest time for which a lookup can delay changes of the store.
 const REUSE_MAX: Duration = Duration::from_secs(1);
 

@@ -11,7 +11,7 @@ use crate::error::Error;
 /// Full image name: registry and repository, with a tag, a digest or both.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Reference(oci_client::Reference);
+pub struct Reference(oci_spec::distribution::Reference);
 
 impl Reference {
     /// Returns the registry's host, with the port if there is one: `docker.io`, `localhost:5000`.
@@ -43,14 +43,14 @@ impl Reference {
         }
     }
 
-    pub(crate) fn oci(&self) -> &oci_client::Reference {
+    pub(crate) fn oci(&self) -> &oci_spec::distribution::Reference {
         &self.0
     }
 
     /// Returns the name without its digest, or `None` if it has no tag.
     pub(crate) fn without_digest(&self) -> Option<Self> {
         let tag = self.0.tag()?;
-        Some(Self(oci_client::Reference::with_tag(
+        Some(Self(oci_spec::distribution::Reference::with_tag(
             self.0.registry().to_owned(),
             self.0.repository().to_owned(),
             tag.to_owned(),
@@ -72,13 +72,14 @@ impl FromStr for Reference {
             name: text.chars().take(300).collect(),
             reason,
         };
-        let reference: oci_client::Reference =
-            text.parse().map_err(|error: oci_client::ParseError| {
-                match text.chars().any(char::is_uppercase) {
-                    true => bad(format!("{error} (names are lower case)")),
-                    false => bad(error.to_string()),
-                }
-            })?;
+        let reference: oci_spec::distribution::Reference =
+            text.parse()
+                .map_err(|error: oci_spec::distribution::ParseError| {
+                    match text.chars().any(char::is_uppercase) {
+                        true => bad(format!("{error} (names are lower case)")),
+                        false => bad(error.to_string()),
+                    }
+                })?;
         if let Some(digest) = reference.digest() {
             digest
                 .parse::<Digest>()

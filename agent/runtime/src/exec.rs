@@ -2,13 +2,14 @@
 
 use crate::client::{Runtime, run_blocking};
 use crate::error::{Error, IoContext, Result};
+use crate::passed_fds;
 use crate::process::ProcessId;
 use crate::shim_protocol::{
     DETACH, EXEC_CONTROL_FD, KILL_ALL, STATUS_FD, parse_status, write_exec_spec,
 };
 use crate::signal::Signal;
 use crate::spec::{ExecSpec, validate_process};
-use crate::start::{START_TIMEOUT, pass_fds, read_to_end};
+use crate::start::{START_TIMEOUT, read_to_end};
 use crate::terminal::{self, Terminal, TerminalSize};
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::io::{self, Write};
@@ -223,6 +224,12 @@ impl Runtime {
         let context = || format!("container {id}: can't create pipes");
         let (mut status, helpers_status) = io::pipe().context(context)?;
         let (helpers_control, mut control) = io::pipe().context(context)?;
+        let passed = passed_fds::send([
+            (stdin.as_raw_fd(), libc::STDIN_FILENO),
+            (helpers_status.as_raw_fd(), STATUS_FD),
+            (helpers_control.as_raw_fd(), EXEC_CONTROL_FD),
+        ])
+        .context(context)?;
         let mut command = Command::new(&self.shim().program);
         command
             .args(&self.shim().args)
@@ -230,20 +237,13 @@ impl Runtime {
             .arg(self.container_dir(id).0)
             .current_dir("/")
             .env_clear()
-            .stdin(stdin)
+            .stdin(passed)
             .stdout(stdout)
             .stderr(stderr);
-        pass_fds(
-            &mut command,
-            vec![
-                (helpers_status.as_raw_fd(), STATUS_FD),
-                (helpers_control.as_raw_fd(), EXEC_CONTROL_FD),
-            ],
-        );
         let mut command = tokio::process::Command::from(command);
         let spawned = command.spawn();
         // A pipe reports its end only once all copies of the other end are closed, including ours.
-        drop((command, helpers_status, helpers_control));
+        drop((command, stdin, helpers_status, helpers_control));
         let mut helper = spawned.map_err(|source| Error::Spawn {
             id: id.to_owned(),
             program: self.shim().program.clone(),

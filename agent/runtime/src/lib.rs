@@ -27,6 +27,7 @@ pub mod lease;
 pub mod log_output;
 pub mod logs;
 pub mod memory;
+mod passed_fds;
 mod process;
 mod resources;
 mod seccomp;

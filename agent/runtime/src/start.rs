@@ -7,6 +7,7 @@ use crate::container_dir::{CONFIG, ContainerDir, RUNNING, RunningRecord, START, 
 use crate::device_filter::DeviceFilter;
 use crate::error::{Error, IoContext, Result};
 use crate::oci;
+use crate::passed_fds;
 use crate::seccomp;
 use crate::shim_protocol::{ATTACH_FD, HELD_FROM, STATUS_FD, parse_status};
 use crate::spec::{ContainerSpec, validate};
@@ -17,7 +18,6 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::net::UnixListener;
-use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -121,6 +121,16 @@ impl Runtime {
             File::create(&errors).context(|| format!("can't create {}", errors.display()))?;
         let (mut status, shims_end) =
             io::pipe().context(|| format!("container {id}: can't create a pipe"))?;
+        let passed = File::open("/dev/null")
+            .and_then(|null| {
+                let fixed = [
+                    (null.as_raw_fd(), libc::STDIN_FILENO),
+                    (shims_end.as_raw_fd(), STATUS_FD),
+                    (listener.as_raw_fd(), ATTACH_FD),
+                ];
+                passed_fds::send(fixed.into_iter().chain(numbered(held)))
+            })
+            .context(|| format!("container {id}: can't pass descriptors to its shim"))?;
         let mut command = Command::new(&self.shim().program);
         command
             .args(&self.shim().args)
@@ -129,23 +139,16 @@ impl Runtime {
             .current_dir("/");
         command
             .env_clear()
-            .stdin(Stdio::null())
+            .stdin(passed)
             .stdout(Stdio::null())
             .stderr(stderr);
-        pass_fds(
-            &mut command,
-            std::iter::once((shims_end.as_raw_fd(), STATUS_FD))
-                .chain([(listener.as_raw_fd(), ATTACH_FD)])
-                .chain(numbered(held))
-                .collect(),
-        );
         let spawned = command.spawn().map_err(|source| Error::Spawn {
             id: id.to_owned(),
             program: self.shim().program.clone(),
             source,
         });
         let mut child = spawned?;
-        drop(shims_end);
+        drop((command, shims_end));
         let output = read_to_end(&mut status, START_TIMEOUT);
         if output.is_err() {
             // Fails if the process has ended. The caller removes the container with all its processes.
@@ -215,30 +218,4 @@ fn numbered(held: &[OwnedFd]) -> impl Iterator<Item = (RawFd, RawFd)> {
     held.iter()
         .zip(HELD_FROM..)
         .map(|(fd, number)| (fd.as_raw_fd(), number))
-}
-
-/// Makes a program inherit descriptors at fixed numbers. `fds` are pairs of own descriptor and number in the program.
-pub(crate) fn pass_fds(command: &mut Command, fds: Vec<(RawFd, RawFd)>) {
-    // Above all target numbers.
-    let spare = fds.iter().map(|(_, to)| *to).max().unwrap_or(0) + 64;
-    // SAFETY: between fork and exec only fcntl and dup2 are called, which are async-signal-safe; nothing is
-    // allocated.
-    unsafe {
-        command.pre_exec(move || {
-            let mut moved = [0; 64];
-            for (slot, (from, _)) in moved.iter_mut().zip(&fds) {
-                // Moved out of the way first: a descriptor may have the target number of another one.
-                *slot = libc::fcntl(*from, libc::F_DUPFD_CLOEXEC, spare);
-                if *slot < 0 {
-                    return Err(io::Error::last_os_error());
-                }
-            }
-            for (slot, (_, to)) in moved.iter().zip(&fds) {
-                if libc::dup2(*slot, *to) < 0 {
-                    return Err(io::Error::last_os_error());
-                }
-            }
-            Ok(())
-        });
-    }
 }

@@ -196,6 +196,8 @@ where
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE_BOUND)
         .keep_alive_while_idle(true)
+        // Each frame is written separately, so the default of 16 KiB slows down layers.
+        .max_frame_size(256 << 10)
         .connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let stream = connect();
             async move { stream.await.map(TokioIo::new) }

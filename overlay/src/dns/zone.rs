@@ -11,7 +11,7 @@ use ipnet::{Ipv4Net, Ipv6Net};
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     net::{Ipv4Addr, Ipv6Addr},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 /// Result of looking up a name or address.
@@ -43,8 +43,15 @@ pub struct NetZone {
     subnet6: Option<Ipv6Net>,
 }
 
+/// Zone that the first query builds. During a deploy, most zones are replaced before that.
+pub type LazyZone = LazyLock<NetZone, Box<dyn FnOnce() -> NetZone + Send>>;
+
 /// Zones of all networks.
-pub type Zones = BTreeMap<NetworkId, Arc<NetZone>>;
+pub type Zones = BTreeMap<NetworkId, Arc<LazyZone>>;
+
+fn lazy(build: impl FnOnce() -> NetZone + Send + 'static) -> Arc<LazyZone> {
+    Arc::new(LazyLock::new(Box::new(build)))
+}
 
 impl NetZone {
     /// Returns the zone of `network`.
@@ -96,7 +103,10 @@ impl NetZone {
     }
 
     /// Returns the zone of a local network with these links.
-    pub fn local<'a>(network: &Segment, links: impl Iterator<Item = &'a ContainerLink>) -> Self {
+    pub fn local<'a>(
+        network: &Segment,
+        links: impl Iterator<Item = &'a ContainerLink>,
+    ) -> Arc<LazyZone> {
         let mut zone = Self {
             domain: network.name.to_ascii_lowercase(),
             subnet: network.gateway.trunc(),
@@ -111,7 +121,7 @@ impl NetZone {
                 zone.add(name, None, &[link.addr]);
             }
         }
-        zone
+        lazy(|| zone)
     }
 
     fn add(&mut self, name: &str, stack: Option<&str>, addrs: &[Ipv4Addr]) {
@@ -147,7 +157,8 @@ pub fn zones(view: &View, old: Option<(&View, &Zones)>) -> Zones {
                 let same = Arc::ptr_eq(old_view.networks.get(id)?, network);
                 old_zones.get(id).filter(|_| same).cloned()
             });
-            let zone = kept.unwrap_or_else(|| Arc::new(NetZone::new(network)));
+            let network = network.clone();
+            let zone = kept.unwrap_or_else(|| lazy(move || NetZone::new(&network)));
             (id.clone(), zone)
         })
         .collect()

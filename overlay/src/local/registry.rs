@@ -126,7 +126,7 @@ impl Tables {
         match links.peek() {
             Some(_) => self
                 .local_zones
-                .insert(network.id.clone(), Arc::new(NetZone::local(network, links))),
+                .insert(network.id.clone(), NetZone::local(network, links)),
             None => self.local_zones.remove(&network.id),
         };
     }

@@ -203,16 +203,28 @@ fn network_state(params: &NodeParams, network: &Network) -> NetworkState {
         )),
         ..NetworkState::default()
     };
-    for endpoint in network.endpoints.values() {
-        if endpoint.node != params.vtep {
-            let mac = mac_of(endpoint.addr);
-            state.fdb.insert(mac, endpoint.node);
-            state.neigh.insert(endpoint.addr.into(), mac);
-            if let Some(subnet) = params.ipv6_subnet(network) {
-                let addr = ipv6_of(subnet, endpoint.addr);
-                state.neigh.insert(addr.into(), mac);
-            }
-        }
+    let remote = network
+        .endpoints
+        .values()
+        .filter(|endpoint| endpoint.node != params.vtep);
+    let mut remote: Vec<_> = remote
+        .map(|endpoint| (endpoint.addr, endpoint.node))
+        .collect();
+    // Maps are built much faster from sorted keys.
+    remote.sort_by_key(|(addr, _)| addr.to_bits());
+    state.fdb = remote
+        .iter()
+        .map(|(addr, node)| (mac_of(*addr), *node))
+        .collect();
+    let addrs = remote.iter().map(|(addr, _)| *addr);
+    state.neigh = addrs
+        .clone()
+        .map(|addr| (addr.into(), mac_of(addr)))
+        .collect();
+    if let Some(subnet) = params.ipv6_subnet(network) {
+        state
+            .neigh
+            .extend(addrs.map(|addr| (ipv6_of(subnet, addr).into(), mac_of(addr))));
     }
     state
 }

@@ -338,12 +338,9 @@ table ip {INGRESS_TABLE} {{
 	set own_targets {{
 		type ipv4_addr . ipv4_addr
 {own_targets}	}}
-	chain raw_in {{
-		type filter hook prerouting priority -300; policy accept;
-		iifname "{INGRESS_IF}" ip daddr 127.0.0.0/8 drop
-	}}
 	chain mark_in {{
 		type filter hook prerouting priority -150; policy accept;
+		iifname "{INGRESS_IF}" ip daddr 127.0.0.0/8 drop
 		iifname "{INGRESS_IF}" ct state new ct mark set ether saddr map @entry_nodes
 		iifname "{tasks}" ct mark & {MARK_BITS:#x} == {MARK_BITS:#x} meta mark set ct mark
 	}}

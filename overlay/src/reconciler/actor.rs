@@ -9,7 +9,7 @@ use crate::{
     linux::{blocking, delete_link, restore_firewalls},
     plan::{GATEWAY_BRIDGE, NodeState, successor},
 };
-use std::{fs, io, path::Path, sync::Arc};
+use std::{collections::VecDeque, fs, io, path::Path, sync::Arc};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinError,
@@ -54,6 +54,7 @@ impl Actor {
             .local
             .as_ref()
             .map(|local| local.registry.guests.subscribe());
+        let mut resync = VecDeque::new();
         loop {
             let state = &mut self.state;
             let has_room = state.jobs.len() < JOBS_MAX;
@@ -77,7 +78,17 @@ impl Actor {
                     Some(command) => self.on_command(command).await,
                 },
                 Some(()) = async { guests.as_mut()?.changed().await.ok() } => {}
-                () = sleep_until(state.next_resync) => state.resync().await,
+                () = sleep_until(state.next_resync), if resync.is_empty() => {
+                    resync = state.begin_resync();
+                    continue;
+                }
+                Some(step) = async { resync.pop_front() } => {
+                    state.resync_step(step).await;
+                    if !resync.is_empty() && matches!(self.views.has_changed(), Ok(false)) {
+                        continue;
+                    }
+                    self.take_view();
+                }
             }
             // One reconciliation covers all jobs that have ended meanwhile.
             while let Some(done) = self.state.jobs.try_join_next() {

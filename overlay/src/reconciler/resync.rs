@@ -2,7 +2,7 @@
 
 use super::{
     context::{NETWORK_PREFIX, TASK_PREFIX},
-    state::{Phase, State},
+    state::{Phase, State, TaskEntry},
 };
 use crate::{
     Result, TaskId,
@@ -11,32 +11,66 @@ use crate::{
     },
     plan::{HostState, TaskNetState, desired, private_routes},
 };
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use tokio::time::Instant;
 
+/// Part of a resync. A new view waits for one step at most.
+pub(super) enum Step {
+    Host,
+    Surroundings,
+    Network(u32),
+    /// A task with its desired state.
+    Task(TaskId, TaskNetState),
+    Ingress,
+    Leftovers,
+}
+
 impl State {
-    /// Reads everything. Logs what can't be read and keeps its last known state.
+    /// Reads everything.
     pub async fn resync(&mut self) {
+        for step in self.begin_resync() {
+            self.resync_step(step).await;
+        }
+    }
+
+    /// Schedules the next resync and returns the steps of this one.
+    pub fn begin_resync(&mut self) -> VecDeque<Step> {
         self.next_resync = Instant::now() + self.context.config.resync_every;
-        if let Err(e) = self.read_host().await {
-            tracing::warn!(error = %e, "reading the host's links and rules");
-        }
-        if let Err(e) = self.ingress.resync().await {
-            tracing::warn!(error = %e, "reading the rules for published ports");
-        }
-        if let Err(e) = self.read_surroundings().await {
-            tracing::warn!(error = %e, "reading the host's routes");
-        }
-        self.renew_key();
-        // Tries ports again that another program had.
-        self.ipv6_ports.retain(|_, port| port.is_some());
-        self.read_networks().await;
-        self.read_tasks().await;
-        self.guests.retain(|_, guest| guest.nft.is_unchanged());
-        if self.adoption_finished
-            && let Err(e) = self.find_leftovers()
-        {
-            tracing::warn!(error = %e, "searching for leftover namespaces");
+        let tasks = desired(&self.context.params, &self.view, self.locals()).tasks;
+        let mut steps = VecDeque::from([Step::Host, Step::Surroundings]);
+        steps.extend(self.networks.keys().copied().map(Step::Network));
+        steps.extend(tasks.into_iter().map(|(id, task)| Step::Task(id, task)));
+        steps.extend([Step::Ingress, Step::Leftovers]);
+        steps
+    }
+
+    /// Reads one part. Logs a failure and keeps the part's last known state.
+    pub async fn resync_step(&mut self, step: Step) {
+        let (result, part) = match step {
+            Step::Host => (self.read_host().await, "the host's links and rules".into()),
+            Step::Surroundings => (self.read_surroundings().await, "the host's routes".into()),
+            Step::Network(vni) => (
+                self.read_network(vni).await,
+                format!("the namespace of vni {vni}"),
+            ),
+            Step::Task(id, desired) => (
+                self.read_task(&id, &desired).await,
+                format!("the namespace of task {id}"),
+            ),
+            Step::Ingress => (
+                self.ingress.resync().await,
+                "the rules for published ports".into(),
+            ),
+            Step::Leftovers => {
+                self.renew_key();
+                // Tries ports again that another program had.
+                self.ipv6_ports.retain(|_, port| port.is_some());
+                self.guests.retain(|_, guest| guest.nft.is_unchanged());
+                (self.find_leftovers(), "the list of namespaces".into())
+            }
+        };
+        if let Err(error) = result {
+            tracing::warn!(%error, "can't read {part}");
         }
     }
 
@@ -82,54 +116,48 @@ impl State {
         }));
     }
 
-    async fn read_networks(&mut self) {
-        for (vni, network) in self.networks.clone() {
-            let path = self.context.network_path(vni);
-            if let Err(e) = network.ns.ensure_mounted(&path) {
-                tracing::warn!(error = %e, vni, "remounting a network's namespace");
-            }
-            match read_network(&network.rtnl).await {
-                Ok(state) => {
-                    self.actual.networks.insert(vni, state);
-                }
-                Err(e) => tracing::warn!(error = %e, vni, "reading a network's namespace"),
-            }
-        }
+    async fn read_network(&mut self, vni: u32) -> Result<()> {
+        let Some(network) = self.networks.get(&vni) else {
+            return Ok(());
+        };
+        let mounted = network.ns.ensure_mounted(&self.context.network_path(vni));
+        self.actual
+            .networks
+            .insert(vni, read_network(&network.rtnl).await?);
+        mounted
     }
 
-    async fn read_tasks(&mut self) {
-        let mut all = desired(&self.context.params, &self.view, self.locals()).tasks;
-        let attached: BTreeMap<TaskId, _> = self
+    async fn read_task(&mut self, id: &TaskId, desired: &TaskNetState) -> Result<()> {
+        let Some(TaskEntry {
+            phase: Phase::Attached,
+            ns: Some(ns),
+            nft,
+            ..
+        }) = self.tasks.get(id)
+        else {
+            return Ok(());
+        };
+        ns.ensure_mounted(&self.context.task_path(id))?;
+        let state = read_task(&Rtnl::open(ns)?, desired).await?;
+        // The rules aren't read back. While no other program has changed them, the last known ones are in place.
+        let unchanged = nft.as_ref().is_some_and(|nft| nft.is_unchanged());
+        let vips = self
+            .actual
             .tasks
-            .iter()
-            .filter(|(_, entry)| matches!(entry.phase, Phase::Attached))
-            .filter_map(|(id, entry)| {
-                let unchanged = entry.nft.as_ref().is_some_and(|nft| nft.is_unchanged());
-                let desired = all.remove(id)?;
-                Some((id.clone(), (entry.ns.clone()?, unchanged, desired)))
-            })
-            .collect();
-        for (id, (ns, unchanged, desired)) in attached {
-            let path = self.context.task_path(&id);
-            let read = async {
-                ns.ensure_mounted(&path)?;
-                read_task(&Rtnl::open(&ns)?, &desired).await
-            };
-            match read.await {
-                Ok(state) => {
-                    let before = self.actual.tasks.remove(&id);
-                    // The rules aren't read back. While no other program has changed them, the last
-                    // known ones are in place.
-                    let vips = before.and_then(|b| b.vips).filter(|_| unchanged);
-                    self.actual.tasks.insert(id, TaskNetState { vips, ..state });
-                }
-                Err(e) => tracing::warn!(error = %e, task = %id, "reading a task's namespace"),
-            }
-        }
+            .remove(id)
+            .and_then(|before| before.vips)
+            .filter(|_| unchanged);
+        self.actual
+            .tasks
+            .insert(id.clone(), TaskNetState { vips, ..state });
+        Ok(())
     }
 
     /// Adds namespaces that belong to no known task or network to the actual state. The next diff removes them.
     fn find_leftovers(&mut self) -> Result<()> {
+        if !self.adoption_finished {
+            return Ok(());
+        }
         for id in mounted_ids(&self.context.netns_dir, TASK_PREFIX)? {
             if let Ok(id) = TaskId::new(id)
                 && !self.tasks.contains_key(&id)

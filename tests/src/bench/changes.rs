@@ -33,7 +33,7 @@ const TASKS: usize = 1_000;
 const PREFERRED_CHANGES: usize = 100;
 const SHARED_CHANGES: usize = 20;
 /// Time in which all nodes together have handled a change and the task's end.
-const PERIOD: Duration = Duration::from_millis(800);
+const PERIOD: Duration = Duration::from_millis(1_000);
 const SETTLING: Duration = Duration::from_secs(5);
 const TIMEOUT_MS: u16 = 30_000;
 

@@ -11,6 +11,7 @@ use std::{net::Ipv4Addr, process::Command, time::Duration};
 
 use anyhow::{Context, Result};
 use ipnet::Ipv4Net;
+use overlay::linux::{Ns, set_sysctl};
 
 use super::{enter::Namespaces, names, record::Record};
 use crate::run;
@@ -31,6 +32,11 @@ pub fn create(record: &Record) -> Result<()> {
              link set {link} up\n"
         ),
     )?;
+    // A real switch costs the nodes nothing, so this one at least skips netfilter.
+    Ns::open(format!("/proc/{switch}/ns/net").as_ref())?.run(|| {
+        set_sysctl("bridge/bridge-nf-call-iptables", "0");
+        Ok(())
+    })?;
     let mut script = String::from(
         "link set lo up\nlink add br0 type bridge\nlink set br0 up\nlink set host master br0\nlink set host up\n",
     );

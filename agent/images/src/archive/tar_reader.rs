@@ -73,9 +73,8 @@ impl<R: Read> TarReader<R> {
             let Some(header) = self.header()? else {
                 return Ok(None);
             };
-            let header_name = printable(&header.path_bytes());
             let field = |name: &str| Fault::Entry {
-                path: header_name.clone(),
+                path: printable(&header.path_bytes()),
                 reason: format!("bad {name}"),
             };
             let kind = header.entry_type();
@@ -117,9 +116,8 @@ impl<R: Read> TarReader<R> {
         let path = extended
             .path
             .unwrap_or_else(|| header.path_bytes().into_owned());
-        let name = printable(&path);
         let field = |reason: &str| Fault::Entry {
-            path: name.clone(),
+            path: printable(&path),
             reason: reason.to_owned(),
         };
         within(
@@ -131,7 +129,7 @@ impl<R: Read> TarReader<R> {
             return Err(field("its name contains a zero byte").into());
         }
         let refuse = |kind: &str| Fault::EntryKind {
-            path: name.clone(),
+            path: printable(&path),
             kind: kind.to_owned(),
         };
         if extended.sparse {

@@ -55,7 +55,8 @@ pub async fn search(
 
 async fn connect(host: &str, auth: &Auth, options: &PullOptions) -> Result<Registry> {
     // The library knows the server behind the default registry's name.
-    let any = oci_client::Reference::with_tag(host.to_owned(), String::new(), String::new());
+    let any =
+        oci_spec::distribution::Reference::with_tag(host.to_owned(), String::new(), String::new());
     Registry::at(any.resolve_registry(), None, String::new(), auth, options).await
 }
 

@@ -17,7 +17,7 @@ use std::collections::HashMap;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{Read, Write};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -41,6 +41,9 @@ use target::Target;
 pub(crate) const WHITEOUT: &[u8] = b".wh.";
 const WHITEOUT_META: &[u8] = b".wh..wh.";
 pub(crate) const WHITEOUT_OPAQUE: &[u8] = b".wh..wh..opq";
+/// Sizes of the pieces that go to the disk during unpacking. Smaller files are cheaper to write together at the end.
+const WRITEBACK_BYTES_MIN: usize = 64 << 10;
+const WRITEBACK_BYTES_MAX: usize = 4 << 20;
 
 /// Unpacks the archive into `into`, an empty folder, and writes its recipe to the file `recipe`. `object` names the
 /// layer in errors. Returns the size of all files in bytes, and the folders that still need the attributes of the lower
@@ -239,7 +242,7 @@ impl Unpacker<'_> {
         .map_err(self.target.failed("create", path))?;
         let mut file = File::from(file);
         data.get_mut().file_follows(path, entry.size)?;
-        let mut left = entry.size;
+        let (mut left, mut unwritten) = (entry.size, 0);
         while left > 0 {
             let n = match data.read(&mut self.buffer) {
                 Ok(0) => return Err(self.target.fault(Fault::Truncated)),
@@ -250,6 +253,17 @@ impl Unpacker<'_> {
             file.write_all(&self.buffer[..n])
                 .map_err(|error| Error::io("write", &self.target.root.full_path(path))(error))?;
             left = left.saturating_sub(n as u64);
+            unwritten += n;
+            if unwritten
+                >= if left == 0 {
+                    WRITEBACK_BYTES_MIN
+                } else {
+                    WRITEBACK_BYTES_MAX
+                }
+            {
+                start_writeback(&file);
+                unwritten = 0;
+            }
         }
         self.bytes = self.bytes.saturating_add(entry.size);
         self.target.open_metadata(entry, &file, path)?;
@@ -363,6 +377,12 @@ impl Unpacker<'_> {
 enum Placed {
     Added,
     Replaced,
+}
+
+/// Starts writing a file to the disk without waiting. The store's sync then has less to do, and reports any error.
+fn start_writeback(file: &File) {
+    // SAFETY: the descriptor is open, and the call takes no pointers.
+    unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
 }
 
 pub(crate) fn is_whiteout(stat: &FileStat) -> bool {

@@ -23,7 +23,7 @@ mod start_error;
 mod streams;
 mod syslog;
 
-use crate::cgroup;
+use crate::{cgroup, passed_fds};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -35,6 +35,10 @@ pub fn shim_main(mut args: impl Iterator<Item = OsString>) -> i32 {
         eprintln!("clusterd shim: only clusterd itself can start this command");
         return 2;
     };
+    if let Err(error) = passed_fds::receive() {
+        eprintln!("clusterd shim: can't receive descriptors from clusterd: {error}");
+        return 2;
+    }
     cgroup::leave_daemon();
     match command.to_str() {
         Some("run") => run::main(&dir),

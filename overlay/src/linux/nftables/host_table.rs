@@ -173,9 +173,9 @@ table ip clusterd {{
 	}}
 	chain through {{
 		type filter hook forward priority 0; policy accept;
+		ct state established,related accept
 		iifname @{INTERNAL} ct state new,invalid,untracked reject with icmp type net-unreachable
 		oifname "{LOCAL_PREFIX}*" accept
-		oifname "{tasks}" ct state established,related accept
 		oifname "{tasks}" ct status dnat accept
 		oifname "{tasks}" drop
 		iifname "{tasks}" accept

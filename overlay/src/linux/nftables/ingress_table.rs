@@ -16,6 +16,8 @@ pub struct IngressTable {
     host: Ns,
     /// Stays open, because closing it waits until the kernel has freed the old rules.
     socket: Option<NftSocket>,
+    /// Number of the host's last transaction, if all since the last check of the table were its own.
+    generation: Option<u32>,
     /// `None` if the table has to be written as a whole.
     rules: Option<IngressRules>,
 }
@@ -27,6 +29,7 @@ impl IngressTable {
         Self {
             host,
             socket: None,
+            generation: None,
             rules: None,
         }
     }
@@ -53,16 +56,21 @@ impl IngressTable {
         if chains.is_empty() {
             return Ok(());
         }
-        let failed = || Error::io("changing the rules of published ports");
+        self.socket()?
+            .commit(&port_rules::transaction(chains))
+            .map_err(Error::io("changing the rules of published ports"))?;
+        self.generation = self.generation.map(|number| number.wrapping_add(1));
+        Ok(())
+    }
+
+    fn socket(&mut self) -> Result<&NftSocket> {
         let socket = match self.socket.take() {
             Some(socket) => socket,
-            None => self.host.run(|| NftSocket::open().map_err(failed()))?,
+            None => self
+                .host
+                .run(|| NftSocket::open().map_err(Error::io("opening a netfilter socket")))?,
         };
-        socket
-            .commit(&port_rules::transaction(chains))
-            .map_err(failed())?;
-        self.socket = Some(socket);
-        Ok(())
+        Ok(self.socket.insert(socket))
     }
 
     /// Reads the table, so that the next [`set`](Self::set) replaces one that another program has damaged.
@@ -70,12 +78,17 @@ impl IngressTable {
     /// # Errors
     /// If nft can't be run.
     pub fn resync(&mut self) -> Result<()> {
+        let now = self.socket()?.read_generation().ok();
+        if now.is_some() && now == self.generation {
+            return Ok(());
+        }
         if let Some(rules) = &self.rules {
             let listing = program::list_table(&self.host, INGRESS_TABLE)?;
             if listing.map(|listing| counts_of(&listing)) != Some(rule_counts(&rules.replace())) {
                 self.rules = None;
             }
         }
+        self.generation = now;
         Ok(())
     }
 

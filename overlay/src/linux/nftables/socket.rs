@@ -142,7 +142,8 @@ impl NftSocket {
         self.generation.is_some() && self.read_generation().ok() == self.generation
     }
 
-    fn read_generation(&self) -> io::Result<u32> {
+    /// Returns the number of the namespace's last transaction.
+    pub(super) fn read_generation(&self) -> io::Result<u32> {
         self.send(&Batch::get_generation())?;
         loop {
             for reply in self.receive(MsgFlags::empty())? {

@@ -377,8 +377,8 @@ impl images::LayerSource for OneBlob {
     }
 }
 
-#[tokio::test]
-async fn a_layer_needs_disk_space_only_once() {
+#[test]
+fn a_layer_needs_disk_space_only_once() {
     let temp = tempfile::tempdir().unwrap();
     let disk = SmallDisk::new(&temp.path().join("disk"), "size=4m");
     let store = Store::open(&disk.0).unwrap();
@@ -388,15 +388,15 @@ async fn a_layer_needs_disk_space_only_once() {
     // A layout names its layers, so a stored one needs no space at all.
     load(&store, &pack(&image.layout(Some("a:1")))).unwrap();
     store.remove("a:1", &[], false).unwrap();
-    store
-        .receive(
-            image.id(),
-            image.manifest,
-            image.config,
-            &[&OneBlob(tar)],
-            &no_progress(),
-        )
-        .await
+    let (id, source, progress) = (image.id(), OneBlob(tar), no_progress());
+    let received = async {
+        store
+            .receive(id, image.manifest, image.config, &[&source], &progress)
+            .await
+    };
+    tokio::runtime::Runtime::new()
+        .unwrap()
+        .block_on(received)
         .unwrap();
 }
 

@@ -180,7 +180,7 @@ pub struct TestManager {
     pub id: NodeId,
     pub addr: String,
     pub dialer: Dialer,
-    pub door: Listener,
+    pub server: Listener,
     pub ca_pem: String,
     dir: TempDir,
 }
@@ -245,7 +245,7 @@ impl TestManager {
         )
         .await
         .unwrap();
-        let door = Listener::open(listener, tls, manager.routes(Routes::default()));
+        let server = Listener::open(listener, tls, manager.routes(Routes::default()));
         let id = founding.identity.node;
         (
             Self {
@@ -253,7 +253,7 @@ impl TestManager {
                 id,
                 addr,
                 dialer,
-                door,
+                server,
                 ca_pem,
                 dir,
             },
@@ -274,7 +274,7 @@ impl TestManager {
         let manager = Manager::start(config(&dir, identity, &addr, &material.ca_pem, &dialer))
             .await
             .unwrap();
-        let door = Listener::open(listener, tls, manager.routes(Routes::default()));
+        let server = Listener::open(listener, tls, manager.routes(Routes::default()));
         manager.join(&issued.managers, BOUND).await.unwrap();
         let (id, ca_pem) = (identity.node, material.ca_pem);
         Self {
@@ -282,7 +282,7 @@ impl TestManager {
             id,
             addr,
             dialer,
-            door,
+            server,
             ca_pem,
             dir,
         }
@@ -329,13 +329,13 @@ impl TestManager {
         };
         let manager = Manager::start(config).await.unwrap();
         let routes = manager.routes(Routes::default());
-        self.door = Listener::open(listener, self.dialer.tls().clone(), routes);
+        self.server = Listener::open(listener, self.dialer.tls().clone(), routes);
         self.manager = Some(manager);
     }
 
     /// Stops it without a message to other nodes.
     pub async fn kill(&mut self) {
-        self.door.close().await;
+        self.server.close().await;
         if let Some(manager) = self.manager.take() {
             manager.shutdown().await;
         }
@@ -400,7 +400,7 @@ pub struct TestWorker {
     pub port: u16,
     pub dialer: Dialer,
     pub material: Mutex<Material>,
-    pub door: Option<Listener>,
+    _server: Option<Listener>,
 }
 
 impl TestWorker {
@@ -415,7 +415,7 @@ impl TestWorker {
         );
         assert_eq!(convert::node_id(&issued.node_id).unwrap(), identity.node);
         let tls = Tls::new(&material).unwrap();
-        let door = serve.map(|routes| {
+        let server = serve.map(|routes| {
             Listener::open(
                 listener,
                 tls.clone(),
@@ -430,7 +430,7 @@ impl TestWorker {
             port,
             dialer,
             material: Mutex::new(material),
-            door,
+            _server: server,
         }
     }
 
@@ -441,10 +441,10 @@ impl TestWorker {
             identity,
             id: identity.node,
             hostname: "node1".into(),
-            port: boss.door.port,
+            port: boss.server.port,
             dialer: boss.dialer.clone(),
             material: Mutex::new(material.clone()),
-            door: None,
+            _server: None,
         }
     }
 

@@ -369,9 +369,17 @@ struct OneBlob(Vec<u8>);
 impl images::LayerSource for OneBlob {
     fn read(
         &self,
-        _: images::Digest,
+        layer: images::Digest,
         offset: u64,
     ) -> BoxFuture<'_, images::Result<images::Chunks<'_>>> {
+        if layer != images::Digest::of(&self.0) {
+            return Box::pin(async {
+                Err(Error::Peer {
+                    node: "other".into(),
+                    reason: "no such layer".into(),
+                })
+            });
+        }
         let data = self.0[offset as usize..].to_vec();
         Box::pin(async { Ok(stream::iter([Ok(data.into())]).boxed()) })
     }
@@ -437,4 +445,23 @@ fn a_change_of_names_completes_after_reused_lookups_have_expired() {
         store.tag("a:1", &reference("b:1")).unwrap();
         assert!(Instant::now() >= until);
     }
+}
+
+#[tokio::test]
+async fn each_layer_comes_from_a_source_that_has_it() {
+    let temp = tempfile::tempdir().unwrap();
+    let store = Store::open(temp.path()).unwrap();
+    let image = image("a");
+    let [first, second] = [1, 0].map(|at| OneBlob(image.layers[at].1.clone()));
+    store
+        .receive(
+            image.id(),
+            image.manifest,
+            image.config,
+            &[&first, &second],
+            &no_progress(),
+        )
+        .await
+        .unwrap();
+    assert_eq!(file_counts(temp.path()), (2, 2, 0));
 }

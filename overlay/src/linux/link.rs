@@ -94,7 +94,7 @@ pub async fn create_bridge(rtnl: &Rtnl) -> Result<()> {
     set(rtnl, "bringing up a network's bridge", up).await
 }
 
-/// Returns the settings that all VXLAN links have.
+/// Returns the settings for a new VXLAN link.
 pub(super) fn vxlan_link(name: &str, vxlan: &Vxlan) -> LinkMessageBuilder<LinkVxlan> {
     LinkVxlan::new(name, vxlan.vni)
         .port(vxlan.port)

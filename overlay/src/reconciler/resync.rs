@@ -14,7 +14,7 @@ use crate::{
 use std::collections::VecDeque;
 use tokio::time::Instant;
 
-/// Part of a resync. A new view waits for one step at most.
+/// Part of a resync. During the periodic one, a new view waits for one step at most.
 pub(super) enum Step {
     Host,
     Surroundings,

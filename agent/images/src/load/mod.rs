@@ -115,7 +115,7 @@ fn load_source(
         };
         records.push((doc.id, record));
     }
-    // Removed before the sync, so that unused layers need not reach the disk.
+    // Removed before the sync, which would wait for the files of unused layers.
     drop(source);
     inner.commit(records)
 }

@@ -131,7 +131,7 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// Returns the content of a JSON file, or `None` if there is no such file.
+    /// Returns the content of a JSON file, or `None` if the file is missing or a layer.
     pub(crate) fn document(&self, name: &str) -> Result<Option<Vec<u8>>> {
         let path = match &self.files {
             Files::Archive { .. } => match self.staged(name)?.and_then(|staged| staged.path()) {

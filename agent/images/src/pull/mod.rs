@@ -29,7 +29,7 @@ use crate::progress::{Counter, Phase, ProgressFn};
 use crate::reference::Reference;
 use crate::registry::{Auth, PullOptions};
 use crate::store::{
-    ImageInfo, ImageRecord, Ingest, LayerGuard, LayerJob, LayerRecord, StagedBlob, Store, seconds,
+    ImageInfo, ImageRecord, Ingest, LayerGuard, LayerJob, LayerRecord, StagedLayer, Store, seconds,
 };
 use download::Download;
 
@@ -58,7 +58,7 @@ type Sources<'a> = dyn Fn(usize) -> Vec<&'a dyn LayerSource> + Sync + 'a;
 /// Data shared by the blocking threads of a pull. Dropped with the last of them.
 struct Shared {
     /// Downloaded layers by number. Dropped before `ingest`, so that the files are gone when garbage collection starts.
-    staged: Mutex<BTreeMap<usize, StagedBlob>>,
+    staged: Mutex<BTreeMap<usize, StagedLayer>>,
     ingest: Ingest,
     doc: ParsedImage,
     budget: Budget,
@@ -69,7 +69,7 @@ struct Shared {
 }
 
 impl Shared {
-    fn staged(&self) -> MutexGuard<'_, BTreeMap<usize, StagedBlob>> {
+    fn staged(&self) -> MutexGuard<'_, BTreeMap<usize, StagedLayer>> {
         self.staged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -303,9 +303,10 @@ fn add_fetched(shared: &Shared, at: usize, _guard: LayerGuard) -> Result<LayerRe
         progress: &shared.progress,
     };
     shared.ingest.inner.add_layer(&job, |object| {
-        let blob = shared.staged().remove(&at);
-        blob.map_or(Err(Fault::Truncated), |blob| blob.layer)
-            .map_err(|fault| Error::invalid(object, fault))
+        shared
+            .staged()
+            .remove(&at)
+            .ok_or_else(|| Error::invalid(object, Fault::Truncated))
     })
 }
 
@@ -324,9 +325,10 @@ async fn download(sources: &Sources<'_>, shared: &Arc<Shared>, at: usize) -> Res
     let writing = blocking(move || {
         let data = ChunkReader::new(std::iter::from_fn(move || receiver.blocking_recv().map(Ok)));
         let blob = held.ingest.inner.stage_blob(&name, data, &held.budget)?;
-        let received = (blob.size, blob.digest);
-        held.staged().insert(at, blob);
-        Ok(received)
+        let unpacked = blob
+            .layer
+            .map(|layer| drop(held.staged().insert(at, layer)));
+        Ok((blob.size, blob.digest, unpacked))
     });
     let download = Download {
         object: &object,
@@ -338,7 +340,7 @@ async fn download(sources: &Sources<'_>, shared: &Arc<Shared>, at: usize) -> Res
     let reading = download.run(sources(at));
     let (read, written) = futures_util::join!(reading, writing);
     read?;
-    let (bytes, digest) = written?;
+    let (bytes, digest, unpacked) = written?;
     if digest != layer.blob {
         return Err(Error::wrong_digest(object, layer.blob, digest));
     }
@@ -351,5 +353,5 @@ async fn download(sources: &Sources<'_>, shared: &Arc<Shared>, at: usize) -> Res
             },
         ));
     }
-    Ok(())
+    unpacked.map_err(|fault| Error::invalid(object, fault))
 }

@@ -38,7 +38,7 @@ pub use hold::Hold;
 pub use image_info::{Image, ImageInfo};
 pub(crate) use index::{ImageRecord, seconds};
 pub use index::{LayerRecord, Removed, TagOrigin};
-pub(crate) use layer::{LayerJob, StagedBlob, StagedLayer};
+pub(crate) use layer::{LayerJob, StagedLayer};
 pub(crate) use layer_locks::LayerGuard;
 pub use prune::{CacheLimit, Pruned};
 pub(crate) use state::{Ingest, Inner};

@@ -29,7 +29,7 @@ use nix::unistd::{linkat, symlinkat};
 use crate::archive::{Entry, Kind, TarError, TarReader, normalise, printable};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
-use crate::limits::Budget;
+use crate::limits::{Budget, within};
 use crate::recipe::Recorder;
 use crate::root_dir::{file_type, open_dir_at, remove_at, split, stat_at};
 
@@ -41,6 +41,8 @@ use target::Target;
 pub(crate) const WHITEOUT: &[u8] = b".wh.";
 const WHITEOUT_META: &[u8] = b".wh..wh.";
 pub(crate) const WHITEOUT_OPAQUE: &[u8] = b".wh..wh..opq";
+/// Memory for the paths of [`ImpliedDirs`]. One entry can imply thousands of them.
+const IMPLIED_BYTES_MAX: u64 = 64 << 20;
 /// Sizes of the pieces that go to the disk during unpacking. Smaller files are cheaper to write together at the end.
 const WRITEBACK_BYTES_MIN: usize = 64 << 10;
 const WRITEBACK_BYTES_MAX: usize = 4 << 20;
@@ -60,6 +62,7 @@ pub(crate) fn unpack(
         target: Target::open(object, into)?,
         budget,
         implied: ImpliedDirs::default(),
+        implied_bytes: 0,
         parent: None,
         dir_times: HashMap::new(),
         bytes: 0,
@@ -87,6 +90,7 @@ struct Unpacker<'a> {
     target: Target<'a>,
     budget: &'a Budget,
     implied: ImpliedDirs,
+    implied_bytes: u64,
     /// Last parent folder used, because most entries follow others of the same folder. Cleared when an entry replaces
     /// another.
     parent: Option<(Vec<u8>, OwnedFd)>,
@@ -144,7 +148,12 @@ impl Unpacker<'_> {
         }
         let mut counted = Ok(());
         let dir = self.target.root.make_dirs(path, &mut |dir, path| {
-            counted = self.budget.take_entry();
+            self.implied_bytes += path.len() as u64;
+            counted = self.budget.take_entry().and(within(
+                "length of all undescribed folders' paths",
+                self.implied_bytes,
+                IMPLIED_BYTES_MAX,
+            ));
             self.implied.add(dir, path)
         });
         counted.map_err(|fault| self.target.fault(fault))?;

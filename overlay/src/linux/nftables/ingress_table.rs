@@ -1,4 +1,4 @@
-//! The host's table for published ports that every node accepts. A change writes only what differs, in one transaction;
+//! The host's table for published ports that every node accepts. A change writes only what differs, each port atomically;
 //! open connections continue.
 
 use super::{conntrack::forget_host_flows, port_rules, program, socket::NftSocket};
@@ -9,6 +9,9 @@ use crate::{
 };
 use serde_json::Value;
 use std::collections::BTreeMap;
+
+/// Approximate number of rules in one transaction, which must fit into the socket's buffer.
+const RULES_MAX: usize = 4_000;
 
 /// The table, and what was last written to it.
 #[derive(Debug)]
@@ -37,7 +40,7 @@ impl IngressTable {
     /// Changes the table to these rules, and moves UDP flows that now lead elsewhere.
     ///
     /// # Errors
-    /// If nft refuses the rules. Nothing is changed then.
+    /// If the rules are refused. The next call then replaces the table.
     pub fn set(&mut self, rules: IngressRules) -> Result<()> {
         let before = self.rules.take();
         match before.as_ref().map(|old| (old, rules.changed_chains(old))) {
@@ -53,13 +56,19 @@ impl IngressTable {
     }
 
     fn replace_chains(&mut self, chains: &[(String, Vec<PortRule>)]) -> Result<()> {
-        if chains.is_empty() {
-            return Ok(());
+        let longest = chains
+            .iter()
+            .map(|(_, rules)| rules.len())
+            .max()
+            .unwrap_or_default();
+        for chains in chains.chunks(RULES_MAX.div_ceil(longest + 1)) {
+            if let Err(error) = self.socket()?.commit(&port_rules::transaction(chains)) {
+                // Further refusals may be queued.
+                self.socket = None;
+                return Err(Error::io("changing the rules of published ports")(error));
+            }
+            self.generation = self.generation.map(|number| number.wrapping_add(1));
         }
-        self.socket()?
-            .commit(&port_rules::transaction(chains))
-            .map_err(Error::io("changing the rules of published ports"))?;
-        self.generation = self.generation.map(|number| number.wrapping_add(1));
         Ok(())
     }
 
@@ -73,7 +82,8 @@ impl IngressTable {
         Ok(self.socket.insert(socket))
     }
 
-    /// Reads the table, so that the next [`set`](Self::set) replaces one that another program has damaged.
+    /// Reads the table, so that the next [`set`](Self::set) replaces one that another program has damaged. Skips
+    /// that if the host's rules have had no other writer.
     ///
     /// # Errors
     /// If nft can't be run.

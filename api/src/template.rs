@@ -104,6 +104,25 @@ pub fn expand(text: &str, values: &TemplateValues<'_>) -> Result<String, String>
     Ok(out)
 }
 
+/// Replaces each `{{index .Service.Labels "KEY"}}` by the label's value, or by nothing if there is no such label.
+pub fn expand_labels<'a>(text: &str, label: impl Fn(&str) -> Option<&'a str>) -> String {
+    let replaced = |piece: &str| {
+        let (call, after) = piece.split_once("}}")?;
+        let map = call.trim_matches([' ', '-']).strip_prefix("index ")?;
+        let key = map
+            .trim()
+            .strip_prefix(".Service.Labels ")?
+            .trim()
+            .strip_prefix('"')?
+            .strip_suffix('"')?;
+        Some([label(key).unwrap_or_default(), after].concat())
+    };
+    let mut pieces = text.split("{{");
+    let mut out = pieces.next().unwrap_or_default().to_owned();
+    out.extend(pieces.map(|piece| replaced(piece).unwrap_or_else(|| ["{{", piece].concat())));
+    out
+}
+
 /// Beginnings of all placeholders.
 const FAMILIES: [&str; 3] = [".Service.", ".Task.", ".Node."];
 

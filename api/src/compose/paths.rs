@@ -2,7 +2,7 @@
 //!
 //! The readers of the sections resolve other relative paths, from the first Compose file's folder.
 
-use super::yaml::{Node, Value};
+use super::yaml::{Entry, Node, Value};
 use std::path::{Component, Path, PathBuf};
 
 /// Folders that paths of one file start from.
@@ -35,6 +35,23 @@ pub(super) fn is_url(context: &str) -> bool {
     context.contains("://") || context.starts_with("git@")
 }
 
+/// Adds `context: .` to a service's `build` that has none.
+fn default_context(service: &mut Node) {
+    if let Some(build) = service
+        .entries_mut()
+        .iter_mut()
+        .find(|entry| entry.key == "build")
+        && build.node.get("context").is_none()
+        && let Value::Map(entries) = &mut build.node.value
+    {
+        entries.push(Entry {
+            key: "context".into(),
+            at: build.at,
+            node: Node::text(build.at, "."),
+        });
+    }
+}
+
 impl Folders<'_> {
     /// Makes the paths of all sections absolute.
     pub fn resolve(&self, root: &mut Node) {
@@ -44,7 +61,10 @@ impl Folders<'_> {
         for section in sections {
             for entry in section.node.entries_mut() {
                 match section.key.as_str() {
-                    "services" => self.service(&mut entry.node),
+                    "services" => {
+                        default_context(&mut entry.node);
+                        self.service(&mut entry.node);
+                    }
                     "secrets" | "configs" => self.field(&mut entry.node, "file"),
                     "volumes" => self.volume(&mut entry.node),
                     _ => {}

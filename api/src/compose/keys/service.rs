@@ -108,7 +108,7 @@ pub(in crate::compose) const SERVICE: Keys = Keys {
         ),
         (
             "pull_refresh_after",
-            "ignored: the image is pulled before each start",
+            "ignored: the registry is asked at each deploy",
         ),
     ],
     refused: &[

@@ -38,7 +38,7 @@ pub(super) fn platform(report: &mut Report<'_>, key: &Field<'_>) -> Option<Strin
     Some(text.into())
 }
 
-/// Reads `pull_policy:`. Images that should be renewed at times are pulled before each start.
+/// Reads `pull_policy:`. Images that should be renewed at times are looked up at each deploy.
 pub(super) fn pull_policy(report: &mut Report<'_>, key: &Field<'_>) -> PullPolicy {
     let text = key.text(report, "always, missing or never");
     match text.unwrap_or_default() {

@@ -153,6 +153,13 @@ pub(super) fn read<'n>(
             }
         }
     }
+    // Nodes don't receive a service's labels, so these placeholders are replaced here.
+    for entry in &mut spec.template.container.env {
+        *entry = crate::template::expand_labels(entry, |key| match key {
+            "com.docker.stack.namespace" => Some(scope.input.stack),
+            key => spec.labels.get(key).map(String::as_str),
+        });
+    }
     if readable {
         image::check_missing(report, field, &fields);
     }

@@ -91,6 +91,12 @@ fn namespace(report: &mut Report<'_>, key: &Field<'_>, own: &[&str]) -> bool {
         return true;
     }
     if text.is_empty() || own.contains(&text) {
+        if text == "none" {
+            report.warn(
+                key,
+                "none is read as private: the container has a /dev/shm of its own".to_owned(),
+            );
+        }
         return false;
     }
     let shown = shorten(text);

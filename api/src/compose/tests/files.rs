@@ -553,3 +553,41 @@ fn files_in_utf_16_are_read_and_other_encodings_refused() {
         ["a.yml:4: the text is not UTF-8; save the file as UTF-8"]
     );
 }
+
+#[test]
+fn the_build_context_of_an_included_file_defaults_to_its_folder() {
+    let files = [
+        ("stack.yml", "include: [web/c.yml]"),
+        ("web/c.yml", "services: {web: {build: {target: a}}}"),
+        ("web/Dockerfile", "FROM scratch AS a"),
+    ];
+    // A service without an image is refused if its Dockerfile isn't found.
+    let (spec, _) = Disk(&files).stack(&["stack.yml"], &[]).expect("valid");
+    assert_eq!(
+        spec.services["shop_web"].spec.template.container.image,
+        "shop-web"
+    );
+}
+
+#[test]
+fn labels_of_the_service_are_inserted_into_its_environment() {
+    let text = r#"
+services:
+  web:
+    image: web
+    deploy: {labels: {tier: front}}
+    environment:
+      A: '{{index .Service.Labels "com.docker.stack.namespace"}}/{{ index .Service.Labels "tier" }}'
+      B: '{{index .Service.Labels "none"}}{{.Task.Slot}} {{index .Labels "tier"}}'
+"#;
+    let (spec, _) = Disk(&[("stack.yml", text)])
+        .stack(&["stack.yml"], &[])
+        .expect("valid");
+    assert_eq!(
+        spec.services["shop_web"].spec.template.container.env,
+        [
+            "A=shop/front",
+            r#"B={{.Task.Slot}} {{index .Labels "tier"}}"#
+        ]
+    );
+}

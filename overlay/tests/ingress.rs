@@ -173,3 +173,35 @@ fn a_udp_flow_to_a_published_port_moves_to_the_new_task() {
         flow.wait_for(word);
     }
 }
+
+#[test]
+fn a_port_on_the_loopback_is_closed_to_other_machines() {
+    let lab = Lab::new(2);
+    let mut cluster = Cluster::new();
+    cluster.service("web", None);
+    let web = cluster.task("web", 1, 1, "10.0.9.2");
+    publish(&mut cluster, 2, &[(&web, 1)]);
+    for port in Arc::make_mut(&mut cluster.view.ingress).ports.values_mut() {
+        port.addr = Some(Ipv4Addr::LOCALHOST);
+    }
+    lab.set_view(&cluster.view);
+    for node in &lab.nodes {
+        node.finish_adoption();
+    }
+    let task = lab.nodes[1].attach(&web);
+    task.serve(80, "web");
+    for node in &lab.nodes {
+        assert!(
+            inside(&node.ns, || get(Ipv4Addr::LOCALHOST, 8080))
+                .unwrap()
+                .starts_with("web ")
+        );
+        assert!(inside(&lab.underlay, || get(node.addr, 8080)).is_err());
+        assert!(
+            inside(&node.ns, || crate::lab::get_from(
+                (Ipv6Addr::LOCALHOST, 8080).into()
+            ))
+            .is_err()
+        );
+    }
+}

@@ -6,4 +6,5 @@ mod host;
 mod ingress;
 mod lab;
 mod lifecycle;
+mod names;
 mod networks;

@@ -1,4 +1,4 @@
-//! Overlay networks across nodes: packets, virtual addresses, names.
+//! Overlay networks across nodes: packets and virtual addresses.
 
 use crate::lab::{
     Cluster, Lab,
@@ -254,103 +254,6 @@ fn no_connection_fails_while_endpoints_change() {
 }
 
 #[test]
-fn names_of_the_tasks_networks_are_resolved() {
-    let lab = Lab::new(1);
-    let mut cluster = Cluster::new();
-    cluster.service("shop_redis", Some("10.0.9.100"));
-    cluster.service("shop_flask", None);
-    let redis = cluster.task("shop_redis", 1, 0, "10.0.9.2");
-    let flask = cluster.task("shop_flask", 1, 0, "10.0.9.3");
-    lab.set_view(&cluster.view);
-    let node = &lab.nodes[0];
-    let task = node.attach(&flask);
-    for name in [
-        "redis",
-        "shop_redis",
-        "REDIS.",
-        "redis.demo",
-        "shop_redis.demo.",
-    ] {
-        assert_eq!(task.resolve(name), [ip("10.0.9.100")], "{name}");
-    }
-    for name in ["tasks.redis", "shop_redis.1", &redis.names[1]] {
-        assert_eq!(task.resolve(name), [ip("10.0.9.2")], "{name}");
-    }
-    assert_eq!(task.resolve("flask"), [ip("10.0.9.3")]);
-    assert_eq!(task.resolve("host1"), [ip("10.0.9.3")]);
-    // An IPv6 question for a known name gets an empty answer.
-    let answer = task.query("redis", 28);
-    assert_eq!((rcode(&answer), addresses(&answer).len()), (0, 0));
-    // Reverse lookup.
-    let pointer = task.query("2.9.0.10.in-addr.arpa", 12);
-    let text = String::from_utf8_lossy(&pointer);
-    assert!(text.contains("shop_redis"), "{text}");
-    // Without name servers, the answer is a failure.
-    assert_eq!(rcode(&task.query("example.org", 1)), 2);
-    // Over TCP.
-    let by_tcp = inside(&task.ns, || {
-        let mut stream = TcpStream::connect("127.0.0.11:53").unwrap();
-        let packet = question("redis", 1);
-        stream
-            .write_all(&u16::try_from(packet.len()).unwrap().to_be_bytes())
-            .unwrap();
-        stream.write_all(&packet).unwrap();
-        let mut len = [0; 2];
-        stream.read_exact(&mut len).unwrap();
-        let mut answer = vec![0; usize::from(u16::from_be_bytes(len))];
-        stream.read_exact(&mut answer).unwrap();
-        answer
-    });
-    assert_eq!(addresses(&by_tcp), [ip("10.0.9.100")]);
-    // The name of a task is removed once the task isn't ready.
-    cluster.set_ready(&redis, false);
-    lab.set_view(&cluster.view);
-    eventually("the name is gone", || {
-        task.resolve("tasks.redis").is_empty().then_some(())
-    });
-}
-
-/// Answers all questions with the address 203.0.113.`last`, from the calling thread's namespace.
-fn serve_dns(addr: &str, last: u8) {
-    serve_dns_after(Duration::ZERO, addr, last);
-}
-
-fn serve_dns_after(delay: Duration, addr: &str, last: u8) {
-    let server = UdpSocket::bind(addr).unwrap();
-    std::thread::spawn(move || {
-        let mut buffer = [0; 512];
-        while let Ok((n, from)) = server.recv_from(&mut buffer) {
-            std::thread::sleep(delay);
-            let mut answer = buffer[..n].to_vec();
-            answer[2] |= 0x80;
-            answer[7] = 1;
-            answer.extend_from_slice(&[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 203, 0, 113, last]);
-            let _ = server.send_to(&answer, from);
-        }
-    });
-}
-
-#[test]
-fn other_names_are_forwarded_to_the_hosts_name_servers() {
-    let lab = Lab::new(1);
-    let node = &lab.nodes[0];
-    let mut cluster = Cluster::new();
-    cluster.service("a", None);
-    let a = cluster.task("a", 1, 0, "10.0.9.2");
-    lab.set_view(&cluster.view);
-    let task = node.attach(&a);
-    // The server listens on the host's loopback, which the container can't reach itself.
-    inside(&node.ns, || serve_dns("127.0.0.53:53", 7));
-    std::fs::write(
-        node.dir.path().join("resolv.conf"),
-        "nameserver 127.0.0.53\n",
-    )
-    .unwrap();
-    assert_eq!(task.resolve("example.org"), [ip("203.0.113.7")]);
-    assert_eq!(task.resolve("a"), [ip("10.0.9.2")]);
-}
-
-#[test]
 fn a_network_with_ipv6_has_addresses_names_and_virtual_addresses() {
     let lab = Lab::new(2);
     let mut cluster = Cluster::new();
@@ -402,30 +305,6 @@ fn a_network_with_ipv6_has_addresses_names_and_virtual_addresses() {
 }
 
 #[test]
-fn slow_and_silent_name_servers_are_waited_for() {
-    let lab = Lab::new(1);
-    let node = &lab.nodes[0];
-    let mut cluster = Cluster::new();
-    cluster.service("a", None);
-    let a = cluster.task("a", 1, 0, "10.0.9.2");
-    lab.set_view(&cluster.view);
-    let task = node.attach(&a);
-    let silent = inside(&node.ns, || UdpSocket::bind("127.0.0.54:53").unwrap());
-    inside(&node.ns, || {
-        serve_dns_after(Duration::from_secs(2), "127.0.0.53:53", 7);
-        serve_dns("127.0.0.55:53", 9);
-    });
-    let resolve_by = |servers: &str| {
-        std::fs::write(node.dir.path().join("resolv.conf"), servers).unwrap();
-        task.resolve("example.org")
-    };
-    assert_eq!(resolve_by("nameserver 127.0.0.53\n"), [ip("203.0.113.7")]);
-    let both = "nameserver 127.0.0.54\nnameserver 127.0.0.55\n";
-    assert_eq!(resolve_by(both), [ip("203.0.113.9")]);
-    drop(silent);
-}
-
-#[test]
 fn a_udp_flow_to_a_virtual_address_moves_to_the_new_task() {
     let lab = Lab::new(2);
     let mut cluster = Cluster::new();
@@ -442,20 +321,6 @@ fn a_udp_flow_to_a_virtual_address_moves_to_the_new_task() {
     lab.set_view(&cluster.view);
     lab.nodes[1].attach(&new).serve_udp(514, "new");
     flow.wait_for("new");
-}
-
-#[test]
-fn a_tasks_own_name_servers_are_asked_from_its_network() {
-    let lab = Lab::new(1);
-    let mut cluster = Cluster::new();
-    cluster.service("a", None);
-    let mut a = cluster.task("a", 1, 0, "10.0.9.2");
-    a.dns_servers = vec![ip("127.0.0.1").into()];
-    lab.set_view(&cluster.view);
-    let task = lab.nodes[0].attach(&a);
-    inside(&task.ns, || serve_dns("127.0.0.1:53", 8));
-    assert_eq!(task.resolve("example.org"), [ip("203.0.113.8")]);
-    assert_eq!(task.resolve("a"), [ip("10.0.9.2")]);
 }
 
 #[test]

@@ -76,3 +76,38 @@ fn a_network_is_encrypted_and_internal_and_has_fixed_addresses() {
     let lab = Lab::builder().nodes(2).up().expect("a lab");
     lab.passes(scenario(&lab, dir.path()));
 }
+
+const GOODBYE: &str = r#"
+services:
+  db:
+    image: busybox:1
+    command: sh -c 'exec nc -l -p 80 -e touch /out/goodbye'
+    volumes: [.:/out]
+    healthcheck: {test: "netstat -ltn | grep :80", interval: 200ms, start_period: 60s, start_interval: 200ms}
+    stop_grace_period: 30s
+  app:
+    image: busybox:1
+    command: sh -c 'trap "sleep 1; nc db 80; exit" TERM; touch /ready; sleep 100000 & wait'
+    healthcheck: {test: "test -e /ready", interval: 200ms, start_period: 60s, start_interval: 200ms}
+    stop_grace_period: 30s
+"#;
+
+#[test]
+fn a_stopping_task_of_a_removed_stack_reaches_its_database_by_name() -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let stack = dir.path().join("stack.yml");
+    std::fs::write(&stack, GOODBYE)?;
+    let lab = Lab::builder().nodes(1).up()?;
+    let node = lab.node(1);
+    node.run_ok([
+        "clusterctl",
+        "image",
+        "load",
+        "-i",
+        &paths::image("busybox")?.to_string_lossy(),
+    ])?;
+    node.run_ok(["clusterctl", "deploy", "-c", &stack.to_string_lossy(), "s"])?;
+    node.run_ok(["clusterctl", "stack", "rm", "s"])?;
+    ensure!(dir.path().join("goodbye").exists());
+    Ok(())
+}

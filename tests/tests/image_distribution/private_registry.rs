@@ -8,6 +8,8 @@ use cluster_tests::{Lab, wait_for};
 use std::fs;
 use std::path::Path;
 
+/// Second address of node1, for which the registry has no certificate.
+const INSECURE: &str = "192.0.2.5";
 const HELPER: &str = r#"#!/bin/sh
 case $1 in
 store) cat > kept ;;
@@ -24,6 +26,7 @@ fn private_images_are_pushed_pulled_and_deployed() {
     let lab = Lab::builder()
         .nodes(3)
         .clusterd_arg(certs)
+        .clusterd_arg(format!("--insecure-registry={INSECURE}:5000"))
         .up()
         .expect("a lab");
     lab.passes(scenario(&lab, temp.path()));
@@ -41,6 +44,8 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
         &format!("clusterctl pull --plain-http {host}/app"),
         "clusterctl login",
     )?;
+    one.ok(&format!("ip addr add {INSECURE} dev lo"))?;
+    one.ok(&login("docker", &format!("{INSECURE}:5000")))?;
     one.ok(&format!(
         "mkdir -p certs.d/{host} node2; cp ca.crt certs.d/{host}"
     ))?;
@@ -50,6 +55,9 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
     two.ok(r#"install helper docker-credential-test; echo '{"credsStore": "test"}' > node2/config.json"#)?;
     tutorial(&two, "clusterctl", host)?;
 
+    two.ok(&format!(
+        r#"echo '{{"credHelpers": {{"{host}": "test"}}}}' > node2/config.json"#
+    ))?;
     // Each command line reads the other's login.
     one.ok(&login("clusterctl", host))?;
     two.ok(&login("docker", host))?;
@@ -117,6 +125,12 @@ fn deploys(manager: &User<'_>, worker: &User<'_>, registry: Registry) -> Result<
         "clusterctl service create -d --constraint node.hostname==none {app}; clusterctl service ls"
     );
     manager.prints_soon(&pending, &first)?;
+    manager.ok("POLICY=never clusterctl deploy -d -c stack.yml never")?;
+    manager.prints_soon(
+        "clusterctl service ps --format json never_web",
+        "forbids pulling",
+    )?;
+    manager.ok("clusterctl stack rm never")?;
     manager.ok(&deploy("missing"))?;
     manager.sees_version("s_web", 1, 3)?;
     downloads(4)?;

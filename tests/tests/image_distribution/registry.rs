@@ -31,7 +31,7 @@ impl Registry {
         let config = serde_json::json!({
             "version": "0.1",
             "storage": {"filesystem": {"rootdirectory": file("data")}},
-            "http": {"addr": host, "tls": {"certificate": file("tls.crt"), "key": file("tls.key")}},
+            "http": {"addr": "0.0.0.0:5000", "tls": {"certificate": file("tls.crt"), "key": file("tls.key")}},
             "auth": {"htpasswd": {"realm": "test", "path": file("htpasswd")}},
         });
         fs::write(file("htpasswd"), HTPASSWD)?;

@@ -84,6 +84,7 @@ fn all_settings() -> ContainerSpec {
         resources: Resources {
             memory_bytes_max: Some(256 << 20),
             pids_max: Some(100),
+            cpuset: Some("0".into()),
             nano_cpus_max: Some(1_000_000_000),
             ..Resources::default()
         },
@@ -115,6 +116,10 @@ fn stack(disk: &str) -> StackSpec {
         }],
         ..python()
     };
+    let ruled = ContainerSpec {
+        device_cgroup_rules: list(&["b *:* rm"]),
+        ..python()
+    };
     let host = ContainerSpec {
         privileged: true,
         host_namespaces: HostNamespaces {
@@ -139,6 +144,7 @@ fn stack(disk: &str) -> StackSpec {
         ("all", service(all_settings(), networks())),
         ("plain", service(python(), networks())),
         ("admin", service(admin, networks())),
+        ("ruled", service(ruled, networks())),
         ("host", service(host, NetworkMode::Host)),
         ("alone", service(busybox("sleep 86399"), NetworkMode::None)),
         (
@@ -229,6 +235,8 @@ fn check_settings(node: &Node<'_>) -> Result<()> {
             facts[name]
         );
     }
+    let status = exec(node, "s_all", &["cat", "/proc/1/status"])?;
+    ensure!(status.contains("Cpus_allowed_list:\t0\n"), "{status}");
     let hosts = facts["hosts"].to_string();
     ensure!(
         hosts.contains(&format!("{hostname}.example.org {hostname}")),
@@ -295,6 +303,10 @@ fn check_breakout(node: &Node<'_>, numbers: [&str; 2]) -> Result<()> {
     let processes = plain["processes"].to_string();
     ensure!(!processes.contains(OUTSIDE), "{processes}");
     // The same attempts succeed where the service allows them, so that they prove something.
+    assert_eq!(
+        script(node, "s_ruled", BREAKOUT, &numbers)?["read_device"],
+        "ok"
+    );
     let admin = script(node, "s_admin", BREAKOUT, &numbers)?;
     for attempt in [
         "mount",
@@ -327,7 +339,7 @@ fn scenario(lab: &Lab, disk: &str) -> Result<()> {
     let outside = node.run_ok(["sh", "-c", &outside])?;
     deploy(&node, stack(disk))?;
     let services = [
-        "all", "plain", "admin", "host", "alone", "sidecar", "terminal",
+        "all", "plain", "admin", "ruled", "host", "alone", "sidecar", "terminal",
     ];
     let services = services.map(|name| format!("s_{name}"));
     wait_until_running(&node, &services.each_ref().map(String::as_str))?;

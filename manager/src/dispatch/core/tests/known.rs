@@ -8,7 +8,7 @@ use api::state::State;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// What a node knows, by adding up its messages as the agent does.
+/// Sum of a node's messages, as the agent computes it.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Known {
     pub tasks: BTreeMap<Bytes, AssignedTask>,
@@ -75,7 +75,7 @@ impl Known {
     }
 }
 
-/// What a node is to know, straight from the state.
+/// Returns a node's expected assignments from the state.
 pub fn full(state: &State, node: NodeId) -> Known {
     let mut known = Known::default();
     for task in state

@@ -1,10 +1,6 @@
 //! Overlay networks across nodes: packets and virtual addresses.
 
-use crate::lab::{
-    Cluster, Lab,
-    dns::{addresses, question, rcode},
-    eventually, inside, ip, run_in,
-};
+use crate::lab::{Cluster, Lab, eventually, inside, ip, run_in};
 use std::{
     collections::BTreeSet,
     io::{ErrorKind, Read, Write},

@@ -67,7 +67,7 @@ fn invalid_archives_and_a_full_disk_leave_no_image() {
     let node = lab.node(1);
     // Mount a separate file system for images that is too small for busybox.
     let images = "/var/lib/clusterd/images";
-    let mount = format!("mkdir -p {images} && mount -t tmpfs -o size=1m none {images}");
+    let mount = format!("mkdir -p {images} && mount -t tmpfs -o size=1536k none {images}");
     node.run_ok(["sh", "-c", &mount]).expect("mounted");
     node.start().expect("clusterd");
     let used = || {

@@ -13,6 +13,7 @@ mod nftables;
 mod port_reservation;
 mod probe;
 mod read;
+mod receive_offload;
 mod resolver_sockets;
 mod rtnl;
 mod sysctl;
@@ -34,6 +35,7 @@ pub use nftables::{HostTable, IngressTable, NftSocket, TABLE, has_local_rules, s
 pub use port_reservation::{PortReservation, UNKNOWN_HOLDER};
 pub use probe::probe;
 pub use read::{address_of, host_routes, read_host_links, read_network, read_task};
+pub(crate) use receive_offload::merge_segments;
 pub use resolver_sockets::{RESOLVER, ResolverSockets};
 pub use rtnl::Rtnl;
 pub use sysctl::set_sysctl;

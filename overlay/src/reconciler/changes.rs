@@ -10,7 +10,7 @@ use crate::{
     Error, Result, TaskId,
     linux::{
         NftSocket, Ns, Rtnl, blocking, create_bridge, create_gateway, create_vxlan, delete_link,
-        join_bridge, read_network, set_fdb, set_neigh, set_sysctl,
+        join_bridge, merge_segments, read_network, set_fdb, set_neigh, set_sysctl,
     },
     plan::{
         self, BRIDGE, GATEWAY_BRIDGE, NetworkOp, NodeState, Op, TaskNetState, TaskOp, VXLAN,
@@ -137,12 +137,15 @@ impl State {
         let rtnl = &network.rtnl;
         match op {
             NetworkOp::CreateBridge => create_bridge(rtnl).await,
+            NetworkOp::CreateVxlan(vxlan) if self.context.params.is_encrypted(vxlan) => {
+                create_vxlan(self.encryption.underlay()?, rtnl, &network.ns, vxlan).await?;
+                if let Err(error) = merge_segments(&network.ns, VXLAN) {
+                    tracing::warn!(vni, %error, "the encrypted network works, but more slowly");
+                }
+                Ok(())
+            }
             NetworkOp::CreateVxlan(vxlan) => {
-                let underlay = match self.context.params.is_encrypted(vxlan) {
-                    true => self.encryption.underlay()?,
-                    false => &self.context.rtnl,
-                };
-                create_vxlan(underlay, rtnl, &network.ns, vxlan).await
+                create_vxlan(&self.context.rtnl, rtnl, &network.ns, vxlan).await
             }
             NetworkOp::DeleteVxlan => delete_link(rtnl, VXLAN).await,
             NetworkOp::JoinVxlan => join_bridge(rtnl, VXLAN, BRIDGE).await,

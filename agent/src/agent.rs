@@ -9,6 +9,7 @@ use crate::reconciler::{Reconciler, RemoveAll};
 use crate::running_task::TaskObserver;
 use crate::saved_state::{SavedState, StorageError};
 use crate::session::{Connect, MakeHello, Session};
+use crate::start_queue::StartQueue;
 use crate::status_outbox::StatusOutbox;
 use crate::volumes::Volumes;
 use api::proto::Standing;
@@ -119,6 +120,7 @@ impl Agent {
             statuses: statuses.clone(),
             lease: lease.clone(),
             observer: config.observer,
+            start_queue: StartQueue::new(),
             payloads: Default::default(),
             containers_dir: config.state_dir.join("containers"),
         });

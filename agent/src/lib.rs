@@ -35,6 +35,7 @@ mod saved_state;
 mod secret_files;
 mod session;
 pub mod shared;
+mod start_queue;
 mod status_outbox;
 mod supervisor;
 mod task_dir;

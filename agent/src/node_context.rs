@@ -4,6 +4,7 @@ use crate::lease::LeaseHolder;
 use crate::payloads::Payloads;
 use crate::running_task::TaskObserver;
 use crate::saved_state::SavedState;
+use crate::start_queue::StartQueue;
 use crate::status_outbox::StatusOutbox;
 use crate::task_dir::TaskDir;
 use crate::volumes::Volumes;
@@ -25,6 +26,7 @@ pub(crate) struct NodeContext {
     pub statuses: Arc<StatusOutbox>,
     pub lease: Arc<LeaseHolder>,
     pub observer: TaskObserver,
+    pub start_queue: StartQueue,
     pub payloads: Payloads,
     /// Parent of the tasks' directories.
     pub containers_dir: PathBuf,

@@ -3,10 +3,18 @@
 //! Each new session sends all statuses again, because some may have been lost with the previous one. The managers ignore a
 //! status that they have already recorded.
 
-use api::model::{TaskId, TaskStatus};
+use api::model::{TaskId, TaskState, TaskStatus};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::Notify;
+
+/// Time for which statuses are collected before they are sent together.
+const DELAY: Duration = Duration::from_millis(5);
+/// The same for the progress of starts while many are under way. Each batch costs a commit and an update of all nodes.
+const BURST_DELAY: Duration = Duration::from_millis(250);
+/// Number of starts under way from which [`BURST_DELAY`] applies.
+const BURST_MIN: usize = 4;
 
 #[derive(Debug, Clone)]
 struct Entry {
@@ -14,6 +22,8 @@ struct Entry {
     /// Number of the batch that has carried this status in the current session.
     sent_in: Option<u64>,
     acknowledged: bool,
+    /// False if the status is only a step of a start.
+    is_urgent: bool,
 }
 
 /// Queue of task statuses.
@@ -31,12 +41,18 @@ impl StatusOutbox {
 
     /// Replaces the status of a task and schedules it for sending.
     pub fn report(&self, task: TaskId, status: TaskStatus) {
-        self.entries().insert(
+        let mut entries = self.entries();
+        let has_run = entries
+            .get(&task)
+            .is_some_and(|old| old.status.state >= TaskState::Running);
+        let is_urgent = has_run || status.state > TaskState::Running;
+        entries.insert(
             task,
             Entry {
                 status,
                 sent_in: None,
                 acknowledged: false,
+                is_urgent,
             },
         );
         self.changed.notify_one();
@@ -66,6 +82,7 @@ impl StatusOutbox {
     pub fn resend_all(&self) {
         for entry in self.entries().values_mut() {
             entry.sent_in = None;
+            entry.is_urgent = true;
         }
         self.changed.notify_one();
     }
@@ -73,6 +90,25 @@ impl StatusOutbox {
     /// Waits until there may be statuses to send.
     pub async fn changed(&self) {
         self.changed.notified().await;
+    }
+
+    /// Returns the time for which the unsent statuses may wait for more.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        let entries = self.entries();
+        // A task that has a process and is still starting waits for its health check.
+        let under_way = entries.values().filter(|Entry { status, .. }| {
+            matches!(status.state, TaskState::Preparing | TaskState::Starting)
+                && status.pid.is_none()
+        });
+        let is_urgent = entries
+            .values()
+            .any(|entry| entry.is_urgent && entry.sent_in.is_none());
+        if is_urgent || under_way.count() < BURST_MIN {
+            DELAY
+        } else {
+            BURST_DELAY
+        }
     }
 
     /// Returns up to `limit` unsent statuses and marks them as sent in `batch`.
@@ -100,7 +136,6 @@ impl StatusOutbox {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use api::model::TaskState;
 
     fn status(state: TaskState) -> TaskStatus {
         TaskStatus {
@@ -140,6 +175,27 @@ mod tests {
         let _ = outbox.take_batch(1, 10);
         outbox.resend_all();
         assert_eq!(outbox.take_batch(1, 10).len(), 1);
+    }
+
+    #[test]
+    fn only_the_progress_of_many_starts_waits_longer() {
+        let outbox = StatusOutbox::default();
+        let delay_of = |task, state| {
+            let _ = outbox.take_batch(1, 10);
+            outbox.report(TaskId(task), status(state));
+            outbox.delay()
+        };
+        assert_eq!(delay_of(0, TaskState::Preparing), DELAY);
+        for task in 1..6 {
+            delay_of(task, TaskState::Preparing);
+        }
+        assert_eq!(delay_of(0, TaskState::Running), BURST_DELAY);
+        assert_eq!(delay_of(0, TaskState::Running), DELAY, "a change of health");
+        assert_eq!(delay_of(1, TaskState::Rejected), DELAY);
+        assert_eq!(delay_of(2, TaskState::Starting), BURST_DELAY);
+        outbox.resend_all();
+        assert_eq!(outbox.delay(), DELAY);
+        assert_eq!(delay_of(2, TaskState::Running), DELAY, "three are left");
     }
 
     #[test]

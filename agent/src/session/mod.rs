@@ -43,8 +43,6 @@ pub type MakeHello = Arc<dyn Fn() -> Hello + Send + Sync>;
 const QUEUE_LEN: usize = 64;
 /// Maximum number of statuses in one message.
 const STATUS_BATCH_MAX: usize = 1_000;
-/// Time for which statuses are collected before they are sent together.
-const STATUS_BATCH_DELAY: Duration = Duration::from_millis(5);
 /// Maximum time for connecting, and again for opening the session.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for the manager to confirm that this node leaves the cluster.
@@ -212,6 +210,7 @@ impl Session {
     ) -> End {
         let session = self.lease.session();
         let mut heartbeats: Option<Heartbeats> = None;
+        let mut statuses_due = None;
         let mut sequence = 0;
         // Received assignments for which the agent's queue has no room yet. No more messages are read meanwhile, which slows
         // the manager down. Heartbeats continue.
@@ -293,7 +292,11 @@ impl Session {
                     }
                 }
                 () = self.statuses.changed(), if heartbeats.is_some() => {
-                    tokio::time::sleep(STATUS_BATCH_DELAY).await;
+                    let due = Instant::now() + self.statuses.delay();
+                    statuses_due = Some(statuses_due.map_or(due, |earlier| due.min(earlier)));
+                }
+                () = tokio::time::sleep_until(statuses_due.unwrap_or_else(Instant::now)), if statuses_due.is_some() => {
+                    statuses_due = None;
                     sequence += 1;
                     if let Some(batch) = self.status_batch(sequence)
                         && tx.send(batch).await.is_err()

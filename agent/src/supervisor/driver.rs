@@ -75,6 +75,10 @@ pub(super) async fn drive(
         }
         let actions = driver.machine.on(input, now());
         driver.perform(actions);
+        // A task that doesn't start at once lets others go first.
+        if let Some(waiting) = &mut driver.prepared {
+            waiting.permit = None;
+        }
     }
     // Safe to abort: a stop signal has already been sent, and the next daemon continues or removes a preparation.
     driver.steps.abort_all();

@@ -11,6 +11,7 @@ use crate::node_context::NodeContext;
 use crate::overlay_view::ViewError;
 use crate::payloads::PayloadMap;
 use crate::secret_files::{self, SecretFile};
+use crate::start_queue::StartPermit;
 use crate::task_dir::TaskDir;
 use crate::volumes::{VolumeError, Volumes, expanded_mounts};
 use api::model::{PayloadId, PayloadRef, STOP_GRACE_MS, TaskState, TaskStatus};
@@ -56,11 +57,12 @@ pub(super) struct Prepared {
     /// Descriptors that the container's shim must hold.
     pub held: Vec<OwnedFd>,
     pub health: Option<HealthProbe>,
+    pub permit: Option<StartPermit>,
 }
 
 /// Prepares a task. After an error, the caller must remove what was created until then.
 ///
-/// `cancel` interrupts only a pull and the wait for secrets. Work on disk and network is finished first, so that the removal
+/// `cancel` interrupts only a pull and the waits. Work on disk and network is finished first, so that the removal
 /// that follows doesn't run at the same time.
 pub(super) async fn prepare(
     node: &NodeContext,
@@ -83,6 +85,10 @@ pub(super) async fn prepare(
     };
     let owner = tokio::select! {
         owner = task_network::find_owner(node, assigned) => owner?,
+        () = cancel.cancelled() => return Err(PrepareError::Cancelled),
+    };
+    let permit = tokio::select! {
+        permit = node.start_queue.acquire() => permit,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),
     };
     let mut launch = Launch {
@@ -130,6 +136,7 @@ pub(super) async fn prepare(
         spec: shim,
         held,
         health,
+        permit: Some(permit),
     })
 }
 

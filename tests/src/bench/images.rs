@@ -45,7 +45,11 @@ pub fn measure(
     unpack(&docker, report)?;
     // Docker copies no images between nodes.
     if system.name() == "ours" {
-        copy(system, &docker, report)?;
+        copy(system, &docker, "images-copy", report)?;
+        let tc = |line: &str| system.lab().node(1).run_ok(line.split(' '));
+        tc("tc qdisc add dev eth0 root tbf rate 1gbit burst 1mb latency 20ms")?;
+        copy(system, &docker, "images-copy-1gbit", report)?;
+        tc("tc qdisc del dev eth0 root")?;
     }
     Ok(())
 }
@@ -140,7 +144,7 @@ fn written_bytes() -> Result<f64> {
     Ok(kib.context("/proc/vmstat has no pgpgout")?.parse::<f64>()? * 1024.0)
 }
 
-fn copy(system: &dyn System, docker: &Docker, report: Report<'_>) -> Result<()> {
+fn copy(system: &dyn System, docker: &Docker, row: &str, report: Report<'_>) -> Result<()> {
     let lab = system.lab();
     let folder = tempfile::tempdir_in(lab.record().dir()?)?;
     let (archive, received) = (
@@ -165,9 +169,9 @@ fn copy(system: &dyn System, docker: &Docker, report: Report<'_>) -> Result<()> 
         .zip(&pulls)
         .map(|(plain, pull)| 100.0 * plain / pull)
         .collect();
-    report("images-copy", "s", &pulls)?;
-    report("images-copy-plain-tcp", "s", &plain)?;
-    report("images-copy-of-plain-tcp", "%", &shares)
+    report(row, "s", &pulls)?;
+    report(&format!("{row}-plain-tcp"), "s", &plain)?;
+    report(&format!("{row}-of-plain-tcp"), "%", &shares)
 }
 
 /// Sends a file from node1 to node2 over one connection, and syncs the copy.

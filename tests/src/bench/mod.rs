@@ -66,7 +66,24 @@ pub trait System {
     /// Returns the DNS name of a service.
     fn dns_name(&self, service: &str) -> String;
     /// Returns the number of running tasks of a service, as the system reports it.
-    fn running(&self, service: &str) -> Result<usize>;
+    fn running(&self, service: &str) -> Result<usize> {
+        let name = self.dns_name(service);
+        let all = http::call(
+            &self.docker_socket(1)?,
+            "GET",
+            "/v1.41/services?status=true",
+            None,
+        )?;
+        let row = all
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(|row| row["Spec"]["Name"] == name);
+        let running = row.and_then(|row| row["ServiceStatus"]["RunningTasks"].as_u64());
+        Ok(usize::try_from(running.with_context(|| {
+            format!("service {name} is not listed")
+        })?)?)
+    }
     /// Returns the running tasks of a service.
     fn tasks(&self, service: &str) -> Result<Vec<Task>>;
     /// Changes the environment of a service, which replaces its tasks. Returns when the request is accepted.

@@ -110,20 +110,6 @@ impl System for Ours {
         format!("{service}_{SERVICE}")
     }
 
-    fn running(&self, service: &str) -> Result<usize> {
-        let name = self.dns_name(service);
-        let all = self.json(&["service", "ls"])?;
-        let row = all
-            .iter()
-            .find(|row| row.pointer("/spec/name").and_then(Value::as_str) == Some(&name));
-        let running = row
-            .and_then(|row| row.get("running"))
-            .and_then(Value::as_u64);
-        Ok(usize::try_from(running.with_context(|| {
-            format!("service {name} is not listed")
-        })?)?)
-    }
-
     fn tasks(&self, service: &str) -> Result<Vec<Task>> {
         self.tasks_of(&self.dns_name(service))
     }

@@ -185,10 +185,6 @@ impl System for Swarm {
         service.to_owned()
     }
 
-    fn running(&self, service: &str) -> Result<usize> {
-        Ok(self.running_tasks(service)?.len())
-    }
-
     fn tasks(&self, service: &str) -> Result<Vec<Task>> {
         let nodes = self.call(1, "GET", "/nodes", None)?;
         let mut tasks = Vec::new();

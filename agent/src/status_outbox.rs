@@ -11,10 +11,10 @@ use tokio::sync::Notify;
 
 /// Time for which statuses are collected before they are sent together.
 const DELAY: Duration = Duration::from_millis(5);
-/// The same for the progress of starts while many are under way. Each batch costs a commit and an update of all nodes.
+/// The same for the progress of starts while several are under way. Each batch costs a commit and an update of all nodes.
 const BURST_DELAY: Duration = Duration::from_millis(250);
 /// Number of starts under way from which [`BURST_DELAY`] applies.
-const BURST_MIN: usize = 4;
+const BURST_MIN: usize = 2;
 
 #[derive(Debug, Clone)]
 struct Entry {
@@ -98,8 +98,7 @@ impl StatusOutbox {
         let entries = self.entries();
         // A task that has a process and is still starting waits for its health check.
         let under_way = entries.values().filter(|Entry { status, .. }| {
-            matches!(status.state, TaskState::Preparing | TaskState::Starting)
-                && status.pid.is_none()
+            status.state == TaskState::Starting && status.pid.is_none()
         });
         let is_urgent = entries
             .values()
@@ -185,9 +184,15 @@ mod tests {
             outbox.report(TaskId(task), status(state));
             outbox.delay()
         };
-        assert_eq!(delay_of(0, TaskState::Preparing), DELAY);
-        for task in 1..6 {
-            delay_of(task, TaskState::Preparing);
+        for task in 0..5 {
+            assert_eq!(
+                delay_of(task, TaskState::Preparing),
+                DELAY,
+                "a pull may take long"
+            );
+        }
+        for task in 0..4 {
+            delay_of(task, TaskState::Starting);
         }
         assert_eq!(delay_of(0, TaskState::Running), BURST_DELAY);
         assert_eq!(delay_of(0, TaskState::Running), DELAY, "a change of health");
@@ -195,7 +200,7 @@ mod tests {
         assert_eq!(delay_of(2, TaskState::Starting), BURST_DELAY);
         outbox.resend_all();
         assert_eq!(outbox.delay(), DELAY);
-        assert_eq!(delay_of(2, TaskState::Running), DELAY, "three are left");
+        assert_eq!(delay_of(2, TaskState::Running), DELAY, "one is left");
     }
 
     #[test]

@@ -87,9 +87,13 @@ pub(super) async fn prepare(
         owner = task_network::find_owner(node, assigned) => owner?,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),
     };
-    let permit = tokio::select! {
-        permit = node.start_queue.acquire() => permit,
-        () = cancel.cancelled() => return Err(PrepareError::Cancelled),
+    let permit = match owner {
+        // The owner could end while this task waits.
+        Some(_) => None,
+        None => tokio::select! {
+            permit = node.start_queue.acquire() => Some(permit),
+            () = cancel.cancelled() => return Err(PrepareError::Cancelled),
+        },
     };
     let mut launch = Launch {
         id: assigned.task.id.to_string(),
@@ -136,7 +140,8 @@ pub(super) async fn prepare(
         spec: shim,
         held,
         health,
-        permit: Some(permit),
+        // The start may have to wait for the lease.
+        permit: permit.filter(|_| lease_ms.is_none()),
     })
 }
 

@@ -1,7 +1,7 @@
 //! The rows of lists as `--format json` prints them: an object of the cluster's state with related counts.
 
 use anyhow::{Context, Result};
-use api::model::{Network, Node, PublishedPort, Service, ServiceMode, Stack, Task};
+use api::model::{Network, Node, PublishedPort, Service, ServiceMode, ServiceSpec, Stack, Task};
 use api::proto;
 use serde::Serialize;
 
@@ -167,17 +167,21 @@ impl ServiceRow {
     /// Returns the PORTS column, such as `*:5000->5000/tcp`.
     pub fn ports(&self) -> String {
         let spec = &self.service.spec;
-        let show = |port: &PublishedPort| {
-            let (published, protocol) = (port.published, port.protocol);
-            let mut ingress = spec.ingress_ports.iter();
-            let ingress = ingress.find(|p| (p.published, p.protocol) == (published, protocol));
-            let addr = ingress.and_then(|port| port.addr);
-            let addr = addr.map_or_else(|| "*".to_owned(), |addr| addr.to_string());
-            let (target, protocol) = (port.target, protocol.as_str());
-            format!("{addr}:{published}->{target}/{protocol}")
-        };
-        crate::output::join(spec.ports.iter().map(show))
+        ports_column(&spec.ports, Some(spec))
     }
+}
+
+/// Returns ports with the addresses that their service gives them.
+pub fn ports_column(ports: &[PublishedPort], service: Option<&ServiceSpec>) -> String {
+    crate::output::join(ports.iter().map(|port| {
+        let (published, protocol) = (port.published, port.protocol);
+        let mut ingress = service.iter().flat_map(|spec| &spec.ingress_ports);
+        let ingress = ingress.find(|p| (p.published, p.protocol) == (published, protocol));
+        let addr = ingress.and_then(|port| port.addr);
+        let addr = addr.map_or_else(|| "*".to_owned(), |addr| addr.to_string());
+        let (target, protocol) = (port.target, protocol.as_str());
+        format!("{addr}:{published}->{target}/{protocol}")
+    }))
 }
 
 #[derive(Serialize)]

@@ -216,7 +216,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     }
 }
 
-async fn fetch(client: &Client, filter: ListServicesRequest) -> Result<Vec<ServiceRow>> {
+pub(super) async fn fetch(client: &Client, filter: ListServicesRequest) -> Result<Vec<ServiceRow>> {
     convert_rows(
         client
             .control()

@@ -3,13 +3,13 @@
 use super::Errors;
 use super::filter::Filters;
 use super::node::named;
-use super::rows::{NodeRow, TaskRow, convert_rows};
+use super::rows::{NodeRow, ServiceRow, TaskRow, convert_rows, ports_column};
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg, short_id};
 use crate::time::ago;
 use anyhow::Result;
 use api::model::{NodeId, NodeState, Task};
-use api::proto::{ListNodesRequest, ListTasksRequest};
+use api::proto::{ListNodesRequest, ListServicesRequest, ListTasksRequest};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Fetches tasks, sorted by service and slot, newest first.
@@ -77,7 +77,12 @@ impl ListArgs {
         } else if self.format.format == Format::Json {
             output::json(&rows)?;
         } else {
-            print(&rows, &down_nodes(client).await?, self.no_trunc)?;
+            // Only services know the addresses of their ports.
+            let services = match rows.iter().all(|row| row.task.ports.is_empty()) {
+                true => Vec::new(),
+                false => super::service::fetch(client, ListServicesRequest::default()).await?,
+            };
+            print(&rows, &services, &down_nodes(client).await?, self.no_trunc)?;
         }
         errors.into_result()
     }
@@ -127,7 +132,12 @@ pub async fn down_nodes(client: &Client) -> Result<BTreeSet<NodeId>> {
     Ok(down.map(|row| row.node.id).collect())
 }
 
-fn print(rows: &[TaskRow], down: &BTreeSet<NodeId>, full: bool) -> Result<()> {
+fn print(
+    rows: &[TaskRow],
+    services: &[ServiceRow],
+    down: &BTreeSet<NodeId>,
+    full: bool,
+) -> Result<()> {
     let now = jiff::Timestamp::now();
     let mut previous: Option<(String, u32)> = None;
     let marked: Vec<(bool, &TaskRow)> = rows
@@ -147,7 +157,9 @@ fn print(rows: &[TaskRow], down: &BTreeSet<NodeId>, full: bool) -> Result<()> {
         .map(|(earlier, row)| {
             let is_lost = !row.task.status.state.is_ended()
                 && row.task.node.is_some_and(|node| down.contains(&node));
-            line(*earlier, row, is_lost, full, now)
+            let service = services.iter().find(|s| s.service.id == row.task.service);
+            let ports = ports_column(&row.task.ports, service.map(|s| &s.service.spec));
+            line(*earlier, row, ports, is_lost, full, now)
         })
         .collect();
     output::list(Format::Table, &lines, &header, |line| line.0.to_vec())
@@ -159,7 +171,14 @@ const EARLIER_ERROR_WIDTH: usize = 40;
 #[derive(serde::Serialize)]
 struct Line([String; 8]);
 
-fn line(earlier: bool, row: &TaskRow, is_lost: bool, full: bool, now: jiff::Timestamp) -> Line {
+fn line(
+    earlier: bool,
+    row: &TaskRow,
+    ports: String,
+    is_lost: bool,
+    full: bool,
+    now: jiff::Timestamp,
+) -> Line {
     let task = &row.task;
     let error = match error_text(task) {
         none if none.is_empty() && is_lost => match task.status.message.as_str() {
@@ -184,10 +203,6 @@ fn line(earlier: bool, row: &TaskRow, is_lost: bool, full: bool, now: jiff::Time
         task.status.state.as_str(),
         ago(task.status.at.0, now)
     );
-    let ports = output::join(task.ports.iter().map(|p| {
-        let (published, target, protocol) = (p.published, p.target, p.protocol.as_str());
-        format!("*:{published}->{target}/{protocol}")
-    }));
     let node = match (&row.hostname, task.node) {
         (Some(name), _) => name.clone(),
         (None, Some(id)) => format!("{} (removed)", short_id(id)),

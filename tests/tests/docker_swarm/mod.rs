@@ -82,6 +82,8 @@ fn shared_stacks(node: &Node<'_>) -> Result<()> {
         node,
         &format!("clusterctl deploy -c {DIR}/native.yml native"),
     )?;
+    let tasks = sh(node, "clusterctl stack ps native")?;
+    ensure!(tasks.contains("127.0.0.1:8080->80/tcp"), "{tasks}");
     sh(
         node,
         &format!(

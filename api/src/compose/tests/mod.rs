@@ -7,6 +7,7 @@ mod errors;
 mod files;
 mod forms;
 mod honoured;
+mod include;
 mod keys;
 mod mounts;
 mod payloads;

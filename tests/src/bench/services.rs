@@ -1,4 +1,4 @@
-//! Measures health checks, and requests to a service that changes.
+//! Measures planning, health checks, and requests to a service that changes.
 
 use std::{
     fs,
@@ -10,15 +10,15 @@ use std::{
 
 use anyhow::{Context, Result};
 
-use super::{IMAGE, figure::Figure, scale::cpu_seconds};
+use super::{IMAGE, docker::repeat_ms, figure::Figure, scale::cpu_seconds};
 use crate::{
     Lab, Node, paths, procfs,
     requests::{Clients, compose_file},
-    wait_for,
+    run, wait_for,
 };
 
 /// Measurements of this project only, in this order.
-pub const ROWS: [&str; 2] = ["health-100", "requests"];
+pub const ROWS: [&str; 3] = ["plan-100", "health-100", "requests"];
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// Duration of the measurement of processor time.
@@ -41,6 +41,25 @@ fn lab(bin_dir: &Path, nodes: usize) -> Result<Lab> {
 fn deploy(node: &Node<'_>, file: &str) -> Result<()> {
     let script = r#"printf "%s" "$1" | clusterctl deploy -c - s"#;
     node.run_ok(["sh", "-c", script, "sh", file]).map(drop)
+}
+
+/// Measures `deploy --plan` for a file with 100 services.
+///
+/// # Errors
+/// If the file is refused.
+pub fn plan(bin_dir: &Path) -> Result<Vec<Figure>> {
+    let lab = lab(bin_dir, 1)?;
+    let services = (8000..8100).map(|port| format!(
+            "  s{port}: {{image: '{IMAGE}', command: httpd -f, ports: ['{port}:80'], environment: {{A: a, B: b}}, \
+             deploy: {{replicas: 2, resources: {{limits: {{memory: 64M}}}}}}}}\n"));
+    let file = format!("services:\n{}", services.collect::<String>());
+    let times = repeat_ms(15, || {
+        let mut command =
+            lab.node(1)
+                .command(["clusterctl", "deploy", "--plan", "-c", "-", "s"])?;
+        run::with_timeout(&mut command, file.as_bytes(), LIMIT)?.checked()
+    })?;
+    Ok(Vec::from_iter(Figure::of("plan-100", "ours", "ms", &times)))
 }
 
 /// Measures the processor time of clusterd and its shims for 100 containers with a check every second. The time of the

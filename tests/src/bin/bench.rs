@@ -21,7 +21,7 @@ use cluster_tests::{
 #[command(
     after_help = "Rows: deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
-    published encrypted port-change docker images.\n\
+    published encrypted port-change docker images plan-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput"
 )]
 struct Cli {
@@ -104,6 +104,7 @@ fn run(cli: &Cli) -> Result<()> {
             let measured = match *row {
                 "scale-tasks" => scale::tasks(&bin_dir),
                 "scale-agents" => scale::agents(&bin_dir),
+                "plan-100" => services::plan(&bin_dir),
                 "health-100" => services::health(&bin_dir),
                 "published" => ports::published(&bin_dir),
                 "encrypted" => ports::encrypted(&bin_dir),

@@ -1,8 +1,8 @@
 //! Replaces the crate `base2histogram` 0.2.3, a dependency of openraft, by `[patch.crates-io]` in the workspace's
 //! `Cargo.toml`.
 //!
-//! **Saves** 25 MiB of memory in each manager: an idle manager took 61 MiB with the original and 35 MiB with this
-//! crate. openraft counts its batches in histograms even with its statistics switched off. At the first histogram the
+//! **Saves** more than a quarter of each manager's memory; see `docs/benchmarks.md`.
+//! openraft counts its batches in histograms even with its statistics switched off. At the first histogram the
 //! original computes tables for sixteen scales, of which openraft uses one, and keeps them. This crate counts by powers
 //! of two and needs no tables.
 //!

@@ -51,7 +51,12 @@ pub(crate) fn replace_placeholders(
             replace("volumes", source)?;
         }
         replace("volumes", &mut mount.target)?;
-        for value in mount.options.driver_opts.values_mut() {
+        let options = &mut mount.options;
+        let values = options
+            .driver_opts
+            .values_mut()
+            .chain(options.labels.values_mut());
+        for value in values.chain(&mut options.subpath) {
             replace("volumes", value)?;
         }
     }

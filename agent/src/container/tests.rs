@@ -246,3 +246,31 @@ fn placeholders_are_replaced_by_the_tasks_values() {
     let error = replace_placeholders(&mut spec, &task(), "node1").unwrap_err();
     assert!(error.to_string().starts_with("environment: "), "{error}");
 }
+
+#[test]
+fn placeholders_are_replaced_in_all_texts_of_a_mount() {
+    use api::model::{Mount, MountOptions, MountSource};
+    let mount = |slot: &str| Mount {
+        source: MountSource::Volume(format!("data_{slot}")),
+        target: format!("/{slot}"),
+        read_only: false,
+        options: MountOptions {
+            subpath: Some(slot.into()),
+            labels: [("slot".into(), slot.into())].into(),
+            driver_opts: [("device".into(), format!(":/{slot}"))].into(),
+            ..MountOptions::default()
+        },
+    };
+    let mut spec = spec();
+    spec.mounts = vec![mount("{{.Task.Slot}}")];
+    replace_placeholders(&mut spec, &task(), "node1").unwrap();
+    assert_eq!(spec.mounts, [mount("2")]);
+    spec.mounts = vec![mount("{{.Task.Solt}}")];
+    let error = replace_placeholders(&mut spec, &task(), "node1").unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("unknown placeholder {{.Task.Solt}}"),
+        "{error}"
+    );
+}

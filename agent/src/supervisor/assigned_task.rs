@@ -4,7 +4,6 @@ use crate::assignments::Desired;
 use crate::container;
 use crate::node_context::NodeContext;
 use crate::running_task::{RunningTask, TaskEndpoint};
-use crate::volumes::expanded_mounts;
 use api::convert::id_bytes;
 use api::model::{STOP_GRACE_MS, Task, TaskTemplate};
 use ipnet::Ipv4Net;
@@ -49,10 +48,8 @@ impl AssignedTask {
             stack,
             endpoints,
         } = self.clone();
-        // Both have succeeded when the task was prepared.
+        // This succeeded when the task was prepared.
         let _ = container::replace_placeholders(&mut template.container, &task, &node.hostname);
-        template.container.mounts =
-            expanded_mounts(&template.container.mounts, &task, &node.hostname).unwrap_or_default();
         template.container.hostname = Some(container::hostname(&task, &template, &node.hostname));
         (node.observer)(RunningTask {
             task,

@@ -13,7 +13,7 @@ use crate::payloads::PayloadMap;
 use crate::secret_files::{self, SecretFile};
 use crate::start_queue::StartPermit;
 use crate::task_dir::TaskDir;
-use crate::volumes::{VolumeError, Volumes, expanded_mounts};
+use crate::volumes::Volumes;
 use api::model::{PayloadId, PayloadRef, STOP_GRACE_MS, TaskState, TaskStatus};
 use images::Image;
 use runtime::lease::LeaseTerms;
@@ -30,8 +30,6 @@ pub(super) enum PrepareError {
     Image(#[from] ImageError),
     #[error("{}", .0.full())]
     ImageFiles(#[from] images::Error),
-    #[error(transparent)]
-    Volume(#[from] VolumeError),
     #[error(transparent)]
     Launch(#[from] LaunchError),
     #[error("network: {0}")]
@@ -95,7 +93,7 @@ pub(super) async fn prepare(
             () = cancel.cancelled() => return Err(PrepareError::Cancelled),
         },
     };
-    let mut launch = Launch {
+    let launch = Launch {
         id: assigned.task.id.to_string(),
         name: assigned.task.name(),
         spec: spec.clone(),
@@ -103,7 +101,6 @@ pub(super) async fn prepare(
         hostname,
         dir: node.task_dir(assigned.task.id),
     };
-    launch.spec.mounts = expanded_mounts(&spec.mounts, &assigned.task, &node.hostname)?;
     let work = FileWork {
         volumes: node.volumes.clone(),
         assigned: assigned.clone(),

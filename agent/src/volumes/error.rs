@@ -11,14 +11,6 @@ pub enum VolumeError {
         "volume {0:?}: a name consists of letters, digits, -, _ and ., and begins with a letter or a digit"
     )]
     Name(String),
-    /// A placeholder in the settings of a mount is invalid.
-    #[error("mount {target}: {problem}")]
-    Template {
-        /// Path in the container.
-        target: String,
-        /// The problem and its cure.
-        problem: String,
-    },
     /// The source of a bind doesn't exist.
     #[error("bind mount: {0} does not exist on this node; create it, or use a named volume")]
     NoBindSource(String),

@@ -21,5 +21,5 @@ mod users;
 pub use directory::size as directory_size;
 pub use error::VolumeError;
 pub use local::{VolumeInfo, Volumes};
-pub(crate) use mounts::{MountsInput, expanded_mounts, prepare_mounts};
+pub(crate) use mounts::{MountsInput, prepare_mounts};
 pub use record::{ANONYMOUS_LABEL, VolumeRecord};

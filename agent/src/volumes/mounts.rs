@@ -9,8 +9,7 @@ use super::seed::find_seed;
 use super::{directory, tmpfs};
 use crate::container::{BindMount, TmpfsMount};
 use crate::task_dir::TaskDir;
-use api::model::{Mount, MountOptions, MountSource, Task};
-use api::template::{self, TemplateValues};
+use api::model::{Mount, MountOptions, MountSource};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -23,51 +22,6 @@ pub(crate) struct ContainerMounts {
     pub binds: Vec<BindMount>,
     /// File systems in memory.
     pub tmpfs: Vec<TmpfsMount>,
-}
-
-/// Returns a task's mounts with their placeholders replaced. `hostname` is this node's.
-///
-/// # Errors
-/// When a placeholder is invalid.
-pub(crate) fn expanded_mounts(
-    mounts: &[Mount],
-    task: &Task,
-    hostname: &str,
-) -> Result<Vec<Mount>, VolumeError> {
-    let node = task.node.map(|node| node.to_string()).unwrap_or_default();
-    let values = TemplateValues {
-        service_id: &task.service.to_string(),
-        service_name: &task.service_name,
-        task_id: &task.id.to_string(),
-        task_name: &task.name(),
-        task_slot: task.slot,
-        node_id: &node,
-        node_hostname: hostname,
-        node_os: std::env::consts::OS,
-        node_arch: std::env::consts::ARCH,
-    };
-    let mut mounts = mounts.to_vec();
-    for mount in &mut mounts {
-        let target = mount.target.clone();
-        let source = match &mut mount.source {
-            MountSource::Volume(text) | MountSource::Bind(text) => Some(text),
-            MountSource::Anonymous | MountSource::Tmpfs(_) => None,
-        };
-        let options = &mut mount.options;
-        let texts = [&mut mount.target].into_iter().chain(source);
-        let texts = texts
-            .chain(&mut options.subpath)
-            .chain(options.labels.values_mut())
-            .chain(options.driver_opts.values_mut());
-        for text in texts.filter(|text| template::is_template(text)) {
-            let expanded = template::expand(text, &values);
-            *text = expanded.map_err(|problem| VolumeError::Template {
-                target: target.clone(),
-                problem,
-            })?;
-        }
-    }
-    Ok(mounts)
 }
 
 /// Input for preparing the mounts of a container.

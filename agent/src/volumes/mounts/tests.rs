@@ -1,7 +1,7 @@
 //! Tests of the mounts of a container. Those with a subpath need root.
 
 use super::*;
-use api::model::{Meta, ServiceId, TaskId, TaskState, TaskStatus, Timestamp};
+use api::model::TaskId;
 use std::os::unix::fs::{PermissionsExt, symlink};
 
 struct Node {
@@ -184,39 +184,6 @@ fn a_tmpfs_keeps_the_mode_of_the_images_directory() {
     let error = tmpfs(&["size=x"], "/tmp").unwrap_err();
     assert!(
         error.starts_with("tmpfs /tmp: \"size=x\" is not a size"),
-        "{error}"
-    );
-}
-
-#[test]
-fn placeholders_are_replaced_for_the_task() {
-    let task = Task {
-        id: TaskId(1),
-        meta: Meta::default(),
-        service: ServiceId(2),
-        service_name: "shop_web".into(),
-        slot: 3,
-        template_revision: 0,
-        node: None,
-        desired: TaskState::Running,
-        not_before: Timestamp(0),
-        addresses: Vec::new(),
-        ports: Vec::new(),
-        status: TaskStatus::default(),
-    };
-    let mut mount = volume("data_{{.Task.Slot}}", "/{{.Service.Name}}");
-    let device = ("device".to_owned(), ":/{{.Node.Hostname}}".to_owned());
-    mount.options.driver_opts = [device].into();
-    let expanded = expanded_mounts(&[mount.clone()], &task, "node1").unwrap();
-    assert_eq!(expanded[0].source, MountSource::Volume("data_3".into()));
-    assert_eq!(expanded[0].target, "/shop_web");
-    assert_eq!(expanded[0].options.driver_opts["device"], ":/node1");
-    mount.target = "/{{.Task.Solt}}".into();
-    let error = expanded_mounts(&[mount], &task, "node1")
-        .unwrap_err()
-        .to_string();
-    assert!(
-        error.contains("unknown placeholder {{.Task.Solt}}"),
         "{error}"
     );
 }

@@ -1,0 +1,20 @@
+//! Tar archives that keep numeric owners, modes, mtimes, extended attributes, links and holes.
+
+mod digest;
+mod pack;
+mod pax;
+mod reader;
+mod unpack;
+
+pub use digest::digest;
+pub use pack::pack;
+pub use unpack::unpack;
+
+/// Headers and content are padded to multiples of this size.
+const SECTOR_BYTES: usize = 512;
+/// Limit for the runs of data in a sparse file, whose map is held in memory.
+const EXTENTS_MAX: usize = 1 << 20;
+
+fn padding(len: u64) -> usize {
+    len.wrapping_neg() as usize % SECTOR_BYTES
+}

@@ -1,0 +1,22 @@
+//! One round of making a folder equal to a folder on another node.
+//!
+//! The receiver has an index of its copy, in the order of a walk: for each entry a stamp of the
+//! source's stat, and the hashes of its blocks. The sender merges its walk with that index and
+//! sends the differences. The receiver applies them in place and writes the next index.
+//!
+//! The sender requests the index in pages and writes nothing until a page has arrived. Only one
+//! side writes at a time, so that bounded pipes can't deadlock, not even after a failure.
+//!
+//! The index is absent while the copy changes. After an interrupted round, the receiver rebuilds
+//! the index from the content of the copy.
+
+mod blocks;
+mod index;
+mod index_file;
+mod receiver;
+mod sender;
+mod stamps;
+mod wire;
+
+pub use receiver::{Progress, receive};
+pub use sender::send;

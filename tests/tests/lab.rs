@@ -1,7 +1,8 @@
-//! Tests of the lab itself, without clusterd.
+//! Tests of the lab itself.
 
 use std::{path::Path, time::Duration};
 
+use anyhow::{Result, ensure};
 use cluster_tests::{
     Lab,
     lab::{Options, down, links, links::Cut, record, record::Record, up},
@@ -57,20 +58,108 @@ fn nodes_have_names_and_addresses_and_can_connect() {
 #[test]
 fn nodes_share_no_state() {
     let lab = bare(2);
-    for dir in ["/var/lib/clusterd", "/run/clusterd", "/run/netns"] {
+    for dir in [
+        "/var/lib/clusterd",
+        "/run/clusterd",
+        "/run/netns",
+        "/run",
+        "/srv",
+        "/home",
+        "/mnt",
+        "/opt",
+    ] {
         lab.node(1)
             .run_ok(["touch", &format!("{dir}/mine")])
             .expect("touch");
-        assert_eq!(
-            lab.node(2).run_ok(["ls", dir]).expect("ls"),
-            "",
-            "{dir} is shared"
-        );
+        let other = lab.node(2).run_ok(["ls", dir]).expect("ls");
+        assert!(other.lines().all(|name| name != "mine"), "{dir} is shared");
         assert!(
             !Path::new(dir).join("mine").exists(),
             "{dir} is the machine's"
         );
     }
+}
+
+#[test]
+fn tools_and_labs_below_a_nodes_own_folders_stay_reachable() -> Result<()> {
+    // A node stands in for the machine, whose folders must not change.
+    let machine = bare(1);
+    let script = r#"
+        mkdir -p /opt/tool/bin /opt/tool/lib /opt/linked /opt/hidden /home/builder/debug /home/builder/images
+        echo 'cat /opt/tool/lib/text' | tee /opt/tool/bin/tool >/opt/linked/program
+        chmod +x /opt/tool/bin/tool /opt/linked/program
+        ln -s /opt/linked/program /opt/tool/bin/linked
+        echo works >/opt/tool/lib/text
+        cp "$(command -v lab)" /home/builder/debug
+        export PATH=/home/builder/debug:/opt/tool/bin:$PATH CLUSTER_LAB_DIR=/mnt/inner-labs
+        lab up --name inner --nodes 1 --no-clusterd
+        lab reboot --name inner node1
+        lab run --name inner node1 -- sh -ec 'tool; linked; test ! -e /opt/hidden; touch /srv/own
+            ls /home/builder/debug/lab /home/builder/images /mnt/inner-labs/inner/node1/srv/own "$0" >&2' "$0""#;
+    let node = machine.node(1);
+    let output = node.run_ok(["sh", "-ec", script, env!("CARGO_MANIFEST_DIR")])?;
+    assert_eq!(output, "works\nworks\n");
+    Ok(())
+}
+
+#[test]
+fn a_reboot_keeps_only_the_disk() -> Result<()> {
+    let lab = bare(2);
+    let sh = |number, script| lab.node(number).run_ok(["sh", "-ec", script]);
+    let sleeper = |number| -> Result<ProcessId> {
+        let pid = sh(number, "unshare -mn sleep 100000 >/dev/null 2>&1 & echo $!")?;
+        Ok(ProcessId::of(pid.trim().parse()?)?)
+    };
+    let (other, own) = (sleeper(1)?, sleeper(2)?);
+    let change = "mkdir /mnt/memory; mount -t tmpfs none /mnt/memory; ip link add extra type bridge
+        for dir in /srv /home /mnt /opt /var/lib/clusterd /run /run/clusterd /mnt/memory; do touch $dir/file; done";
+    sh(2, change)?;
+    lab.node(2).reboot()?;
+    assert!(other.is_alive() && !own.is_alive());
+    let check = "for dir in /srv /home /mnt /opt /var/lib/clusterd; do ls $dir/file; done
+        for path in /run/file /run/clusterd/file /mnt/memory/file /sys/class/net/extra; do test ! -e $path; done";
+    sh(2, check)?;
+    wait_for("node2 is reachable", Duration::from_secs(20), || {
+        Ok(reaches(&lab, 1, "node2"))
+    })?;
+
+    lab.node(2).power_off()?;
+    assert!(!reaches(&lab, 1, "node2"));
+    let error = sh(2, "true").expect_err("the node is off");
+    assert!(error.to_string().contains("lab reboot"), "{error}");
+    lab.node(2).reboot()?;
+    sh(2, check)?;
+    let record = Record::find(&lab.record().name)?;
+    drop(lab);
+    assert_removed(&record);
+    Ok(())
+}
+
+#[test]
+fn a_rebooted_node_has_a_new_boot_id_and_new_containers() {
+    let lab = Lab::builder().up().expect("a lab");
+    lab.passes(reboot_with_a_task(&lab));
+}
+
+fn reboot_with_a_task(lab: &Lab) -> Result<()> {
+    let (manager, worker) = (lab.node(1), lab.node(2));
+    let image = paths::image("busybox")?.display().to_string();
+    worker.run_ok(["clusterctl", "image", "load", "-i", &image])?;
+    let create = "clusterctl service create --name idle --constraint node.hostname==node2 busybox:1 sleep 100000";
+    manager.run_ok(create.split(' '))?;
+    let tasks = manager.run_json("clusterctl service ps idle --format json".split(' '))?;
+    let container = ProcessId::of(serde_json::from_value(tasks[0]["status"]["pid"].clone())?)?;
+    let boot_id = || worker.run_ok(["cat", "/run/clusterd/instance"]);
+    let before = boot_id()?;
+    worker.reboot()?;
+    ensure!(!container.is_alive(), "the container survived");
+    wait_for("the service runs again", Duration::from_secs(90), || {
+        Ok(worker
+            .run(["clusterctl", "exec", "idle", "true"])?
+            .success())
+    })?;
+    ensure!(boot_id()? != before, "the boot id is the same");
+    Ok(())
 }
 
 #[test]

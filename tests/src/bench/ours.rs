@@ -213,7 +213,11 @@ impl System for Ours {
         let mut spaces = Vec::new();
         for node in &record.nodes {
             daemons.extend(daemon::running(record, &node.name)?.map(|id| id.pid));
-            spaces.extend(node.holder.and_then(|h| procfs::namespace(h.pid, "mnt")));
+            spaces.extend(
+                record
+                    .holder(&node.name)?
+                    .and_then(|h| procfs::namespace(h.pid, "mnt")),
+            );
         }
         let program = record.bin_dir.join("clusterd");
         let mut shims = Vec::new();

@@ -322,8 +322,6 @@ impl Drop for Swarm {
                 let _ = child.wait();
             }
         }
-        // Remove the mount point. This fails if the machine's own Docker uses the folder.
-        let _ = std::fs::remove_dir("/run/docker");
         for root in crate::lab::cgroup_roots() {
             let _ = std::fs::remove_dir(root.join("clusterd.docker"));
         }

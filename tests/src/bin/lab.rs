@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use cluster_tests::{
     lab::{
-        self, Options, daemon, enter, holder,
+        self, Node, Options, daemon, enter, holder,
         links::{self, Cut},
         names,
         record::{self, Record},
@@ -28,6 +28,7 @@ Examples:
   lab run node1 -- clusterctl node ls
   lab run node2 -- sh                         a shell on node2
   lab kill node1; lab start node1             crash and restart clusterd
+  lab reboot node2                            restart the whole node
   lab cut node2; lab heal node2               disconnect and reconnect node2
   lab logs -f node1
   lab down --all
@@ -111,6 +112,10 @@ enum Cmd {
     Stop(OneNode),
     /// Kill clusterd on a node with SIGKILL; its containers keep running
     Kill(OneNode),
+    /// Kill all processes of a node and boot it again with the same disk
+    Reboot(OneNode),
+    /// Kill all processes of a node and leave it off until `lab reboot`
+    PowerOff(OneNode),
     /// Display the log of clusterd on a node
     Logs {
         #[command(flatten)]
@@ -210,6 +215,8 @@ fn execute(command: Cmd) -> Result<()> {
         }
         Cmd::Stop(of) => daemon::stop(&Record::find(&of.which.name)?, &of.node),
         Cmd::Kill(of) => daemon::kill(&Record::find(&of.which.name)?, &of.node),
+        Cmd::Reboot(of) => Node::find(&Record::find(&of.which.name)?, &of.node)?.reboot(),
+        Cmd::PowerOff(of) => Node::find(&Record::find(&of.which.name)?, &of.node)?.power_off(),
         Cmd::Cut { of, silent } => {
             let how = if silent { Cut::Silent } else { Cut::Unplugged };
             links::cut(&Record::find(&of.which.name)?, &of.node, how)
@@ -293,7 +300,7 @@ fn show_status(name: Option<String>, format: Format) -> Result<()> {
         println!("lab {} in {} ({})", lab.name, lab.subnet, lab.dir);
         for node in lab.nodes {
             let daemon = match (node.up, node.clusterd, node.answers) {
-                (false, ..) => "missing: its holder process was killed".to_owned(),
+                (false, ..) => "off".to_owned(),
                 (_, None, _) => "clusterd not running".to_owned(),
                 (_, Some(pid), true) => format!("clusterd {pid}"),
                 (_, Some(pid), false) => format!("clusterd {pid}, not responding"),

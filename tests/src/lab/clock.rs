@@ -46,6 +46,8 @@ pub fn set(record: &Record, node: &str, offset_ms: i64) -> Result<()> {
     let path = file(record, node)?;
     fs::File::options()
         .write(true)
+        .create(true)
+        .truncate(false)
         .open(&path)
         .and_then(|file| file.write_all_at(&offset_ms.to_ne_bytes(), 0))
         .with_context(|| format!("cannot set {}", path.display()))

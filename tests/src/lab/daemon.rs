@@ -116,9 +116,9 @@ fn wait_for_socket(record: &Record, node: &str, id: ProcessId) -> Result<()> {
 #[must_use]
 pub fn answers(record: &Record, node: &str) -> bool {
     let Some(holder) = record
-        .node(node)
+        .holder(node)
         .ok()
-        .and_then(|n| n.holder)
+        .flatten()
         .filter(ProcessId::is_alive)
     else {
         return false;

@@ -10,11 +10,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use super::{
     find::{self, Marks},
-    holder, links, names,
+    folders, holder, links, names,
     record::{self, Record},
 };
 use crate::{paths, procfs::ProcessId};
@@ -111,7 +111,24 @@ fn conclude(name: &str, problems: Vec<String>) -> Result<()> {
     )
 }
 
-/// Kills the lab's processes repeatedly until none is left: a killed process may have started others.
+/// Kills all processes of one node and removes the cgroups of its containers.
+pub(super) fn kill_node(dir: &Path, holder: Option<ProcessId>) -> Result<()> {
+    let marks = [Marks::of(dir)];
+    // Stop all processes first, so that none records the end of another.
+    for process in find::processes(&marks, holder.as_slice())? {
+        process.id.signal(libc::SIGSTOP)?;
+    }
+    let mut cgroups = find::cgroups_left(&[dir.to_owned()]);
+    kill_all(dir, &marks, holder.as_slice(), &mut cgroups)?;
+    let problems: Vec<String> = cgroups
+        .iter()
+        .flat_map(|path| remove_cgroup(path))
+        .collect();
+    ensure!(problems.is_empty(), "{}", problems.join("\n"));
+    Ok(())
+}
+
+/// Kills the processes of a lab or a node repeatedly until none is left: a killed process may have started others.
 fn kill_all(
     dir: &Path,
     marks: &[Marks],
@@ -145,7 +162,7 @@ fn kill_all(
     }
 }
 
-/// Finds holders of this lab by their command line. A holder that was started just before a crash may be missing in the
+/// Finds holders in `dir` by their command line. A holder that was started just before a crash may be missing in the
 /// record and have no marks yet.
 fn holders(dir: &Path) -> Result<Vec<ProcessId>> {
     let mut found = Vec::new();
@@ -154,7 +171,7 @@ fn holders(dir: &Path) -> Result<Vec<ProcessId>> {
         let words: Vec<&[u8]> = line.split(|b| *b == 0).collect();
         if words.get(1) == Some(&holder::COMMAND.as_bytes())
             && let Some(place) = words.get(2)
-            && Path::new(String::from_utf8_lossy(place).as_ref()).parent() == Some(dir)
+            && Path::new(String::from_utf8_lossy(place).as_ref()).starts_with(dir)
         {
             found.push(process.id);
         }
@@ -203,7 +220,9 @@ fn remove_cgroup_tree(group: &Path) -> std::io::Result<bool> {
 fn remove_all_but_logs(dir: &Path, nodes: &[PathBuf], problems: &mut Vec<String>) -> Vec<PathBuf> {
     let mut logs = Vec::new();
     for node in nodes {
-        remove_dir(&node.join("state"), problems);
+        for (_, name) in folders::ON_DISK {
+            remove_dir(&node.join(name), problems);
+        }
         let log = node.join("log").join("clusterd.log");
         logs.extend(log.is_file().then_some(log));
     }
@@ -229,10 +248,8 @@ fn remove_mount_points() {
         .into_iter()
         .map(|m| m.point)
         .collect();
-    for point in holder::MOUNT_POINTS {
-        if !mounted.contains(point) {
-            let _ = fs::remove_dir(point);
-        }
+    if !mounted.contains(folders::STATE) {
+        let _ = fs::remove_dir(folders::STATE);
     }
     for root in find::cgroup_roots() {
         let _ = fs::remove_dir(root.join("clusterd"));

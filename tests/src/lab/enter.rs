@@ -34,29 +34,33 @@ impl Namespaces {
     pub fn of_node(record: &Record, node: &str) -> Result<Self> {
         let node = record.node(node)?;
         Self::open(
-            node.holder,
+            record.holder(&node.name)?,
             NODE,
             &format!("{} of lab {}", node.name, record.name),
-            &record.name,
+            &format!("lab reboot --name {} {}", record.name, node.name),
         )
     }
 
     /// Returns the network namespace of the bridge.
     pub fn of_switch(record: &Record) -> Result<Self> {
         let what = format!("the switch of lab {}", record.name);
-        Self::open(record.switch, CloneFlags::CLONE_NEWNET, &what, &record.name)
+        let remedy = format!("lab down --name {}", record.name);
+        Self::open(record.switch, CloneFlags::CLONE_NEWNET, &what, &remedy)
     }
 
-    fn open(holder: Option<ProcessId>, which: CloneFlags, what: &str, lab: &str) -> Result<Self> {
+    fn open(
+        holder: Option<ProcessId>,
+        which: CloneFlags,
+        what: &str,
+        remedy: &str,
+    ) -> Result<Self> {
         match holder.map(|h| h.open()) {
             Some(Ok(holder)) => Ok(Self { holder, which }),
             Some(Err(e)) if e.raw_os_error() != Some(libc::ESRCH) => {
                 Err(e).with_context(|| format!("cannot reach {what}"))
             }
             _ => {
-                bail!(
-                    "{what} no longer exists (its holder process was killed): run `lab down --name {lab}`"
-                )
+                bail!("{what} is off (its holder process has ended): run `{remedy}`")
             }
         }
     }

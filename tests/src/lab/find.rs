@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::Result;
 
-use super::holder;
+use super::folders;
 use crate::procfs::{self, Mount, Process, ProcessId};
 
 /// Properties of mounts that identify one node's processes.
@@ -31,7 +31,7 @@ impl Marks {
     pub fn of(node_dir: &Path) -> Self {
         let state_dir = node_dir.join("state");
         Self {
-            source: holder::marker(node_dir),
+            source: folders::marker(node_dir),
             state: procfs::device_path(&state_dir),
             state_dir,
         }
@@ -54,7 +54,7 @@ impl Marks {
             .options
             .split(',')
             .filter_map(|option| option.strip_prefix("upperdir="))
-            .filter_map(|upper| Path::new(upper).strip_prefix(holder::MOUNT_POINTS[0]).ok())
+            .filter_map(|upper| Path::new(upper).strip_prefix(folders::STATE).ok())
             .any(|inside| inside.components().count() > 0 && self.state_dir.join(inside).exists())
     }
 }

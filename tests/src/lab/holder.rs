@@ -7,7 +7,7 @@ use std::{
     ffi::OsString,
     fs,
     io::{BufRead, BufReader, Write},
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
@@ -18,13 +18,11 @@ use nix::{
     sys::signal::{SigSet, Signal},
 };
 
+use super::{folders, record::Record};
 use crate::procfs::ProcessId;
 
 /// The hidden subcommand of `lab` that runs a holder.
 pub const COMMAND: &str = "__hold";
-
-/// Folders that differ in each node. They are created on the machine if missing, as mount points.
-pub const MOUNT_POINTS: [&str; 3] = ["/var/lib/clusterd", "/run/clusterd", "/run/netns"];
 
 /// Kind of namespaces that a holder keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,21 +33,17 @@ pub enum Role {
     Node,
 }
 
-/// Returns the source text of a node's tmpfs mounts. In `/proc/PID/mountinfo`, it identifies every process of the node.
-#[must_use]
-pub fn marker(node_dir: &Path) -> String {
-    format!("cluster-lab:{}", node_dir.display())
-}
-
 /// Starts a holder and waits until its namespaces are ready.
 ///
 /// `dir` is the node's folder. Its last part becomes the hostname.
-pub fn spawn(lab_binary: &Path, role: Role, dir: &Path) -> Result<ProcessId> {
-    let mut command = Command::new(lab_binary);
+pub fn spawn(record: &Record, role: Role, dir: &Path) -> Result<ProcessId> {
+    let lab_binary = record.bin_dir.join("lab");
+    let mut command = Command::new(&lab_binary);
     command.arg(COMMAND).arg(dir);
-    if role == Role::Switch {
-        command.arg("switch");
-    }
+    match role {
+        Role::Switch => command.arg("switch"),
+        Role::Node => command.args(&record.shared),
+    };
     let mut child = command
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -85,7 +79,8 @@ pub fn main(args: &[OsString]) -> Result<()> {
     if switch {
         unshare(CloneFlags::CLONE_NEWNET).context("cannot unshare the network namespace")?;
     } else {
-        become_node(dir)?;
+        let shared: Vec<PathBuf> = args[1..].iter().map(PathBuf::from).collect();
+        become_node(dir, &shared)?;
     }
     let mut signals = SigSet::all();
     signals.remove(Signal::SIGTERM);
@@ -104,7 +99,7 @@ pub fn main(args: &[OsString]) -> Result<()> {
     }
 }
 
-fn become_node(dir: &Path) -> Result<()> {
+fn become_node(dir: &Path, shared: &[PathBuf]) -> Result<()> {
     let name = dir
         .file_name()
         .ok_or_else(|| anyhow!("{} has no name", dir.display()))?;
@@ -126,18 +121,7 @@ fn become_node(dir: &Path) -> Result<()> {
     )
     .context("cannot make the mounts private")?;
     mount_sys(dir)?;
-    bind(&dir.join("state"), Path::new(MOUNT_POINTS[0]))?;
-    for point in &MOUNT_POINTS[1..] {
-        let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-        mount(
-            Some(marker(dir).as_str()),
-            *point,
-            Some("tmpfs"),
-            flags,
-            Some("mode=755"),
-        )
-        .with_context(|| format!("cannot mount a tmpfs on {point}"))?;
-    }
+    folders::mount_all(dir, shared)?;
     for file in ["hosts", "resolv.conf"] {
         let own = dir.with_file_name(file);
         let point = Path::new("/etc").join(file);

@@ -37,29 +37,46 @@ pub fn create(record: &Record) -> Result<()> {
         set_sysctl("bridge/bridge-nf-call-iptables", "0");
         Ok(())
     })?;
-    let mut script = String::from(
+    ip(
+        Some(&Namespaces::of_switch(record)?),
         "link set lo up\nlink add br0 type bridge\nlink set br0 up\nlink set host master br0\nlink set host up\n",
+    )?;
+    record
+        .nodes
+        .iter()
+        .try_for_each(|node| attach(record, &node.name))
+}
+
+/// Creates a node's link to the bridge, with its address and its default route.
+pub(super) fn attach(record: &Record, name: &str) -> Result<()> {
+    let address = record.node(name)?.address;
+    let holder = record
+        .holder(name)?
+        .with_context(|| format!("{name} has no holder"))?
+        .pid;
+    // The MAC address is the same at each boot, so that the neighbours' ARP entries stay valid.
+    let mac = address.octets().map(|byte| format!("{byte:02x}")).join(":");
+    let script = format!(
+        "link add {name} type veth peer name eth0 address 02:1a:{mac} netns {holder}\n\
+         link set {name} master br0\nlink set {name} up\n"
     );
-    for node in &record.nodes {
-        let name = &node.name;
-        let holder = node
-            .holder
-            .with_context(|| format!("{name} has no holder"))?
-            .pid;
-        script += &format!(
-            "link add {name} type veth peer name eth0 netns {holder}\n\
-             link set {name} master br0\nlink set {name} up\n"
-        );
-    }
     ip(Some(&Namespaces::of_switch(record)?), &script)?;
-    for node in &record.nodes {
-        let script = format!(
-            "link set lo up\naddr add {}/{prefix} dev eth0\nlink set eth0 up\nroute add default via {host}\n",
-            node.address
-        );
-        ip(Some(&Namespaces::of_node(record, &node.name)?), &script)?;
+    let host = names::host_address(record.subnet)?;
+    let prefix = record.subnet.prefix_len();
+    let script = format!(
+        "link set lo up\naddr add {address}/{prefix} dev eth0\nlink set eth0 up\nroute add default via {host}\n"
+    );
+    ip(Some(&Namespaces::of_node(record, name)?), &script)
+}
+
+/// Removes a node's link to the bridge. Succeeds if the link doesn't exist.
+pub(super) fn detach(record: &Record, name: &str) -> Result<()> {
+    let switch = Namespaces::of_switch(record)?;
+    let link = |verb| ip(Some(&switch), &format!("link {verb} {name}\n"));
+    match link("del") {
+        Err(error) if link("show").is_ok() => Err(error),
+        _ => Ok(()),
     }
-    Ok(())
 }
 
 /// Ways to disconnect a node.

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{
     clock, daemon, enter,
     links::{self, Cut},
-    partition,
+    partition, power,
     record::{NodeRecord, Record},
 };
 use crate::{
@@ -104,6 +104,16 @@ impl<'a> Node<'a> {
         daemon::kill(self.record, self.name())
     }
 
+    /// Kills all processes of the node and drops its `/run`, mounts and network. [`Node::reboot`] boots it again.
+    pub fn power_off(&self) -> Result<()> {
+        power::off(self.record, self.name())
+    }
+
+    /// Powers the node off and boots it with the same disk. Starts clusterd, unless it has never run on the node.
+    pub fn reboot(&self) -> Result<()> {
+        power::reboot(self.record, self.name())
+    }
+
     /// Disconnects the node from the network.
     pub fn cut(&self, how: Cut) -> Result<()> {
         links::cut(self.record, self.name(), how)
@@ -148,8 +158,8 @@ impl<'a> Node<'a> {
     /// Returns the pid of the process that holds the node's namespaces, for `/proc/PID/ns` and `/proc/PID/root`.
     pub fn holder_pid(&self) -> Result<i32> {
         Ok(self
-            .node
-            .holder
+            .record
+            .holder(self.name())?
             .with_context(|| format!("{} has no holder", self.name()))?
             .pid)
     }

@@ -35,6 +35,9 @@ pub struct Record {
     /// The library that changes clusterd's wall clock, in labs with false clocks.
     #[serde(default)]
     pub false_clock: Option<PathBuf>,
+    /// The machine's paths that are mounted below the nodes' own folders.
+    #[serde(default)]
+    pub shared: Vec<PathBuf>,
     /// The process after whose end the lab is removed; `None` for a lab that a person created.
     pub owner: Option<ProcessId>,
     /// Holder of the bridge's namespace.
@@ -52,7 +55,7 @@ pub struct NodeRecord {
     pub address: Ipv4Addr,
     /// The node joins the cluster as a manager.
     pub manager: bool,
-    /// Holder of the node's namespaces.
+    /// Holder of the node's namespaces when the record was read. [`Record::holder`] returns the current one.
     pub holder: Option<ProcessId>,
 }
 
@@ -68,6 +71,7 @@ impl Record {
             bin_dir,
             clusterd_args: vec![],
             false_clock: None,
+            shared: vec![],
             owner: None,
             switch: None,
             nodes: vec![],
@@ -99,6 +103,12 @@ impl Record {
                 all.join(", ")
             ),
         }
+    }
+
+    /// Returns the holder of a node's namespaces. Reads the stored record, because a reboot replaces the holder.
+    pub fn holder(&self, node: &str) -> Result<Option<ProcessId>> {
+        let stored = Self::load(&self.name)?;
+        Ok(stored.as_ref().unwrap_or(self).node(node)?.holder)
     }
 
     /// Reads the record of a lab, or returns `None` if it doesn't exist.
@@ -169,7 +179,8 @@ pub fn all() -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Machine-wide lock, held while a lab's name and subnet are chosen and while labs are removed.
+/// Machine-wide lock, held while a lab's name and subnet are chosen, while a holder is replaced and while
+/// labs are removed.
 pub struct Lock(#[expect(dead_code, reason = "held for its drop")] Flock<fs::File>);
 
 /// Waits for the lock.

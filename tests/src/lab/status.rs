@@ -38,7 +38,10 @@ pub fn status(record: &Record) -> Result<Status> {
             name: node.name.clone(),
             address: node.address.to_string(),
             role: if node.manager { "manager" } else { "worker" },
-            up: node.holder.as_ref().is_some_and(ProcessId::is_alive),
+            up: record
+                .holder(&node.name)?
+                .as_ref()
+                .is_some_and(ProcessId::is_alive),
             clusterd: daemon::running(record, &node.name)?.map(|id| id.pid),
             answers: daemon::answers(record, &node.name),
         });

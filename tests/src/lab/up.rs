@@ -10,7 +10,7 @@ use ipnet::Ipv4Net;
 use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, statfs};
 
 use super::{
-    clock, daemon, down,
+    clock, daemon, down, folders,
     holder::{self, Role},
     links, names,
     node::{self, ROOT_HINT},
@@ -183,12 +183,12 @@ fn create(options: &Options, record: &mut Record, print: &dyn Fn(&str)) -> Resul
         dir.display()
     ));
     write_files(record, &dir)?;
-    let lab = options.bin_dir.join("lab");
-    record.switch = Some(holder::spawn(&lab, Role::Switch, &dir.join("switch"))?);
+    record.shared = folders::shared(&record.bin_dir)?;
+    record.switch = Some(holder::spawn(record, Role::Switch, &dir.join("switch"))?);
     record.save()?;
     for index in 0..record.nodes.len() {
         let node_dir = dir.join(&record.nodes[index].name);
-        record.nodes[index].holder = Some(holder::spawn(&lab, Role::Node, &node_dir)?);
+        record.nodes[index].holder = Some(holder::spawn(record, Role::Node, &node_dir)?);
         record.save()?;
     }
     links::create(record)?;
@@ -211,12 +211,11 @@ fn write_files(record: &Record, dir: &Path) -> Result<()> {
     }
     let write = || -> std::io::Result<()> {
         for node in &record.nodes {
-            for part in ["state", "log"] {
-                fs::create_dir_all(dir.join(&node.name).join(part))?;
+            let node_dir = dir.join(&node.name);
+            fs::create_dir_all(node_dir.join("log"))?;
+            for (_, name) in folders::ON_DISK {
+                fs::create_dir_all(node_dir.join(name))?;
             }
-        }
-        for point in holder::MOUNT_POINTS {
-            fs::create_dir_all(point)?;
         }
         fs::write(dir.join("hosts"), hosts)?;
         // No DNS server runs there unless a test starts one, and the loopback interface refuses each request

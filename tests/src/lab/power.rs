@@ -1,0 +1,41 @@
+//! Powers a node off and boots it again. Nodes share the machine's page cache, so writes that weren't synced survive.
+
+use anyhow::Result;
+
+use super::{
+    daemon, down,
+    holder::{self, Role},
+    links,
+    record::{self, Record},
+};
+
+/// Kills all processes of a node, which ends its namespaces. Succeeds if the node is off.
+pub fn off(record: &Record, node: &str) -> Result<()> {
+    let node = &record.node(node)?.name;
+    // Remove the link first: a machine that loses power doesn't close its connections.
+    links::detach(record, node)?;
+    down::kill_node(&record.node_dir(node)?, record.holder(node)?)
+}
+
+/// Powers a node off and boots it in new namespaces. Starts clusterd, unless it has never run on the node.
+pub fn reboot(record: &Record, node: &str) -> Result<()> {
+    let node = &record.node(node)?.name;
+    off(record, node)?;
+    replace_holder(&record.name, node)?;
+    links::attach(record, node)?;
+    if daemon::log_path(record, node)?.exists() {
+        daemon::start(record, node)?;
+    }
+    Ok(())
+}
+
+fn replace_holder(lab: &str, node: &str) -> Result<()> {
+    // Other nodes may reboot at the same time.
+    let _lock = record::lock()?;
+    let mut record = Record::find(lab)?;
+    let holder = holder::spawn(&record, Role::Node, &record.node_dir(node)?)?;
+    if let Some(entry) = record.nodes.iter_mut().find(|entry| entry.name == node) {
+        entry.holder = Some(holder);
+    }
+    record.save()
+}

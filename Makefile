@@ -64,7 +64,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deps tests/run tests/demo.sh tests/images/build tests/fuzz/run vagrant/provision.sh .ci/run; \
+	    shellcheck tests/deps tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run vagrant/provision.sh .ci/run; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi
 	@if command -v cargo-deny >/dev/null; then $(CARGO) deny check; \
 	else echo "cargo-deny is not installed: licences and advisories were not checked"; fi

@@ -2,15 +2,11 @@
 //!
 //! `wire/N` lists the fields and enum values of release N, one per line. Later releases may add some, and may remove some if
 //! they reserve the numbers. Names may change, because they are neither sent nor stored. Before a release, record it with
-//! `cargo test -p api --test wire record -- --ignored`.
+//! `tests/record-release`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
-
-const FILES: [&str; 8] = [
-    "objects", "control", "stream", "node", "dispatch", "ca", "raft", "backup",
-];
 
 /// Numbers of all messages and enums, with their meaning: the type of a field, or the name of an enum value.
 #[derive(Default)]
@@ -21,7 +17,8 @@ struct Wire {
 
 /// Returns the current numbers, from the `.proto` files.
 fn now() -> Wire {
-    let files = FILES.map(|name| format!("proto/clusterd/v1/{name}.proto"));
+    let files = fs::read_dir("proto/clusterd/v1").unwrap();
+    let files = files.map(|entry| entry.unwrap().path());
     let set = protox::compile(files, ["proto"]).expect("the files compile");
     let mut wire = Wire::default();
     for file in set.file {
@@ -124,10 +121,10 @@ fn a_changed_number_is_found() {
 
 #[test]
 #[ignore = "writes tests/wire"]
-fn record() {
+fn record_release() {
     let now = now();
     let lines = now.meanings.iter();
     let lines = lines.map(|((name, number), meaning)| format!("{name} {number} {meaning}\n"));
-    let path = folder().join(env!("CARGO_PKG_VERSION"));
+    let path = folder().join(std::env::var("RELEASE").expect("RELEASE"));
     fs::write(path, lines.collect::<String>()).unwrap();
 }

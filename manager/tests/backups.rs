@@ -1,7 +1,6 @@
 //! Restores a backup that an earlier version created.
 //!
-//! To record a version, let its binaries make a lab of three nodes with two managers and a stack `shop` like the one below,
-//! and run `clusterctl backup` with [`PASSPHRASE`].
+//! `tests/record-release` records a version: a lab of three nodes with two managers and a stack `shop`.
 
 use api::model::{NodeDescription, NodeState, Role};
 use manager::recovery::{Host, Restored};
@@ -33,12 +32,14 @@ fn a_backup_of_an_earlier_version_is_restored() {
         let mut restored = open(&path, [192, 0, 2, 1], 2377, "new");
         assert_eq!(restored.identity.role, Role::Manager);
         restored.dropped.sort();
-        assert_eq!(
-            restored.dropped,
-            ["node1 192.168.206.10", "node2 192.168.206.11"]
-        );
-        assert_eq!(restored.kept, ["node3 192.168.206.12"]);
         let tables = &restored.fresh.tables;
+        let worker = tables.nodes.iter().find(|node| node.addr.octets()[3] == 12);
+        let worker = worker.expect("node3");
+        // The lab of each recording had its own subnet.
+        let (addr, port) = (worker.addr.octets(), worker.port);
+        let named = |number: u8| format!("node{number} 192.168.{}.{}", addr[2], 9 + number);
+        assert_eq!(restored.dropped, [named(1), named(2)]);
+        assert_eq!(restored.kept, [named(3)]);
         let service = &tables.services[0];
         let (template, labels) = (&service.spec.template, &service.spec.labels);
         assert_eq!(
@@ -48,11 +49,9 @@ fn a_backup_of_an_earlier_version_is_restored() {
         assert!(template.disconnect.exclusive && template.container.env == ["A=1"]);
         assert_eq!((tables.payloads.len(), tables.networks.len()), (2, 1));
         // The backup is restored on a former worker, whose old entry must not be waited for.
-        let port = tables.nodes.iter().find(|node| node.addr.octets()[3] == 12);
-        let port = port.expect("node3").port;
-        let elsewhere = open(&path, [192, 168, 206, 12], port, "new");
-        assert_eq!(elsewhere.kept, ["node3 192.168.206.12"]);
-        let on_worker = open(&path, [192, 168, 206, 12], port, "node3");
+        let elsewhere = open(&path, addr, port, "new");
+        assert_eq!(elsewhere.kept, [named(3)]);
+        let on_worker = open(&path, addr, port, "node3");
         assert_eq!(on_worker.kept, [""; 0]);
         let own = on_worker.identity.node;
         let nodes = &on_worker.fresh.tables.nodes;

@@ -1,6 +1,6 @@
 //! Stores and messages of released versions can still be read.
 //!
-//! `tests/fixtures/0.1.0` was written by the code of release 0.1.0 (commit c1789cd):
+//! Each folder of `tests/fixtures` was written by the code of one release; `tests/record-release` adds one:
 //! - `manager.tar.gz`: state directory of a manager, with every kind of object, a snapshot and log entries after it;
 //! - `state.json`: its expected content;
 //! - `append`, `vote`: messages to another manager.
@@ -10,15 +10,53 @@ use crate::{recover, wire};
 use api::proto;
 use api::state::Tables;
 use disk_encryption::{KeyFile, KeyFileState};
-use flate2::read::GzDecoder;
+use flate2::{Compression, read::GzDecoder, write::GzEncoder};
 use prost::Message;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-fn fixture(name: &str) -> PathBuf {
-    PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/0.1.0")).join(name)
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
+
+/// Returns the folder of each recorded release.
+fn releases() -> Vec<PathBuf> {
+    let entries = fs::read_dir(FIXTURES).unwrap();
+    let releases: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    assert!(!releases.is_empty(), "no release is recorded");
+    releases
+}
+
+/// Unpacks the store of a release into `dir`, and returns the options that open it.
+async fn unpack(release: &Path, dir: &Path) -> Options {
+    let packed = GzDecoder::new(File::open(release.join("manager.tar.gz")).unwrap());
+    tar::Archive::new(packed).unpack(dir).unwrap();
+    let KeyFileState::Unlocked(key_file) = KeyFile::open(&dir.join("raft.key")).unwrap() else {
+        panic!("the key file needs no unlock key");
+    };
+    let (store, key) = (dir.join("raft"), key_file.data_key());
+    let own = recover::read(&store, key).await.unwrap().managers[0].clone();
+    Options {
+        dir: store,
+        key: key.clone(),
+        node: own.node_id,
+        addr: own.addr,
+        ..options(dir, 1)
+    }
+}
+
+async fn read_tables(settings: &Options) -> Tables {
+    let found = recover::read(&settings.dir, &settings.key).await;
+    found.unwrap().state.tables()
+}
+
+/// Opens the store and adds a stack.
+async fn open_and_write(settings: Options, name: &str) -> Handle {
+    let handle = Handle::open(settings, Net::default().clients(1)).await;
+    let handle = handle.unwrap();
+    handle.linearizable().await.unwrap();
+    handle.propose(stack(name)).await.unwrap();
+    handle
 }
 
 fn sha256(text: &str) -> String {
@@ -77,43 +115,28 @@ fn assert_contains(found: &Value, expected: &Value, path: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_of_0_1_0_opens_whole_and_accepts_writes() {
-    let dir = tempfile::tempdir().unwrap();
-    let packed = GzDecoder::new(File::open(fixture("manager.tar.gz")).unwrap());
-    tar::Archive::new(packed).unpack(dir.path()).unwrap();
-    let expected = fs::read(fixture("state.json")).unwrap();
-    let expected: Value = serde_json::from_slice(&expected).unwrap();
-    let store = dir.path().join("raft");
-    let key_file = match KeyFile::open(&dir.path().join("raft.key")).unwrap() {
-        KeyFileState::Unlocked(key_file) => key_file,
-        _ => panic!("the key file needs no unlock key"),
-    };
-    let key = key_file.data_key();
-    let found = recover::read(&store, key).await.unwrap();
-    assert_contains(&to_json(&found.state.tables()), &expected, "state");
+async fn released_stores_open_whole_and_accept_writes() {
+    for release in releases() {
+        println!("{}", release.display());
+        let dir = tempfile::tempdir().unwrap();
+        let settings = unpack(&release, dir.path()).await;
+        let expected = fs::read(release.join("state.json")).unwrap();
+        let expected: Value = serde_json::from_slice(&expected).unwrap();
+        let found = read_tables(&settings).await;
+        assert_contains(&to_json(&found), &expected, "state");
 
-    let own = found.managers[0].clone();
-    for name in ["written", "written again"] {
-        let settings = Options {
-            dir: store.clone(),
-            key: key.clone(),
-            node: own.node_id,
-            addr: own.addr.clone(),
-            ..options(dir.path(), 1)
-        };
-        let handle = Handle::open(settings, Net::default().clients(1)).await;
-        let handle = handle.unwrap();
-        handle.linearizable().await.unwrap();
-        handle.propose(stack(name)).await.unwrap();
-        handle.shutdown().await;
+        for name in ["written", "written again"] {
+            let handle = open_and_write(settings.clone(), name).await;
+            handle.shutdown().await;
+        }
+        let mut tables = read_tables(&settings).await;
+        assert!(tables.stacks.iter().any(|stack| stack.name == "written"));
+        tables
+            .stacks
+            .retain(|stack| !stack.name.starts_with("written"));
+        tables.revision = found.revision;
+        assert_contains(&to_json(&tables), &expected, "state after the writes");
     }
-    let mut tables = recover::read(&store, key).await.unwrap().state.tables();
-    assert!(tables.stacks.iter().any(|stack| stack.name == "written"));
-    tables
-        .stacks
-        .retain(|stack| !stack.name.starts_with("written"));
-    tables.revision = found.state.revision();
-    assert_contains(&to_json(&tables), &expected, "state after the writes");
 }
 
 fn log_id(index: u64) -> proto::LogId {
@@ -161,13 +184,48 @@ fn vote() -> proto::VoteRequest {
 }
 
 #[test]
-fn messages_of_0_1_0_are_decoded() {
-    let bytes = fs::read(fixture("append")).unwrap();
-    let sent = proto::AppendEntriesRequest::decode(&bytes[..]).unwrap();
-    let decoded = wire::read_append_request(&sent).unwrap();
-    assert_eq!(wire::append_request(&decoded), append());
-    let bytes = fs::read(fixture("vote")).unwrap();
-    let sent = proto::VoteRequest::decode(&bytes[..]).unwrap();
-    let decoded = wire::read_vote_request(&sent).unwrap();
-    assert_eq!(wire::vote_request(&decoded), vote());
+fn released_messages_are_decoded() {
+    for release in releases() {
+        let bytes = fs::read(release.join("append")).unwrap();
+        let sent = proto::AppendEntriesRequest::decode(&bytes[..]).unwrap();
+        let decoded = wire::read_append_request(&sent).unwrap();
+        assert_eq!(wire::append_request(&decoded), append());
+        let bytes = fs::read(release.join("vote")).unwrap();
+        let sent = proto::VoteRequest::decode(&bytes[..]).unwrap();
+        let decoded = wire::read_vote_request(&sent).unwrap();
+        assert_eq!(wire::vote_request(&decoded), vote());
+    }
+}
+
+/// Adds a snapshot and later entries to the store that a lab has recorded, and writes the other files of the release.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "writes tests/fixtures"]
+async fn complete_release() {
+    let release = Path::new(FIXTURES).join(std::env::var("RELEASE").expect("RELEASE"));
+    let dir = tempfile::tempdir().unwrap();
+    let settings = unpack(&release, dir.path()).await;
+    let frequent = Options {
+        snapshot_every: 10,
+        ..settings.clone()
+    };
+    let handle = open_and_write(frequent, "first").await;
+    let has_snapshot = || {
+        let mut files = fs::read_dir(settings.dir.join("snapshots")).unwrap();
+        files.any(|file| file.unwrap().path().extension() == Some("snap".as_ref()))
+    };
+    while !has_snapshot() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    handle.shutdown().await;
+    let handle = open_and_write(settings.clone(), "after-the-snapshot").await;
+    handle.shutdown().await;
+
+    let file = File::create(release.join("manager.tar.gz")).unwrap();
+    let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::best()));
+    archive.append_dir_all(".", dir.path()).unwrap();
+    archive.into_inner().unwrap().finish().unwrap();
+    let state = to_json(&read_tables(&settings).await);
+    fs::write(release.join("state.json"), format!("{state:#}\n")).unwrap();
+    fs::write(release.join("append"), append().encode_to_vec()).unwrap();
+    fs::write(release.join("vote"), vote().encode_to_vec()).unwrap();
 }

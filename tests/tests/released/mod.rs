@@ -1,8 +1,10 @@
 //! Command lines of released versions: programs that call `clusterctl` keep working.
 //!
 //! `tests/released/VERSION.json` has the exit code and the JSON fields of each command, as that version gave them. Later
-//! versions may add fields, but keep those. To record a version, build its binaries and run
-//! `RELEASED_BIN_DIR=... cargo test -p cluster-tests released::record -- --ignored`.
+//! versions may add fields, but keep those. `tests/record-release` records a version.
+
+mod manager;
+mod node;
 
 use anyhow::{Context, Result};
 use cluster_tests::{Lab, Node, paths};
@@ -19,6 +21,7 @@ const COMPOSE: &str = r"services:
     environment: {LEVEL: info}
     secrets: [password]
     configs: [motd]
+    stop_grace_period: 1s
     ports: ['8080:80']
     volumes: ['data:/data']
     networks: [front]
@@ -35,7 +38,7 @@ networks: {front: {}}
 ";
 
 /// Commands in order, as `node: words`. `@TOKEN` is the output of the last `join-token`, `@ADDRESS` is node1's address and
-/// `@IMAGE` a test image.
+/// `@IMAGE` a test image. Add new commands at the end: recordings identify a command by its position.
 const COMMANDS: &[&str] = &[
     "1: status",
     "1: node ls",
@@ -68,8 +71,8 @@ const COMMANDS: &[&str] = &[
     "1: config create hosts /etc/hosts",
     "1: config ls --format json",
     "1: config inspect hosts",
-    "1: deploy -c /root/stack.yml shop",
-    "1: deploy -c /root/missing.yml shop",
+    "1: deploy -c /srv/stack.yml shop",
+    "1: deploy -c /srv/missing.yml shop",
     "1: stack ls --format json",
     "1: stack ps shop --format json",
     "1: stack services shop --format json",
@@ -91,6 +94,52 @@ const COMMANDS: &[&str] = &[
     "1: network rm back",
     "2: leave",
     "1: node ls --format json",
+    "1: node rm node1",
+    "1: node rm nothing",
+    "2: join --token @TOKEN @ADDRESS",
+    "1: node rm node2",
+    "1: node rm --force node2",
+    "1: deploy --check --format json -c /srv/stack.yml blog",
+    "1: deploy --plan --format json -c /srv/stack.yml blog",
+    "1: deploy -c /srv/stack.yml blog",
+    "1: volume ls --format json",
+    "1: volume ls -q -f dangling=true",
+    "1: volume inspect blog_data",
+    "1: volume inspect nothing",
+    "1: volume rm blog_data",
+    "1: service update --env-add LEVEL=debug blog_web",
+    "1: deploy --plan --format json -c /srv/stack.yml blog",
+    "1: service restart blog_web",
+    "1: service inspect blog_web",
+    "1: service create --name idle --replicas 0 busybox:1 sleep 1000",
+    "1: service update --env-add A=1 idle",
+    "1: service rollback idle",
+    "1: service rm idle",
+    "1: stack rm blog",
+    "1: volume rm --node node1 blog_data",
+    "1: volume rm blog_data",
+    "1: volume rm -f blog_data",
+    "1: run -d --name solo -v notes:/notes busybox:1 sleep 1000",
+    "1: run --rm busybox:1 sh -c 'exit 7'",
+    "1: ps --format json",
+    "1: inspect solo",
+    "1: logs solo",
+    "1: top solo",
+    "1: cp /srv/password solo:/notes",
+    "1: volume rm notes",
+    "1: rm solo",
+    "1: stop -t 0 solo",
+    "1: start solo",
+    "1: rm -f solo",
+    "1: volume prune -f",
+    "1: tag busybox:1 copy:1",
+    "1: images --format json",
+    "1: image inspect copy:1",
+    "1: image history copy:1 --format json",
+    "1: save -o /srv/copy.tar copy:1",
+    "1: rmi copy:1",
+    "1: load -i /srv/copy.tar",
+    "1: image prune -f",
 ];
 
 /// Result of a command: its exit code, and each field of its JSON output with the types of its values.
@@ -144,12 +193,12 @@ fn run(node: &Node<'_>, words: &str) -> Result<(Outcome, String)> {
 }
 
 /// Runs all commands in a lab of two nodes.
-fn run_all(bin_dir: PathBuf) -> Result<Outcomes> {
-    let lab = Lab::builder().nodes(2).init(false).bin_dir(bin_dir).up()?;
+fn run_all() -> Result<Outcomes> {
+    let lab = Lab::builder().nodes(2).init(false).up()?;
     let (first, image) = (lab.node(1), paths::image("busybox")?);
-    let write = "cat >/root/stack.yml <<'END'\n".to_owned() + COMPOSE + "END\n";
+    let write = "cat >/srv/stack.yml <<'END'\n".to_owned() + COMPOSE + "END\n";
     first.run_ok(["sh", "-c", &write])?;
-    first.run_ok(["sh", "-c", "echo sesame >/root/password"])?;
+    first.run_ok(["sh", "-c", "echo sesame >/srv/password"])?;
     let (mut token, mut outcomes) = (String::new(), Outcomes::new());
     for (number, command) in COMMANDS.iter().enumerate() {
         let (node, words) = command.split_once(": ").context("no node")?;
@@ -157,6 +206,10 @@ fn run_all(bin_dir: PathBuf) -> Result<Outcomes> {
             .replace("@TOKEN", &token)
             .replace("@ADDRESS", &first.address().to_string())
             .replace("@IMAGE", &image.display().to_string());
+        // The removal is refused only once the node is up.
+        if words == "node rm node2" {
+            lab.wait_ready()?;
+        }
         let (outcome, stdout) = run(&lab.node(node.parse()?), &words)?;
         if words.starts_with("join-token -q") {
             token = stdout.trim().to_owned();
@@ -203,9 +256,14 @@ fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
 }
 
+/// Returns the name of the release that is being recorded.
+fn release() -> String {
+    std::env::var("RELEASE").expect("RELEASE")
+}
+
 #[test]
 fn released_command_lines_keep_their_exit_codes_and_fields() {
-    let now = run_all(paths::bin_dir().expect("binaries")).expect("the lab works");
+    let now = run_all().expect("the lab works");
     let mut versions = 0;
     for entry in fs::read_dir(folder()).expect("a folder") {
         let path = entry.expect("an entry").path();
@@ -249,11 +307,10 @@ fn a_missing_field_and_another_exit_code_are_found() {
 }
 
 #[test]
-#[ignore = "records the released version whose binaries are in RELEASED_BIN_DIR"]
-fn record() {
-    let bin_dir = std::env::var_os("RELEASED_BIN_DIR").expect("RELEASED_BIN_DIR");
-    let outcomes = run_all(bin_dir.into()).expect("the lab works");
+#[ignore = "writes tests/released"]
+fn record_release() {
+    let outcomes = run_all().expect("the lab works");
     let text = serde_json::to_string_pretty(&outcomes).expect("JSON");
-    let path = folder().join(concat!(env!("CARGO_PKG_VERSION"), ".json"));
+    let path = folder().join(release() + ".json");
     fs::write(path, text + "\n").expect("written");
 }

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::{
     NODES, System, Task, docker, figure::Figure, images, loss, memory, net, ports, resolve, scale,
-    services,
+    services, volumes,
 };
 use crate::wait_for;
 
@@ -36,7 +36,10 @@ const REPEATS: usize = 5;
 /// Returns all measurements. Those of only this project come last.
 fn all_rows() -> impl Iterator<Item = &'static str> {
     let own = scale::ROWS.into_iter().chain(services::ROWS);
-    ROWS.into_iter().chain(own).chain(ports::ROWS)
+    ROWS.into_iter()
+        .chain(own)
+        .chain(ports::ROWS)
+        .chain(volumes::ROWS)
 }
 
 /// Selects measurements by their names or prefixes, or all if there are no words.
@@ -299,7 +302,8 @@ mod tests {
                 &ROWS[..],
                 &scale::ROWS[..],
                 &services::ROWS[..],
-                &ports::ROWS[..]
+                &ports::ROWS[..],
+                &volumes::ROWS[..]
             ]
             .concat()
         );

@@ -14,6 +14,17 @@ pub fn proportional_mib(pid: i32) -> Result<f64> {
     kib(&format!("/proc/{pid}/smaps_rollup"), "Pss:")
 }
 
+/// Returns the highest resident memory of a process in MiB, since its start or the last [`reset_peak`].
+pub fn peak_mib(pid: i32) -> Result<f64> {
+    kib(&format!("/proc/{pid}/status"), "VmHWM:")
+}
+
+/// Sets the peak of a process to its current resident memory.
+pub fn reset_peak(pid: i32) -> Result<()> {
+    let path = format!("/proc/{pid}/clear_refs");
+    fs::write(&path, "5").with_context(|| format!("cannot write {path}"))
+}
+
 fn kib(path: &str, key: &str) -> Result<f64> {
     let text = fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
     let line = text

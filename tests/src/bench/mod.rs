@@ -20,6 +20,7 @@ pub mod scale;
 pub mod services;
 pub mod swarm;
 pub mod tunnel;
+pub mod volumes;
 pub mod writes;
 
 use std::{net::Ipv4Addr, path::PathBuf};

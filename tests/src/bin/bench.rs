@@ -12,6 +12,7 @@ use cluster_tests::{
         ours::Ours,
         ports, scale, services,
         swarm::Swarm,
+        volumes,
     },
     paths,
 };
@@ -21,7 +22,7 @@ use cluster_tests::{
 #[command(
     after_help = "Rows: deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
-    published encrypted port-change docker images plan-100.\n\
+    published encrypted port-change docker images plan-100 volumes.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput"
 )]
 struct Cli {
@@ -109,6 +110,7 @@ fn run(cli: &Cli) -> Result<()> {
                 "published" => ports::published(&bin_dir),
                 "encrypted" => ports::encrypted(&bin_dir),
                 "port-change" => changes::measure(&bin_dir),
+                "volumes" => volumes::measure(&bin_dir),
                 _ => services::requests(&bin_dir),
             };
             match measured {

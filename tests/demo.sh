@@ -1,8 +1,8 @@
 #!/bin/bash
 # The tutorial, played on a lab of two hosts: cluster, network, deploy, a page that counts across
-# hosts, a look around, removal; then the WordPress file of Docker's tutorials. Each command is shown as one would type
-# it. `make demo` builds what it needs and calls it; KEEP=1 leaves the lab standing, with the first stack deployed once
-# more.
+# hosts, a look around, removal; then the WordPress file of Docker's tutorials, whose database moves to the other host.
+# Each command is shown as one would type it.
+# `make demo` builds what it needs and calls it; KEEP=1 leaves the lab standing, with the first stack deployed once more.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -185,13 +185,9 @@ shown node1 clusterctl service ls
 shown node1 clusterctl network rm demo
 
 title "The WordPress file of Docker's tutorials, as it is written"
-# Any node may be chosen for a task; without a registry each needs the images.
-for node in node1 node2; do
-    shown $node clusterctl image load -i "$target/images/wordpress.tar"
-    shown $node clusterctl image load -i "$target/images/mysql.tar"
-done
-before1=$(traces node1)
-before2=$(traces node2)
+shown node1 clusterctl image load -i "$target/images/wordpress.tar"
+shown node2 clusterctl image load -i "$target/images/mysql.tar"
+shown node1 clusterctl volume create --node node2 blog_mysql-data
 bold "node1\$ cat vagrant/examples/wordpress.yml"
 cat vagrant/examples/wordpress.yml
 shown node1 clusterctl deploy -c vagrant/examples/wordpress.yml blog
@@ -214,13 +210,27 @@ for _ in $(seq 300); do
 done
 grep -o '<title>.*Installation</title>' <<<"$answer" || fail "that is not the installation page: $answer"
 grep -o '<p>Welcome to [^!]*!' <<<"$answer"
-pids=$(pids blog)
-shown node1 clusterctl stack rm blog
-all_gone "$before1" "$before2" "$pids"
-echo "The volume blog_mysql-data stays on its node, for the next deploy."
+
+title "The database moves, its machine goes, and the post stays"
+curl -fsS --max-time 120 -o /dev/null "http://$node1:8080/wp-admin/install.php?step=2" -d weblog_title=Demo -d user_name=demo \
+    -d admin_password=demo -d admin_password2=demo -d admin_email=demo@example.test || fail "WordPress was not installed"
+post="Written on node2"
+shown node1 clusterctl exec blog_wordpress php -r \
+    "require 'wp-load.php'; wp_insert_post(['post_title' => '$post', 'post_status' => 'publish']);"
+shown node1 clusterctl volume move blog_mysql-data node1
+shown node2 clusterctl leave
+shown node1 clusterctl node rm node2
+shown node1 clusterctl volume ls
+bold "\$ curl http://$node1:8080/?feed=rss2"
+for _ in $(seq 300); do
+    answer=$(curl -fsSL --max-time 10 "http://$node1:8080/?feed=rss2" 2>&1) && break
+    sleep 0.1
+done
+grep -o "<title>$post</title>" <<<"$answer" || fail "the post is gone: $answer"
 
 if [ -n "${KEEP:-}" ]; then
     title "Once more, to look around in"
+    shown node2 clusterctl join --token "$token" "$node1"
     shown node1 clusterctl network create -d overlay demo
     shown node1 clusterctl deploy -c vagrant/examples/flask-redis.yml shop
 fi

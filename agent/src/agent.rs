@@ -1,10 +1,13 @@
 //! Handle of the running agent.
 
 use crate::agent_service::AgentService;
+use crate::data_collector;
+use crate::data_service::DataService;
 use crate::known_managers::KnownManagers;
 use crate::lease::LeaseHolder;
 use crate::node_context::NodeContext;
 use crate::node_report::{self, NodeReport};
+use crate::project_files::ProjectFiles;
 use crate::reconciler::{Reconciler, RemoveAll};
 use crate::running_task::TaskObserver;
 use crate::saved_state::{SavedState, StorageError};
@@ -113,6 +116,11 @@ impl Agent {
         let node = Arc::new(NodeContext {
             saved_state: saved_state.clone(),
             runtime: config.runtime,
+            project_files: ProjectFiles::new(
+                config.state_dir.join("project-files"),
+                config.images.clone(),
+            ),
+            slots_dir: config.state_dir.join("slots"),
             images: config.images,
             overlay: config.overlay,
             volumes: volumes.clone(),
@@ -165,6 +173,10 @@ impl Agent {
             removal: removal_tx,
             leave: leave.clone(),
         };
+        tokio::spawn(
+            stop.clone()
+                .run_until_cancelled_owned(data_collector::run(node.clone())),
+        );
         tokio::spawn(node_report::run(
             volumes,
             config.state_dir,
@@ -237,6 +249,12 @@ impl Agent {
         AgentService::new(self.node.clone(), self.hostname.clone())
     }
 
+    /// Returns the gRPC service through which volumes and project files reach and leave this node.
+    #[must_use]
+    pub fn data_service(&self) -> DataService {
+        DataService(self.node.clone())
+    }
+
     /// Stops the agent. Containers and networks continue.
     pub async fn shutdown(self) {
         self.stop.cancel();
@@ -297,6 +315,10 @@ impl Agent {
         if let Err(error) = self.reconciler.await {
             problems.push(error.to_string());
         }
+        self.node
+            .volumes
+            .retention()
+            .set(api::model::Retained::default());
         if let Err(error) = self.node.overlay.purge().await {
             problems.push(error.to_string());
         }

@@ -14,12 +14,15 @@
 //! - Losing contact with the managers stops no container, unless its service demands a lease.
 //! - The content of secrets and configs is kept in memory only, and only while a task uses it.
 //!
-//! Modules import downwards in this order: `agent`; `reconciler`, `agent_service`; `supervisor`, `session`; `node_context`, `launch`; the others.
+//! Modules import downwards in this order: `agent`; `reconciler`, `agent_service`, `data_service`, `data_collector`;
+//! `supervisor`, `session`; `node_context`, `launch`; the others.
 
 mod agent;
 mod agent_service;
 mod assignments;
 mod container;
+mod data_collector;
+mod data_service;
 pub mod decisions;
 mod image_pull;
 mod known_managers;
@@ -29,6 +32,7 @@ mod node_context;
 mod node_report;
 mod overlay_view;
 mod payloads;
+mod project_files;
 mod reconciler;
 mod running_task;
 mod saved_state;
@@ -43,6 +47,7 @@ mod volumes;
 
 pub use agent::{Agent, Config, LeaveReport, ManagerContact};
 pub use agent_service::AgentService;
+pub use data_service::DataService;
 pub use known_managers::KnownManagers;
 pub use saved_state::{SavedState, StorageError};
 pub use session::{Connect, MakeHello};

@@ -2,13 +2,14 @@
 
 use crate::lease::LeaseHolder;
 use crate::payloads::Payloads;
+use crate::project_files::ProjectFiles;
 use crate::running_task::TaskObserver;
 use crate::saved_state::SavedState;
 use crate::start_queue::StartQueue;
 use crate::status_outbox::StatusOutbox;
 use crate::task_dir::TaskDir;
-use crate::volumes::Volumes;
-use api::model::TaskId;
+use crate::volumes::{SlotDir, Volumes};
+use api::model::{Task, TaskId};
 use overlay::Overlay;
 use runtime::Runtime;
 use std::path::PathBuf;
@@ -30,9 +31,16 @@ pub(crate) struct NodeContext {
     pub payloads: Payloads,
     /// Parent of the tasks' directories.
     pub containers_dir: PathBuf,
+    /// Parent of the slots' directories.
+    pub slots_dir: PathBuf,
+    pub project_files: ProjectFiles,
 }
 
 impl NodeContext {
+    pub fn slot_dir(&self, task: &Task) -> SlotDir {
+        SlotDir::new(&self.slots_dir, task)
+    }
+
     pub fn task_dir(&self, task: TaskId) -> TaskDir {
         TaskDir::new(&self.containers_dir, task)
     }

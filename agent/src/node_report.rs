@@ -1,9 +1,11 @@
 //! Volumes, free disk space and network of this node, which the managers receive with its description.
 
 use crate::overlay_view;
-use crate::volumes::Volumes;
-use api::model::REPORTED_VOLUMES_MAX;
+use crate::volumes::{Volumes, path_kinds};
+use api::convert::id_bytes;
+use api::model::{CopyId, PathKind, REPORTED_VOLUMES_MAX, VolumeReport};
 use api::proto::{self, NodeDescription, TakenPort};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -11,6 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Interval of the checks. A volume that clusterd creates or removes is reported at once.
 const INTERVAL: Duration = Duration::from_secs(30);
+/// Interval while services have binds: a task may wait for a folder that the user copies.
+const PATHS_INTERVAL: Duration = Duration::from_secs(3);
 /// The disk is almost full below this number of free bytes.
 const FREE_BYTES_MIN: u64 = 1_000_000_000;
 /// The disk is also almost full below this part of its size, in percent, up to [`FREE_BYTES_ENOUGH`].
@@ -24,6 +28,9 @@ const STEP_BYTES: u64 = 100_000_000;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeReport {
     volumes: Vec<String>,
+    identities: BTreeMap<String, VolumeReport>,
+    removed: Vec<CopyId>,
+    paths: BTreeMap<String, PathKind>,
     low_disk_bytes: Option<u64>,
     network: overlay::Report,
 }
@@ -50,6 +57,13 @@ impl NodeReport {
             }
         };
         Self {
+            identities: names
+                .iter()
+                .filter_map(|name| Some((name.clone(), volumes.identity(name)?)))
+                .collect(),
+            // Read after the names, so that no removed volume is missing in both.
+            removed: volumes.retention().removed(),
+            paths: path_kinds(&volumes.retention().list().paths),
             volumes: names,
             low_disk_bytes,
             network,
@@ -59,6 +73,17 @@ impl NodeReport {
     /// Adds the report to the node's description.
     pub fn add_to(&self, description: &mut NodeDescription) {
         description.volumes.clone_from(&self.volumes);
+        description.volume_reports = self
+            .identities
+            .iter()
+            .map(|(name, identity)| (name.clone(), identity.into()))
+            .collect();
+        description.removed_volumes = self.removed.iter().map(|id| id_bytes(id.0)).collect();
+        description.paths = self
+            .paths
+            .iter()
+            .map(|(path, kind)| (path.clone(), proto::PathKind::from(*kind).into()))
+            .collect();
         description.low_disk_bytes = self.low_disk_bytes;
         let network = &self.network;
         description.routes = network.routes.iter().map(ToString::to_string).collect();
@@ -92,12 +117,20 @@ pub(crate) async fn run(
     report: watch::Sender<NodeReport>,
     stop: CancellationToken,
 ) {
+    let mut retained = volumes.retention().watch();
     loop {
+        let paths: Vec<String> = report.borrow().paths.keys().cloned().collect();
+        let interval = if paths.is_empty() {
+            INTERVAL
+        } else {
+            PATHS_INTERVAL
+        };
         tokio::select! {
+            _ = retained.wait_for(|list| list.paths.iter().ne(&paths)) => {}
             () = stop.cancelled() => return,
             () = volumes.changed() => {}
             Ok(()) = network.changed() => {}
-            () = tokio::time::sleep(INTERVAL) => {}
+            () = tokio::time::sleep(interval) => {}
         }
         let (volumes, state_dir) = (volumes.clone(), state_dir.clone());
         let network = network.borrow_and_update().clone();

@@ -92,7 +92,14 @@ impl Reconciler {
         self.supervisor.shutdown().await;
     }
 
-    async fn apply(&mut self, session: u64, message: Assignments) {
+    async fn apply(&mut self, session: u64, mut message: Assignments) {
+        match message.retained.take().map(TryInto::try_into) {
+            Some(Ok(retained)) => self.node.volumes.retention().set(retained),
+            Some(Err(error)) => {
+                tracing::error!(%error, "received an invalid list of the volumes that services need")
+            }
+            None => {}
+        }
         let is_full = message.full;
         let is_first = is_full && !self.supervisor.has_full_assignments();
         let updated = overlay_view::updated(&self.view, &self.desired, &message);
@@ -136,6 +143,8 @@ impl Reconciler {
     }
 
     async fn keep_house(&mut self) {
+        // Repeats a save that has failed and was logged.
+        let _ = self.node.volumes.retention().save();
         if self.needs_save {
             self.save();
         }

@@ -164,7 +164,7 @@ fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     rpc::blocking(|| replace_file_blocking(path, bytes))
 }
 
-fn replace_file_blocking(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
+pub(crate) fn replace_file_blocking(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
     let temporary = path.with_extension("new");
     let fail = |action, path: &Path| {
         let path = path.to_owned();

@@ -39,11 +39,13 @@ pub enum Bug {
     UpdateUnlimited,
     /// An update that starts the new task first stops the old one before the new one is ready.
     SuccessorNotAwaited,
+    /// The volumes of a removed node are forgotten, so their tasks start empty elsewhere.
+    RemovedNodeHoldsNothing,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::AddressLeaked,
         Self::AddressLeasedTwice,
         Self::StatusMovesBack,
@@ -60,6 +62,7 @@ impl Bug {
         Self::PauseDrains,
         Self::UpdateUnlimited,
         Self::SuccessorNotAwaited,
+        Self::RemovedNodeHoldsNothing,
     ];
 }
 

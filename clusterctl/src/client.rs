@@ -33,6 +33,11 @@ impl Client {
         .max_decoding_message_size(MESSAGE_LIMIT)
     }
 
+    /// Returns a client for uploads, which take long and show their own progress.
+    pub fn uploads(&self) -> ControlClient<InterceptedService<Channel, StaleHeader>> {
+        ControlClient::with_interceptor(self.channel.clone(), StaleHeader(self.stale))
+    }
+
     /// Returns a client for the Docker API of a node, or of this node.
     pub fn engine(&self, node: Option<&str>) -> Engine {
         Engine::new(self.channel.clone(), node)

@@ -18,6 +18,7 @@ pub fn describe(hostname: &str) -> NodeDescription {
         version: env!("CARGO_PKG_VERSION").into(),
         shares_images: true,
         stores_containers: true,
+        level: api::model::LEVEL,
         // The agent adds the volumes and the free disk space.
         ..NodeDescription::default()
     }

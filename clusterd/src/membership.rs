@@ -14,6 +14,7 @@ use agent::{Agent, LeaveReport, ManagerContact};
 use anyhow::{Context, Result, bail};
 use api::model::{Autolock, ClusterCa, ClusterSpec, JoinToken, Role, UnlockKey};
 use api::proto::agent_server::AgentServer;
+use api::proto::data_server::DataServer;
 use api::proto::images_server::ImagesServer;
 use api::proto::machine_server::MachineServer;
 use distribution::{Cluster, Fetcher, ImageService};
@@ -177,6 +178,7 @@ impl Membership {
             }),
         );
         let services = services.add_service(ImagesServer::new(ImageService(local.images.clone())));
+        let services = services.add_service(DataServer::new(agent.data_service()));
         let role = Arc::new(ManagerRole::new(
             local.clone(),
             shared_identity.clone(),

@@ -308,9 +308,14 @@ impl Node {
             .flatten()
             .filter(|entry| entry.file_name().len() != agent::shared::SINGLE_ID_LEN)
             .map(|entry| entry.path());
-        for dir in [places.raft(), places.state.join("agent")]
-            .into_iter()
-            .chain(of_tasks)
+        for dir in [
+            places.raft(),
+            places.state.join("agent"),
+            places.state.join("slots"),
+            places.state.join("project-files"),
+        ]
+        .into_iter()
+        .chain(of_tasks)
         {
             match std::fs::remove_dir_all(&dir) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {

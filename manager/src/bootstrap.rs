@@ -116,6 +116,7 @@ impl Founding {
             ops: vec![
                 Op::CreateCluster(Box::new(self.cluster.clone())),
                 Op::CreateNode(Box::new(self.node.clone())),
+                Op::RaiseLevel(self.node.description.level),
             ],
         }
     }

@@ -2,13 +2,12 @@
 //! the lead.
 
 use crate::backup::BackupScheduler;
+use crate::control::{Control, mover, spares};
 use crate::dispatch::Dispatch;
 use crate::node_notifier;
 use crate::role_reconciler;
 use crate::scheduling_loop;
-use api::model::NodeId;
-use raft_store::{Handle, Leadership};
-use rpc::dialer::Dialer;
+use raft_store::Leadership;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -19,14 +18,12 @@ const RETRY: Duration = Duration::from_millis(20);
 
 /// Runs until it is stopped.
 pub async fn run(
-    handle: Handle,
-    me: NodeId,
-    dialer: Dialer,
+    control: Control,
     dispatch: Dispatch,
     backup_scheduler: BackupScheduler,
     stop: CancellationToken,
 ) {
-    let mut leadership = handle.leadership();
+    let mut leadership = control.local.handle.leadership();
     loop {
         let term = {
             let led = tokio::select! {
@@ -41,9 +38,7 @@ pub async fn run(
         };
         let over = stop.child_token();
         let mut work = tokio::spawn(lead(
-            handle.clone(),
-            me,
-            dialer.clone(),
+            control.clone(),
             dispatch.clone(),
             backup_scheduler.clone(),
             over.clone(),
@@ -82,13 +77,16 @@ async fn until_over(
 }
 
 async fn lead(
-    handle: Handle,
-    me: NodeId,
-    dialer: Dialer,
+    control: Control,
     dispatch: Dispatch,
     backup_scheduler: BackupScheduler,
     stop: CancellationToken,
 ) {
+    let (handle, me, dialer) = (
+        &control.local.handle,
+        control.local.id,
+        control.local.dialer.clone(),
+    );
     // Decisions need the state with all entries of earlier terms.
     while let Err(error) = handle.linearizable().await {
         tracing::debug!("not leading yet: {error}");
@@ -109,6 +107,8 @@ async fn lead(
             me,
             stop.clone()
         ),
-        dispatch.lead(stop)
+        stop.run_until_cancelled(mover::run(&control)),
+        stop.run_until_cancelled(spares::run(&control)),
+        dispatch.lead(stop.clone())
     );
 }

@@ -248,6 +248,7 @@ impl Manager {
             turn: Arc::default(),
             stacks: Turns::default(),
             images: Arc::default(),
+            moves: Arc::default(),
             backups: Arc::default(),
             scratch: dir.with_extension("scratch"),
             tasks: tasks.clone(),
@@ -271,7 +272,7 @@ impl Manager {
             .run(handle.clone(), dialer.clone(), identity.node, stop.clone());
         tasks.spawn(asking);
         let services =
-            Routes::new(ControlServer::new(control).max_decoding_message_size(MESSAGE_MAX))
+            Routes::new(ControlServer::new(control.clone()).max_decoding_message_size(MESSAGE_MAX))
                 .add_service(CaServer::new(CaService::new(
                     handle.clone(),
                     &ca_pem,
@@ -315,9 +316,7 @@ impl Manager {
             over.cancel();
         });
         let leader_tasks = tokio::spawn(leader_tasks::run(
-            handle,
-            identity.node,
-            dialer,
+            control,
             dispatch,
             backup_scheduler,
             leading,

@@ -33,6 +33,7 @@ pub async fn join_raft(
         for manager in managers.iter().filter(|manager| *manager != addr) {
             let mut client = client(dialer.manager(manager));
             let request = Request::new(JoinRaftRequest {
+                level: api::model::LEVEL,
                 addr: addr.to_owned(),
                 instance: instance.clone(),
             });

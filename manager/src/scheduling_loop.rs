@@ -141,7 +141,12 @@ pub fn matters(event: &Event) -> bool {
         Event::Stack(_, Some(_), None) => true,
         // No decision waits for these objects, and they are removed together with their users.
         Event::Template(..) | Event::Network(..) | Event::Payload(..) | Event::Stack(..) => false,
-        Event::Cluster(..) | Event::Node(..) | Event::Service(..) | Event::Task(..) => true,
+        Event::Level(..)
+        | Event::Volume(..)
+        | Event::Cluster(..)
+        | Event::Node(..)
+        | Event::Service(..)
+        | Event::Task(..) => true,
     }
 }
 

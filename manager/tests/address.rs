@@ -102,6 +102,7 @@ async fn a_copy_of_a_manager_neither_replaces_nor_removes_it() {
     let leader = bosses.iter().find(|boss| boss.leads()).unwrap();
     let mut as_real = RaftClient::new(real.dialer.node(&leader.addr, leader.id));
     let join = |instance: &'static str| JoinRaftRequest {
+        level: api::model::LEVEL,
         addr: "127.0.0.1:9".into(),
         instance: Bytes::from_static(instance.as_bytes()),
     };

@@ -74,9 +74,3 @@ pub(crate) fn by_host(state: &State) -> BTreeMap<&str, Vec<&Service>> {
     }
     companions
 }
-
-/// Returns true if a service uses the network interfaces of another one.
-pub(crate) fn exist(state: &State) -> bool {
-    let mut services = state.services().values();
-    services.any(|s| matches!(s.spec.template.network_mode, NetworkMode::Service(_)))
-}

@@ -11,7 +11,7 @@
 //! Invariants, each with a test:
 //! - `State::apply` accepts every transaction that a pass proposes;
 //! - a second pass at the same time, over the state that the first one made, proposes nothing, except after a change of a
-//!   service's update status;
+//!   service's update status or of a volume;
 //! - a slot has one task on a node at a time. Tasks on nodes that are down don't count, except those of exclusive
 //!   services whose lease may still run;
 //! - no address, port or VNI has two holders;
@@ -23,11 +23,12 @@ mod companions;
 mod orchestrate;
 mod place;
 mod view;
+pub mod volumes;
 
 #[cfg(test)]
 mod tests;
 
-use api::model::{Service, ServiceMode, Task, Timestamp};
+use api::model::{LEVEL, LEVEL_VOLUMES, NodeId, Role, Service, ServiceMode, Task, Timestamp};
 use api::state::{Op, State, Transaction};
 use batch::Batch;
 use orchestrate::TaskRequest;
@@ -59,9 +60,16 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
     let mut batch = Batch::new(now, ops_max);
     let mut plans = orchestrate::plans(&view, now);
     let next = plans.iter().filter_map(|plan| plan.next).min();
-    let mut placer = Placer::new(&view, now);
+    let observed = volumes::observe(state);
+    batch.add_each(raised_level(state).map(Op::RaiseLevel));
+    let mut changed = volumes::changes(state, &observed, now);
+    for moved in volumes::moves::advance(state, &observed) {
+        changed.retain(|volume| moved.iter().all(|other| other.name != volume.name));
+        batch.add_together(moved.into_iter().map(volumes::put), now);
+    }
+    batch.add_each(changed.into_iter().map(volumes::put));
+    let mut placer = Placer::new(&view, observed, now);
     for plan in &mut plans {
-        placer.forget(&plan.ops);
         batch.add_each(plan.ops.drain(..));
         placer.release(&plan.vacated);
     }
@@ -82,6 +90,17 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
     }
 }
 
+/// Returns the feature level that all managers support, if the cluster's is lower. Includes nodes whose role is changing.
+fn raised_level(state: &State) -> Option<u32> {
+    let nodes = state.nodes().values();
+    let managers = nodes.filter(|node| [node.cert.role, node.spec.role].contains(&Role::Manager));
+    let level = managers
+        .map(|node| node.description.level)
+        .min()?
+        .min(LEVEL);
+    (level >= LEVEL_VOLUMES && level > state.level()).then_some(level)
+}
+
 /// Returns true if a slot of a service is done: its last task completed, and the restart policy allows no successor.
 /// `tasks` are all tasks of the slot.
 #[must_use]
@@ -98,8 +117,78 @@ pub fn has_completed(
 /// Returns the volume whose data keeps a task on its node. None if there is none, or its service ignores volumes.
 #[must_use]
 pub fn bound_volume(state: &State, task: &Task) -> Option<String> {
-    let service = state.services().get(&task.service)?;
-    place::volume_of_slot(service, state.template(task)?, task.slot)
+    state
+        .template(task)
+        .filter(|template| !template.placement.ignore_volumes)?;
+    let node = state.nodes().get(&task.node?)?;
+    let mut names = volumes::SlotRef::of_task(state, task)?
+        .data()
+        .map(|data| data.name);
+    names.find(|name| volumes::is_data_on(node, name))
+}
+
+/// Returns why a node couldn't run a service's task even if it had the data, such as `is drained`.
+fn obstacle(state: &State, service: &Service, node: NodeId) -> Option<String> {
+    let view = ClusterView::new(state);
+    let tasks = view
+        .services()
+        .find(|tasks| tasks.service.id == service.id)?;
+    Placer::new(&view, volumes::observe(state), Timestamp::default())
+        .obstacle(tasks, view.node_index(node)?)
+}
+
+/// Returns the tasks of replicated services that would get no successor if their node were drained, each with the reason.
+#[must_use]
+pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<(String, String)> {
+    let mut spec = node.spec.clone();
+    spec.availability = api::model::Availability::Drain;
+    let ops = vec![Op::UpdateNode {
+        id: node.id,
+        spec,
+        at_revision: node.meta.revision,
+    }];
+    let mut drained = state.clone();
+    if drained
+        .apply(
+            state.revision() + 1,
+            Transaction {
+                ops,
+                ..Transaction::default()
+            },
+        )
+        .is_err()
+    {
+        return Vec::new();
+    }
+    let view = ClusterView::new(&drained);
+    let mut placer = Placer::new(&view, volumes::observe(&drained), Timestamp::default());
+    let mut stopped = Vec::new();
+    for tasks in view.services() {
+        let spec = &tasks.service.spec;
+        // A companion follows the task whose interfaces it uses.
+        if spec.mode.replicas().is_none()
+            || matches!(
+                spec.template.network_mode,
+                api::model::NetworkMode::Service(_)
+            )
+        {
+            continue;
+        }
+        for on in tasks
+            .tasks
+            .iter()
+            .filter(|on| on.task.node == Some(node.id) && view::is_live(on.task))
+        {
+            let request = TaskRequest {
+                slot: on.task.slot,
+                ..TaskRequest::default()
+            };
+            let reason = placer.refusals(tasks).of(&mut placer, &request);
+            stopped.extend(reason.map(|reason| (on.task.name(), reason)));
+        }
+    }
+    stopped.sort();
+    stopped
 }
 
 /// Returns why a pass would find no node for a task. None if the task has a node, needs none, or would get one.
@@ -122,6 +211,6 @@ pub fn explain(state: &State, task: &Task) -> Option<String> {
         slot: task.slot,
         ..TaskRequest::default()
     });
-    let mut placer = Placer::new(&view, Timestamp::default());
+    let mut placer = Placer::new(&view, volumes::observe(state), Timestamp::default());
     placer.refusals(tasks).of(&mut placer, &request)
 }

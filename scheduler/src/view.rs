@@ -19,7 +19,7 @@ pub(crate) enum Condition {
     /// The node has sent no heartbeat to this leader yet, so its tasks are left alone. Also the condition of an
     /// exclusive service's task on a node that is down, until its lease has surely expired.
     Unknown,
-    /// The user drains the node.
+    /// The user drains the node, or moves a volume of the task away from it.
     Drained,
     /// The node is connected, but the task's network interfaces are gone: they were those of another service's task.
     Detached,
@@ -148,6 +148,7 @@ impl<'a> ClusterView<'a> {
         let services: Vec<&'a Arc<Service>> = state.services().values().collect();
         let mut tasks = Vec::with_capacity(state.tasks().len());
         let (mut removable, mut ownerless) = (Vec::new(), Vec::new());
+        let moving = crate::volumes::moves::tasks_to_stop(state);
         for task in state.tasks().values() {
             let node = task.node.and_then(|id| index(&node_ids, &id));
             let runs_nowhere = task.node.is_none() || task.status.state.is_ended();
@@ -165,6 +166,7 @@ impl<'a> ClusterView<'a> {
                 may_return = on.condition == Condition::Lost && !drains;
                 condition = Some(match on.condition {
                     Condition::Lost if state.may_still_run(task) => Condition::Unknown,
+                    Condition::Ready if moving.contains(&task.id) => Condition::Drained,
                     condition => condition,
                 });
                 on.load += u32::from(is_live(task));

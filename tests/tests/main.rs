@@ -8,6 +8,7 @@ mod blips;
 mod clocks;
 mod compose_files;
 mod cut_off;
+mod data;
 mod docker_containers;
 mod docker_images;
 mod docker_networks;

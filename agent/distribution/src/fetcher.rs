@@ -54,6 +54,12 @@ impl Fetcher {
         self.cluster.store(cluster.map(Arc::new));
     }
 
+    /// Returns the connections to the cluster, if this node is a member.
+    #[must_use]
+    pub fn cluster(&self) -> Option<Arc<Cluster>> {
+        self.cluster.load_full()
+    }
+
     /// Returns the node's images.
     #[must_use]
     pub fn store(&self) -> &Store {

@@ -61,8 +61,18 @@ impl Engine {
         &self.parts.runtime
     }
 
-    /// Returns the images of this node's containers and tasks.
+    /// Returns the images that must not be removed: those of this node's containers and tasks, and of the cluster's services.
     pub fn images_in_use(&self) -> Vec<images::ImageId> {
+        let retained = self.volumes().retention().list();
+        let of_services = retained
+            .images
+            .iter()
+            .filter_map(|name| Some(self.parts.images.describe(name).ok()?.id));
+        of_services.chain(self.images_of_containers()).collect()
+    }
+
+    /// Returns the image of each container and task of this node.
+    pub fn images_of_containers(&self) -> Vec<images::ImageId> {
         let image = |id: String| {
             fs::read_to_string(self.dir(&id).image_id())
                 .ok()?

@@ -204,6 +204,7 @@ impl Record {
             image: images::ImageConfig::default(),
             hostname: self.hostname().to_owned(),
             dir: dir.clone(),
+            slot: None,
         }
     }
 

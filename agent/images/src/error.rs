@@ -43,7 +43,8 @@ pub enum Error {
     },
     /// A task or container uses the image to remove.
     #[error(
-        "image `{name}` ({id}) is in use by a task or container; remove that first, or remove only the name with \
+        "image `{name}` ({id}) is in use by a task or container, or a service needs it for its next task or a rollback; \
+         remove that first, or remove only the name with \
          `clusterctl image rm --force`"
     )]
     InUse {

@@ -19,7 +19,11 @@ pub(super) async fn list(
     request: AgentVolumesRequest,
 ) -> Result<AgentVolumesReply, Status> {
     let volumes = node.volumes.clone();
-    let listed = tokio::task::spawn_blocking(move || volumes.list(&request.names)).await;
+    let listed = tokio::task::spawn_blocking(move || match request.without_sizes {
+        true => volumes.list_without_sizes(&request.names),
+        false => volumes.list(&request.names),
+    })
+    .await;
     let listed = listed.map_err(|error| Status::internal(error.to_string()))?;
     Ok(AgentVolumesReply {
         volumes: listed.into_iter().map(convert).collect(),
@@ -39,14 +43,7 @@ pub(super) async fn remove(
             removed => break removed,
         }
     };
-    let size = removed.map_err(|error| {
-        let text = error.to_string();
-        match error {
-            VolumeError::Name(_) => Status::invalid_argument(text),
-            VolumeError::NotFound(_) => Status::not_found(text),
-            _ => Status::failed_precondition(text),
-        }
-    })?;
+    let size = removed?;
     Ok(RemoveVolumeReply {
         node: node.hostname.clone(),
         size,

@@ -9,7 +9,7 @@ use crate::container::devices::{self, DeviceNode};
 use crate::container::etc_files::{self, EtcFiles};
 use crate::container::{self, BindMount, ContainerError, ContainerInput, NodeSupport, TmpfsMount};
 use crate::task_dir::TaskDir;
-use crate::volumes::{MountsInput, VolumeError, Volumes, prepare_mounts};
+use crate::volumes::{MountsInput, SlotDir, VolumeError, Volumes, prepare_mounts};
 use api::model::ContainerSpec;
 use images::ImageConfig;
 use std::path::{Path, PathBuf};
@@ -41,6 +41,8 @@ pub struct Launch {
     pub image: ImageConfig,
     pub hostname: String,
     pub dir: TaskDir,
+    /// Files that a task's slot keeps; absent for other containers.
+    pub slot: Option<SlotDir>,
 }
 
 /// File systems and devices of a container.
@@ -64,6 +66,7 @@ impl Launch {
             rootfs: &rootfs,
             privileged: self.spec.privileged,
             task: &self.name,
+            slot: self.slot.as_ref(),
             dir: &self.dir,
         };
         let mounts = prepare_mounts(mounts, volumes)?;

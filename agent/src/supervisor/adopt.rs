@@ -59,3 +59,25 @@ pub(super) async fn adopt(
         None => InitialState::Lost,
     }
 }
+
+/// Passes the volumes without a name that an earlier release has given to a task on to its slot.
+pub(super) fn adopt_volumes(node: &NodeContext, assigned: &AssignedTask) {
+    let dir = node.task_dir(assigned.task.id);
+    if !dir.volumes().exists() {
+        return;
+    }
+    let adopt = || -> anyhow::Result<()> {
+        let image = node
+            .images
+            .store()
+            .get(std::fs::read_to_string(dir.image_id())?.trim())?;
+        let mut spec = assigned.template.container.clone();
+        crate::container::replace_placeholders(&mut spec, &assigned.task, &node.hostname)?;
+        Ok(node
+            .slot_dir(&assigned.task)
+            .adopt(&dir, &spec.mounts, &image.config.volumes)?)
+    };
+    if let Err(error) = adopt() {
+        tracing::warn!(task = %assigned.task.name(), %error, "the task's volumes without a name will be removed with it");
+    }
+}

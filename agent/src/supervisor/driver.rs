@@ -111,7 +111,8 @@ impl Driver {
             let (node, assigned) = (self.node.clone(), self.assigned.clone());
             let id = assigned.task.id;
             match action {
-                Action::Report(status) => {
+                Action::Report(mut status) => {
+                    status.slot_data = node.slot_dir(&assigned.task).targets();
                     tracing::info!(task = %assigned.task.name(), id = %id, state = status.state.as_str(), message = %status.message);
                     node.statuses.report(id, status);
                 }

@@ -140,6 +140,7 @@ impl Supervisor {
             if self.drivers.contains_key(&id) || self.ended.contains(&id) {
                 continue;
             }
+            adopt::adopt_volumes(&self.node, &assigned);
             let initial = match self.unclaimed.remove(&id) {
                 Some(container) => adopt::adopt(&self.node, &assigned, &container).await,
                 None => saved_end::load_state(&self.node, id),

@@ -44,6 +44,8 @@ pub(super) enum PrepareError {
         path: PathBuf,
         source: io::Error,
     },
+    #[error("{}", .0.message())]
+    ProjectFiles(#[from] tonic::Status),
     #[error("the preparation was cancelled")]
     Cancelled,
 }
@@ -70,6 +72,11 @@ pub(super) async fn prepare(
     let mut assigned = assigned.clone();
     let spec = &mut assigned.template.container;
     container::replace_placeholders(spec, &assigned.task, &node.hostname)?;
+    let written_copies = tokio::select! {
+        // Boxed, because the future is large and each task's driver would contain it.
+        targets = Box::pin(node.project_files.provide(&mut spec.mounts, &node.volumes)) => targets?,
+        () = cancel.cancelled() => return Err(PrepareError::Cancelled),
+    };
     let assigned = &assigned;
     let spec = &assigned.template.container;
     let hostname = container::hostname(&assigned.task, &assigned.template, &node.hostname);
@@ -100,12 +107,14 @@ pub(super) async fn prepare(
         image: image.config.clone(),
         hostname,
         dir: node.task_dir(assigned.task.id),
+        slot: Some(node.slot_dir(&assigned.task)),
     };
     let work = FileWork {
         volumes: node.volumes.clone(),
         assigned: assigned.clone(),
         image: image.clone(),
         launch: launch.clone(),
+        written_copies,
         payloads,
     };
     let prepare_files = tokio::task::spawn_blocking(move || work.run());
@@ -175,6 +184,8 @@ struct FileWork {
     assigned: AssignedTask,
     image: Image,
     launch: Launch,
+    /// Paths in the container at which it may write to this node's copy of a project file.
+    written_copies: Vec<String>,
     payloads: PayloadMap,
 }
 
@@ -188,6 +199,14 @@ impl FileWork {
         write(&dir.service_id(), &self.assigned.task.service.to_string())?;
         let rootfs = images::mount_rootfs(&self.image, &dir.image_mount())?;
         let mut files = self.launch.files(rootfs, &self.volumes)?;
+        if let Some(slot) = &self.launch.slot {
+            let recorded = slot.record(
+                &self.launch.spec.mounts,
+                &self.launch.image.volumes,
+                self.written_copies,
+            );
+            recorded.map_err(LaunchError::from)?;
+        }
         files.mounts.extend(secret_mounts(
             &self.assigned.template.payloads,
             &self.payloads,

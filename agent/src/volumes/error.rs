@@ -108,6 +108,37 @@ pub enum VolumeError {
         /// Names of the tasks.
         users: String,
     },
+    /// A move keeps containers away from the volume.
+    #[error("volume {0} is moving between nodes; see `clusterctl volume ls`")]
+    Moving(String),
+    /// A volume or folder that a service has used is gone.
+    #[error(
+        "{title} has disappeared from this node; restore it, or run `clusterctl volume forget {name}` to start without that data"
+    )]
+    Disappeared {
+        /// Kind and name.
+        title: String,
+        /// Name of the volume, or path of the folder.
+        name: String,
+    },
+    /// The volume is a device or a share.
+    #[error(
+        "volume {0} mounts a device or a share, so clusterd doesn't copy its files; copy them there"
+    )]
+    NotPlain(String),
+    /// The volume's files would be replaced.
+    #[error(
+        "volume {0} has files already; use another name, or remove it first with `clusterctl volume rm {0}`"
+    )]
+    HasFiles(String),
+    /// Files did not arrive completely.
+    #[error("volume {name}: {source}")]
+    Transfer {
+        /// Name of the volume.
+        name: String,
+        /// Error of the stream or of a file.
+        source: io::Error,
+    },
     /// Something is mounted inside the volume.
     #[error("volume {name}: a file system is mounted at {path}; unmount it first")]
     HasMount {
@@ -131,7 +162,30 @@ pub enum VolumeError {
     },
 }
 
+impl From<VolumeError> for tonic::Status {
+    fn from(error: VolumeError) -> Self {
+        let text = error.to_string();
+        match &error {
+            VolumeError::Name(_) => Self::invalid_argument(text),
+            VolumeError::NotFound(_) => Self::not_found(text),
+            VolumeError::Transfer { source, .. } => rpc::chunks::status_of(source),
+            _ => Self::failed_precondition(text),
+        }
+    }
+}
+
 impl VolumeError {
+    /// Fails if a volume has users.
+    pub(crate) fn unless_used(name: &str, users: &[String]) -> Result<(), Self> {
+        match users.is_empty() {
+            true => Ok(()),
+            false => Err(Self::InUse {
+                name: name.to_owned(),
+                users: users.join(", "),
+            }),
+        }
+    }
+
     /// Returns a function that wraps an I/O error.
     pub(super) fn io(
         name: &str,

@@ -1,5 +1,6 @@
 //! Named volumes in directories of this node.
 
+use super::copies::read_identity;
 use super::device::Device;
 use super::directory::{
     self, create_parent, data_path, fill, open_or_create, remove_all, remove_data,
@@ -8,7 +9,8 @@ use super::error::VolumeError;
 use super::mount_table::mounts_in;
 use super::prepared_binds;
 use super::record::{ANONYMOUS_LABEL, VolumeRecord};
-use super::users::{VolumeUser, users};
+use super::retention::Retention;
+use super::users::{VolumeUser, users, users_where};
 use crate::task_dir::TaskDir;
 use api::model::MountOptions;
 use nix::errno::Errno;
@@ -40,6 +42,7 @@ struct Inner {
     /// system may take minutes to mount.
     locks: Mutex<BTreeMap<String, Arc<Mutex<()>>>>,
     changed: Notify,
+    retention: Retention,
 }
 
 /// A volume of this node.
@@ -65,7 +68,23 @@ impl Volumes {
             binds: state_dir.join("binds"),
             locks: Mutex::default(),
             changed: Notify::new(),
+            retention: Retention::load(state_dir.join("agent/retained")),
         }))
+    }
+
+    /// Returns the list of what the cluster's services need.
+    #[must_use]
+    pub fn retention(&self) -> &Retention {
+        &self.0.retention
+    }
+
+    pub(super) fn dir_of(&self, name: &str) -> PathBuf {
+        self.0.dir.join(name)
+    }
+
+    /// Makes the node report its volumes and paths again.
+    pub(crate) fn notify(&self) {
+        self.0.changed.notify_one();
     }
 
     /// Waits until a volume is created or removed.
@@ -104,6 +123,10 @@ impl Volumes {
         let _one_at_a_time = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = self.0.dir.join(name);
         let mut record = self.load(name, &dir)?;
+        match record {
+            Some(_) => self.retention().check_open(name)?,
+            None => self.retention().check_create(name)?,
+        }
         if let Some(existing) = &mut record
             && !options.driver_opts.is_empty()
             && existing.driver_opts != options.driver_opts
@@ -138,6 +161,7 @@ impl Volumes {
         if self.load(name, &dir)?.is_some() {
             return Ok(false);
         }
+        self.retention().check_create(name)?;
         if !record.driver_opts.is_empty() {
             device_of(name, record)?;
         }
@@ -151,9 +175,25 @@ impl Volumes {
         data_path(&self.0.dir.join(name))
     }
 
-    /// Returns the names of the tasks and containers that use a volume.
+    /// Returns the users that keep a volume from being removed: its tasks and containers, or else the services that need it.
     pub fn users(&self, name: &str) -> Vec<String> {
+        let containers = self.containers(name);
+        match containers.is_empty() {
+            true => self.retention().users(name),
+            false => containers,
+        }
+    }
+
+    /// Returns the names of the tasks and containers that use a volume.
+    pub(crate) fn containers(&self, name: &str) -> Vec<String> {
         users(&self.0.containers, name, None)
+    }
+
+    /// Returns the names of the containers that use a volume and are no tasks.
+    pub(crate) fn single_containers(&self, name: &str) -> Vec<String> {
+        users_where(&self.0.containers, name, None, |id| {
+            id.parse::<api::model::TaskId>().is_err()
+        })
     }
 
     /// Changes the driver options of a volume if no data depends on them.
@@ -261,7 +301,7 @@ impl Volumes {
         infos.collect()
     }
 
-    /// Removes a volume that no task uses, with its files, and returns their size if it is known. The files of a mounted device
+    /// Removes a volume without users, with its files, and returns their size if it is known. The files of a mounted device
     /// or share remain there.
     ///
     /// # Errors
@@ -274,19 +314,22 @@ impl Volumes {
         let Some(record) = self.load(name, &dir)? else {
             return Err(VolumeError::NotFound(name.to_owned()));
         };
-        let users = users(&self.0.containers, name, None);
-        if !users.is_empty() {
-            return Err(VolumeError::InUse {
-                name: name.to_owned(),
-                users: users.join(", "),
-            });
-        }
+        VolumeError::unless_used(name, &self.users(name))?;
         let mut size = None;
         if record.driver_opts.is_empty() {
             size = directory::size(&data_path(&dir));
         } else {
             unmount(name, &dir)?;
         }
+        if let Some(identity) = read_identity(&dir) {
+            self.retention().note_removed(identity.id);
+        }
+        self.delete(name).map(|()| size)
+    }
+
+    /// Deletes a volume's directory. The caller holds the volume's lock.
+    pub(super) fn delete(&self, name: &str) -> Result<(), VolumeError> {
+        let dir = self.dir_of(name);
         // Their files may be all that somebody has.
         if let Some(path) = mounts(name, &dir)?.into_iter().next() {
             let name = name.to_owned();
@@ -297,7 +340,7 @@ impl Volumes {
         removed.map_err(VolumeError::io(name, "remove", &dir))?;
         remove_all(name, &dir)?;
         self.0.changed.notify_one();
-        Ok(size)
+        Ok(())
     }
 
     /// Returns the parent of a task's prepared binds.
@@ -330,14 +373,14 @@ impl Volumes {
         Ok(())
     }
 
-    fn lock_of(&self, name: &str) -> Arc<Mutex<()>> {
+    pub(super) fn lock_of(&self, name: &str) -> Arc<Mutex<()>> {
         let mut locks = self.0.locks.lock().unwrap_or_else(PoisonError::into_inner);
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         locks.entry(name.to_owned()).or_default().clone()
     }
 
     /// Returns the properties of an existing volume. Volumes of version 0.1 have only their directory.
-    fn load(&self, name: &str, dir: &Path) -> Result<Option<VolumeRecord>, VolumeError> {
+    pub(super) fn load(&self, name: &str, dir: &Path) -> Result<Option<VolumeRecord>, VolumeError> {
         let loaded = VolumeRecord::load(dir).map_err(VolumeError::io(name, "read", dir))?;
         if let Some(record) = loaded {
             // Without its files, it is the rest of an interrupted creation or removal.
@@ -356,7 +399,7 @@ impl Volumes {
     }
 }
 
-fn check_name(name: &str) -> Result<(), VolumeError> {
+pub(super) fn check_name(name: &str) -> Result<(), VolumeError> {
     let mut bytes = name.bytes();
     let is_valid = name.len() <= NAME_LEN_MAX
         && bytes.next().is_some_and(|b| b.is_ascii_alphanumeric())
@@ -367,13 +410,13 @@ fn check_name(name: &str) -> Result<(), VolumeError> {
     }
 }
 
-fn save(name: &str, dir: &Path, record: &VolumeRecord) -> Result<(), VolumeError> {
+pub(super) fn save(name: &str, dir: &Path, record: &VolumeRecord) -> Result<(), VolumeError> {
     record
         .save(dir)
         .map_err(VolumeError::io(name, "write the properties to", dir))
 }
 
-fn directory_is_empty(name: &str, dir: &Path) -> Result<bool, VolumeError> {
+pub(super) fn directory_is_empty(name: &str, dir: &Path) -> Result<bool, VolumeError> {
     super::seed::is_empty(dir).map_err(VolumeError::io(name, "read", dir))
 }
 

@@ -3,8 +3,11 @@
 //! - `mounts` decides for each mount of a service where its files come from.
 //! - `local` keeps named volumes in directories of this node: `directory` creates one, `seed` fills it from the image,
 //!   `record` has its properties, `device` mounts a device or share there, and `users` names the tasks that use it.
+//! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
+//! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
 
+mod copies;
 mod device;
 mod directory;
 mod error;
@@ -12,9 +15,12 @@ mod in_root;
 mod local;
 mod mount_table;
 mod mounts;
+mod paths;
 mod prepared_binds;
 mod record;
+mod retention;
 mod seed;
+mod slots;
 mod tmpfs;
 mod users;
 
@@ -22,4 +28,6 @@ pub use directory::size as directory_size;
 pub use error::VolumeError;
 pub use local::{VolumeInfo, Volumes};
 pub(crate) use mounts::{MountsInput, prepare_mounts};
+pub(crate) use paths::kinds as path_kinds;
 pub use record::{ANONYMOUS_LABEL, VolumeRecord};
+pub(crate) use slots::{SlotDir, name_for};

@@ -13,6 +13,8 @@ pub(super) struct MountPoint {
     pub path: PathBuf,
     /// True if mounts below it also appear in other mount namespaces.
     pub is_shared: bool,
+    /// Type of the file system, such as `ext4`.
+    pub kind: String,
 }
 
 /// Returns all mounts, in the order in which they were made.
@@ -43,9 +45,15 @@ pub(super) fn mount_of(mounts: &[MountPoint], path: &Path) -> Option<MountPoint>
 fn parse(line: &[u8]) -> Option<MountPoint> {
     let mut fields = line.split(|byte| *byte == b' ').skip(4);
     let path = OsString::from_vec(unescape(fields.next()?)).into();
+    let kind = fields
+        .clone()
+        .skip_while(|field| *field != b"-")
+        .nth(1)
+        .unwrap_or_default();
     let mut optional = fields.skip(1).take_while(|field| *field != b"-");
     Some(MountPoint {
         path,
+        kind: String::from_utf8_lossy(kind).into_owned(),
         is_shared: optional.any(|field| field.starts_with(b"shared:")),
     })
 }

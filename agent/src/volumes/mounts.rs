@@ -6,6 +6,7 @@ use super::local::Volumes;
 use super::mount_table::{mount_of, mount_points};
 use super::prepared_binds::{self, Propagation};
 use super::seed::find_seed;
+use super::slots::{ANONYMOUS, SlotDir};
 use super::{directory, tmpfs};
 use crate::container::{BindMount, TmpfsMount};
 use crate::task_dir::TaskDir;
@@ -39,6 +40,8 @@ pub(crate) struct MountsInput<'a> {
     pub task: &'a str,
     /// Files of the task on this node.
     pub dir: &'a TaskDir,
+    /// Files of the task's slot. Without them, volumes without a name are removed with the container.
+    pub slot: Option<&'a SlotDir>,
 }
 
 /// Returns the mounts of a container. Creates new volumes.
@@ -116,9 +119,21 @@ impl Preparation<'_> {
         let source = match &mount.source {
             MountSource::Volume(name) => {
                 let options = &mount.options;
+                // A volume that gets a name keeps its files.
+                let last = self
+                    .input
+                    .slot
+                    .and_then(|slot| slot.last_files(&mount.target));
+                let seed = last
+                    .filter(|_| {
+                        !options.no_copy
+                            && options.subpath.is_none()
+                            && options.driver_opts.is_empty()
+                    })
+                    .or_else(seed);
                 let data = self
                     .volumes
-                    .open(name, options, seed().as_deref(), self.input.dir)?;
+                    .open(name, options, seed.as_deref(), self.input.dir)?;
                 match &options.subpath {
                     Some(subpath) => {
                         return self.add_subpath(number, &mount, name, &data, subpath);
@@ -127,8 +142,11 @@ impl Preparation<'_> {
                 }
             }
             MountSource::Anonymous => {
-                let dir = self.input.dir.volumes().join(number.to_string());
-                directory::open_or_create("(anonymous)", &dir, seed().as_deref(), || Ok(()))?
+                let dir = match self.input.slot {
+                    Some(slot) => slot.volume(&mount.target),
+                    None => self.input.dir.volumes().join(number.to_string()),
+                };
+                directory::open_or_create(ANONYMOUS, &dir, seed().as_deref(), || Ok(()))?
             }
             MountSource::Bind(_) if mount.target.trim_end_matches('/') == "/dev" => {
                 // The runtime creates each container's devices there, which must not happen in the node's directory.
@@ -137,7 +155,7 @@ impl Preparation<'_> {
                     false => Err(VolumeError::Devices(mount.target)),
                 };
             }
-            MountSource::Bind(path) => bind_source(path, &mount)?,
+            MountSource::Bind(path) => bind_source(self.volumes, path, &mount)?,
             MountSource::Tmpfs(given) => return self.add_tmpfs(&mount, given),
         };
         let source = match propagation(&mount)? {
@@ -220,7 +238,7 @@ fn open_path(path: &Path) -> io::Result<File> {
 }
 
 /// Returns the source of a bind, which is created if the mount allows that.
-fn bind_source(path: &str, mount: &Mount) -> Result<PathBuf, VolumeError> {
+fn bind_source(volumes: &Volumes, path: &str, mount: &Mount) -> Result<PathBuf, VolumeError> {
     let source = PathBuf::from(path);
     if source.exists() {
         return Ok(source);
@@ -228,6 +246,7 @@ fn bind_source(path: &str, mount: &Mount) -> Result<PathBuf, VolumeError> {
     if !mount.options.create_source {
         return Err(VolumeError::NoBindSource(path.to_owned()));
     }
+    volumes.retention().check_create(path)?;
     let created = DirBuilder::new()
         .recursive(true)
         .mode(0o755)
@@ -252,7 +271,7 @@ fn check_shared(source: &Path, mount: &Mount) -> Result<(), VolumeError> {
 }
 
 /// Adds an anonymous volume for each volume of the image where the service mounts nothing.
-fn with_image_volumes(mounts: &[Mount], image_volumes: &[String]) -> Vec<Mount> {
+pub(super) fn with_image_volumes(mounts: &[Mount], image_volumes: &[String]) -> Vec<Mount> {
     let is_mounted = |target: &str| {
         let same =
             |mount: &Mount| mount.target.trim_end_matches('/') == target.trim_end_matches('/');

@@ -44,6 +44,7 @@ impl VolumeRecord {
         let options = options.write(true).create(true).truncate(true).mode(0o600);
         let mut file = options.open(&temporary)?;
         file.write_all(&serde_json::to_vec_pretty(self)?)?;
+        file.sync_data()?;
         fs::rename(&temporary, dir.join(FILE))
     }
 

@@ -46,13 +46,23 @@ impl VolumeUser {
 /// Returns the names of the tasks that use a volume, except the one with the directory `own`. `containers` is the parent of
 /// the tasks' directories.
 pub(super) fn users(containers: &Path, volume: &str, own: Option<&TaskDir>) -> Vec<String> {
+    users_where(containers, volume, own, |_| true)
+}
+
+/// Does the same as [`users`] for the tasks and containers whose id `is_chosen`.
+pub(super) fn users_where(
+    containers: &Path,
+    volume: &str,
+    own: Option<&TaskDir>,
+    is_chosen: impl Fn(&str) -> bool,
+) -> Vec<String> {
     let Ok(entries) = fs::read_dir(containers) else {
         return Vec::new();
     };
     let own = own.map(TaskDir::named_volumes);
     let files = entries.filter_map(|entry| {
         let id = entry.ok()?.file_name();
-        Some(TaskDir::new(containers, id.to_str()?).named_volumes())
+        Some(TaskDir::new(containers, id.to_str().filter(|id| is_chosen(id))?).named_volumes())
     });
     files
         .filter(|file| Some(file) != own.as_ref())

@@ -12,6 +12,7 @@
 pub mod auth;
 mod blocking;
 pub mod certificate;
+pub mod chunks;
 mod clock;
 pub mod dialer;
 mod expired_certificates;

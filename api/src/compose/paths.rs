@@ -5,6 +5,9 @@
 use super::yaml::{Entry, Node, Value};
 use std::path::{Component, Path, PathBuf};
 
+/// Spelling of the root folder that marks a resolved path as a file of the project.
+pub(super) const WAS_RELATIVE: &str = "/./";
+
 /// Folders that paths of one file start from.
 pub(super) struct Folders<'a> {
     /// Folder of relative paths; `None` for the first Compose file's folder.
@@ -133,6 +136,20 @@ impl Folders<'_> {
         path.to_str().map(Into::into)
     }
 
+    /// Returns the absolute path of a bind, which begins with [`WAS_RELATIVE`] if the file has a relative one.
+    fn bind_source(&self, path: &str) -> Option<String> {
+        let absolute = self.absolute(path)?;
+        Some(
+            match absolute
+                .strip_prefix('/')
+                .filter(|_| !path.starts_with('~'))
+            {
+                Some(rest) => format!("{WAS_RELATIVE}{rest}"),
+                None => absolute,
+            },
+        )
+    }
+
     /// A mount in the short form `SOURCE:TARGET[:MODE]` or in the long form.
     fn mount(&self, item: &mut Node) {
         match &mut item.value {
@@ -143,7 +160,7 @@ impl Folders<'_> {
                 if !source.starts_with(['.', '~']) {
                     return;
                 }
-                if let Some(source) = self.absolute(source) {
+                if let Some(source) = self.bind_source(source) {
                     *text = format!("{source}:{rest}");
                 } else if source.starts_with('.') && !["", ".", ".."].contains(&first_part(source))
                 {
@@ -154,8 +171,15 @@ impl Folders<'_> {
             Value::Map(_) => {
                 let is_bind =
                     |entry: &super::yaml::Entry| entry.node.scalar().as_deref() == Some("bind");
-                if item.get("type").is_some_and(is_bind) {
-                    self.field(item, "source");
+                if item.get("type").is_some_and(is_bind)
+                    && let Some(source) = item
+                        .entries_mut()
+                        .iter_mut()
+                        .find(|entry| entry.key == "source")
+                    && let Value::Text(path) = &mut source.node.value
+                    && let Some(absolute) = self.bind_source(path)
+                {
+                    *path = absolute;
                 }
             }
             _ => {}

@@ -1,6 +1,6 @@
 //! Ids in protobuf: 16 bytes, big-endian.
 
-use crate::model::{ClusterId, NetworkId, NodeId, PayloadId, ServiceId, TaskId};
+use crate::model::{ClusterId, CopyId, NetworkId, NodeId, PayloadId, ServiceId, TaskId};
 use crate::wire::{self, ConvertError, FieldName, Problem, ProtoField};
 use bytes::{Bytes, BytesMut};
 use std::cell::RefCell;
@@ -63,6 +63,8 @@ reader! {
     network_id => NetworkId,
     /// Reads the id of a secret or a config from a protobuf field.
     payload_id => PayloadId,
+    /// Reads the id of a volume's copy from a protobuf field.
+    copy_id => CopyId,
 }
 
 #[cfg(test)]

@@ -25,7 +25,9 @@ mod samples;
 mod tests;
 
 pub use crate::wire::{ConvertError, Problem};
-pub use ids::{cluster_id, id_bytes, network_id, node_id, payload_id, service_id, task_id};
+pub use ids::{
+    cluster_id, copy_id, id_bytes, network_id, node_id, payload_id, service_id, task_id,
+};
 pub use snapshot::{decode_tables, encode_tables};
 pub use transaction::{decode_transaction, encode_transaction};
 

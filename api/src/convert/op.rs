@@ -1,5 +1,6 @@
 //! Operations of transactions.
 
+use crate::model::LEVEL;
 use crate::proto::{self, op::Op as Wire};
 use crate::state::Op;
 use crate::wire::{ConvertError, Problem, ProtoField, message_fields, read};
@@ -104,6 +105,8 @@ impl From<&Op> for proto::Op {
                 at_revision: *at_revision,
             }),
             Op::RemovePayload(id) => Wire::RemovePayload(id.to_proto()),
+            Op::RaiseLevel(level) => Wire::RaiseLevel(*level),
+            Op::PutVolume(volume) => Wire::PutVolume(volume.to_proto()),
         };
         Self { op: Some(wire) }
     }
@@ -172,9 +175,22 @@ impl TryFrom<proto::Op> for Op {
                 labels: update.labels,
                 at_revision: update.at_revision,
             },
+            Wire::RaiseLevel(level) => Self::RaiseLevel(known_level("Op", level)?),
+            Wire::PutVolume(volume) => Self::PutVolume(Box::new(volume.try_into()?)),
             Wire::RemovePayload(id) => Self::RemovePayload(read("Op", "remove_payload", id)?),
         })
     }
+}
+
+/// Refuses the feature level of a later release, whose objects this one would drop.
+pub(super) fn known_level(message: &'static str, level: u32) -> Result<u32, ConvertError> {
+    if level <= LEVEL {
+        return Ok(level);
+    }
+    let text = format!(
+        "the cluster has feature level {level}, and this release {LEVEL}; upgrade clusterd"
+    );
+    Err(ConvertError::new(message, "level", Problem::Text(text)))
 }
 
 fn set_node_status(set: proto::SetNodeStatus) -> Result<Op, ConvertError> {

@@ -20,6 +20,7 @@ samples! {
     TaskId: any::<u128>().prop_map(Self),
     NetworkId: any::<u128>().prop_map(Self),
     PayloadId: any::<u128>().prop_map(Self),
+    CopyId: any::<u128>().prop_map(Self),
     Timestamp: any::<i64>().prop_map(Self),
     PayloadData: vec(any::<u8>(), 0..8).prop_map(Self::from),
     ServiceMode: prop_oneof![
@@ -87,8 +88,10 @@ samples! {
     ),
     Op: op(),
     Transaction: (s(), vec(s(), 0..5)).prop_map(|(at, ops)| Self { at, ops }),
-    Tables: (s(), s(), s(), s(), s(), s(), s(), vec((s(), s(), s()), 0..3), s()).prop_map(
-        |(revision, cluster, nodes, networks, services, stacks, tasks, templates, payloads)| Self {
+    Tables: (s(), s(), s(), s(), s(), s(), s(), vec((s(), s(), s()), 0..3), s(), s(), 0..=LEVEL).prop_map(
+        |(revision, cluster, nodes, networks, services, stacks, tasks, templates, payloads, volumes, level)| Self {
+            volumes,
+            level,
             revision,
             cluster,
             nodes,
@@ -182,5 +185,7 @@ fn op() -> impl Strategy<Value = Op> {
             at_revision
         }),
         s().prop_map(Op::RemovePayload),
+        s().prop_map(Op::PutVolume),
+        (0..=LEVEL).prop_map(Op::RaiseLevel),
     ]
 }

@@ -41,6 +41,8 @@ impl From<&Tables> for proto::StateSnapshot {
             tasks: tables.tasks.to_proto(),
             templates: templates.collect(),
             payloads: tables.payloads.to_proto(),
+            volumes: tables.volumes.to_proto(),
+            level: tables.level,
         }
     }
 }
@@ -66,6 +68,8 @@ impl TryFrom<proto::StateSnapshot> for Tables {
             tasks: read("StateSnapshot", "tasks", snapshot.tasks)?,
             templates: templates.collect::<Result<_, ConvertError>>()?,
             payloads: read("StateSnapshot", "payloads", snapshot.payloads)?,
+            volumes: read("StateSnapshot", "volumes", snapshot.volumes)?,
+            level: super::op::known_level("StateSnapshot", snapshot.level)?,
         })
     }
 }

@@ -91,6 +91,8 @@ id! {
     NetworkId,
     /// Id of a secret or a config.
     PayloadId,
+    /// Id of one copy of a volume.
+    CopyId,
 }
 
 impl NodeId {

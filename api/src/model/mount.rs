@@ -1,6 +1,6 @@
 //! Volumes and other file systems in containers.
 
-use super::Labels;
+use super::{Labels, TaskTemplate};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub struct Mount {
 pub enum MountSource {
     /// Named volume of the node, created on first use.
     Volume(String),
-    /// Unnamed volume, removed with the task.
+    /// Unnamed volume, which the slot's next task on the same node gets.
     Anonymous,
     /// Absolute path on the node.
     Bind(String),
@@ -50,6 +50,9 @@ pub struct MountOptions {
     pub labels: Labels,
     /// Options for mounting a new volume: `type`, `o` and `device`, as for `mount`.
     pub driver_opts: BTreeMap<String, String>,
+    /// Present if the source of a bind is relative to a Compose file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub project: Option<ProjectPath>,
 }
 
 impl MountOptions {
@@ -58,4 +61,83 @@ impl MountOptions {
     pub fn is_default(&self) -> bool {
         *self == Self::default()
     }
+}
+
+/// Maximum size in bytes of the archive of one [`ProjectPath`].
+pub const PROJECT_BYTES_MAX: u64 = 100_000_000;
+/// Name of the top entry in such an archive.
+pub const PROJECT_ROOT: &str = "files";
+
+/// A file or folder beside a Compose file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct ProjectPath {
+    /// Path from the folder of the first Compose file, such as `./nginx.conf`.
+    pub written: String,
+    /// Behaviour on a node that lacks the path.
+    pub kind: ProjectKind,
+    /// Digest of the content that the client has uploaded, as 64 hexadecimal digits.
+    pub digest: Option<String>,
+}
+
+/// Behaviour of a [`ProjectPath`] on a node that lacks it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+#[serde(rename_all = "kebab-case")]
+pub enum ProjectKind {
+    /// The client has not read the path. It behaves like an absolute one.
+    #[default]
+    Unread,
+    /// The node mounts a copy of the uploaded content.
+    Copied,
+    /// A service writes the folder. The first node creates it, with the uploaded content if there is any.
+    Data,
+    /// The content can't be uploaded, so the node runs no such task.
+    InPlace,
+    /// The same for a folder that a service writes.
+    DataInPlace,
+}
+
+impl ProjectKind {
+    /// Returns true if a service writes the folder.
+    #[must_use]
+    pub fn is_data(self) -> bool {
+        matches!(self, Self::Data | Self::DataInPlace)
+    }
+
+    /// Returns true if tasks run only on nodes that have the path.
+    #[must_use]
+    pub fn is_in_place(self) -> bool {
+        matches!(self, Self::InPlace | Self::DataInPlace)
+    }
+}
+
+/// Returns true if a text has the form of [`ProjectPath::digest`].
+#[must_use]
+pub fn is_project_digest(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+impl Mount {
+    /// Returns the behaviour of a bind on a node that lacks its source.
+    #[must_use]
+    pub fn project_kind(&self) -> ProjectKind {
+        let project = self.options.project.as_ref();
+        project.map(|project| project.kind).unwrap_or_default()
+    }
+}
+
+impl TaskTemplate {
+    /// Returns the digests of the uploaded project files that the container mounts.
+    pub fn project_digests(&self) -> impl Iterator<Item = &str> {
+        let mounts = self.container.mounts.iter();
+        mounts.filter_map(|mount| mount.options.project.as_ref()?.digest.as_deref())
+    }
+}
+
+/// Returns the remark of a deploy about a path whose files stay on the node of each task.
+#[must_use]
+pub fn slot_data_note(service: &str, target: &str) -> String {
+    format!(
+        "service {service}: writes to {target} reach the next task only on the same node; only a named volume holds a task \
+         to its node"
+    )
 }

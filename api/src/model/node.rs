@@ -1,9 +1,10 @@
 //! Nodes: the machines of the cluster.
 
-use super::{Labels, Meta, NodeId, Protocol, Timestamp};
+use super::{CopyId, Labels, Meta, NodeId, PathKind, Protocol, Timestamp, VolumeReport};
 use crate::wire::Proto;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 /// A node of the cluster.
@@ -137,6 +138,18 @@ pub struct NodeDescription {
     /// True if the node's release can store the addresses of containers that are no tasks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stores_containers: bool,
+    /// Feature level as the node reports it; see [`Self::feature_level`].
+    #[serde(default)]
+    pub level: u32,
+    /// Identities of `volumes`, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_reports: BTreeMap<String, VolumeReport>,
+    /// Identities of the last volumes that users have removed. Other volumes that disappear count as lost.
+    #[serde(skip)]
+    pub removed_volumes: Vec<CopyId>,
+    /// Sources of the services' binds on this node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub paths: BTreeMap<String, PathKind>,
 }
 
 /// A published port of the cluster that a program of a node uses.

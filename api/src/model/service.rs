@@ -31,6 +31,12 @@ pub struct Service {
 }
 
 impl Service {
+    /// Returns the current template, and the previous one if there is one.
+    pub fn templates(&self) -> impl Iterator<Item = &TaskTemplate> {
+        let specs = std::iter::once(&self.spec).chain(self.previous.as_deref());
+        specs.map(|spec| &spec.template)
+    }
+
     /// Returns the templates whose networks, secrets and configs the service may need: the current one, and until the end of
     /// an update also the one before, for a rollback.
     pub fn needed_templates(&self) -> impl Iterator<Item = &TaskTemplate> {

@@ -97,6 +97,9 @@ pub struct TaskStatus {
     /// Milliseconds for which an ended task had been ready; absent if it never was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ready_ms: Option<u64>,
+    /// Paths in the container whose files the node keeps for the slot's next task, such as volumes without a name.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slot_data: Vec<String>,
 }
 
 /// State of a task, with the same names and order as Swarm's. It only moves forward.

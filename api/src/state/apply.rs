@@ -3,6 +3,7 @@
 mod networks;
 mod payloads;
 mod tasks;
+mod volumes;
 
 use super::{ApplyError, ErrorKind, Event, Holder, Op, State, Transaction};
 use crate::model::{
@@ -228,6 +229,13 @@ impl Run<'_> {
                 Ok(())
             }
             Op::RemoveTask(id) => self.remove_task(id),
+            Op::RaiseLevel(level) => {
+                let old = self.state.level;
+                self.state.level = old.max(level);
+                self.events.push(Event::Level(old, self.state.level));
+                Ok(())
+            }
+            Op::PutVolume(volume) => self.put_volume(*volume),
         }
     }
 

@@ -1,8 +1,8 @@
 //! Changes that a transaction made.
 
 use crate::model::{
-    Cluster, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service, ServiceId, Stack, Task,
-    TaskId, TaskTemplate,
+    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service,
+    ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use std::sync::Arc;
 
@@ -21,6 +21,14 @@ pub enum Event {
     Stack(String, Option<Arc<Stack>>, Option<Arc<Stack>>),
     /// A secret or a config.
     Payload(PayloadId, Option<Arc<Payload>>, Option<Arc<Payload>>),
+    /// The feature level.
+    Level(u32, u32),
+    /// A volume, by name.
+    Volume(
+        String,
+        Option<Arc<ClusterVolume>>,
+        Option<Arc<ClusterVolume>>,
+    ),
     /// A task.
     Task(TaskId, Option<Arc<Task>>, Option<Arc<Task>>),
     /// A revision of a service's template.

@@ -2,8 +2,8 @@
 
 use super::{Event, State, Table, replace};
 use crate::model::{
-    Network, NetworkId, Node, NodeId, Payload, PayloadId, PayloadKey, Protocol, Service, ServiceId,
-    Stack, Task, TaskId, TaskTemplate,
+    ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, PayloadKey, Protocol,
+    Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use imbl::OrdSet;
 use std::borrow::Borrow;
@@ -207,6 +207,11 @@ impl State {
         Event::Stack(name.to_owned(), old, new)
     }
 
+    pub(super) fn set_volume(&mut self, name: &str, new: Option<Arc<ClusterVolume>>) -> Event {
+        let old = replace(&mut self.volumes, name.into(), new.clone());
+        Event::Volume(name.to_owned(), old, new)
+    }
+
     pub(super) fn set_payload(&mut self, id: PayloadId, new: Option<Arc<Payload>>) -> Event {
         let old = replace(&mut self.payloads, id, new.clone());
         if let Some(old) = &old {
@@ -244,6 +249,8 @@ impl State {
     pub(super) fn revert(&mut self, event: Event) {
         match event {
             Event::Cluster(old, _) => self.cluster = old,
+            Event::Level(old, _) => self.level = old,
+            Event::Volume(name, old, _) => drop(self.set_volume(&name, old)),
             Event::Node(id, old, _) => drop(self.set_node(id, old)),
             Event::Network(id, old, _) => drop(self.set_network(id, old)),
             Event::Service(id, old, _) => drop(self.set_service(id, old)),

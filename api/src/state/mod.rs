@@ -27,8 +27,8 @@ pub use query::Lookup;
 pub use transaction::{Op, Transaction};
 
 use crate::model::{
-    Cluster, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service, ServiceId, Stack, Task,
-    TaskId, TaskTemplate,
+    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service,
+    ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use index::Indexes;
 use std::sync::Arc;
@@ -50,6 +50,8 @@ pub struct State {
     tasks: Table<TaskId, Arc<Task>>,
     /// Templates by service and revision: the current ones, and those that a task still refers to.
     templates: Table<(ServiceId, u64), Arc<TaskTemplate>>,
+    volumes: Table<Arc<str>, Arc<ClusterVolume>>,
+    level: u32,
     indexes: Indexes,
 }
 
@@ -74,6 +76,10 @@ pub struct Tables {
     pub templates: Vec<(ServiceId, u64, Arc<TaskTemplate>)>,
     /// Secrets and configs.
     pub payloads: Vec<Arc<Payload>>,
+    /// Volumes.
+    pub volumes: Vec<Arc<ClusterVolume>>,
+    /// Feature level.
+    pub level: u32,
 }
 
 impl State {
@@ -100,6 +106,8 @@ impl State {
                 .map(|((s, r), t)| (*s, *r, t.clone()))
                 .collect(),
             payloads: self.payloads.values().cloned().collect(),
+            volumes: self.volumes.values().cloned().collect(),
+            level: self.level,
         }
     }
 
@@ -109,6 +117,7 @@ impl State {
         let mut state = Self {
             revision: tables.revision,
             cluster: tables.cluster,
+            level: tables.level,
             ..Self::default()
         };
         for (service, revision, template) in tables.templates {
@@ -128,6 +137,9 @@ impl State {
         }
         for payload in tables.payloads {
             state.set_payload(payload.id, Some(payload));
+        }
+        for volume in tables.volumes {
+            state.set_volume(&volume.name.clone(), Some(volume));
         }
         for task in tables.tasks {
             state.set_task(task.id, Some(task));

@@ -2,9 +2,9 @@
 
 use super::{Holder, State, Table};
 use crate::model::{
-    Availability, Cluster, Network, NetworkId, Node, NodeId, NodeState, Payload, PayloadId,
-    PayloadKey, PayloadKind, Protocol, Service, ServiceId, Stack, Task, TaskId, TaskState,
-    TaskTemplate, Timestamp,
+    Availability, Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, NodeState, Payload,
+    PayloadId, PayloadKey, PayloadKind, Protocol, Service, ServiceId, Stack, Task, TaskId,
+    TaskState, TaskTemplate, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -33,6 +33,18 @@ impl State {
     #[must_use]
     pub fn cluster(&self) -> Option<&Arc<Cluster>> {
         self.cluster.as_ref()
+    }
+
+    /// Returns the feature level, or 0 while a manager runs a release without levels.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        self.level
+    }
+
+    /// Returns the volumes by name.
+    #[must_use]
+    pub fn volumes(&self) -> &Table<Arc<str>, Arc<ClusterVolume>> {
+        &self.volumes
     }
 
     /// Returns the nodes by id.

@@ -1,9 +1,10 @@
 //! Transactions and the operations they consist of.
 
 use crate::model::{
-    Cluster, ContainerEndpoint, Labels, Network, NetworkId, Node, NodeCert, NodeDescription,
-    NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Service, ServiceId,
-    ServiceSpec, Stack, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
+    Cluster, ClusterVolume, ContainerEndpoint, Labels, Network, NetworkId, Node, NodeCert,
+    NodeDescription, NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Service,
+    ServiceId, ServiceSpec, Stack, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp,
+    UpdateStatus,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -139,4 +140,8 @@ pub enum Op {
     },
     /// Removes a task that has ended or was never assigned to a node.
     RemoveTask(TaskId),
+    /// Raises the feature level. Has no effect if the cluster has a higher one.
+    RaiseLevel(u32),
+    /// Creates or replaces a volume, or removes an empty one. Its `meta` is the one that the caller has read.
+    PutVolume(Box<ClusterVolume>),
 }

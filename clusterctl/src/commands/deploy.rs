@@ -3,6 +3,7 @@
 pub mod check;
 mod files;
 mod plan;
+mod project;
 
 use super::{build, wait};
 use crate::client::Client;
@@ -10,7 +11,7 @@ use crate::credentials::RegistryAuthArg;
 use crate::output::{self, Format};
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
-use api::proto::{DeployStackRequest, ListServicesRequest};
+use api::proto::{DeployStackRequest, ListServicesRequest, ListTasksRequest};
 use std::time::Duration;
 
 /// Deploy a new stack from Compose files, or update an existing stack
@@ -92,6 +93,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     };
     args.registry_auth
         .attach(spec.services.values_mut().map(|service| &mut service.spec));
+    let mut project = project::Project::read(client, &mut spec).await?;
     if args.plan {
         let request = DeployStackRequest {
             spec: None,
@@ -103,6 +105,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 "The plan uses the existing images: those with build: may change in the deploy.",
             );
         }
+        for note in project.notes.iter().chain(&planned.notes) {
+            eprintln!("{note}");
+        }
         return plan::show(&planned.changes, args.format.unwrap_or_default());
     }
     for image in builds.iter().filter(|_| !args.no_build) {
@@ -111,6 +116,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         let built = build::send(&client.engine(None), image, false).await;
         built.with_context(|| format!("can't build {names}, so nothing was deployed"))?;
     }
+    project.upload(client).await?;
     let request = DeployStackRequest {
         spec: Some((&spec).into()),
         dry_run: None,
@@ -126,6 +132,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         for object in names {
             progress.print(&format!("{what} {object}"));
         }
+    }
+    for note in project.notes.iter().chain(&done.notes) {
+        progress.print(note);
     }
     drop(progress);
     if args.detach {
@@ -145,10 +154,39 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         undo: &format!("`clusterctl stack rm {name}` removes the stack"),
     };
     wait::services_running(client, &filter, wait).await?;
+    note_slot_data(client, &name, done.notes).await;
     let done = if args.wait_jobs {
         "run or have completed"
     } else {
         "run"
     };
     output::line(format!("Stack {name} is deployed: all tasks {done}."))
+}
+
+/// Names the volumes of the tasks' images, which only their nodes have read. Leaves out remarks that were `printed`.
+async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) {
+    let request = ListTasksRequest {
+        stack: Some(stack.to_owned()),
+        running_only: true,
+        ..ListTasksRequest::default()
+    };
+    // The stack runs. Without an answer, there is only no remark.
+    let rows = client
+        .control()
+        .list_tasks(request)
+        .await
+        .map(|reply| reply.into_inner().tasks);
+    for task in rows
+        .unwrap_or_default()
+        .into_iter()
+        .filter_map(|row| row.task)
+    {
+        for target in task.status.unwrap_or_default().slot_data {
+            let note = api::model::slot_data_note(&task.service_name, &target);
+            if !printed.contains(&note) {
+                eprintln!("{note}");
+                printed.push(note);
+            }
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! `clusterctl image`
 
-mod archive;
+pub mod archive;
 mod history;
 mod import;
 mod inspect;

@@ -1,6 +1,7 @@
 //! `clusterctl node`
 
 mod address;
+mod drain;
 
 use super::Errors;
 use super::filter::Filters;
@@ -81,6 +82,7 @@ Examples:
   clusterctl node update --addr 192.168.205.12 node2
   clusterctl node update --manager 192.168.205.10 self")]
     Update(Update),
+    Drain(drain::Args),
     /// Promote workers to managers
     #[command(after_help = "\
 Waits until the new managers vote. The nodes' containers keep running.
@@ -181,6 +183,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             }
             output::line(update.node)
         }
+        Command::Drain(args) => drain::run(client, args).await,
         Command::Promote(mut args) => {
             args.nodes = named(client, args.nodes).await?;
             role::run(client, args, Role::Manager).await
@@ -197,6 +200,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                     force,
                 };
                 let removed = client.control().remove_node(request).await;
+                for note in removed.iter().flat_map(|reply| &reply.get_ref().notes) {
+                    eprintln!("Warning: {note}");
+                }
                 errors.add(removed.map_err(Into::into).and_then(|_| output::line(node)));
             }
             errors.into_result()
@@ -342,6 +348,9 @@ async fn run_update(client: &Client, update: Update) -> Result<()> {
         AvailabilityArg::Pause => proto::Availability::Pause,
         AvailabilityArg::Drain => proto::Availability::Drain,
     });
+    if availability == Some(proto::Availability::Drain) {
+        drain::announce(client, &update.node).await;
+    }
     let request = UpdateNodeRequest {
         node: update.node.clone(),
         availability: availability.map(i32::from),

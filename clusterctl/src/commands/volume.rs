@@ -1,6 +1,11 @@
 //! `clusterctl volume`
 
+mod create;
+mod export;
+mod forget;
+mod import;
 mod prune;
+pub mod relocate;
 mod rows;
 
 use super::Errors;
@@ -8,7 +13,7 @@ use super::filter::Filters;
 use crate::client::Client;
 use crate::output::{self, FormatArg, JsonArg};
 use anyhow::{Result, bail};
-use api::proto::{ListVolumesRequest, RemoveVolumeRequest, SilentNode};
+use api::proto::{ListVolumesRequest, RemoveVolumeRequest, SilentNode, VolumePlace};
 use rows::VolumeRow;
 
 /// Manage volumes
@@ -25,7 +30,7 @@ enum Command {
     #[command(
         visible_alias = "list",
         after_help = "\
-Volumes without a name belong to one task. They are removed with it and are not listed.
+Volumes without a name belong to one service. They are removed with it and are not listed.
 
 Filters: name=TEXT, label=KEY or label=KEY=VALUE, node=HOSTNAME, driver=local, dangling=true for volumes that no service \
 uses.
@@ -77,6 +82,24 @@ Examples:
         volumes: Vec<String>,
     },
     Prune(prune::Args),
+    Create(create::Args),
+    Move(relocate::Args),
+    Export(export::Args),
+    Import(import::Args),
+    Forget(forget::Args),
+}
+
+/// Returns a volume and a node, where `self` is this node. Without a node, the leader chooses.
+async fn place(client: &Client, name: String, node: Option<String>) -> Result<VolumePlace> {
+    let node = super::node::named(client, Vec::from_iter(node))
+        .await?
+        .pop()
+        .unwrap_or_default();
+    Ok(VolumePlace {
+        name,
+        node,
+        from: String::new(),
+    })
 }
 
 /// Keys of the `--filter` option.
@@ -129,6 +152,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             }
             errors.into_result()
         }
+        Command::Create(args) => create::run(client, args).await,
+        Command::Move(args) => relocate::run(client, args).await,
+        Command::Export(args) => export::run(client, args).await,
+        Command::Import(args) => import::run(client, args).await,
+        Command::Forget(args) => forget::run(client, args).await,
         Command::Prune(args) => prune::run(client, args).await,
     }
 }

@@ -11,7 +11,7 @@ mod payloads;
 mod ports;
 mod stack_networks;
 
-use super::{lookup, networks, room, validate};
+use super::{lookup, networks, room, validate, volumes};
 use crate::refusal::Refusal;
 use api::model::{
     EndpointMode, Network, NetworkAttachment, NetworkId, Payload, PayloadId, PayloadKey,
@@ -155,6 +155,7 @@ fn build(
         plan.service(name, service, &ids, &mut new_id);
     }
     plan.restart_dependents(state, spec);
+    plan.reply.notes = volumes::notes::of_deploy(state, &plan.state, spec);
     plan.result()
 }
 

@@ -41,6 +41,8 @@ pub use deploy::plan;
 pub use services::scaling;
 pub use stacks::removal;
 pub(crate) use turns::Turns;
+pub use volumes::moves::begin as begin_move;
+pub(crate) use volumes::{mover, spares};
 
 use crate::dispatch::Overview;
 use crate::events::EventHistory;
@@ -64,6 +66,7 @@ pub(crate) struct Control {
     /// Serialises changes of each stack: a removal depends on what another change creates.
     pub stacks: Turns,
     pub images: Arc<images::ImageLookups>,
+    pub moves: Arc<mover::MoveProgress>,
     /// Serialises backups: each needs memory for its key derivation, and the scratch store.
     pub backups: Arc<Mutex<()>>,
     /// Folder of the scratch store.

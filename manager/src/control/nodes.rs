@@ -1,6 +1,6 @@
 //! Nodes: list, update, remove.
 
-use super::{Change, Control, lookup, managers, validate};
+use super::{Change, Control, lookup, managers, validate, volumes};
 use crate::refusal::{Refusal, propose_status};
 use api::convert;
 use api::model::{Availability, Cluster, Node, NodeId, NodeState, Role};
@@ -241,7 +241,9 @@ pub async fn remove(
             let ops = known.map(|node| Op::RemoveNode(node.id));
             Ok(Change {
                 ops: ops.into_iter().collect(),
-                answer: RemoveNodeReply {},
+                answer: RemoveNodeReply {
+                    notes: volumes::notes::of_removal(state, node.id),
+                },
             })
         })
         .await

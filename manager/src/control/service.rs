@@ -19,6 +19,8 @@ macro_rules! delegate {
             type BackupStream = ReplyStream<BackupOutput>;
             type LocateImageStream = ReplyStream<ImageLocation>;
             type EventsStream = ReplyStream<ClusterEvent>;
+            type ExportVolumeStream = ReplyStream<DataChunk>;
+            type ReadFilesStream = ReplyStream<DataChunk>;
 
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
                 let control = self.as_asked(&request);
@@ -50,6 +52,18 @@ macro_rules! delegate {
                 request: Request<ClaimAddressesRequest>,
             ) -> Result<Response<ClaimAddressesReply>, Status> {
                 claims::claim(self, request).await.map(Response::new)
+            }
+
+            async fn create_volume(&self, request: Request<CreateVolumeRequest>) -> Result<Response<VolumePlace>, Status> {
+                volumes::content::create(self, request).await.map(Response::new)
+            }
+
+            async fn import_volume(&self, request: Request<Streaming<DataChunk>>) -> Result<Response<VolumePlace>, Status> {
+                volumes::content::import(self, request).await.map(Response::new)
+            }
+
+            async fn read_files(&self, request: Request<FilesRequest>) -> Result<Response<Self::ReadFilesStream>, Status> {
+                volumes::files::read(self, request).await.map(Response::new)
             }
 
             async fn backup(
@@ -113,4 +127,13 @@ delegate! {
     remove_blob(RemovePayloadRequest) -> RemovePayloadReply = payloads::remove,
     list_volumes(ListVolumesRequest) -> ListVolumesReply = volumes::list,
     remove_volume(RemoveVolumeRequest) -> RemoveVolumeReply = volumes::remove,
+    forget_volume(VolumePlace) -> VolumePlace = volumes::content::forget,
+    export_volume(VolumePlace) -> ReplyStream<DataChunk> = volumes::content::export,
+    move_volume(VolumePlace) -> MoveStatus = volumes::moves::start,
+    get_move(VolumePlace) -> MoveStatus = volumes::moves::get,
+    cancel_move(VolumePlace) -> MoveStatus = volumes::moves::cancel,
+    plan_drain(PlanDrainRequest) -> DrainPlan = volumes::moves::plan_drain,
+    find_files(Digests) -> Digests = volumes::files::find,
+    put_files(Streaming<DataChunk>) -> Done = volumes::files::put,
+    list_needed(ListNeededRequest) -> Needed = volumes::files::list_needed,
 }

@@ -131,10 +131,7 @@ pub fn held(state: &State, task: &Task) -> Option<String> {
     }
     let volume = scheduler::bound_volume(state, task)?;
     let name = &node.description.hostname;
-    Some(format!(
-        "waits for {name}, which is down and holds the data of volume {volume}; set deploy.placement.ignore_volumes \
-         to start elsewhere with an empty volume"
-    ))
+    Some(scheduler::volumes::waits_for(name, "is down", &volume))
 }
 
 #[cfg(test)]

@@ -162,6 +162,8 @@ fn summary(state: &State, clocks: &BTreeMap<NodeId, i64>) -> ClusterStatus {
         services_short: short.named,
         services_short_count: count(short.count),
         tasks_completed: short.completed,
+        data_warnings: super::volumes::notes::of_status(state),
+        level: state.level(),
         ..ClusterStatus::default()
     }
 }

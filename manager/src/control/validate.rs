@@ -77,7 +77,7 @@ fn service_name(what: &str, text: &str, problems: &mut Problems) {
 }
 
 /// Checks a network's or volume's name.
-fn object(what: &str, text: &str, problems: &mut Problems) {
+pub(super) fn object(what: &str, text: &str, problems: &mut Problems) {
     if !is_object(text, OBJECT_MAX) {
         problems.push(format!(
             "{what} {:?}: a name consists of 1 to {OBJECT_MAX} characters a-z A-Z 0-9 _ . - and begins with a letter or digit",

@@ -73,6 +73,7 @@ impl Batch {
                     self.endpoint(task);
                 }
             }
+            Event::Level(..) | Event::Volume(..) => {}
             // A payload never changes, and is sent and removed together with its tasks.
             Event::Cluster(..) | Event::Stack(..) | Event::Template(..) | Event::Payload(..) => {}
         }

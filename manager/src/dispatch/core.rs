@@ -12,6 +12,7 @@
 //! its tasks that uses it, and is told to delete it with the last.
 
 use super::batch::Batch;
+use super::retained::RetainedLists;
 use super::view::{self, NetworkTable};
 use super::{encryption, ingress};
 use api::convert;
@@ -57,6 +58,7 @@ pub struct Core {
     ingress: Ingress,
     /// Keys as all sessions were sent them.
     keys: NodeKeys,
+    retained: RetainedLists,
 }
 
 impl Core {
@@ -81,11 +83,13 @@ impl Core {
         message.full = true;
         message.ingress = Some(ingress);
         message.keys = Some(keys);
+        message.retained = self.retained.open(state, node);
         message
     }
 
     /// Removes a closed session.
     pub fn close(&mut self, node: NodeId) {
+        self.retained.close(node);
         if let Some(session) = self.sessions.remove(&node) {
             for network in session.networks.keys() {
                 self.leave(*network);
@@ -106,7 +110,9 @@ impl Core {
     ) -> Vec<(NodeId, Assignments)> {
         let mut batch = Batch::default();
         let (mut concerns_ingress, mut concerns_keys) = (false, false);
+        let mut concerns_retained = false;
         for event in events {
+            concerns_retained = concerns_retained || self.retained.concerns(event);
             batch.add(event, state);
             concerns_ingress |= ingress::concerns(event, state);
             concerns_keys |= encryption::concerns(event);
@@ -118,7 +124,11 @@ impl Core {
             .then(|| encryption::table(state))
             .filter(|table| *table != self.keys);
         let concerns_all = ingress.is_some() || keys.is_some();
-        if batch.is_empty() && !concerns_all {
+        let mut retained = match concerns_retained {
+            true => self.retained.advance(state),
+            false => BTreeMap::new(),
+        };
+        if batch.is_empty() && !concerns_all && retained.is_empty() {
             return Vec::new();
         }
         if let Some(table) = &keys {
@@ -134,6 +144,7 @@ impl Core {
             .iter()
             .filter(|(node, session)| {
                 concerns_all
+                    || retained.contains_key(node)
                     || batch.tasks.contains_key(node)
                     || batch.container_nodes.contains(node)
                     || session
@@ -154,6 +165,7 @@ impl Core {
                 let mut message = self.message(state, node, tasks, joined, &differences);
                 message.ingress.clone_from(&ingress);
                 message.keys.clone_from(&keys);
+                message.retained = retained.remove(&node);
                 (node, message)
             })
             .filter(|(_, message)| !is_empty(message))
@@ -420,6 +432,7 @@ fn is_empty(message: &Assignments) -> bool {
         && message.payloads_removed.is_empty()
         && message.ingress.is_none()
         && message.keys.is_none()
+        && message.retained.is_none()
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ mod liveness;
 mod node_health;
 mod overview;
 mod parts;
+mod retained;
 mod session;
 mod skew;
 mod standing;

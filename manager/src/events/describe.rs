@@ -34,7 +34,9 @@ pub fn describe(state: &State, event: &Event) -> Vec<ClusterEvent> {
             let object = (payload.spec.kind.as_str(), payload.spec.name.as_str());
             existence(object, old.is_some(), new.is_some(), at)
         }
-        Event::Cluster(..) | Event::Template(..) => Vec::new(),
+        Event::Cluster(..) | Event::Template(..) | Event::Level(..) | Event::Volume(..) => {
+            Vec::new()
+        }
     }
 }
 

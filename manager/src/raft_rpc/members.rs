@@ -39,6 +39,11 @@ pub async fn take_in(
             "node {node} is a worker: only managers have the state"
         )));
     }
+    if request.level < handle.read(api::state::State::level) {
+        return Err(Status::failed_precondition(
+            "this machine runs an earlier release, which can't store the cluster's state; upgrade clusterd first",
+        ));
+    }
     check_addr(addr)?;
     me.refuse_copy(node, addr, &request.instance).await?;
     if !handle.managers().iter().any(|m| m.peer.node_id == node) {

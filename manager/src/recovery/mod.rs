@@ -121,6 +121,7 @@ pub fn alone(
         dropped: Vec::new(),
         kept: Vec::new(),
     };
+    alone.ops.extend(scheduler::volumes::after_recovery(state));
     for node in state.nodes().values().filter(|node| node.id != own) {
         let shown = format!("{} {}", node.description.hostname, node.addr);
         if gone.contains(&node.id) {

@@ -20,6 +20,8 @@ pub(crate) struct TaskRequest<'a> {
     /// Nodes that rejected the slot's last tasks, for example because they lack the image; the last one first. Chosen only
     /// if no other fits.
     pub rejected_by: Vec<u32>,
+    /// Node that keeps files of the slot's earlier tasks, such as volumes without a name. Chosen if it fits.
+    pub preferred: Option<u32>,
     /// True if the slot's task stays on its node, which is down, unless another node fits.
     pub optional: bool,
     /// Changes of the slot's earlier tasks, to be committed together with the new one.

@@ -12,6 +12,7 @@ use super::plan::{Plan, TaskRequest, shut_down};
 use super::restart::{self, Restart, TaskEnd};
 use super::update::{Outdated, successor};
 use crate::view::{Condition, Slot, TaskView, is_live};
+use crate::volumes::SlotRef;
 use api::model::{Service, Task, TaskState, Timestamp};
 use api::state::{Op, State};
 use std::cmp::Reverse;
@@ -94,6 +95,7 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
     let request = TaskRequest {
         slot: slot.number,
         is_update: was_stopped_for_update(slot),
+        preferred: node_with_files(slot),
         rejected_by: rejected_by(slot),
         ..TaskRequest::default()
     };
@@ -139,6 +141,7 @@ fn plan_successor<'a>(
     let request = TaskRequest {
         slot: slot.number,
         is_update: true,
+        preferred: node_with_files(slot),
         rejected_by: rejected_by(slot),
         not_before: last_created_at(slot),
         ..TaskRequest::default()
@@ -240,6 +243,14 @@ fn rejected_by(slot: &Slot<'_, '_>) -> Vec<u32> {
         .collect()
 }
 
+/// Returns the node of the last task that has left files for its successor.
+fn node_with_files(slot: &Slot<'_, '_>) -> Option<u32> {
+    slot.tasks
+        .iter()
+        .find(|t| !t.task.status.slot_data.is_empty())?
+        .node
+}
+
 fn last_created_at(slot: &Slot<'_, '_>) -> Timestamp {
     let newest = slot.tasks.first();
     newest.map_or(Timestamp::default(), |t| t.task.meta.created_at)
@@ -296,7 +307,10 @@ fn incoming_task<'v, 'a>(slot: &Slot<'v, 'a>, outgoing: &TaskView<'a>) -> Option
 fn returning_task<'v, 'a>(slot: &Slot<'v, 'a>, service: &Service) -> Option<&'v TaskView<'a>> {
     let has_lease = service.spec.template.disconnect.lease_ms().is_some();
     let newest = slot.tasks.first()?;
-    let is_bound = || crate::place::bound_volume(&service.spec.template).is_some();
+    let is_bound = || {
+        !service.spec.template.placement.ignore_volumes
+            && SlotRef::new(service, slot.number).data().next().is_some()
+    };
     let stays = (service.spec.mode.replicas() == Some(1) || is_bound())
         && !has_lease
         && newest.may_return

@@ -4,6 +4,7 @@
 //! without room for one task of a service has none for the others either. The explanations are made after all services
 //! are placed: a second pass over the result would give the same ones.
 
+mod claims;
 mod filters;
 mod needs;
 mod reasons;
@@ -15,20 +16,19 @@ mod volumes;
 
 use crate::allocate::{Addresses, Ports};
 use crate::batch::Batch;
-use crate::companions;
 use crate::orchestrate::{Placed, TaskRequest, dependencies};
 use crate::view::{ClusterView, ServiceTasks};
+use crate::volumes::Observed;
 use api::model::{Meta, Service, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp};
 use api::state::Op;
 use refusal::Refusals;
 use resources::Reservations;
 use search::Search;
-use std::collections::BTreeSet;
+
 use std::sync::Arc;
 use volumes::Volumes;
 
 pub(crate) use filters::{ConstraintFilter, accepts_tasks};
-pub(crate) use volumes::{bound_volume, volume_of_slot};
 
 /// Places the tasks of all services in a pass, and keeps count of what they take.
 pub(crate) struct Placer<'v, 'a> {
@@ -45,18 +45,13 @@ pub(crate) struct Placer<'v, 'a> {
     ports: Ports<'a>,
     /// Created when the first task reserves resources.
     reservations: Option<Reservations>,
-    /// True if a service uses the network interfaces of another one.
-    has_companions: bool,
-    /// Tasks that this pass removes. They don't tell any more which nodes hold volumes.
-    forgotten: BTreeSet<TaskId>,
-    /// Created when the first task has a volume, or may share its node with one that has.
-    volumes: Option<Volumes<'a>>,
+    volumes: Volumes<'a>,
     /// Tasks that found no node, by service.
     unplaced: Vec<(Refusals<'a>, Vec<TaskRequest<'a>>)>,
 }
 
 impl<'v, 'a> Placer<'v, 'a> {
-    pub fn new(view: &'v ClusterView<'a>, now: Timestamp) -> Self {
+    pub fn new(view: &'v ClusterView<'a>, observed: Observed<'a>, now: Timestamp) -> Self {
         let nodes = view.nodes.iter().zip(0u32..);
         let available = nodes.filter(|(node, _)| accepts_tasks(node.node).is_ok());
         Self {
@@ -68,9 +63,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             addresses: None,
             ports: Ports::new(view.state),
             reservations: None,
-            has_companions: companions::exist(view.state),
-            forgotten: BTreeSet::new(),
-            volumes: None,
+            volumes: Volumes::new(view, observed),
             unplaced: Vec::new(),
         }
     }
@@ -82,14 +75,6 @@ impl<'v, 'a> Placer<'v, 'a> {
                 *load = load.saturating_sub(1);
             }
         }
-    }
-
-    /// Notes the tasks that are removed. Called for all services before the first is placed.
-    pub fn forget(&mut self, ops: &[Op]) {
-        self.forgotten.extend(ops.iter().filter_map(|op| match op {
-            Op::RemoveTask(id) => Some(*id),
-            _ => None,
-        }));
     }
 
     /// Finds nodes for a service's tasks, and adds the changes that assign them. `vacated` are the nodes of the
@@ -196,12 +181,6 @@ impl<'v, 'a> Placer<'v, 'a> {
         let view = self.view;
         self.reservations
             .get_or_insert_with(|| Reservations::new(view))
-    }
-
-    fn volumes(&mut self) -> &mut Volumes<'a> {
-        let (view, forgotten) = (self.view, &mut self.forgotten);
-        self.volumes
-            .get_or_insert_with(|| Volumes::new(view, std::mem::take(forgotten)))
     }
 
     /// Creates the tasks that found no node, and sets the reason as their status message.

@@ -4,8 +4,9 @@ use super::Placer;
 use super::filters::{ConstraintFilter, accepts_tasks};
 use super::resources::{Amounts, Shortage};
 use crate::companions::{self, Hosts};
-use crate::view::{ClusterView, ServiceTasks};
-use api::model::{NetworkId, NetworkMode, Node, PublishedPort, Service};
+use crate::view::ServiceTasks;
+use crate::volumes::SlotRef;
+use api::model::{NetworkId, NetworkMode, Node, NodeId, PublishedPort, Service};
 use std::collections::BTreeMap;
 
 /// Requirements of the tasks of one service.
@@ -25,6 +26,14 @@ pub(super) struct Needs<'a> {
     most_per_node: Option<u32>,
     /// Number of its tasks on each node that have not ended, if there is a maximum.
     per_node: BTreeMap<u32, u32>,
+    /// Lowest feature level of a node, and the settings that need it.
+    level: (u32, &'static str),
+    /// Project files that were too large to copy.
+    paths: Vec<String>,
+    /// The service and its companions, as far as they have data.
+    family: Vec<&'a Service>,
+    /// Nodes on which the current slot can't use its data yet, with the reasons.
+    busy: Vec<(NodeId, String)>,
 }
 
 /// Reason why a node can't run a task.
@@ -43,10 +52,17 @@ pub(super) enum Unfit {
     /// A task has the port.
     Port(PublishedPort, String),
     Short(Shortage),
+    /// The node's release would ignore these settings.
+    TooOld(&'static str),
+    /// The node lacks this path.
+    NoPath(String),
+    /// The slot's data can't be used there yet, for this reason.
+    Busy(String),
 }
 
 impl<'a> Needs<'a> {
-    pub fn new(view: &ClusterView<'a>, tasks: &ServiceTasks<'_, 'a>) -> Self {
+    pub fn new(placer: &Placer<'_, 'a>, tasks: &ServiceTasks<'_, 'a>) -> Self {
+        let view = placer.view;
         let service: &'a Service = tasks.service;
         let template = &service.spec.template;
         let mut networks = Vec::new();
@@ -82,7 +98,39 @@ impl<'a> Needs<'a> {
             hosts: companions::hosts(view.state, template),
             most_per_node: most.filter(|most| *most > 0),
             per_node,
+            level: template.required_level(),
+            paths: SlotRef::new(service, 1)
+                .sources()
+                .filter(|data| data.mount.project_kind().is_in_place())
+                .map(|data| data.name)
+                .collect(),
+            family: placer.volumes.family(service),
+            busy: Vec::new(),
         }
+    }
+
+    /// Selects the slot that the following checks are for.
+    pub fn set_slot(&mut self, placer: &Placer<'_, 'a>, slot: u32) {
+        self.busy = placer.volumes.busy_nodes(&self.family, slot);
+    }
+
+    /// Returns the reason why a node can't give a task its settings or its files.
+    fn unsupported(&self, node: &Node) -> Option<Unfit> {
+        let known = &node.description;
+        if !known.version.is_empty() && known.feature_level() < self.level.0 {
+            return Some(Unfit::TooOld(self.level.1));
+        }
+        let is_missing = |path: &&String| {
+            known
+                .paths
+                .get(*path)
+                .is_none_or(|kind| !kind.has_content())
+        };
+        if let Some(path) = self.paths.iter().find(is_missing) {
+            return Some(Unfit::NoPath(path.clone()));
+        }
+        let busy = self.busy.iter().find(|(id, _)| *id == node.id);
+        busy.map(|(_, reason)| Unfit::Busy(reason.clone()))
     }
 
     /// Notes that a task has got a node.
@@ -115,6 +163,7 @@ impl<'a> Placer<'_, 'a> {
         let on = view.node.id;
         let has_host = |hosts: &Hosts<'_>| hosts.running_on(on).is_some();
         !needs.lacks_encryption(view.node)
+            && needs.unsupported(view.node).is_none()
             && needs.full(node).is_none()
             && needs.hosts.as_ref().is_none_or(has_host)
             && self.ports.are_free(on, needs.ports)
@@ -137,6 +186,9 @@ impl<'a> Placer<'_, 'a> {
         }
         if let Some(at) = needs.filters.iter().position(|filter| !filter.matches(on)) {
             return Some(Unfit::Constraint(at));
+        }
+        if let Some(unfit) = needs.unsupported(on) {
+            return Some(unfit);
         }
         if needs
             .hosts

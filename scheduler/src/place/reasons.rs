@@ -39,6 +39,15 @@ impl Unfit {
             }
             Self::Port(port, holder) => (Verb::Has, port_taken(*port, holder)),
             Self::Short(shortage) => (Verb::Has, shortage.to_string()),
+            Self::TooOld(settings) => (
+                Verb::Has,
+                format!("a clusterd that is too old for {settings}"),
+            ),
+            Self::NoPath(path) => (
+                Verb::Has,
+                format!("nothing at {path}, which the deploy could not copy"),
+            ),
+            Self::Busy(reason) => (Verb::Is, reason.clone()),
         }
     }
 

@@ -1,15 +1,13 @@
 //! Explains why a service's tasks find no node.
 
 use super::Placer;
-use super::needs::Needs;
+use super::claims::{Claim, Claims};
+use super::needs::{Needs, Unfit};
 use super::reasons::Reasons;
-use super::volumes::{Claim, Claims};
 use crate::orchestrate::{TaskRequest, dependencies};
 use crate::view::ServiceTasks;
+use crate::volumes::waits_for;
 use api::model::Service;
-
-const IGNORE_VOLUMES: &str =
-    "set deploy.placement.ignore_volumes to start elsewhere with an empty volume";
 
 /// The reasons for one service's tasks.
 pub(crate) struct Refusals<'a> {
@@ -17,14 +15,23 @@ pub(crate) struct Refusals<'a> {
     claims: Option<Claims<'a>>,
     /// Reason of all tasks that may run on any node. None before the first.
     of_any: Option<Option<String>>,
-    /// Reason of all new slots with volumes, if it is the same.
-    of_new: Option<Option<String>>,
 }
 
 impl<'v, 'a> Placer<'v, 'a> {
     /// Prepares the explanations for a service's tasks.
     pub fn refusals(&mut self, tasks: ServiceTasks<'v, 'a>) -> Refusals<'a> {
-        Refusals::new(Needs::new(self.view, &tasks), self.claims(&tasks))
+        Refusals::new(
+            Needs::new(self, &tasks),
+            Claims::new(self.view, &self.volumes, &tasks),
+        )
+    }
+
+    /// Returns why a node couldn't run a service's task even if it had the data, such as `is drained`.
+    pub fn obstacle(&mut self, tasks: ServiceTasks<'v, 'a>, node: u32) -> Option<String> {
+        let mut needs = Needs::new(self, &tasks);
+        // The other service's task moves too.
+        needs.hosts = None;
+        self.unfit(&needs, node).map(|unfit| unfit.clause(&needs))
     }
 
     fn hostname(&self, node: u32) -> String {
@@ -44,7 +51,6 @@ impl<'a> Refusals<'a> {
             needs,
             claims,
             of_any: None,
-            of_new: None,
         }
     }
 
@@ -55,24 +61,15 @@ impl<'a> Refusals<'a> {
 
     /// Returns why a task would find no node now, or none if it would find one.
     pub fn of(&mut self, placer: &mut Placer<'_, 'a>, request: &TaskRequest<'_>) -> Option<String> {
+        self.needs.set_slot(placer, request.slot);
         if let Some(node) = request.node {
             let clause = self.clause(placer, node);
             let text = clause.map(|clause| format!("{} {clause}", placer.hostname(node)));
             return text.or_else(|| self.of_cluster(placer));
         }
         if let Some(claims) = self.claims.as_ref().filter(|_| !request.is_idle) {
-            let is_shared = claims.is_shared(request.slot);
-            let known = self.of_new.clone().filter(|_| is_shared);
-            let reason = match known {
-                Some(known) => known,
-                None => {
-                    let claim = claims.claim(placer.volumes(), request.slot);
-                    self.of_claim(placer, &claim)
-                }
-            };
-            if is_shared {
-                self.of_new = Some(reason.clone());
-            }
+            let claim = claims.claim(placer.view, &placer.volumes, request.slot);
+            let reason = self.of_claim(placer, claim);
             if reason.is_some() {
                 return reason;
             }
@@ -90,33 +87,29 @@ impl<'a> Refusals<'a> {
     }
 
     /// Returns why the nodes with a slot's volumes can't run its task.
-    fn of_claim(&self, placer: &mut Placer<'_, 'a>, claim: &Claim) -> Option<String> {
-        match claim {
-            Claim::Any(_) => None,
-            Claim::Split([(a, on_a), (b, on_b)]) => Some(format!(
-                "the data of volume {a} is on {}, and that of volume {b} on {}; {IGNORE_VOLUMES}",
-                placer.hostname(*on_a),
-                placer.hostname(*on_b)
-            )),
-            Claim::Only(nodes, volume) => {
-                let mut first = None;
-                for node in nodes {
-                    let clause = self.clause(placer, *node)?;
-                    first.get_or_insert((*node, clause));
-                }
-                let (node, clause) = first?;
-                let hostname = placer.hostname(node);
-                Some(match nodes.len() {
-                    1 => format!(
-                        "waits for {hostname}, which {clause} and holds the data of volume {volume}; {IGNORE_VOLUMES}"
-                    ),
-                    count => format!(
-                        "waits for one of the {count} nodes that hold the data of volume {volume}: {hostname} {clause}; \
-                         {IGNORE_VOLUMES}"
-                    ),
-                })
-            }
-        }
+    fn of_claim(&self, placer: &mut Placer<'_, 'a>, claim: Claim) -> Option<String> {
+        let (nodes, name) = match claim {
+            Claim::Any(_) => return None,
+            Claim::Wait(reason) => return Some(reason),
+            Claim::Only(nodes, name) => (nodes, name),
+        };
+        let reasons = nodes
+            .iter()
+            .map(|node| Some((*node, placer.unfit(&self.needs, *node)?)));
+        let (node, unfit) = reasons.collect::<Option<Vec<_>>>()?.into_iter().next()?;
+        let (hostname, clause) = (placer.hostname(node), unfit.clause(&self.needs));
+        let has_copies = placer
+            .volumes
+            .known
+            .get(&name)
+            .is_some_and(|volume| !volume.copies.is_empty());
+        Some(match unfit {
+            Unfit::Busy(_) | Unfit::NoHost => format!("waits for {hostname}, which {clause}"),
+            _ if has_copies => waits_for(&hostname, &clause, &name),
+            _ => format!(
+                "waits for {hostname}, which {clause} and has {name}; copy that to another node"
+            ),
+        })
     }
 
     /// Returns why no node of the cluster can run a task.

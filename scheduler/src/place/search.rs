@@ -1,14 +1,14 @@
 //! The search for nodes for the tasks of one service.
 
+use super::Placer;
+use super::claims::{Claim, Claims};
 use super::filters::attribute;
 use super::needs::Needs;
 use super::refusal::Refusals;
 use super::spread::{Candidate, Spread};
-use super::volumes::{Claim, Claims};
-use super::{Placer, bound_volume};
 use crate::orchestrate::TaskRequest;
 use crate::view::{ServiceTasks, is_live};
-use api::model::Service;
+use crate::volumes::SlotRef;
 
 /// State of the search.
 pub(super) struct Search<'v, 'a> {
@@ -18,8 +18,6 @@ pub(super) struct Search<'v, 'a> {
     spread: Option<Spread>,
     /// Nodes that the slots are bound to. None if no volume binds them.
     claims: Option<Claims<'a>>,
-    /// Result for new slots, if it is the same for all.
-    claim: Option<Claim>,
 }
 
 impl<'v, 'a> Search<'v, 'a> {
@@ -36,11 +34,10 @@ impl<'v, 'a> Search<'v, 'a> {
             }
         }
         Self {
-            needs: Needs::new(placer.view, &tasks),
-            claims: placer.claims(&tasks),
+            needs: Needs::new(placer, &tasks),
+            claims: Claims::new(placer.view, &placer.volumes, &tasks),
             tasks,
             spread: None,
-            claim: None,
         }
     }
 
@@ -61,18 +58,18 @@ impl<'v, 'a> Search<'v, 'a> {
         if let Some(spread) = &mut self.spread {
             spread.count(node, 1);
         }
-        if let Some(claims) = &mut self.claims {
-            claims.place(slot, node);
-            placer.volumes().place(self.tasks.service, slot, node);
-        }
-        match &mut self.claim {
-            Some(Claim::Only(nodes, _)) => nodes.retain(|other| *other != node),
-            // The other slots don't need to be near these volumes, too.
-            Some(Claim::Any(nodes)) => nodes.clear(),
-            _ => {}
-        }
-        if matches!(&self.claim, Some(Claim::Only(nodes, _)) if nodes.is_empty()) {
-            self.claim = None;
+        if let Some(on) = placer
+            .view
+            .nodes
+            .get(node as usize)
+            .filter(|_| self.tasks.service.spec.mode.replicas().is_some())
+        {
+            placer
+                .volumes
+                .place(SlotRef::new(self.tasks.service, slot), on.node);
+            if let Some(claims) = &mut self.claims {
+                claims.place(on.node.id);
+            }
         }
     }
 }
@@ -89,16 +86,6 @@ fn nodes<'t>(tasks: &ServiceTasks<'t, '_>) -> impl Iterator<Item = u32> + use<'t
 }
 
 impl<'v, 'a> Placer<'v, 'a> {
-    /// Returns the claims of a service, or none if no volume binds its tasks.
-    pub(super) fn claims(&mut self, tasks: &ServiceTasks<'v, 'a>) -> Option<Claims<'a>> {
-        let service: &'a Service = tasks.service;
-        if bound_volume(&service.spec.template).is_none() && !self.has_companions {
-            return None;
-        }
-        let view = self.view;
-        self.volumes().claims(view, tasks)
-    }
-
     /// Returns the best node for a slot's next task.
     pub(super) fn find(
         &mut self,
@@ -116,28 +103,27 @@ impl<'v, 'a> Placer<'v, 'a> {
                 return None;
             }
         }
+        search.needs.set_slot(self, request.slot);
         if let Some(node) = request.node {
             return self.best(&search.needs, &[node]);
         }
-        if let Some(claims) = &search.claims {
-            let is_shared = claims.is_shared(request.slot);
-            let known = search.claim.take().filter(|_| is_shared);
-            let mut claim = known.unwrap_or_else(|| claims.claim(self.volumes(), request.slot));
-            let nodes = claim.nodes();
-            let found = self.best(&search.needs, nodes);
-            let is_bound = !matches!(claim, Claim::Any(_));
-            if let (Claim::Only(nodes, _), None) = (&mut claim, found) {
-                // The other slots don't have to try all of them again.
-                nodes.truncate(1);
+        let claim = search
+            .claims
+            .as_ref()
+            .map(|claims| claims.claim(self.view, &self.volumes, request.slot));
+        let needs = &search.needs;
+        match claim.unwrap_or(Claim::Any(Vec::new())) {
+            Claim::Wait(_) => None,
+            Claim::Only(nodes, _) => {
+                let preferred = request.preferred.filter(|node| nodes.contains(node));
+                self.best(needs, preferred.as_slice())
+                    .or_else(|| self.best(needs, &nodes))
             }
-            if is_shared {
-                search.claim = Some(claim);
-            }
-            if found.is_some() || is_bound {
-                return found;
-            }
+            Claim::Any(near) => self
+                .best(needs, request.preferred.as_slice())
+                .or_else(|| self.best(needs, &near))
+                .or_else(|| self.find_any(search, &request.rejected_by)),
         }
-        self.find_any(search, &request.rejected_by)
     }
 
     /// Returns the best of a few nodes, or none if none fits.

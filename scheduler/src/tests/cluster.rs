@@ -3,7 +3,7 @@
 use crate::view::is_live;
 use crate::{Decision, pass};
 use api::model::*;
-use api::state::{Op, State, Transaction};
+use api::state::{Op, State, Tables, Transaction};
 use std::collections::BTreeMap;
 
 /// A state, the current time, and a generator of ids.
@@ -32,7 +32,10 @@ pub fn tcp(published: u16) -> PublishedPort {
 impl TestCluster {
     pub fn new() -> Self {
         Self {
-            state: State::new(),
+            state: State::from_tables(Tables {
+                level: LEVEL,
+                ..Tables::default()
+            }),
             now: Timestamp(1_000_000),
             revision: 0,
             next_id: 1_000_000,
@@ -273,6 +276,18 @@ impl TestCluster {
         let transactions = decision.transactions.iter().chain(&again.transactions);
         if transactions.flat_map(|t| &t.ops).any(is_progress) {
             // An update has made progress, and may have been rolled back.
+            return self.pass();
+        }
+        // A move has taken a step, or the pass has removed the last user of a volume.
+        let is_move = |op: &Op| matches!(op, Op::PutVolume(volume) if volume.last_move.is_some());
+        let mut then = again.transactions.iter().flat_map(|t| &t.ops).peekable();
+        if decision
+            .transactions
+            .iter()
+            .flat_map(|t| &t.ops)
+            .any(is_move)
+            || (then.peek().is_some() && then.all(|op| matches!(op, Op::PutVolume(_))))
+        {
             return self.pass();
         }
         // A slot that the first pass has cleared no longer counts as being updated, so the next successor may start.

@@ -1,6 +1,7 @@
 //! Tests of each scheduling rule, and a property test with random clusters.
 
 mod allocation;
+mod binds;
 mod cluster;
 mod companions;
 mod containers;
@@ -9,6 +10,8 @@ mod global;
 mod history;
 mod large;
 mod leases;
+mod levels;
+mod moves;
 mod nodes;
 mod placement;
 mod random;

@@ -489,6 +489,11 @@ proptest! {
             run.cluster.update_node(id, |spec| *spec = NodeSpec::default());
         }
         run.cluster.settle();
+        for volume in run.cluster.state.volumes().clone().values() {
+            for lost in volume.copies.iter().filter(|copy| copy.state == CopyState::Missing) {
+                super::volumes::forget(&mut run.cluster, &volume.name, lost.node.0);
+            }
+        }
         check(&run.cluster);
         check_settled(&run, history);
     }

@@ -12,11 +12,54 @@ fn volume(name: &str) -> Mount {
 }
 
 /// Gives a service these volumes.
-fn with<const N: usize>(names: [&'static str; N]) -> impl Fn(&mut ServiceSpec) {
+pub fn with<const N: usize>(names: [&'static str; N]) -> impl Fn(&mut ServiceSpec) {
     move |spec| spec.template.container.mounts = names.map(volume).into()
 }
 
-fn down(cluster: &mut TestCluster, node: u128) {
+/// Lets a node report these volumes with their identities.
+pub fn report(cluster: &mut TestCluster, node: u128, volumes: &[(&str, u128)]) {
+    cluster.describe(NodeId(node), |node| {
+        node.level = LEVEL;
+        node.volumes = volumes.iter().map(|(name, _)| (*name).to_owned()).collect();
+        let report = |id| VolumeReport {
+            id: CopyId(id),
+            written_at: Timestamp(0),
+        };
+        node.volume_reports = volumes
+            .iter()
+            .map(|(name, id)| ((*name).to_owned(), report(*id)))
+            .collect();
+    });
+    cluster.settle();
+}
+
+pub fn forget(cluster: &mut TestCluster, name: &str, node: u128) {
+    let op = crate::volumes::forget(&cluster.state, &cluster.state.volumes()[name], NodeId(node));
+    cluster.apply(vec![op.unwrap()]);
+    cluster.settle();
+}
+
+/// Returns the users that keep a node from removing the volume `data`.
+fn users(cluster: &TestCluster, node: u128) -> Vec<String> {
+    let lists = crate::volumes::retained(&cluster.state, [NodeId(node)].into_iter());
+    lists[&NodeId(node)]
+        .volumes
+        .get("data")
+        .cloned()
+        .unwrap_or_default()
+        .users
+}
+
+/// Returns a cluster of three nodes, and a service that runs with the volume `data` on the first.
+pub fn database() -> (TestCluster, ServiceId) {
+    let mut cluster = TestCluster::with_nodes(3);
+    let service = cluster.service(1, 1, with(["data"]));
+    cluster.settle();
+    report(&mut cluster, 1, &[("data", 7)]);
+    (cluster, service)
+}
+
+pub fn down(cluster: &mut TestCluster, node: u128) {
     cluster.set_node(NodeId(node), NodeState::Down);
     cluster.settle();
 }
@@ -27,7 +70,7 @@ fn up(cluster: &mut TestCluster, node: u128) {
 }
 
 const WAITS: &str = "waits for node1, which is down and holds the data of volume data; \
-                     set deploy.placement.ignore_volumes to start elsewhere with an empty volume";
+                     run `clusterctl volume forget data` to start without that data";
 
 #[test]
 fn a_task_returns_to_the_node_with_its_volume() {
@@ -62,7 +105,7 @@ fn a_task_returns_to_the_node_with_its_volume() {
 }
 
 #[test]
-fn a_drained_node_with_the_volume_is_waited_for_and_a_removed_one_is_not() {
+fn a_drained_or_removed_node_is_waited_for_until_its_volume_is_forgotten() {
     let mut cluster = TestCluster::with_nodes(2);
     let service = cluster.service(1, 1, with(["data"]));
     cluster.settle();
@@ -70,13 +113,19 @@ fn a_drained_node_with_the_volume_is_waited_for_and_a_removed_one_is_not() {
     cluster.settle();
     assert_eq!(
         cluster.message(service, 1),
-        WAITS.replace("down", "drained")
+        "waits for node1, which is drained and holds the data of volume data; move it with `clusterctl volume move data NODE`"
     );
     cluster.set_availability(NodeId(1), Availability::Active);
     cluster.settle();
     assert_eq!(cluster.nodes_of(service), [1]);
     cluster.apply(vec![Op::RemoveNode(NodeId(1))]);
     cluster.settle();
+    assert!(
+        cluster
+            .message(service, 1)
+            .contains("is on the removed node node1")
+    );
+    forget(&mut cluster, "data", 1);
     assert_eq!(cluster.nodes_of(service), [2]);
 }
 
@@ -186,7 +235,7 @@ fn volumes_on_different_nodes_are_named() {
     assert_eq!(
         cluster.message(service, 1),
         "the data of volume app is on node1, and that of volume db on node2; \
-         set deploy.placement.ignore_volumes to start elsewhere with an empty volume"
+         bring them together with `clusterctl volume move`"
     );
 }
 
@@ -227,4 +276,119 @@ fn a_service_that_is_scaled_to_0_and_back_returns_to_its_volume() {
     cluster.scale(service, 1);
     cluster.settle();
     assert_eq!(cluster.nodes_of(service), [1]);
+}
+
+#[test]
+fn a_machine_that_joins_again_brings_its_volume_back_and_a_clone_does_not() {
+    let (mut cluster, service) = database();
+    report(&mut cluster, 2, &[("data", 7)]);
+    cluster.apply(vec![Op::RemoveNode(NodeId(1))]);
+    report(&mut cluster, 3, &[("data", 8)]);
+    assert_eq!(cluster.nodes_of(service), [0]);
+    cluster.node(4);
+    report(&mut cluster, 4, &[("data", 7)]);
+    assert_eq!(cluster.nodes_of(service), [4]);
+}
+
+#[test]
+fn a_later_service_gets_the_copy_that_was_used_last() {
+    let (mut cluster, service) = database();
+    down(&mut cluster, 1);
+    forget(&mut cluster, "data", 1);
+    report(&mut cluster, 2, &[("data", 8)]);
+    up(&mut cluster, 1);
+    report(&mut cluster, 3, &[("data", 9)]);
+    assert_eq!([1, 2, 3].map(|node| users(&cluster, node).len()), [0, 1, 0]);
+    cluster.apply(vec![Op::RemoveService(service)]);
+    cluster.settle();
+    assert!(users(&cluster, 2).is_empty());
+    let service = cluster.service(2, 1, with(["data"]));
+    cluster.settle();
+    assert_eq!(cluster.nodes_of(service), [2]);
+}
+
+#[test]
+fn the_replica_that_survived_a_scaling_has_the_current_copy() {
+    let (mut cluster, service) = database();
+    cluster.scale(service, 2);
+    cluster.settle();
+    report(&mut cluster, 2, &[("data", 8)]);
+    down(&mut cluster, 1);
+    cluster.scale(service, 1);
+    cluster.settle();
+    up(&mut cluster, 1);
+    assert_eq!(cluster.live_slots(service), [2]);
+    cluster.scale(service, 0);
+    cluster.settle();
+    assert_eq!(users(&cluster, 2), ["service svc1"]);
+    cluster.scale(service, 1);
+    cluster.settle();
+    assert_eq!(cluster.nodes_of(service), [2]);
+}
+
+#[test]
+fn a_volume_that_disappears_is_waited_for_unless_a_user_has_removed_it() {
+    let (mut cluster, service) = database();
+    report(&mut cluster, 1, &[]);
+    cluster.report(cluster.slot(service, 1).id, TaskState::Failed);
+    cluster.settle();
+    assert!(
+        cluster
+            .message(service, 1)
+            .contains("has disappeared from node1")
+    );
+    cluster.describe(NodeId(1), |node| node.removed_volumes = vec![CopyId(7)]);
+    cluster.settle();
+    assert_eq!(cluster.running(service), 1);
+}
+
+#[test]
+fn a_renamed_service_waits_for_the_end_of_the_old_one() {
+    let (mut cluster, old) = database();
+    cluster.apply(vec![Op::RemoveService(old)]);
+    let new = cluster.service(2, 1, with(["data"]));
+    cluster.pass();
+    assert_eq!(
+        cluster.message(new, 1),
+        "waits for node1, which is still running svc1.1 with volume data"
+    );
+    cluster.settle();
+    assert_eq!(cluster.nodes_of(new), [1]);
+}
+
+#[test]
+fn replicas_that_only_read_run_with_the_data() {
+    let (mut cluster, _) = database();
+    let web = cluster.service(2, 3, |spec| {
+        spec.template.container.mounts = vec![Mount {
+            read_only: true,
+            ..volume("data")
+        }];
+    });
+    cluster.settle();
+    assert_eq!(cluster.nodes_of(web), [1, 1, 1]);
+}
+
+#[test]
+fn a_task_prefers_the_node_with_its_unnamed_volumes() {
+    let mut cluster = TestCluster::with_nodes(2);
+    let service = cluster.service(1, 1, |_| {});
+    cluster.settle();
+    cluster.service(2, 3, |spec| {
+        spec.template.placement.constraints = vec!["node.hostname==node1".parse().unwrap()]
+    });
+    cluster.settle();
+    let status = TaskStatus {
+        state: TaskState::Failed,
+        slot_data: vec!["/data".into()],
+        ..TaskStatus::default()
+    };
+    cluster.apply(vec![Op::SetTaskStatus {
+        id: cluster.slot(service, 1).id,
+        status,
+    }]);
+    cluster.settle();
+    assert_eq!(cluster.nodes_of(service), [1]);
+    down(&mut cluster, 1);
+    assert_eq!(cluster.nodes_of(service), [2]);
 }

@@ -87,6 +87,11 @@ fn upgrade(node: Node<'_>, recording: &Path) -> Result<()> {
     )?;
     prints("docker service ls --format '{{.Replicas}}'", "1/1\n")?;
     prints("clusterctl volume ls -q -f name=shop_data", "shop_data\n")?;
+    prints("clusterctl exec shop_db cat /cache/file", "anonymous\n")?;
+    prints(
+        "clusterctl status --format json | jq .level",
+        &format!("{}\n", api::model::LEVEL),
+    )?;
     sh(node, "docker start solo")?;
     prints(
         "docker exec solo cat /notes/file /written",

@@ -32,6 +32,7 @@ impl Node {
             privileged: false,
             task: "web.1",
             dir: &self.task,
+            slot: None,
         };
         prepare_mounts(input, &self.volumes).map_err(|error| error.to_string())
     }

@@ -81,15 +81,18 @@ fn expected(path: &str) -> [bool; 5] {
     match (service, method) {
         ("Images", "Find" | "Resolve") => [false, false, true, false, false],
         ("Images", _) | ("Control", "LocateImage") => [false, true, true, false, false],
+        ("Data", "SendVolume") | ("Control", "ReadFiles" | "ListNeeded") => {
+            [false, true, true, false, false]
+        }
         ("Ca", "Renew") => [false, true, true, false, false],
         ("Ca", _) => [true, true, true, false, false],
         ("Dispatch", _) => [false, true, true, false, false],
-        ("Agent" | "Machine" | "Raft", _) => [false, false, true, false, false],
+        ("Agent" | "Machine" | "Data" | "Raft", _) => [false, false, true, false, false],
         ("Daemon", _) => [false, false, false, true, true],
         ("Control", "GetStatus" | "InspectCluster" | "GetCa" | "Events" | "Logs" | "Exec") => {
             [false, true, true, true, true]
         }
-        ("Control", "ClaimAddresses") => [false, true, true, true, true],
+        ("Control", "ClaimAddresses" | "GetMove") => [false, true, true, true, true],
         ("Control", method) if method.starts_with("List") => [false, true, true, true, true],
         ("Control", _) => [false, false, true, true, true],
         _ => panic!("{path} has no rule"),

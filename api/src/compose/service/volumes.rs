@@ -9,8 +9,9 @@ use super::Scope;
 use crate::compose::field::{Field, Report};
 use crate::compose::keys;
 use crate::compose::node_path::{absolute, clean};
+use crate::compose::paths::WAS_RELATIVE;
 use crate::compose::yaml::shorten;
-use crate::model::{Mount, MountOptions, MountSource};
+use crate::model::{Mount, MountOptions, MountSource, ProjectPath};
 use crate::template;
 pub(super) use from::read_from;
 use std::path::Path;
@@ -124,9 +125,27 @@ fn bind(
     let options = MountOptions {
         // A folder in the place of a missing socket would keep its daemon from starting.
         create_source: !path.ends_with(".sock"),
+        project: (source.starts_with(WAS_RELATIVE) || !source.starts_with(['/', '~'])).then(|| {
+            ProjectPath {
+                written: relative(&clean(scope.input.base_dir), &path),
+                ..ProjectPath::default()
+            }
+        }),
         ..MountOptions::default()
     };
     Some((MountSource::Bind(path), options))
+}
+
+/// Returns a path as seen from a folder, such as `./conf` or `../shared`. Both are absolute and in their simplest form.
+fn relative(folder: &str, path: &str) -> String {
+    let mut ancestors = Path::new(folder).ancestors().enumerate();
+    match ancestors
+        .find_map(|(up, ancestor)| Some((up, Path::new(path).strip_prefix(ancestor).ok()?)))
+    {
+        Some((0, rest)) => format!("./{}", rest.display()),
+        Some((up, rest)) => format!("{}{}", "../".repeat(up), rest.display()),
+        None => path.to_owned(),
+    }
 }
 
 /// Checks a path in the container and returns it in its simplest form.

@@ -157,7 +157,16 @@ fn volumes_become_mounts() {
         (".:/d", mount(bind("/home/me/shop"), "/d", false)),
         ("/d", mount(MountSource::Anonymous, "/d", false)),
     ] {
-        assert_eq!(mounts(&format!("volumes: [\"{text}\"]")), [want], "{text}");
+        let mut found = mounts(&format!("volumes: [\"{text}\"]"));
+        let project = found[0].options.project.take();
+        let relative = text.split(':').next().filter(|path| path.starts_with('.'));
+        assert_eq!(
+            project
+                .as_ref()
+                .map(|project| project.written.trim_end_matches('/')),
+            relative
+        );
+        assert_eq!(found, [want], "{text}");
     }
 }
 

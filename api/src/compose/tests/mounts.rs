@@ -134,6 +134,8 @@ fn volumes_are_read_with_their_options() {
         } else {
             format!("'{text}'")
         };
-        assert_eq!(mounts(&text), want, "{text}");
+        let mut found = mounts(&text);
+        found.options.project = None;
+        assert_eq!(found, want, "{text}");
     }
 }

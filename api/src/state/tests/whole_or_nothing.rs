@@ -57,6 +57,8 @@ fn replay(state: &mut State, event: Event) {
         Event::Network(id, _, new) => drop(state.set_network(id, new)),
         Event::Service(id, _, new) => drop(state.set_service(id, new)),
         Event::Stack(name, _, new) => drop(state.set_stack(&name, new)),
+        Event::Level(_, new) => state.level = new,
+        Event::Volume(name, _, new) => drop(state.set_volume(&name, new)),
         Event::Payload(id, _, new) => drop(state.set_payload(id, new)),
         Event::Task(id, _, new) => drop(state.set_task(id, new)),
         Event::Template(key, _, new) => drop(state.set_template(key, new)),

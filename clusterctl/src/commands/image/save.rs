@@ -49,7 +49,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 }
 
 /// Replaces a regular file only when the archive is complete.
-async fn write_file(archive: impl AsyncBufRead + Unpin, path: &Path) -> Result<()> {
+pub async fn write_file(archive: impl AsyncBufRead + Unpin, path: &Path) -> Result<()> {
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
         return copy(archive, File::create(path)?).await;
     }
@@ -64,7 +64,8 @@ async fn write_file(archive: impl AsyncBufRead + Unpin, path: &Path) -> Result<(
     Ok(())
 }
 
-async fn copy(mut archive: impl AsyncBufRead + Unpin, mut to: impl Write) -> Result<()> {
+/// Copies an archive, and shows the progress.
+pub async fn copy(mut archive: impl AsyncBufRead + Unpin, mut to: impl Write) -> Result<()> {
     let (mut progress, mut saved) = (Progress::start(), 0);
     loop {
         let piece = archive

@@ -24,6 +24,8 @@ pub struct Report {
     pub leader: Option<String>,
     pub quorum: Quorum,
     pub revision: u64,
+    /// Feature level of the cluster; 0 while a manager runs a release without levels.
+    pub level: u32,
     pub managers: Vec<Manager>,
     pub nodes: u32,
     pub nodes_ready: u32,
@@ -206,6 +208,7 @@ impl Report {
             leader,
             quorum,
             revision: cluster.revision,
+            level: cluster.level,
             last_backup: ls::summary(&backups),
             warnings: warnings(info.warnings, &managers, quorum)
                 .into_iter()
@@ -216,6 +219,7 @@ impl Report {
                     &services_short,
                     cluster.services_short_count,
                 ))
+                .chain(cluster.data_warnings)
                 .chain(ls::failure(&backups))
                 .collect(),
             managers,

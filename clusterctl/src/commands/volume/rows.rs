@@ -36,6 +36,8 @@ pub struct OnNode {
     pub users: Vec<String>,
     /// Reason why the node did not answer.
     pub trouble: Option<String>,
+    /// `stale`, `missing`, `forgotten`, `incoming` or `obsolete`; `None` for an ordinary copy.
+    pub condition: Option<String>,
 }
 
 /// Groups the managers' rows, which are sorted by name.
@@ -57,6 +59,7 @@ pub fn group(rows: Vec<proto::VolumeRow>) -> Result<Vec<VolumeRow>> {
             options: volume.options,
             size: volume.size,
             users: row.users,
+            condition: Some(row.condition).filter(|text| !text.is_empty()),
             trouble: Some(row.trouble).filter(|text| !text.is_empty()),
         };
         match groups.last_mut().filter(|group| group.name == volume.name) {
@@ -94,10 +97,15 @@ impl VolumeRow {
 
     /// Returns the NODES column, such as `node1, node2 (no answer)`.
     pub fn nodes_text(&self) -> String {
-        output::join(self.nodes.iter().map(|on| match &on.trouble {
-            None => on.hostname.clone(),
-            Some(_) => format!("{} (no answer)", on.hostname),
-        }))
+        output::join(
+            self.nodes
+                .iter()
+                .map(|on| match (&on.condition, &on.trouble) {
+                    (None, None) => on.hostname.clone(),
+                    (Some(condition), _) => format!("{} ({condition})", on.hostname),
+                    (None, Some(_)) => format!("{} (no answer)", on.hostname),
+                }),
+        )
     }
 }
 
@@ -107,6 +115,7 @@ mod tests {
 
     fn row(name: &str, node: u8, trouble: &str, users: &[&str]) -> proto::VolumeRow {
         proto::VolumeRow {
+            condition: String::new(),
             volume: Some(proto::Volume {
                 name: name.into(),
                 labels: [("tier".to_owned(), "db".to_owned())].into(),

@@ -242,7 +242,16 @@ impl<'c> Monitor<'c> {
                 Some(is_outdated) => !is_outdated,
                 None => t.task.template_revision == service.template_revision,
             });
-        let has_earlier_task = earlier.iter().any(|t| !t.task.status.state.is_ended());
+        let mut earlier: Vec<&TaskRow> = earlier
+            .iter()
+            .filter(|t| !t.task.status.state.is_ended())
+            .collect();
+        if !earlier.is_empty() {
+            // A node that is down stops its tasks when it is back.
+            let down = down_nodes(self.client).await?;
+            earlier.retain(|t| t.task.node.is_none_or(|node| !down.contains(&node)));
+        }
+        let has_earlier_task = !earlier.is_empty();
         if !has_earlier_task && row.running >= row.wanted {
             return Ok(has_stopped);
         }
@@ -271,6 +280,7 @@ impl<'c> Monitor<'c> {
             let why = error_text(&row.task);
             if !matches!(state, Pending | Rejected | Failed)
                 || why.is_empty()
+                || why.starts_with(api::model::WAITS_FOR_PATHS)
                 || self.errors.get(&row.name) == Some(&why)
             {
                 continue;

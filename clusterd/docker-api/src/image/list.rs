@@ -79,7 +79,7 @@ fn summaries(api: &Api, selection: &Selection) -> Result<Vec<Value>> {
     let before = times("before")?.into_iter().chain(filters.until()?).min();
     let since = times("since")?.into_iter().max();
     let dangling = filters.flag("dangling")?;
-    let in_use = api.engine.images_in_use();
+    let in_use = api.engine.images_of_containers();
     let mut images = api.images.list();
     images.sort_by_cached_key(|image| Reverse(created(image)));
     let mut users = BTreeMap::new();

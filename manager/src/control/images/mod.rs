@@ -17,7 +17,7 @@ pub(super) use resolve::resolve;
 /// Lookups and pulls in progress.
 #[derive(Default)]
 pub(crate) struct ImageLookups {
-    surveys: survey::Surveys,
+    pub(super) surveys: survey::Surveys,
     registries: resolve::RegistryAnswers,
     pulls: locate::Pulls,
 }

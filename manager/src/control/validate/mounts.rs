@@ -67,6 +67,18 @@ fn options(what: &str, mount: &Mount, problems: &mut Problems) {
             PROPAGATIONS.join(", ")
         ));
     }
+    if let Some(project) = &options.project {
+        line(what, "project path", &project.written, problems);
+        if !project
+            .digest
+            .as_deref()
+            .is_none_or(api::model::is_project_digest)
+        {
+            problems.push(format!(
+                "{what}: the digest of project files has 64 hexadecimal digits"
+            ));
+        }
+    }
     labels(what, &options.labels, problems);
     bounded(what, "driver options", options.driver_opts.len(), problems);
     for (key, value) in &options.driver_opts {

@@ -51,6 +51,7 @@ impl Invariant for State {
                 }
                 Event::Network(_, _, new) => new.is_some(),
                 Event::Payload(_, _, new) => new.is_some(),
+                Event::Level(..) | Event::Volume(..) => false,
                 Event::Cluster(..) | Event::Stack(..) => true,
                 Event::Task(..) | Event::Template(..) => false,
             };

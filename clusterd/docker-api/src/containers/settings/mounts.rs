@@ -173,6 +173,7 @@ fn long(mount: LongMount) -> Result<Mount> {
         no_copy: options.no_copy,
         propagation: given(options.propagation),
         create_source: options.create_mountpoint,
+        project: None,
         labels: options.labels,
         driver_opts: options.driver_config.options,
     };

@@ -1,0 +1,109 @@
+//! Deletes the files that this node has kept for services that no longer exist: volumes without a name, and project files.
+//! Nothing is deleted without an answer of the leader.
+
+use crate::node_context::NodeContext;
+use crate::project_files::blocking;
+use api::proto::{ListNeededRequest, Needed};
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Status;
+
+const INTERVAL: Duration = Duration::from_secs(30);
+/// Time for which project files wait for the deploy that has uploaded them.
+const UPLOAD_GRACE: Duration = Duration::from_secs(3_600);
+
+/// Collects after each interval.
+pub(crate) async fn run(node: Arc<NodeContext>) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if let Err(status) = collect(&node).await {
+            tracing::debug!(
+                reason = status.message(),
+                "the files of removed services stay until the next attempt"
+            );
+        }
+    }
+}
+
+async fn collect(node: &NodeContext) -> Result<(), Status> {
+    // Listed before the question, so that the answer covers each of them.
+    let (slots, files) = (entries(&node.slots_dir), entries(&node.project_files.dir));
+    let needed = match slots.is_empty() && files.is_empty() {
+        true => Needed::default(),
+        false => node
+            .project_files
+            .leader()?
+            .list_needed(ListNeededRequest {})
+            .await?
+            .into_inner(),
+    };
+    let volumes = node.volumes.clone();
+    blocking(move || {
+        for dir in unneeded(slots, files, &needed) {
+            if let Err(error) = fs::remove_dir_all(&dir) {
+                tracing::warn!(dir = %dir.display(), %error, "can't remove the files of a removed service");
+            }
+        }
+        volumes.collect_incoming();
+        io::Result::Ok(())
+    })
+    .await
+}
+
+fn entries(dir: &Path) -> Vec<PathBuf> {
+    fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+        .collect()
+}
+
+fn unneeded(
+    slots: Vec<PathBuf>,
+    files: Vec<PathBuf>,
+    needed: &Needed,
+) -> impl Iterator<Item = PathBuf> {
+    let is_of = |dir: &Path, owners: &[String]| {
+        owners
+            .iter()
+            .any(|owner| dir.file_stem() == Some(owner.as_ref()))
+    };
+    let age = |dir: &Path| fs::metadata(dir).ok()?.modified().ok()?.elapsed().ok();
+    let slots = slots
+        .into_iter()
+        .filter(move |dir| !is_of(dir, &needed.service_ids));
+    slots.chain(
+        files
+            .into_iter()
+            .filter(move |dir| !is_of(dir, &needed.digests) && age(dir) > Some(UPLOAD_GRACE)),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_of_services_and_new_uploads_stay() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = ["used", "old", "new"].map(|name| {
+            let path = dir.path().join(name);
+            let file = fs::File::create(&path).unwrap();
+            if name != "new" {
+                file.set_modified(std::time::UNIX_EPOCH).unwrap();
+            }
+            path
+        });
+        let needed = Needed {
+            service_ids: vec!["web".into()],
+            digests: vec!["used".into()],
+        };
+        let found: Vec<_> =
+            unneeded(vec!["web.2".into(), "gone.1".into()], files.into(), &needed).collect();
+        assert_eq!(found, ["gone.1".into(), dir.path().join("old")]);
+    }
+}

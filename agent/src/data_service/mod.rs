@@ -1,0 +1,131 @@
+//! gRPC service through which volumes, project files and spare images reach and leave this node.
+
+mod transfer;
+
+use crate::node_context::NodeContext;
+use crate::project_files::blocking;
+use crate::volumes::VolumeRecord;
+use api::convert::{self, ConvertError};
+use api::model::TaskId;
+use api::proto::data_server::Data;
+use api::proto::{
+    ContainerSpec, CopyName, CreateVolumeRequest, DataChunk, Digests, Done, FilesRequest,
+    PullVolumeRequest, VolumePlace, VolumeReport,
+};
+use rpc::chunks::{self, ChunkReader, Chunks};
+use std::sync::Arc;
+use tonic::{Request, Response, Status, Streaming};
+
+type Reply<T> = Result<Response<T>, Status>;
+
+/// The service.
+#[derive(Clone)]
+pub struct DataService(pub(crate) Arc<NodeContext>);
+
+fn invalid(error: ConvertError) -> Status {
+    Status::invalid_argument(error.to_string())
+}
+
+fn done<T>(_: T) -> Response<Done> {
+    Response::new(Done {})
+}
+
+#[tonic::async_trait]
+impl Data for DataService {
+    type ExportVolumeStream = Chunks;
+    type PullVolumeStream = transfer::Reports;
+    type SendVolumeStream = Chunks;
+    type ReadFilesStream = Chunks;
+
+    async fn create_volume(&self, request: Request<CreateVolumeRequest>) -> Reply<Done> {
+        let CreateVolumeRequest {
+            place,
+            labels,
+            driver_opts,
+        } = request.into_inner();
+        let record = VolumeRecord {
+            created_at: rpc::now().0,
+            labels,
+            driver_opts,
+        };
+        let volumes = self.0.volumes.clone();
+        blocking(move || volumes.create(&place.unwrap_or_default().name, &record))
+            .await
+            .map(done)
+    }
+
+    async fn export_volume(&self, request: Request<VolumePlace>) -> Reply<Chunks> {
+        let dir = self.0.volumes.plain_files(&request.get_ref().name)?;
+        Ok(Response::new(chunks::produce(move |output| {
+            output.buffered(|output| volume_data::archive::pack(&dir, ".", output))
+        })))
+    }
+
+    async fn import_volume(&self, request: Request<Streaming<DataChunk>>) -> Reply<VolumeReport> {
+        let mut input = request.into_inner();
+        let (place, _) = chunks::read_header(&mut input).await?;
+        let (volumes, archive) = (self.0.volumes.clone(), ChunkReader::new(input));
+        let report = blocking(move || volumes.import(&place.name, archive)).await?;
+        Ok(Response::new((&report).into()))
+    }
+
+    async fn pull_volume(&self, request: Request<PullVolumeRequest>) -> Reply<transfer::Reports> {
+        Ok(Response::new(transfer::pull(
+            self.0.clone(),
+            request.into_inner(),
+        )))
+    }
+
+    async fn send_volume(&self, request: Request<Streaming<DataChunk>>) -> Reply<Chunks> {
+        transfer::send(&self.0.volumes, request)
+            .await
+            .map(Response::new)
+    }
+
+    async fn discard_copy(&self, request: Request<CopyName>) -> Reply<Done> {
+        let CopyName { name, id } = request.into_inner();
+        let (volumes, id) = (
+            self.0.volumes.clone(),
+            convert::copy_id(&id).map_err(invalid)?,
+        );
+        blocking(move || volumes.discard(&name, id)).await.map(done)
+    }
+
+    async fn find_files(&self, request: Request<Digests>) -> Reply<Digests> {
+        let mut found = request.into_inner();
+        found
+            .digests
+            .retain(|digest| self.0.project_files.open(digest).is_ok());
+        Ok(Response::new(found))
+    }
+
+    async fn put_files(&self, request: Request<Streaming<DataChunk>>) -> Reply<Done> {
+        let mut input = request.into_inner();
+        let (place, _) = chunks::read_header(&mut input).await?;
+        self.0.project_files.put(&place.name, input).await.map(done)
+    }
+
+    async fn read_files(&self, request: Request<FilesRequest>) -> Reply<Chunks> {
+        let mut file = self.0.project_files.open(&request.get_ref().digest)?;
+        Ok(Response::new(chunks::produce(move |output| {
+            output.buffered(|output| std::io::copy(&mut file, output).map(drop))
+        })))
+    }
+
+    async fn fetch_files(&self, request: Request<FilesRequest>) -> Reply<Done> {
+        self.0
+            .project_files
+            .fetch(&request.get_ref().digest)
+            .await
+            .map(done)
+    }
+
+    async fn fetch_image(&self, request: Request<ContainerSpec>) -> Reply<Done> {
+        let spec = request.into_inner().try_into().map_err(invalid)?;
+        // No task has this id, so the leader sends no credentials.
+        let fetched = self.0.images.for_task(&spec, TaskId(0)).await;
+        fetched
+            .map(done)
+            .map_err(|error| Status::unavailable(error.to_string()))
+    }
+}

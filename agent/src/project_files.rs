@@ -1,0 +1,201 @@
+//! Files from beside a Compose file, for tasks on a node that lacks them.
+//!
+//! `project-files/DIGEST` has the uploaded archive, and one unpacked copy for each path that it stands in for.
+
+use crate::volumes::{Volumes, name_for, path_kinds};
+use api::model::{
+    Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, PathKind, is_project_digest,
+};
+use api::proto::control_client::ControlClient;
+use api::proto::{DataChunk, FilesRequest};
+use distribution::Fetcher;
+use rpc::chunks::{ChunkReader, status_of};
+use rpc::proxy::ForwardService;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufReader, Read};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+use tokio::sync::Mutex;
+use tonic::{Status, Streaming};
+use volume_data::archive;
+
+const ARCHIVE: &str = "archive.tar";
+
+/// Project files of this node.
+pub(crate) struct ProjectFiles {
+    pub dir: PathBuf,
+    /// Has the connections to the cluster.
+    images: Fetcher,
+    /// Lets tasks that start together fetch and unpack their files once.
+    turn: Mutex<()>,
+}
+
+/// Runs work on files on a blocking thread.
+pub(crate) async fn blocking<T: Send + 'static, E: Into<Status> + Send + 'static>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, Status> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| Status::internal(error.to_string()))?
+        .map_err(Into::into)
+}
+
+impl ProjectFiles {
+    pub fn new(dir: PathBuf, images: Fetcher) -> Self {
+        Self {
+            dir,
+            images,
+            turn: Mutex::default(),
+        }
+    }
+
+    /// Returns a client of the leader.
+    pub fn leader(&self) -> Result<ControlClient<ForwardService>, Status> {
+        let cluster = self
+            .images
+            .cluster()
+            .ok_or_else(|| Status::unavailable("no manager can be reached"))?;
+        Ok(ControlClient::new(rpc::proxy::control(
+            cluster.upstream.clone(),
+        )))
+    }
+
+    fn dir_of(&self, digest: &str) -> Result<PathBuf, Status> {
+        match is_project_digest(digest) {
+            true => Ok(self.dir.join(digest)),
+            false => Err(Status::invalid_argument(
+                "the digest of project files has 64 hexadecimal digits",
+            )),
+        }
+    }
+
+    /// Opens an archive, and postpones its garbage collection.
+    pub fn open(&self, digest: &str) -> Result<File, Status> {
+        let dir = self.dir_of(digest)?;
+        // Without the new time, the files still stay while a service has them.
+        let _ = File::open(&dir).and_then(|dir| dir.set_modified(SystemTime::now()));
+        File::open(dir.join(ARCHIVE)).map_err(|error| Status::not_found(error.to_string()))
+    }
+
+    /// Stores an archive durably, if it has this digest.
+    pub async fn put(&self, digest: &str, input: Streaming<DataChunk>) -> Result<(), Status> {
+        let (dir, digest, input) = (
+            self.dir_of(digest)?,
+            digest.to_owned(),
+            ChunkReader::new(input),
+        );
+        blocking(move || store(&dir, &digest, input).map_err(|error| status_of(&error))).await
+    }
+
+    /// Copies an archive from the cluster, unless this node has it.
+    pub async fn fetch(&self, digest: &str) -> Result<(), Status> {
+        if self.open(digest).is_ok() {
+            return Ok(());
+        }
+        let input = self
+            .leader()?
+            .read_files(FilesRequest {
+                digest: digest.to_owned(),
+            })
+            .await?;
+        self.put(digest, input.into_inner()).await
+    }
+
+    /// Creates the project files that this node lacks, and points the mounts at them. Returns the targets at which the
+    /// container may write to a copy.
+    pub async fn provide(
+        &self,
+        mounts: &mut [Mount],
+        volumes: &Volumes,
+    ) -> Result<Vec<String>, Status> {
+        let mut binds: Vec<_> = mounts
+            .iter_mut()
+            .filter_map(|mount| {
+                let MountSource::Bind(path) = &mount.source else {
+                    return None;
+                };
+                Some((
+                    path.clone(),
+                    mount.options.project.as_ref()?.digest.clone()?,
+                    mount,
+                ))
+            })
+            .collect();
+        // A folder comes before the paths inside it.
+        binds.sort_by(|a, b| a.0.cmp(&b.0));
+        let mut written = Vec::new();
+        for (path, digest, mount) in binds {
+            let is_data = mount.project_kind().is_data();
+            let probed = path.clone();
+            // An empty folder may be what an earlier task has left in the place of the missing files.
+            let is_there = move || {
+                Path::new(&probed).exists()
+                    && (is_data || path_kinds([&probed])[&probed] != PathKind::Empty)
+            };
+            if blocking(move || Ok::<_, Status>(is_there())).await? {
+                continue;
+            }
+            let place = if is_data {
+                volumes.retention().check_create(&path)?;
+                PathBuf::from(&path)
+            } else {
+                written.extend((!mount.read_only).then(|| mount.target.clone()));
+                self.dir_of(&digest)?.join(name_for(&path))
+            };
+            mount.source = MountSource::Bind(place.to_string_lossy().into_owned());
+            let failed = |status: Status| {
+                Status::new(
+                    status.code(),
+                    format!("can't copy {path} to this node: {}", status.message()),
+                )
+            };
+            self.unpack(&digest, place).await.map_err(failed)?;
+            volumes.notify();
+        }
+        Ok(written)
+    }
+
+    async fn unpack(&self, digest: &str, place: PathBuf) -> Result<(), Status> {
+        let _turn = self.turn.lock().await;
+        self.fetch(digest).await?;
+        let archive = self.open(digest)?;
+        blocking(move || unpack_at(archive, &place)).await
+    }
+}
+
+fn store(dir: &Path, digest: &str, input: impl Read) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    if io::copy(&mut input.take(PROJECT_BYTES_MAX + 1), &mut file)? > PROJECT_BYTES_MAX {
+        return Err(io::Error::other(format!(
+            "project files have at most {PROJECT_BYTES_MAX} bytes"
+        )));
+    }
+    if archive::digest(BufReader::new(file.reopen()?))? != digest {
+        return Err(io::Error::other(
+            "the project files don't match their digest; deploy them again",
+        ));
+    }
+    file.as_file().sync_all()?;
+    file.persist(dir.join(ARCHIVE))?;
+    dir.ancestors()
+        .take(2)
+        .try_for_each(|dir| File::open(dir)?.sync_all())
+}
+
+/// Creates `place` from an archive, whole or not at all. Leaves an existing one alone.
+fn unpack_at(archive: File, place: &Path) -> io::Result<()> {
+    let Some(parent) = place.parent().filter(|_| !place.exists()) else {
+        return Ok(());
+    };
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o755)
+        .create(parent)?;
+    let staged = tempfile::Builder::new()
+        .prefix(".clusterd-")
+        .tempdir_in(parent)?;
+    archive::unpack(BufReader::new(archive), staged.path())?;
+    fs::rename(staged.path().join(PROJECT_ROOT), place)?;
+    File::open(parent)?.sync_all()
+}

@@ -1,0 +1,127 @@
+//! Volumes and images that this node must keep for the cluster's services.
+//!
+//! The leader sends the list. The node stores it and reads it before anything can be removed, so it holds without a
+//! manager and after a reboot.
+
+use super::error::VolumeError;
+use crate::saved_state::replace_file_blocking;
+use api::model::{CopyId, Retained, RetainedVolume, data_title};
+use api::proto;
+use prost::Message;
+use std::collections::VecDeque;
+use std::fs;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::watch;
+
+/// Number of removed volumes that the node reports. The leader needs each only until its next scheduling pass.
+const REMOVED_MAX: usize = 64;
+
+/// The current list.
+#[derive(Debug)]
+pub struct Retention {
+    file: PathBuf,
+    list: watch::Sender<Arc<Retained>>,
+    needs_save: AtomicBool,
+    removed: Mutex<VecDeque<CopyId>>,
+}
+
+impl Retention {
+    /// Reads the stored list. A damaged file is logged and counts as empty until the leader sends the list again.
+    pub(super) fn load(file: PathBuf) -> Self {
+        let bytes = fs::read(&file).unwrap_or_default();
+        let list = proto::Retained::decode(bytes.as_slice())
+            .ok()
+            .and_then(|list| list.try_into().ok());
+        if list.is_none() {
+            tracing::error!(path = %file.display(), "the list of volumes and images that services need is damaged");
+        }
+        Self {
+            file,
+            list: watch::Sender::new(Arc::new(list.unwrap_or_default())),
+            needs_save: AtomicBool::new(false),
+            removed: Mutex::default(),
+        }
+    }
+
+    /// Returns the list.
+    pub fn list(&self) -> Arc<Retained> {
+        self.list.borrow().clone()
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<Retained>> {
+        self.list.subscribe()
+    }
+
+    /// Replaces the list and stores it.
+    pub(crate) fn set(&self, list: Retained) {
+        if *self.list() != list {
+            self.list.send_replace(Arc::new(list));
+            self.needs_save.store(true, Ordering::Relaxed);
+            if let Err(error) = self.save() {
+                tracing::error!(%error, "can't store the list of volumes and images that services need");
+            }
+        }
+    }
+
+    /// Stores the list unless the file is current.
+    pub(crate) fn save(&self) -> Result<(), crate::saved_state::StorageError> {
+        if self.needs_save.load(Ordering::Relaxed) {
+            let bytes = proto::Retained::from(&*self.list()).encode_to_vec();
+            rpc::blocking(|| replace_file_blocking(&self.file, &bytes))?;
+            self.needs_save.store(false, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    fn rules(&self, name: &str) -> RetainedVolume {
+        self.list().volumes.get(name).cloned().unwrap_or_default()
+    }
+
+    /// Returns the services and the move that need a volume.
+    pub(super) fn users(&self, name: &str) -> Vec<String> {
+        let mut rules = self.rules(name);
+        if rules.is_closed || rules.moves_to.is_some() {
+            rules.users.push("a move between nodes".into());
+        }
+        rules.users
+    }
+
+    /// Refuses to use a volume whose files are changing their node.
+    pub(super) fn check_open(&self, name: &str) -> Result<(), VolumeError> {
+        match self.rules(name).is_closed {
+            true => Err(VolumeError::Moving(name.to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    /// Refuses to create an empty volume or folder in the place of one that a service has used.
+    pub(crate) fn check_create(&self, name: &str) -> Result<(), VolumeError> {
+        let rules = self.rules(name);
+        match rules.must_exist && !rules.id.is_some_and(|id| self.removed().contains(&id)) {
+            true => Err(VolumeError::Disappeared {
+                title: data_title(name),
+                name: name.to_owned(),
+            }),
+            false => self.check_open(name),
+        }
+    }
+
+    /// Notes that a user removes a volume.
+    pub(super) fn note_removed(&self, id: CopyId) {
+        let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
+        removed.push_front(id);
+        removed.truncate(REMOVED_MAX);
+    }
+
+    /// Returns the last volumes that users have removed.
+    pub(crate) fn removed(&self) -> Vec<CopyId> {
+        self.removed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .copied()
+            .collect()
+    }
+}

@@ -1,0 +1,96 @@
+//! Volumes without a name. They belong to a slot, so its next task on this node gets them, and go with their service.
+//!
+//! `slots/SERVICE_ID.SLOT` has one directory for each path in the container, and a file with the paths of the last task.
+
+use super::directory::{create_parent, data_path};
+use super::error::VolumeError;
+use super::mounts::with_image_volumes;
+use crate::task_dir::TaskDir;
+use api::model::{Mount, MountSource, Task};
+use sha2::{Digest, Sha256};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Name of such a volume in errors.
+pub(super) const ANONYMOUS: &str = "(anonymous)";
+
+/// Returns a file name that stands for a path of any length.
+pub(crate) fn name_for(path: &str) -> String {
+    data_encoding::HEXLOWER.encode(&Sha256::digest(path.trim_end_matches('/'))[..16])
+}
+
+/// Directory of one slot.
+#[derive(Debug, Clone)]
+pub struct SlotDir(PathBuf);
+
+impl SlotDir {
+    /// Returns the directory of a task's slot below `slots`.
+    pub(crate) fn new(slots: &Path, task: &Task) -> Self {
+        Self(slots.join(format!("{}.{}", task.service, task.slot)))
+    }
+
+    /// Returns the directory of the volume at a path in the container.
+    pub(super) fn volume(&self, target: &str) -> PathBuf {
+        self.0.join(name_for(target))
+    }
+
+    /// Returns the files at a path of the slot's last task, if that had a volume without a name there.
+    pub(super) fn last_files(&self, target: &str) -> Option<PathBuf> {
+        let was_used = self
+            .targets()
+            .iter()
+            .any(|used| Path::new(used) == Path::new(target));
+        Some(data_path(&self.volume(target))).filter(|data| was_used && data.is_dir())
+    }
+
+    /// Returns the paths in the container whose files this node keeps for the slot.
+    pub(crate) fn targets(&self) -> Vec<String> {
+        let bytes = fs::read(self.0.join("targets"));
+        bytes
+            .ok()
+            .and_then(|bytes| serde_json::from_slice(&bytes).ok())
+            .unwrap_or_default()
+    }
+
+    /// Records the paths of a task with these mounts. `more` are further paths whose files only this node has.
+    pub(crate) fn record(
+        &self,
+        mounts: &[Mount],
+        image_volumes: &[String],
+        mut more: Vec<String>,
+    ) -> Result<(), VolumeError> {
+        let all = with_image_volumes(mounts, image_volumes).into_iter();
+        more.extend(
+            all.filter(|mount| mount.source == MountSource::Anonymous)
+                .map(|mount| mount.target),
+        );
+        if more == self.targets() {
+            return Ok(());
+        }
+        create_parent(ANONYMOUS, &self.0)?;
+        let written = serde_json::to_vec(&more)
+            .map_err(Into::into)
+            .and_then(|json| fs::write(self.0.join("targets"), json));
+        written.map_err(VolumeError::io(ANONYMOUS, "write to", &self.0))
+    }
+
+    /// Takes over the volumes that an earlier release has created in a task's directory. The task may be running.
+    pub(crate) fn adopt(
+        &self,
+        task: &TaskDir,
+        mounts: &[Mount],
+        image_volumes: &[String],
+    ) -> Result<(), VolumeError> {
+        self.record(mounts, image_volumes, Vec::new())?;
+        for (number, mount) in with_image_volumes(mounts, image_volumes).iter().enumerate() {
+            let (old, new) = (
+                task.volumes().join(number.to_string()),
+                self.volume(&mount.target),
+            );
+            if old.is_dir() && !new.exists() {
+                fs::rename(&old, &new).map_err(VolumeError::io(ANONYMOUS, "move", &old))?;
+            }
+        }
+        Ok(())
+    }
+}

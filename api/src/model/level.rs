@@ -1,0 +1,80 @@
+//! Feature levels: the objects and settings that a release understands.
+//!
+//! Each node reports its level. The cluster's level is the lowest of its managers, and never falls. Managers write only
+//! what the cluster's level allows, and a task runs only on a node whose level covers its settings.
+
+use super::{ContainerSpec, MountOptions, MountSource, NodeDescription, Resources, TaskTemplate};
+
+/// Level of the first release.
+const LEVEL_FIRST: u32 = 1;
+/// Level that adds most settings of containers, a node's own containers, and the exchange of images.
+const LEVEL_CONTAINERS: u32 = 2;
+/// Level that adds volumes as objects of the cluster, and project files.
+pub const LEVEL_VOLUMES: u32 = 3;
+/// Level of this release.
+pub const LEVEL: u32 = LEVEL_VOLUMES;
+
+impl NodeDescription {
+    /// Returns the node's level, also for releases that don't report one.
+    #[must_use]
+    pub fn feature_level(&self) -> u32 {
+        match self.level {
+            0 if self.stores_containers => LEVEL_CONTAINERS,
+            0 => LEVEL_FIRST,
+            level => level,
+        }
+    }
+}
+
+impl TaskTemplate {
+    /// Returns the lowest level of a node that honours all settings, and the settings that need this level.
+    #[must_use]
+    pub fn required_level(&self) -> (u32, &'static str) {
+        let spec = &self.container;
+        if self.project_digests().next().is_some() {
+            return (LEVEL_VOLUMES, "project files");
+        }
+        let has_plain_mounts = spec.mounts.iter().all(|mount| {
+            let MountOptions {
+                subpath,
+                no_copy,
+                propagation,
+                driver_opts,
+                ..
+            } = &mount.options;
+            subpath.is_none()
+                && !no_copy
+                && propagation.is_none()
+                && driver_opts.is_empty()
+                && !matches!(mount.source, MountSource::Tmpfs(_))
+        });
+        // The settings of the first release, and those that the managers apply.
+        let first = ContainerSpec {
+            image: spec.image.clone(),
+            pinned_image: spec.pinned_image.clone(),
+            entrypoint: spec.entrypoint.clone(),
+            command: spec.command.clone(),
+            env: spec.env.clone(),
+            mounts: spec.mounts.clone(),
+            labels: spec.labels.clone(),
+            resources: Resources {
+                nano_cpus_reserved: spec.resources.nano_cpus_reserved,
+                memory_bytes_reserved: spec.resources.memory_bytes_reserved,
+                ..Resources::default()
+            },
+            ..ContainerSpec::default()
+        };
+        if !has_plain_mounts {
+            (LEVEL_CONTAINERS, "options of mounts")
+        } else if !self.network_mode.is_default() {
+            (LEVEL_CONTAINERS, "network_mode")
+        } else if *spec != first {
+            (
+                LEVEL_CONTAINERS,
+                "settings other than image, command, environment and labels",
+            )
+        } else {
+            (LEVEL_FIRST, "containers")
+        }
+    }
+}

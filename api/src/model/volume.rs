@@ -1,0 +1,281 @@
+//! Volumes: the data of services, and the nodes that hold it.
+//!
+//! ```text
+//! a task starts ─► expected ─► present ◄─► missing       (the node lacks the copy, or was removed)
+//!                               ▲ │ └────► forgotten     (`volume forget`)
+//! a move starts ─► incoming ────┘ └──────► obsolete      (moved away; also an incoming copy whose move is undone)
+//! ```
+
+use super::{CopyId, Meta, NodeId, TaskId, Timestamp};
+use crate::wire::Proto;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A named volume, or a folder that services write through a bind.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Proto)]
+pub struct ClusterVolume {
+    /// Name of the volume, or absolute path of the folder.
+    pub name: String,
+    /// Revision and times of the last changes.
+    pub meta: Meta,
+    /// At most one copy for each node. Each has its own files.
+    pub copies: Vec<VolumeCopy>,
+    /// Slots of replicated services that have used the volume, by names such as `shop_db.1`. They outlive their services.
+    pub users: BTreeMap<String, VolumeUser>,
+    /// The move in progress, or the result of the last one.
+    pub last_move: Option<VolumeMove>,
+}
+
+/// Returns true if the name of a [`ClusterVolume`] is the path of a folder.
+#[must_use]
+pub fn is_folder(name: &str) -> bool {
+    name.starts_with('/')
+}
+
+/// Returns `volume NAME` or `folder PATH`, for messages.
+#[must_use]
+pub fn data_title(name: &str) -> String {
+    let kind = if is_folder(name) { "folder" } else { "volume" };
+    format!("{kind} {name}")
+}
+
+/// Splits the name of a slot, such as `shop_db.1`, into service and number.
+#[must_use]
+pub fn split_slot(slot: &str) -> (&str, u32) {
+    let (service, number) = slot.rsplit_once('.').unwrap_or((slot, ""));
+    (service, number.parse().unwrap_or(0))
+}
+
+impl ClusterVolume {
+    /// Returns true if there is nothing to store.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.copies.is_empty() && self.users.is_empty()
+    }
+
+    /// Returns the copy on a node.
+    #[must_use]
+    pub fn copy_on(&self, node: NodeId) -> Option<&VolumeCopy> {
+        self.copies.iter().find(|copy| copy.node == node)
+    }
+
+    /// Changes the state of the copy on a node, if there is one.
+    pub fn set_state(&mut self, node: NodeId, state: CopyState) {
+        if let Some(copy) = self.copies.iter_mut().find(|copy| copy.node == node) {
+            copy.state = state;
+        }
+    }
+
+    /// Returns each slot that is not retired, with the node of its data.
+    pub fn homes(&self) -> impl Iterator<Item = (&str, NodeId)> {
+        self.users
+            .iter()
+            .filter_map(|(slot, user)| Some((slot.as_str(), user.home()?)))
+    }
+
+    /// Returns the slots whose data is on a node.
+    pub fn slots_on(&self, node: NodeId) -> impl Iterator<Item = &str> {
+        self.homes()
+            .filter(move |(_, home)| *home == node)
+            .map(|(slot, _)| slot)
+    }
+
+    /// Returns true if slots have their data in other copies, and none in the copy on this node.
+    #[must_use]
+    pub fn is_stale(&self, node: NodeId) -> bool {
+        self.homes().next().is_some() && self.slots_on(node).next().is_none()
+    }
+
+    /// Gives the users of one copy another copy, or none.
+    pub fn reassign(&mut self, from: NodeId, to: Option<NodeId>) {
+        for user in self
+            .users
+            .values_mut()
+            .filter(|user| user.node == Some(from))
+        {
+            user.node = to;
+        }
+    }
+
+    /// Returns the move in progress.
+    #[must_use]
+    pub fn moving(&self) -> Option<&VolumeMove> {
+        self.last_move
+            .as_ref()
+            .filter(|last| last.step < MoveStep::Done)
+    }
+
+    /// Returns true if a move keeps all containers away from the copy on this node.
+    #[must_use]
+    pub fn is_closed_on(&self, node: NodeId) -> bool {
+        self.copy_on(node)
+            .is_some_and(|copy| copy.state.is_transient())
+            || self
+                .moving()
+                .is_some_and(|moving| moving.from == node && moving.step > MoveStep::Copying)
+    }
+}
+
+/// Files of a volume on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]
+pub struct VolumeCopy {
+    /// Identity, which is also on the node's disk. Absent for folders, and until the node reports it.
+    pub id: Option<CopyId>,
+    /// The node, which may have been removed.
+    pub node: NodeId,
+    /// Host name of the node.
+    pub hostname: String,
+    /// State of the copy.
+    pub state: CopyState,
+    /// Time of the last known use.
+    pub used_at: Timestamp,
+}
+
+/// State of a [`VolumeCopy`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Proto)]
+#[serde(rename_all = "lowercase")]
+pub enum CopyState {
+    /// A task has used the copy, and the node doesn't report it yet.
+    Expected,
+    /// The node reports the copy.
+    Present,
+    /// The node was removed or has lost the copy. Its tasks wait.
+    Missing,
+    /// The user has given the copy up. It attracts no task, and its files stay until the user removes them.
+    Forgotten,
+    /// A move fills the copy.
+    Incoming,
+    /// A move has left the copy behind. The leader deletes it.
+    Obsolete,
+}
+
+impl CopyState {
+    /// Returns true if tasks go to such a copy, or wait for it.
+    #[must_use]
+    pub fn holds_data(self) -> bool {
+        matches!(self, Self::Expected | Self::Present | Self::Missing)
+    }
+
+    /// Returns true if the copy exists only because of a move.
+    #[must_use]
+    pub fn is_transient(self) -> bool {
+        matches!(self, Self::Incoming | Self::Obsolete)
+    }
+}
+
+/// Last use of a volume by a slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Proto)]
+pub struct VolumeUser {
+    /// Node with the slot's copy; absent after that was removed or forgotten.
+    pub node: Option<NodeId>,
+    /// Last task that was recorded. After a move, that task's node is no longer the node of the data.
+    pub task: TaskId,
+    /// Creation time of that task.
+    pub task_created_at: Timestamp,
+    /// The service was scaled down and continues without this slot.
+    pub is_retired: bool,
+}
+
+impl VolumeUser {
+    /// Returns the node on which the slot's next task has to run.
+    #[must_use]
+    pub fn home(&self) -> Option<NodeId> {
+        self.node.filter(|_| !self.is_retired)
+    }
+}
+
+/// Move of a copy to another node. Volumes that move together have equal values.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]
+pub struct VolumeMove {
+    /// Identity of the first volume's new copy.
+    pub id: CopyId,
+    /// Source.
+    pub from: NodeId,
+    /// Target.
+    pub to: NodeId,
+    /// Current step.
+    pub step: MoveStep,
+    /// Reason why the move was undone.
+    pub message: String,
+}
+
+/// Step of a [`VolumeMove`]. It only moves forward.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Proto)]
+#[serde(rename_all = "lowercase")]
+pub enum MoveStep {
+    /// The target copies the files while the tasks run.
+    Copying,
+    /// The tasks end.
+    Stopping,
+    /// The target copies the last changes.
+    Finishing,
+    /// The target has the data.
+    Done,
+    /// The source keeps the data.
+    Undone,
+}
+
+/// Identity of a volume, as its node stores and reports it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct VolumeReport {
+    /// Identity of the copy.
+    pub id: CopyId,
+    /// Time of the last write before the copy got its identity; 0 if it was empty.
+    pub written_at: Timestamp,
+}
+
+/// Maximum number of paths that a node reports.
+pub const REPORTED_PATHS_MAX: usize = 1_024;
+
+/// Beginning of the message of a task during the moment in which the nodes inspect the source of its bind.
+pub const WAITS_FOR_PATHS: &str = "waits for the nodes to report whether they have";
+
+/// Source of a bind on one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Proto)]
+#[serde(rename_all = "lowercase")]
+pub enum PathKind {
+    /// The path doesn't exist.
+    Missing,
+    /// An empty folder.
+    Empty,
+    /// A folder with content.
+    Folder,
+    /// A path on a network file system.
+    Shared,
+    /// A file, socket or device.
+    File,
+}
+
+impl PathKind {
+    /// Returns false if a container would find nothing there.
+    #[must_use]
+    pub fn has_content(self) -> bool {
+        !matches!(self, Self::Missing | Self::Empty)
+    }
+}
+
+/// Data that a node must keep. The node stores this list, so that it also holds without a manager.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct Retained {
+    /// Volumes by name, and folders by path.
+    pub volumes: BTreeMap<String, RetainedVolume>,
+    /// Ids or names of the images of all services and of their previous configurations.
+    pub images: BTreeSet<String>,
+    /// Sources of binds that the node has to report.
+    pub paths: BTreeSet<String>,
+}
+
+/// Rules for a node's copy of a volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct RetainedVolume {
+    /// Services that need the copy.
+    pub users: Vec<String>,
+    /// Identity of the copy.
+    pub id: Option<CopyId>,
+    /// The copy has existed, so the node must not create an empty one.
+    pub must_exist: bool,
+    /// Target of the copy's move: the only node that may read it.
+    pub moves_to: Option<NodeId>,
+    /// A move keeps all containers away from the copy.
+    pub is_closed: bool,
+}

@@ -1,0 +1,133 @@
+//! `clusterctl node drain`
+
+use crate::client::Client;
+use crate::commands::volume::relocate;
+use crate::commands::wait;
+use crate::exit::{self, Interrupted};
+use crate::output;
+use anyhow::{Result, bail};
+use api::model::Availability;
+use api::proto::{self, DrainPlan, PlanDrainRequest, UpdateNodeRequest, VolumePlace};
+use std::collections::BTreeSet;
+
+/// Move a node's tasks to other nodes, and give it no new ones
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Tasks whose data is on the node stop and wait for it; the command names them first. With --move-volumes, their volumes move \
+before the drain, so that the machine can be removed. `clusterctl node update --availability active NODE` ends a drain.
+
+Examples:
+  clusterctl node drain --plan node2
+  clusterctl node drain node2 --move-volumes")]
+pub struct Args {
+    /// Move the volumes of services to other nodes first
+    #[arg(long)]
+    move_volumes: bool,
+    /// Node for the volumes [default: the suitable one with the fewest tasks]
+    #[arg(long, value_name = "NODE", requires = "move_volumes")]
+    to: Option<String>,
+    /// Name the tasks that would stop, and change nothing
+    #[arg(long, conflicts_with = "move_volumes")]
+    plan: bool,
+    #[command(flatten)]
+    timeout: wait::TimeoutArg,
+    /// Hostname, id or id prefix; `self` is this node
+    #[arg(value_name = "NODE")]
+    node: String,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let named = super::named(client, vec![args.node.clone()]).await?;
+    let Some(row) = super::fetch(client, named).await?.pop() else {
+        bail!("no node {:?}; see `clusterctl node ls`", args.node);
+    };
+    let (id, name) = (row.node.id.to_string(), &row.node.description.hostname);
+    if args.plan {
+        let stops = plan(client, &id).await?.stops;
+        return match stops.is_empty() {
+            true => output::line("Other nodes can run all tasks."),
+            false => output::lines(&stops),
+        };
+    }
+    if args.move_volumes {
+        move_volumes(client, &args, &id, name).await?;
+    }
+    announce(client, &id).await;
+    let availability = Some(proto::Availability::from(Availability::Drain).into());
+    client
+        .control()
+        .update_node(UpdateNodeRequest {
+            node: id,
+            availability,
+            ..UpdateNodeRequest::default()
+        })
+        .await?;
+    output::line(format!("Node {name} is drained."))
+}
+
+async fn plan(client: &Client, node: &str) -> Result<DrainPlan> {
+    Ok(client
+        .control()
+        .plan_drain(PlanDrainRequest {
+            node: node.to_owned(),
+        })
+        .await?
+        .into_inner())
+}
+
+/// Names the tasks that a drain will stop. Prints nothing if the leader can't say: an earlier release, for example.
+pub async fn announce(client: &Client, node: &str) {
+    for line in plan(client, node).await.unwrap_or_default().stops {
+        eprintln!("Warning: {line}");
+    }
+}
+
+/// Moves one group of volumes after the other. The node accepts tasks meanwhile, so that a failed move costs no service.
+async fn move_volumes(client: &Client, args: &Args, id: &str, name: &str) -> Result<()> {
+    let to = super::named(client, Vec::from_iter(args.to.clone()))
+        .await?
+        .concat();
+    let mut tried = BTreeSet::new();
+    let left = loop {
+        let left = plan(client, id).await?;
+        let Some(volume) = left
+            .volumes
+            .iter()
+            .find(|volume| tried.insert((*volume).clone()))
+        else {
+            break left;
+        };
+        let place = VolumePlace {
+            name: volume.clone(),
+            node: to.clone(),
+            from: id.to_owned(),
+        };
+        let moved = async {
+            let first = client
+                .control()
+                .move_volume(place.clone())
+                .await?
+                .into_inner();
+            tried.extend(first.volumes.clone());
+            relocate::follow(client, &place, first, args.timeout).await
+        };
+        match moved.await {
+            Ok(status) => output::line(relocate::outcome(&status))?,
+            Err(error) if error.is::<Interrupted>() => return Err(error),
+            Err(error) => output::note(exit::one_line(&error)),
+        }
+    };
+    if !left.volumes.is_empty() {
+        bail!(
+            "node {name} still has the data of {}, so its availability is unchanged",
+            output::join(&left.volumes)
+        );
+    }
+    if !left.others.is_empty() {
+        output::note(format!(
+            "these volumes stay on {name}, since no replicated service uses them: {}",
+            output::join(&left.others)
+        ));
+    }
+    Ok(())
+}

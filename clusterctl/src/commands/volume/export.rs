@@ -1,0 +1,116 @@
+//! `clusterctl volume export`
+
+use crate::client::Client;
+use crate::commands::image::save;
+use crate::exit::Interrupted;
+use crate::output;
+use crate::progress::Progress;
+use anyhow::{Context, Result, bail};
+use api::proto::DataChunk;
+use futures_util::stream;
+use rpc::chunks::{self, ChunkReader};
+use std::fs;
+use std::io::{self, IsTerminal};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use tokio::io::AsyncBufRead;
+use tokio_util::io::StreamReader;
+use tonic::Streaming;
+
+/// Write a volume's files to a tar archive or a folder
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Keeps owners, modes, times, extended attributes, hard links and holes. Stop a database first: files that change meanwhile \
+don't fit together.
+
+Examples:
+  clusterctl volume export -o data.tar shop_data
+  clusterctl volume export -o data/ shop_data
+  clusterctl volume export shop_data | gzip > data.tar.gz")]
+pub struct Args {
+    /// Write to a file instead of standard output; to an empty or new folder if the path is one or ends with /
+    #[arg(short, long, value_name = "PATH")]
+    output: Option<PathBuf>,
+    /// Node of the copy [default: the one in use]
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// Name
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let path = args.output.filter(|path| path.as_os_str() != "-");
+    if path.is_none() && io::stdout().is_terminal() {
+        bail!("standard output is a terminal; pass -o FILE, or redirect it");
+    }
+    let place = super::place(client, args.volume, args.node).await?;
+    let (rows, _) = super::fetch(client, vec![place.name.clone()]).await?;
+    let copies = rows
+        .iter()
+        .flat_map(|row| &row.nodes)
+        .filter(|on| on.hostname == place.node || on.id.starts_with(&place.node));
+    let tasks: Vec<_> = copies
+        .flat_map(|on| &on.users)
+        .filter(|user| api::model::split_slot(user).1 > 0)
+        .collect();
+    let archive = client.control().export_volume(place).await?.into_inner();
+    if !tasks.is_empty() {
+        output::note(format!(
+            "the volume is in use by {}; for a consistent copy of a database, scale its service to 0 first",
+            output::join(tasks)
+        ));
+    }
+    let Some(path) = path else {
+        return save::copy(reader(archive), io::stdout()).await;
+    };
+    let written = match path.is_dir() || path.as_os_str().as_bytes().ends_with(b"/") {
+        true => write_folder(archive, &path).await,
+        false => save::write_file(reader(archive), &path).await,
+    };
+    written.with_context(|| format!("can't export to {}", path.display()))
+}
+
+fn reader(archive: Streaming<DataChunk>) -> impl AsyncBufRead + Unpin {
+    StreamReader::new(Box::pin(stream::try_unfold(
+        archive,
+        async |mut archive| {
+            let chunk = archive
+                .message()
+                .await
+                .map_err(|status| io::Error::other(status.message()))?;
+            let chunk = chunk.ok_or(io::ErrorKind::UnexpectedEof)?;
+            io::Result::Ok((!chunk.end).then_some((chunk.data, archive)))
+        },
+    )))
+}
+
+/// Creates the folder only when all files have arrived.
+async fn write_folder(archive: Streaming<DataChunk>, path: &Path) -> Result<()> {
+    if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()) {
+        bail!("the folder is not empty; name a new one");
+    }
+    if !nix::unistd::geteuid().is_root() {
+        bail!("only root can give the files their owners; use sudo, or export a tar archive");
+    }
+    let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
+    let staged = tempfile::tempdir_in(path.parent().unwrap_or(&path))?;
+    let (mut archive, dir) = (ChunkReader::new(archive), staged.path().to_owned());
+    let cancel = archive.canceller();
+    let mut progress = Progress::start();
+    progress.show_on_terminal("exporting");
+    let mut unpacking = tokio::task::spawn_blocking(move || {
+        volume_data::archive::unpack(&mut archive, &dir)?;
+        io::copy(&mut archive, &mut io::sink())
+    });
+    tokio::select! {
+        unpacked = &mut unpacking => unpacked?.map_err(|error| chunks::status_of(&error))?,
+        _ = tokio::signal::ctrl_c() => {
+            cancel.cancel();
+            // The thread ends before its folder is removed.
+            let _ = unpacking.await;
+            return Err(Interrupted("interrupted".into()).into());
+        }
+    };
+    Ok(fs::rename(staged.path(), path)?)
+}

@@ -1,0 +1,39 @@
+//! `clusterctl volume forget`
+
+use crate::client::Client;
+use crate::output;
+use anyhow::Result;
+use api::model::data_title;
+
+/// Let the tasks that wait for a volume's data start without it
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+The tasks take another copy if a node has one, and start empty otherwise. No file is deleted. To continue from a backup \
+instead, use `clusterctl volume import` first.
+
+Examples:
+  clusterctl volume forget shop_data
+  clusterctl volume forget --node node2 /srv/shop/data")]
+pub struct Args {
+    /// Node of the copy, if several are in use
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// Name of a volume, or full path of a folder that a service writes
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let place = super::place(
+        client,
+        args.volume.trim_end_matches('/').to_owned(),
+        args.node,
+    )
+    .await?;
+    let done = client.control().forget_volume(place).await?.into_inner();
+    output::line(format!(
+        "Tasks no longer wait for {} on node {}. No file was deleted.",
+        data_title(&done.name),
+        done.node
+    ))
+}

@@ -1,0 +1,237 @@
+//! `clusterctl volume move`
+
+use crate::client::Client;
+use crate::commands::{node, wait};
+use crate::exit::Interrupted;
+use crate::output::{self, Format, FormatArg, plural};
+use crate::progress::Progress;
+use anyhow::{Context, Result, bail};
+use api::proto::{ListServicesRequest, MoveStatus, MoveStep, VolumePlace};
+use serde::Serialize;
+use std::time::{Duration, Instant};
+use tonic::Code;
+
+const POLL: Duration = Duration::from_millis(100);
+/// Interval of the lines with the copied bytes, where stderr is no terminal.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// Time for which the command waits for a leader, and for the deletion of the copy that is left.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Move a volume to another node, with the services that use it
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Copies the files while the services run, stops them, copies the last changes, and starts them on the other node. The old \
+copy is deleted last. The services' other volumes move too. A move that fails is undone, and so is one that Ctrl-C interrupts.
+
+Examples:
+  clusterctl volume move blog_mysql-data node1
+  clusterctl volume move --detach --from node2 shop_data node3
+  clusterctl volume move --cancel shop_data")]
+pub struct Args {
+    /// Node of the copy, if several are in use
+    #[arg(long, value_name = "NODE")]
+    from: Option<String>,
+    /// Exit once the move has started; the same command without this option follows it
+    #[arg(short, long)]
+    detach: bool,
+    /// Undo the volume's move in progress
+    #[arg(long, conflicts_with_all = ["from", "detach", "node"])]
+    cancel: bool,
+    #[command(flatten)]
+    timeout: wait::TimeoutArg,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Name
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+    /// Hostname, id or id prefix; `self` is this node
+    #[arg(value_name = "NODE", required_unless_present = "cancel")]
+    node: Option<String>,
+}
+
+/// A move in `--format json`.
+#[derive(Serialize)]
+struct Row<'a> {
+    volumes: &'a [String],
+    services: &'a [String],
+    from: &'a str,
+    to: &'a str,
+    step: Option<api::model::MoveStep>,
+    bytes: u64,
+    first_copy_ms: u64,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let mut place = super::place(client, args.volume, args.node).await?;
+    place.from = node::named(client, Vec::from_iter(args.from))
+        .await?
+        .concat();
+    let answer = match args.cancel {
+        true => client.control().cancel_move(place.clone()).await,
+        false => client.control().move_volume(place.clone()).await,
+    };
+    let status = match answer {
+        Err(status) if status.code() == Code::AlreadyExists => MoveStatus {
+            volumes: vec![place.name],
+            from: place.node.clone(),
+            to: place.node,
+            ..MoveStatus::default()
+        },
+        answer if args.cancel || args.detach => answer?.into_inner(),
+        answer => follow(client, &place, answer?.into_inner(), args.timeout).await?,
+    };
+    match args.format.format {
+        Format::Table => output::line(outcome(&status)),
+        Format::Json => output::json(&Row {
+            volumes: &status.volumes,
+            services: &status.services,
+            from: &status.from,
+            to: &status.to,
+            step: step(&status).try_into().ok(),
+            bytes: status.bytes,
+            first_copy_ms: status.first_copy_ms,
+        }),
+    }
+}
+
+fn step(status: &MoveStatus) -> MoveStep {
+    status
+        .state
+        .as_ref()
+        .map_or(MoveStep::Done, |state| state.step())
+}
+
+/// Returns a sentence that says where the volumes are.
+pub fn outcome(status: &MoveStatus) -> String {
+    let count = status.volumes.len();
+    let subject = format!(
+        "{} {} {}",
+        plural(count, "Volume", "Volumes"),
+        output::join(&status.volumes),
+        plural(count, "is", "are")
+    );
+    match step(status) {
+        MoveStep::Done => format!("{subject} on node {}.", status.to),
+        MoveStep::Undone => format!("{subject} still on node {}.", status.from),
+        _ => format!("{subject} moving to node {}.", status.to),
+    }
+}
+
+/// Shows a move until its services run on the target. Ctrl-C undoes it.
+///
+/// # Errors
+/// If the move is undone, or its services don't start.
+pub async fn follow(
+    client: &Client,
+    place: &VolumePlace,
+    first: MoveStatus,
+    timeout: wait::TimeoutArg,
+) -> Result<MoveStatus> {
+    first.notes.iter().for_each(output::note);
+    let status = tokio::select! {
+        status = until_ended(client, place, first) => status?,
+        _ = tokio::signal::ctrl_c() => {
+            let mut answer = client.control().cancel_move(place.clone()).await;
+            if answer.is_err() {
+                answer = client.control().get_move(place.clone()).await;
+            }
+            return Err(Interrupted(format!("interrupted. {}", outcome(answer?.get_ref()))).into());
+        }
+    };
+    if let Some(state) = status
+        .state
+        .as_ref()
+        .filter(|state| state.step() == MoveStep::Undone)
+    {
+        bail!(
+            "the move was undone: {}. {}",
+            state.message,
+            outcome(&status)
+        );
+    }
+    if !status.services.is_empty() {
+        let filter = ListServicesRequest {
+            services: status.services.clone(),
+            ..ListServicesRequest::default()
+        };
+        let undo = &format!(
+            "`clusterctl volume move {} {}` moves back",
+            place.name, status.from
+        );
+        let wait = wait::WaitOptions {
+            timeout,
+            stable_time: Duration::ZERO,
+            await_surplus: false,
+            await_jobs: false,
+            is_quiet: false,
+            undo,
+        };
+        wait::services_running(client, &filter, wait)
+            .await
+            .with_context(|| format!("the data has moved to node {}", status.to))?;
+    }
+    Ok(status)
+}
+
+async fn until_ended(
+    client: &Client,
+    place: &VolumePlace,
+    mut status: MoveStatus,
+) -> Result<MoveStatus> {
+    let mut progress = Progress::start();
+    let (mut logged, mut answered, mut ended) = (Instant::now(), Instant::now(), None);
+    loop {
+        let has_ended = matches!(step(&status), MoveStep::Done | MoveStep::Undone);
+        if has_ended
+            && (!status.has_obsolete || ended.get_or_insert_with(Instant::now).elapsed() > PATIENCE)
+        {
+            return Ok(status);
+        }
+        let doing = activity(&status);
+        progress.show(&doing);
+        if !has_ended {
+            let counted = format!(
+                "{doing}: {} in {} files",
+                output::bytes(status.bytes),
+                status.files
+            );
+            progress.show_on_terminal(&counted);
+            if logged.elapsed() > LOG_INTERVAL
+                && !std::io::IsTerminal::is_terminal(&std::io::stderr())
+            {
+                progress.print(&counted);
+                logged = Instant::now();
+            }
+        }
+        tokio::time::sleep(POLL).await;
+        match client.control().get_move(place.clone()).await {
+            Ok(now) => (status, answered) = (now.into_inner(), Instant::now()),
+            // The next leader continues the move.
+            Err(error) if error.code() != Code::NotFound && answered.elapsed() < PATIENCE => {}
+            Err(error) => {
+                return Err(error).context("can't follow the move; run the same command again");
+            }
+        }
+    }
+}
+
+fn activity(status: &MoveStatus) -> String {
+    let MoveStatus { from, to, .. } = status;
+    match step(status) {
+        MoveStep::Done => {
+            format!("switched to {to}; deleting the copy on {from} once the tasks run")
+        }
+        MoveStep::Undone => format!("deleting the incomplete copy on {to}"),
+        _ if !status.trouble.is_empty() => {
+            format!("trying again after an error ({})", status.trouble)
+        }
+        MoveStep::Stopping if !status.services.is_empty() => {
+            format!("stopping {}", output::join(&status.services))
+        }
+        MoveStep::Stopping | MoveStep::Finishing => "copying the last changes".into(),
+        _ => format!(
+            "copying {} from {from} to {to}",
+            output::join(&status.volumes)
+        ),
+    }
+}

@@ -1,0 +1,162 @@
+//! Creates, exports, imports and forgets volumes. Archives pass through the leader without being stored.
+
+use super::{
+    caller, check_level, choose, data_client, data_node, failed_on, find, wait_for_report,
+};
+use crate::ReplyStream;
+use crate::control::{Change, Control, lookup, validate};
+use crate::refusal::Refusal;
+use api::model::{CopyState, Node, NodeId, NodeState, VolumeCopy, VolumeReport};
+use api::proto::{CreateVolumeRequest, DataChunk, VolumePlace};
+use api::state::State;
+use futures_util::TryStreamExt;
+use rpc::chunks;
+use scheduler::volumes::{self, observe, put};
+use std::sync::Arc;
+use tonic::{Request, Status, Streaming};
+
+/// Returns true if no task can reach a copy.
+fn is_lost(state: &State, copy: &VolumeCopy) -> bool {
+    let is_down = state
+        .nodes()
+        .get(&copy.node)
+        .is_none_or(|node| node.status.state == NodeState::Down);
+    copy.state.holds_data() && (is_down || copy.state == CopyState::Missing)
+}
+
+/// Returns the node for a new volume: the named one, or the one that has the volume, or the caller's.
+fn destination(state: &State, place: &VolumePlace, caller: NodeId) -> Result<Arc<Node>, Refusal> {
+    let mut problems = Vec::new();
+    validate::object("volume", &place.name, &mut problems);
+    if !problems.is_empty() {
+        return Err(Refusal::invalid(problems.join("\n")));
+    }
+    let observed = observe(state);
+    let existing = observed.volumes.get(&place.name).filter(|volume| {
+        volume
+            .copies
+            .iter()
+            .any(|copy| copy.state == CopyState::Present)
+    });
+    let id = match existing {
+        _ if !place.node.is_empty() => lookup::node(state, &place.node)?.id,
+        Some(volume) => choose(volume, "", "--node")?.node,
+        None => caller,
+    };
+    data_node(state, id)
+}
+
+pub async fn create(
+    control: &Control,
+    request: Request<CreateVolumeRequest>,
+) -> Result<VolumePlace, Status> {
+    let caller = caller(control, &request)?;
+    let request = request.into_inner();
+    let place = request.place.clone().unwrap_or_default();
+    let node = control
+        .read(|state| destination(state, &place, caller))
+        .await??;
+    let is_reported = request.driver_opts.is_empty();
+    data_client(control, &node)
+        .create_volume(request)
+        .await
+        .map_err(failed_on(&node))?;
+    wait_for_report(control, node.id, |known| {
+        !is_reported || known.volumes.contains(&place.name)
+    })
+    .await;
+    Ok(VolumePlace {
+        node: lookup::name(&node),
+        ..place
+    })
+}
+
+pub async fn export(
+    control: &Control,
+    place: VolumePlace,
+) -> Result<ReplyStream<DataChunk>, Status> {
+    let holder = |state: &State| {
+        data_node(
+            state,
+            choose(find(&observe(state), &place.name)?, &place.node, "--node")?.node,
+        )
+    };
+    let node = control.read(holder).await??;
+    let archive = data_client(control, &node)
+        .export_volume(place)
+        .await
+        .map_err(failed_on(&node))?;
+    Ok(Box::pin(archive.into_inner().map_err(failed_on(&node))))
+}
+
+pub async fn import(
+    control: &Control,
+    request: Request<Streaming<DataChunk>>,
+) -> Result<VolumePlace, Status> {
+    let caller = caller(control, &request)?;
+    let mut input = request.into_inner();
+    let (place, _) = chunks::read_header(&mut input).await?;
+    let node = control
+        .read(|state| check_level(state).and_then(|()| destination(state, &place, caller)))
+        .await??;
+    let archive = chunks::request(chunks::header(&place.name, ""), input);
+    let report = data_client(control, &node)
+        .import_volume(archive)
+        .await
+        .map_err(failed_on(&node))?;
+    let report = VolumeReport::try_from(report.into_inner()).map_err(Refusal::from)?;
+    wait_for_report(control, node.id, |known| {
+        known.volume_reports.get(&place.name) == Some(&report)
+    })
+    .await;
+    // The import takes the place of a missing copy, so that its tasks start with the imported files.
+    let replace = |state: &State, _| {
+        let mut ops = Vec::new();
+        if let Some(mut volume) = observe(state).volumes.remove(&place.name)
+            && volume.copy_on(node.id).is_some()
+            && volume.is_stale(node.id)
+            && let Some(lost) = volume
+                .copies
+                .iter()
+                .find(|copy| copy.state == CopyState::Missing)
+                .map(|copy| copy.node)
+        {
+            volume.set_state(lost, CopyState::Forgotten);
+            volume.reassign(lost, Some(node.id));
+            ops.push(put(volume));
+        }
+        Ok(Change { ops, answer: () })
+    };
+    control.change(replace).await?;
+    Ok(VolumePlace {
+        node: lookup::name(&node),
+        ..place
+    })
+}
+
+pub async fn forget(control: &Control, place: VolumePlace) -> Result<VolumePlace, Status> {
+    control
+        .change(|state, _| {
+            check_level(state)?;
+            let observed = observe(state);
+            let volume = find(&observed, &place.name)?;
+            let lost: Vec<_> = volume
+                .copies
+                .iter()
+                .filter(|copy| is_lost(state, copy) && !volume.is_stale(copy.node))
+                .collect();
+            let copy = match lost.as_slice() {
+                [only] if place.node.is_empty() => only,
+                _ => choose(volume, &place.node, "--node")?,
+            };
+            let op = volumes::forget(state, volume, copy.node).map_err(Refusal::first)?;
+            Ok(Change {
+                ops: vec![op],
+                answer: VolumePlace {
+                    node: copy.hostname.clone(),
+                    ..place.clone()
+                },
+            })
+        })
+        .await
+}

@@ -1,0 +1,440 @@
+//! Named volumes: list and remove. The nodes have them; the state knows the names, also of nodes that are down.
+
+use super::wait_for_report;
+use crate::control::{Control, lookup};
+use crate::refusal::{Refusal, reason};
+use api::convert;
+use api::model::{CopyState, MountSource, NodeId, NodeState, is_folder};
+use api::proto::agent_client::AgentClient;
+use api::proto::{
+    AgentRemoveVolumeRequest, AgentVolumesRequest, ListVolumesReply, ListVolumesRequest,
+    RemoveVolumeReply, RemoveVolumeRequest, SilentNode, Volume, VolumeRow,
+};
+use api::state::State;
+use futures_util::future::join_all;
+use scheduler::volumes::{moves, observe};
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+/// Timeout of a node's list.
+const LIST_BOUND: Duration = Duration::from_secs(10);
+/// Timeout of a removal. Large volumes have many files.
+const REMOVE_BOUND: Duration = Duration::from_secs(600);
+
+/// A node, and the volumes that it last reported.
+#[derive(Debug, Clone)]
+struct Place {
+    node: NodeId,
+    hostname: String,
+    addr: String,
+    is_down: bool,
+    known: Vec<String>,
+}
+
+fn places(state: &State) -> Vec<Place> {
+    let nodes = state.nodes().values();
+    nodes
+        .map(|node| Place {
+            node: node.id,
+            hostname: lookup::name(node),
+            addr: format!("{}:{}", node.addr, node.port),
+            is_down: node.status.state == NodeState::Down,
+            known: node.description.volumes.clone(),
+        })
+        .collect()
+}
+
+fn client(control: &Control, place: &Place) -> AgentClient<Channel> {
+    AgentClient::new(control.local.dialer.node(&place.addr, place.node))
+}
+
+/// Returns the volumes with these names on a node, or all if there are no names, or the reason why the node doesn't answer.
+async fn ask(control: &Control, place: &Place, names: &[String]) -> Result<Vec<Volume>, String> {
+    if place.is_down {
+        return Err("the node is down".into());
+    }
+    let names = names.to_vec();
+    let mut client = client(control, place);
+    match timeout(
+        LIST_BOUND,
+        client.list_volumes(AgentVolumesRequest {
+            names,
+            without_sizes: false,
+        }),
+    )
+    .await
+    {
+        Ok(Ok(reply)) => Ok(reply.into_inner().volumes),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => {
+            Err("its clusterd is too old for this; upgrade it".into())
+        }
+        Ok(Err(status)) => Err(reason(&status)),
+        Err(_) => Err(format!("no answer within {} s", LIST_BOUND.as_secs())),
+    }
+}
+
+pub async fn list(
+    control: &Control,
+    request: ListVolumesRequest,
+) -> Result<ListVolumesReply, Status> {
+    let places = control.read(places).await?;
+    let asked = places
+        .iter()
+        .map(|place| ask(control, place, &request.names));
+    let answers = join_all(asked).await;
+    // Read after the answers, so that each listed volume has its users.
+    let state = control.local.handle.read(State::clone);
+    Ok(merge(
+        &request.names,
+        places.into_iter().zip(answers),
+        &state,
+    ))
+}
+
+/// Combines the nodes' answers. For a node without one, the volumes that it last reported are listed.
+fn merge(
+    names: &[String],
+    answers: impl Iterator<Item = (Place, Result<Vec<Volume>, String>)>,
+    state: &State,
+) -> ListVolumesReply {
+    let mut reply = ListVolumesReply::default();
+    for (place, answer) in answers {
+        let (volumes, trouble) = match answer {
+            Ok(volumes) => (volumes, String::new()),
+            Err(trouble) => {
+                reply.silent.push(SilentNode {
+                    node_id: convert::id_bytes(place.node.0),
+                    hostname: place.hostname.clone(),
+                    trouble: trouble.clone(),
+                });
+                let known = place.known.into_iter();
+                let known = known.filter(|name| names.is_empty() || names.contains(name));
+                let volume = |name| Volume {
+                    name,
+                    ..Volume::default()
+                };
+                (known.map(volume).collect(), trouble)
+            }
+        };
+        reply
+            .volumes
+            .extend(volumes.into_iter().map(|volume| VolumeRow {
+                volume: Some(volume),
+                node_id: convert::id_bytes(place.node.0),
+                node: place.hostname.clone(),
+                trouble: trouble.clone(),
+                ..VolumeRow::default()
+            }));
+    }
+    add_state(state, names, &mut reply.volumes);
+    let key = |row: &VolumeRow| {
+        (
+            row.volume.as_ref().map(|v| v.name.clone()),
+            row.node.clone(),
+        )
+    };
+    reply.volumes.sort_by_cached_key(key);
+    reply
+}
+
+/// Adds the users and conditions of the copies, and rows for those that their nodes don't have.
+fn add_state(state: &State, names: &[String], rows: &mut Vec<VolumeRow>) {
+    let observed = observe(state);
+    let chosen = observed.volumes.values().filter(|volume| {
+        !is_folder(&volume.name) && (names.is_empty() || names.contains(&volume.name))
+    });
+    for volume in chosen {
+        for copy in &volume.copies {
+            let trouble = match copy.state {
+                CopyState::Missing if state.nodes().contains_key(&copy.node) => {
+                    "the files have disappeared"
+                }
+                CopyState::Missing => "the node was removed",
+                CopyState::Incoming => "the volume is moving there",
+                _ => continue,
+            };
+            let node_id = convert::id_bytes(copy.node.0);
+            if !rows.iter().any(|row| {
+                row.node_id == node_id
+                    && row
+                        .volume
+                        .as_ref()
+                        .is_some_and(|listed| listed.name == volume.name)
+            }) {
+                let volume = Some(Volume {
+                    name: volume.name.clone(),
+                    ..Volume::default()
+                });
+                rows.push(VolumeRow {
+                    volume,
+                    node_id,
+                    node: copy.hostname.clone(),
+                    trouble: trouble.into(),
+                    ..VolumeRow::default()
+                });
+            }
+        }
+    }
+    for row in rows {
+        let (Some(Volume { name, .. }), Ok(node)) = (&row.volume, convert::node_id(&row.node_id))
+        else {
+            continue;
+        };
+        let known = observed
+            .volumes
+            .get(name)
+            .and_then(|volume| Some((volume, volume.copy_on(node)?)));
+        // A share has no copy in the state.
+        let source = MountSource::Volume(name.clone());
+        let mounts = |template: &api::model::TaskTemplate| {
+            template
+                .container
+                .mounts
+                .iter()
+                .any(|mount| mount.source == source)
+        };
+        let (tasks, services): (Vec<_>, _) = match known {
+            Some((volume, copy)) => (
+                moves::tasks_with(state, node, name).collect(),
+                observed.demand.users(volume, copy),
+            ),
+            None => (
+                state
+                    .tasks_of_node(node)
+                    .map(AsRef::as_ref)
+                    .filter(|task| {
+                        !task.status.state.is_ended()
+                            && state
+                                .template(task)
+                                .is_some_and(|template| mounts(template))
+                    })
+                    .collect(),
+                lookup::services(state)
+                    .map(AsRef::as_ref)
+                    .filter(|service| mounts(&service.spec.template))
+                    .collect(),
+            ),
+        };
+        let idle = services
+            .iter()
+            .filter(|service| tasks.iter().all(|task| task.service != service.id));
+        row.users = tasks
+            .iter()
+            .map(|task| task.name())
+            .chain(idle.map(|service| service.spec.name.clone()))
+            .collect();
+        row.users.sort();
+        let Some((volume, copy)) = known else {
+            continue;
+        };
+        if copy.state.is_transient() || volume.moving().is_some_and(|moving| moving.from == node) {
+            row.users.push("a move between nodes".into());
+        }
+        row.condition = match copy.state {
+            CopyState::Missing => "missing",
+            CopyState::Forgotten => "forgotten",
+            CopyState::Incoming => "incoming",
+            CopyState::Obsolete => "obsolete",
+            _ if row.users.is_empty() && volume.is_stale(node) => "stale",
+            _ => "",
+        }
+        .into();
+    }
+}
+
+pub async fn remove(
+    control: &Control,
+    request: RemoveVolumeRequest,
+) -> Result<RemoveVolumeReply, Status> {
+    let name = request.name;
+    let mut places = control
+        .read(|state| {
+            let mut places = places(state);
+            if !request.node.is_empty() {
+                let chosen = lookup::node(state, &request.node)?.id;
+                places.retain(|place| place.node == chosen);
+            }
+            Ok::<_, Refusal>(places)
+        })
+        .await??;
+    let names = [name.clone()];
+    let asked = places.iter().map(|place| ask(control, place, &names));
+    let answers = join_all(asked).await;
+    let state = control.local.handle.read(State::clone);
+    let mut listed = merge(&names, places.iter().cloned().zip(answers), &state);
+    if !request.node.is_empty() {
+        listed.volumes.retain(|row| {
+            places
+                .iter()
+                .any(|place| convert::id_bytes(place.node.0) == row.node_id)
+        });
+    }
+    let holder = match holder(&name, &listed) {
+        Ok(holder) => holder,
+        Err(refusal) => return Err(with_suggestion(control, &name, refusal).into()),
+    };
+    places.retain(|place| convert::id_bytes(place.node.0) == holder.node_id);
+    let Some(place) = places.first() else {
+        return Err(Status::internal("the volume's node has disappeared"));
+    };
+    let mut client = client(control, place);
+    let removed = client.remove_volume(AgentRemoveVolumeRequest { name });
+    let removed = timeout(REMOVE_BOUND, removed).await;
+    if matches!(removed, Ok(Ok(_))) {
+        wait_for_report(control, place.node, |known| {
+            !known.volumes.contains(&names[0])
+        })
+        .await;
+    }
+    match removed {
+        Ok(Ok(reply)) => Ok(RemoveVolumeReply {
+            node: place.hostname.clone(),
+            ..reply.into_inner()
+        }),
+        Ok(Err(status)) => Err(Status::new(
+            status.code(),
+            format!("node {}: {}", place.hostname, reason(&status)),
+        )),
+        Err(_) => Err(Status::unavailable(format!(
+            "node {} is still removing the volume; see `clusterctl volume ls`",
+            place.hostname
+        ))),
+    }
+}
+
+/// Returns the only node from which the volume can be removed.
+fn holder<'a>(name: &str, listed: &'a ListVolumesReply) -> Result<&'a VolumeRow, Refusal> {
+    let holder = match listed.volumes.as_slice() {
+        [] => {
+            let silent = listed.silent.iter();
+            let silent: Vec<String> = silent
+                .map(|node| {
+                    format!(
+                        "; node {} was not searched: {}",
+                        node.hostname, node.trouble
+                    )
+                })
+                .collect();
+            return Err(Refusal::not_found(format!(
+                "no volume {name:?}{}",
+                silent.concat()
+            )));
+        }
+        [holder] => holder,
+        several => {
+            let nodes: Vec<&str> = several.iter().map(|row| row.node.as_str()).collect();
+            return Err(Refusal::first(format!(
+                "volume {name} is on {} nodes, each with its own files: {}; choose one with --node",
+                nodes.len(),
+                nodes.join(", ")
+            )));
+        }
+    };
+    if holder.condition == "missing" {
+        return Err(Refusal::first(format!(
+            "volume {name} was on node {}, but {}; give it up with `clusterctl volume forget {name}`",
+            holder.node, holder.trouble
+        )));
+    }
+    if !holder.users.is_empty() {
+        return Err(Refusal::first(format!(
+            "volume {name} on node {} is in use by {}; remove the service first, for example with `clusterctl stack rm`",
+            holder.node,
+            holder.users.join(", ")
+        )));
+    }
+    if !holder.trouble.is_empty() {
+        return Err(Refusal::first(format!(
+            "volume {name} is on node {}, which can't remove it now: {}",
+            holder.node, holder.trouble
+        )));
+    }
+    Ok(holder)
+}
+
+/// Adds the most similar name to the refusal of an unknown one.
+fn with_suggestion(control: &Control, name: &str, mut refusal: Refusal) -> Refusal {
+    if refusal.code == Code::NotFound {
+        let similar = control.local.handle.read(|state| {
+            let nodes = state.nodes().values();
+            let known = nodes.flat_map(|node| &node.description.volumes);
+            lookup::nearest(name, known.map(String::as_str)).map(str::to_owned)
+        });
+        refusal.text += &match similar.filter(|similar| similar != name) {
+            Some(similar) => format!("; did you mean {similar:?}?"),
+            None => "; see `clusterctl volume ls`".into(),
+        };
+    }
+    refusal
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn place(id: u128, known: &[&str]) -> Place {
+        Place {
+            node: NodeId(id),
+            hostname: format!("node{id}"),
+            addr: String::new(),
+            is_down: false,
+            known: known.iter().map(|name| (*name).to_owned()).collect(),
+        }
+    }
+
+    fn volume(name: &str) -> Volume {
+        Volume {
+            name: name.into(),
+            ..Volume::default()
+        }
+    }
+
+    #[test]
+    fn a_node_that_is_down_is_listed_with_the_volumes_it_had() {
+        let answers = [
+            (place(2, &["b", "a"]), Err("the node is down".to_owned())),
+            // Its report about the removal of b has not arrived yet.
+            (place(1, &["a", "b"]), Ok(vec![volume("a")])),
+        ];
+        let reply = merge(&[], answers.clone().into_iter(), &State::new());
+        let rows: Vec<String> = reply
+            .volumes
+            .iter()
+            .map(|row| {
+                format!(
+                    "{} {} {}",
+                    row.volume.as_ref().unwrap().name,
+                    row.node,
+                    row.trouble
+                )
+            })
+            .collect();
+        assert_eq!(
+            rows,
+            [
+                "a node1 ",
+                "a node2 the node is down",
+                "b node2 the node is down"
+            ]
+        );
+        assert_eq!(reply.silent.len(), 1);
+
+        let find = |name: &str| {
+            let names = [name.to_owned()];
+            let answers = answers.clone().into_iter().map(|(place, answer)| {
+                let answer = answer.map(|mut volumes| {
+                    volumes.retain(|volume: &Volume| volume.name == name);
+                    volumes
+                });
+                (place, answer)
+            });
+            let listed = merge(&names, answers, &State::new());
+            holder(name, &listed).unwrap_err().text
+        };
+        assert!(find("a").contains("on 2 nodes, each with its own files: node1, node2;"));
+        assert!(find("b").contains("on node node2, which can't remove it now: the node is down"));
+        assert!(find("c").contains("node node2 was not searched: the node is down"));
+    }
+}

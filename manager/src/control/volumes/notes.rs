@@ -1,0 +1,251 @@
+//! Remarks about the data of services, for deploys, for the removal of a node, and for the status. Pure.
+
+use crate::control::lookup;
+use api::model::{
+    CopyState, MountSource, NodeId, PathKind, Service, StackSpec, UpdateOrder, data_title,
+    is_folder, slot_data_note,
+};
+use api::state::State;
+use scheduler::volumes::{Data, Observed, SlotRef, forget_cure, observe, replicas_share};
+
+/// Maximum number of warnings in the status.
+const WARNINGS_MAX: usize = 20;
+
+/// Returns the remarks of a deploy that changes the state from `before` to `after`.
+pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String> {
+    let observed = std::cell::LazyCell::new(|| observe(after));
+    let mut notes = Vec::new();
+    for service in stack
+        .services
+        .keys()
+        .filter_map(|name| after.service_by_name(name))
+    {
+        let name = &service.spec.name;
+        for data in SlotRef::new(service, 1)
+            .data()
+            .filter(|data| !is_file(after, data))
+        {
+            if !is_folder(&data.name)
+                && !data.is_template
+                && !stack.volumes.contains_key(&data.name)
+            {
+                notes.extend(missing_external(&observed, &data.name));
+            }
+            notes.extend(replaced(before, service, &data));
+            notes.extend(held(&observed, service, &data));
+            notes.extend(writers(&observed, service, &data));
+        }
+        let mounts = &service.spec.template.container.mounts;
+        let unnamed = mounts
+            .iter()
+            .filter(|mount| mount.source == MountSource::Anonymous)
+            .map(|mount| &mount.target);
+        // Only the tasks' nodes have read the volumes of the image.
+        let of_image = after
+            .tasks_of_service(service.id)
+            .filter(|task| task.is_running())
+            .flat_map(|task| &task.status.slot_data);
+        for target in unnamed.chain(of_image.filter(|target| {
+            mounts
+                .iter()
+                .all(|mount| mount.target != target.trim_end_matches('/'))
+        })) {
+            notes.push(slot_data_note(name, target));
+            notes.extend(starts_first(service, target));
+        }
+    }
+    let mut seen = std::collections::BTreeSet::new();
+    notes.retain(|note| seen.insert(note.clone()));
+    notes
+}
+
+fn is_file(state: &State, data: &Data<'_>) -> bool {
+    state
+        .nodes()
+        .values()
+        .any(|node| node.description.paths.get(&data.name) == Some(&PathKind::File))
+}
+
+fn missing_external(observed: &Observed<'_>, name: &str) -> Option<String> {
+    let known = || {
+        observed
+            .volumes
+            .values()
+            .filter(|volume| !volume.copies.is_empty())
+            .map(|volume| volume.name.as_str())
+    };
+    if known().any(|known| known == name) {
+        return None;
+    }
+    let cure = match lookup::nearest(name, known()) {
+        Some(similar) => format!("did you mean {similar}?"),
+        None => "see `clusterctl volume ls` and `clusterctl volume import`".into(),
+    };
+    Some(format!(
+        "Warning: no node has files of the external volume {name}, so it starts empty; {cure}"
+    ))
+}
+
+/// Warns if a path in the container gets other data than before.
+fn replaced(before: &State, service: &Service, data: &Data<'_>) -> Option<String> {
+    let old = SlotRef::new(before.services().get(&service.id)?, 1)
+        .data()
+        .find(|old| old.mount.target == data.mount.target)?;
+    (old.name != data.name).then(|| {
+        format!(
+            "Warning: service {} gets {} at {}; its data stays in {}",
+            service.spec.name,
+            data_title(&data.name),
+            data.mount.target,
+            data_title(&old.name)
+        )
+    })
+}
+
+fn held(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<String> {
+    service
+        .spec
+        .mode
+        .replicas()
+        .filter(|_| !service.spec.template.placement.ignore_volumes)?;
+    let volume = observed
+        .volumes
+        .get(&data.name)
+        .filter(|_| !data.is_template);
+    let copies = volume.into_iter().flat_map(|volume| {
+        volume.copies.iter().filter(|copy| {
+            observed
+                .demand
+                .users(volume, copy)
+                .iter()
+                .any(|user| user.id == service.id)
+        })
+    });
+    let nodes: Vec<&str> = copies.map(|copy| copy.hostname.as_str()).collect();
+    let title = match &data.mount.source {
+        MountSource::Volume(name) | MountSource::Bind(name) if data.is_template => data_title(name),
+        MountSource::Bind(path) if nodes.is_empty() && !data.mount.project_kind().is_data() => {
+            format!("{path}, if it is a folder,")
+        }
+        _ => data_title(&data.name),
+    };
+    let place = if nodes.is_empty() {
+        "its node".into()
+    } else {
+        nodes.join(" or ")
+    };
+    Some(format!(
+        "service {}: {title} holds each task to {place}",
+        service.spec.name
+    ))
+}
+
+fn writers(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<String> {
+    let (name, title) = (&service.spec.name, data_title(&data.name));
+    let Some(replicas) = service
+        .spec
+        .mode
+        .replicas()
+        .filter(|replicas| *replicas > 1 && !data.is_template)
+    else {
+        return starts_first(service, &title).filter(|_| !data.mount.read_only);
+    };
+    let are_together = replicas_share(service, data, observed.demand.services(&data.name))
+        && !service.spec.template.placement.ignore_volumes;
+    Some(match (are_together, data.mount.read_only) {
+        (true, true) => {
+            format!("service {name}: its {replicas} replicas run on the node that has {title}")
+        }
+        (true, false) => format!(
+            "Warning: the {replicas} replicas of service {name} run on one node and can write to {title} at the same time; add :ro if they only read"
+        ),
+        (false, true) => format!(
+            "Warning: the {replicas} replicas of service {name} have separate copies of {title}, one on each node"
+        ),
+        (false, false) => format!(
+            "Warning: the {replicas} replicas of service {name} have separate copies of {title}, one on each node, and those on \
+             one node write to it at the same time; add :ro to share one copy, or {{{{.Task.Slot}}}} to its name for one each"
+        ),
+    })
+}
+
+fn starts_first(service: &Service, title: &str) -> Option<String> {
+    let spec = &service.spec;
+    (spec.update.order == UpdateOrder::StartFirst && !spec.template.disconnect.exclusive && !spec.job).then(|| {
+        format!("Warning: with start-first, two tasks of service {} write to {title} during each update; a database needs stop-first", spec.name)
+    })
+}
+
+/// Returns one line for each volume and folder that leaves the cluster with a node.
+pub fn of_removal(state: &State, node: NodeId) -> Vec<String> {
+    let observed = observe(state);
+    let notes = observed.volumes.values().filter_map(|volume| {
+        let copy = volume
+            .copy_on(node)
+            .filter(|copy| copy.state.holds_data())?;
+        let waiting: Vec<&str> = observed
+            .demand
+            .waiting(volume, copy)
+            .iter()
+            .map(|service| service.spec.name.as_str())
+            .collect();
+        let had = format!(
+            "node {} has the data of {}",
+            copy.hostname,
+            data_title(&volume.name)
+        );
+        Some(match waiting.is_empty() {
+            true => had,
+            false => format!(
+                "{had}: the tasks of {} wait until that machine joins again, or you {}",
+                waiting.join(", "),
+                forget_cure(&volume.name)
+            ),
+        })
+    });
+    notes.collect()
+}
+
+/// Returns the warnings about missing and unused copies.
+pub fn of_status(state: &State) -> Vec<String> {
+    let observed = observe(state);
+    let mut warnings = Vec::new();
+    for volume in observed.volumes.values() {
+        let (name, title) = (&volume.name, data_title(&volume.name));
+        for copy in &volume.copies {
+            let node = &copy.hostname;
+            let is_unused = || {
+                !is_folder(name)
+                    && !copy.state.is_transient()
+                    && volume.is_stale(copy.node)
+                    && observed.demand.users(volume, copy).is_empty()
+            };
+            if copy.state == CopyState::Missing {
+                let place = if state.nodes().contains_key(&copy.node) {
+                    "has disappeared from"
+                } else {
+                    "is on the removed"
+                };
+                warnings.insert(
+                    0,
+                    format!(
+                        "{title} {place} node {node}; bring it back, or {}",
+                        forget_cure(name)
+                    ),
+                );
+            } else if is_unused() {
+                warnings.push(format!(
+                    "{title} has another copy on node {node}, which no task uses; read it with `clusterctl volume export`, or \
+                     remove it with `clusterctl volume rm --node {node} {name}`"
+                ));
+            }
+        }
+    }
+    if warnings.len() > WARNINGS_MAX {
+        let more = warnings.split_off(WARNINGS_MAX - 1).len();
+        warnings.push(format!(
+            "{more} more copies of volumes are missing or unused; see `clusterctl volume ls`"
+        ));
+    }
+    warnings
+}

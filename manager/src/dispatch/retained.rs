@@ -1,0 +1,66 @@
+//! Volumes and images that each node with a session must keep. Pure.
+
+use api::model::{NodeId, Retained, Service};
+use api::proto;
+use api::state::{Event, State};
+use scheduler::volumes::{image_key, retained};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Lists as the nodes were sent them.
+#[derive(Debug, Default)]
+pub struct RetainedLists(BTreeMap<NodeId, Retained>);
+
+impl RetainedLists {
+    /// Returns the list for a session that opens.
+    pub fn open(&mut self, state: &State, node: NodeId) -> Option<proto::Retained> {
+        self.0.extend(retained(state, [node].into_iter()));
+        self.0.get(&node).map(Into::into)
+    }
+
+    pub fn close(&mut self, node: NodeId) {
+        self.0.remove(&node);
+    }
+
+    /// Returns true if an event may change a list.
+    pub fn concerns(&self, event: &Event) -> bool {
+        fn images(service: &Service) -> BTreeSet<&str> {
+            service
+                .templates()
+                .map(|template| image_key(&template.container))
+                .collect()
+        }
+        let has_mounts = |service: &Service| !service.spec.template.container.mounts.is_empty();
+        match event {
+            Event::Volume(..)
+            | Event::Service(_, _, None)
+            | Event::Stack(_, _, None)
+            | Event::Stack(_, None, _) => true,
+            Event::Service(_, Some(old), Some(new)) => {
+                has_mounts(old) || has_mounts(new) || images(old) != images(new)
+            }
+            Event::Service(_, None, Some(new)) => {
+                has_mounts(new)
+                    || self.0.values().any(|list| {
+                        !list
+                            .images
+                            .contains(image_key(&new.spec.template.container))
+                    })
+            }
+            Event::Node(_, Some(old), Some(new)) => {
+                old.description.volumes != new.description.volumes
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the lists that have changed.
+    pub fn advance(&mut self, state: &State) -> BTreeMap<NodeId, proto::Retained> {
+        let now = retained(state, self.0.keys().copied());
+        let changed = now
+            .iter()
+            .filter(|(node, list)| self.0.get(node) != Some(list));
+        let changed = changed.map(|(node, list)| (*node, list.into())).collect();
+        self.0 = now;
+        changed
+    }
+}

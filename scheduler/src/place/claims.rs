@@ -1,0 +1,321 @@
+//! Keeps the tasks of replicated services on the nodes that have their data.
+//!
+//! A slot returns to its copy of each volume, and waits while that node can't run it. A new slot takes the copy that was
+//! used last, of those that no other slot of the service has. Without one it prefers nodes that have the sources of its
+//! binds, and gets a new volume.
+
+use super::filters::ConstraintFilter;
+use super::volumes::Volumes;
+use crate::view::{ClusterView, Condition, ServiceTasks};
+use crate::volumes::{Data, SlotRef, forget_cure, replicas_share};
+use api::model::{
+    ClusterVolume, CopyState, LEVEL_VOLUMES, NodeId, NodeState, PathKind, REPORTED_PATHS_MAX,
+    Service, VolumeCopy, WAITS_FOR_PATHS, data_title, is_folder, split_slot,
+};
+use std::collections::BTreeSet;
+
+/// Nodes for a slot with data.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Claim {
+    /// Any node, preferably one of these.
+    Any(Vec<u32>),
+    /// One of these nodes, which have this volume or path.
+    Only(Vec<u32>, String),
+    /// No node, for this reason.
+    Wait(String),
+}
+
+/// Data of one service's slots.
+pub(super) struct Claims<'a> {
+    /// The service and its companions, as far as their data holds them.
+    family: Vec<&'a Service>,
+    has_replicas: bool,
+    /// Nodes that meet the constraints.
+    eligible: BTreeSet<NodeId>,
+    /// Nodes whose copies belong to a slot of the service.
+    used: BTreeSet<NodeId>,
+}
+
+/// One source of a slot's mounts.
+struct Source<'s> {
+    data: Data<'s>,
+    slot: String,
+    volume: Option<&'s ClusterVolume>,
+    /// False if the slot must not take the copy of another replica.
+    is_shared: bool,
+}
+
+impl<'s> Source<'s> {
+    /// Returns the copy that the slot has used.
+    fn home(&self) -> Option<&'s VolumeCopy> {
+        self.volume?
+            .copy_on(self.volume?.users.get(&self.slot)?.home()?)
+    }
+}
+
+impl<'a> Claims<'a> {
+    /// Returns the claims of a service, or none if no data holds its tasks.
+    pub fn new(
+        view: &ClusterView<'a>,
+        volumes: &Volumes<'a>,
+        tasks: &ServiceTasks<'_, 'a>,
+    ) -> Option<Self> {
+        let replicas = tasks.service.spec.mode.replicas()?;
+        let mut family = volumes.family(tasks.service);
+        family.retain(|service| !service.spec.template.placement.ignore_volumes);
+        if family.is_empty() {
+            return None;
+        }
+        let slots: BTreeSet<u32> = tasks.used_slots().map(|slot| slot.number).collect();
+        let mut used = BTreeSet::new();
+        for service in &family {
+            let known = SlotRef::new(service, 1)
+                .data()
+                .filter_map(|data| volumes.known.get(&data.name));
+            for (slot, node) in known.flat_map(ClusterVolume::homes) {
+                let (name, number) = split_slot(slot);
+                if name == service.spec.name && (number <= replicas || slots.contains(&number)) {
+                    used.insert(node);
+                }
+            }
+        }
+        let filters = ConstraintFilter::of(tasks.service);
+        let eligible = view
+            .nodes
+            .iter()
+            .filter(|on| filters.iter().all(|filter| filter.matches(on.node)));
+        Some(Self {
+            family,
+            has_replicas: replicas > 1,
+            eligible: eligible.map(|on| on.node.id).collect(),
+            used,
+        })
+    }
+
+    /// Notes that a slot has got a node.
+    pub fn place(&mut self, node: NodeId) {
+        self.used.insert(node);
+    }
+
+    /// Returns the nodes that a slot may use.
+    pub fn claim(&self, view: &ClusterView<'a>, volumes: &Volumes<'a>, slot: u32) -> Claim {
+        let indexes = |nodes: BTreeSet<NodeId>| {
+            nodes
+                .into_iter()
+                .filter_map(|id| view.node_index(id))
+                .collect()
+        };
+        let sources = self.sources(volumes, slot);
+        match self
+            .by_copies(view, &sources)
+            .and_then(|found| self.by_paths(view, &sources, found))
+        {
+            Err(reason) => Claim::Wait(reason),
+            Ok(Some((nodes, name))) => Claim::Only(indexes(nodes), name.to_owned()),
+            Ok(None) if self.used.is_empty() => {
+                Claim::Any(indexes(volumes.near(&self.family, slot)))
+            }
+            Ok(None) => Claim::Any(Vec::new()),
+        }
+    }
+
+    fn sources<'s>(&'s self, volumes: &'s Volumes<'a>, number: u32) -> Vec<Source<'s>> {
+        let mut sources = Vec::new();
+        for service in &self.family {
+            let slot = SlotRef::new(service, number);
+            sources.extend(slot.sources().map(|data| {
+                Source {
+                    slot: slot.name(),
+                    volume: volumes.known.get(&data.name).filter(|_| data.holds_task()),
+                    is_shared: !self.has_replicas
+                        || (data.is_template
+                            && SlotRef::new(service, 0)
+                                .sources()
+                                .all(|other| other.name != data.name))
+                        || !data.holds_task()
+                        || replicas_share(service, &data, volumes.demand.services(&data.name)),
+                    data,
+                }
+            }));
+        }
+        // A slot's own copies decide first.
+        sources.sort_by_key(|source| source.home().is_none());
+        sources
+    }
+
+    /// Returns the nodes that have the right copy of each volume.
+    fn by_copies<'s>(
+        &self,
+        view: &ClusterView<'a>,
+        sources: &'s [Source<'s>],
+    ) -> Result<Found<'s>, String> {
+        let mut found: Found<'s> = None;
+        for source in sources {
+            let name = source.data.name.as_str();
+            let within = found.as_ref().map(|(nodes, _)| nodes);
+            let copies = match source.home() {
+                Some(home) => vec![home],
+                None if within.is_some() && !source.is_shared => continue,
+                None => self.free_copies(source, within),
+            };
+            let Some(first) = copies.first() else {
+                continue;
+            };
+            let nodes: BTreeSet<NodeId> = copies
+                .iter()
+                .flat_map(|copy| nodes_with(view, name, copy))
+                .collect();
+            if nodes.is_empty() {
+                return Err(missing(view, name, first));
+            }
+            match &mut found {
+                None => found = Some((nodes, name)),
+                Some((before, _)) if !before.is_disjoint(&nodes) => {
+                    before.retain(|node| nodes.contains(node))
+                }
+                // The same path on another node may be unrelated, such as /var/log.
+                Some(_)
+                    if is_folder(name)
+                        && source.home().is_none()
+                        && source.data.mount.options.project.is_none() => {}
+                Some((before, other)) => {
+                    let node = before.first().and_then(|id| view.state.nodes().get(id));
+                    return Err(format!(
+                        "the data of {} is on {}, and that of {} on {}; bring them together with `clusterctl volume move`",
+                        data_title(other),
+                        node.map_or("", |node| &node.description.hostname),
+                        data_title(name),
+                        first.hostname
+                    ));
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns the best copies for a slot without one. `within` are the nodes with the slot's other data.
+    fn free_copies<'s>(
+        &self,
+        source: &Source<'s>,
+        within: Option<&BTreeSet<NodeId>>,
+    ) -> Vec<&'s VolumeCopy> {
+        let Some(volume) = source.volume else {
+            return Vec::new();
+        };
+        let is_own_folder = is_folder(&volume.name) && source.data.mount.options.project.is_none();
+        let is_free = |copy: &&VolumeCopy| {
+            copy.state.holds_data()
+                && (source.is_shared || !self.used.contains(&copy.node))
+                && (!is_own_folder
+                    || copy.state == CopyState::Missing
+                    || self.eligible.contains(&copy.node))
+        };
+        let mut copies: Vec<&VolumeCopy> = volume.copies.iter().filter(is_free).collect();
+        let retired_on = volume.users.get(&source.slot).and_then(|user| user.node);
+        let rank = |copy: &VolumeCopy| {
+            (
+                !volume.is_stale(copy.node),
+                within.is_some_and(|nodes| nodes.contains(&copy.node)),
+                self.eligible.contains(&copy.node),
+                retired_on == Some(copy.node),
+                copy.used_at,
+            )
+        };
+        if copies.len() > 1 {
+            let best = copies.iter().map(|copy| rank(copy)).max();
+            copies.retain(|copy| Some(rank(copy)) == best);
+        }
+        copies
+    }
+
+    /// Narrows the nodes to those that have the sources of the slot's other binds, if any of them has.
+    fn by_paths<'s>(
+        &self,
+        view: &ClusterView<'a>,
+        sources: &'s [Source<'s>],
+        mut found: Found<'s>,
+    ) -> Result<Found<'s>, String> {
+        for source in sources
+            .iter()
+            .filter(|source| is_folder(&source.data.name) && source.home().is_none())
+        {
+            let path = source.data.name.as_str();
+            let candidates = found.as_ref().map_or(&self.eligible, |(nodes, _)| nodes);
+            if candidates.len() < 2 {
+                break;
+            }
+            let mut nodes = BTreeSet::new();
+            let mut is_lacking = false;
+            for node in candidates
+                .iter()
+                .filter_map(|id| view.state.nodes().get(id))
+            {
+                let known = &node.description;
+                match known.paths.get(path) {
+                    Some(kind) if !kind.has_content() => is_lacking = true,
+                    Some(PathKind::Folder) if !source.is_shared && self.used.contains(&node.id) => {
+                    }
+                    Some(_)
+                        if source
+                            .volume
+                            .and_then(|volume| volume.copy_on(node.id))
+                            .is_some_and(|copy| copy.state == CopyState::Forgotten) => {}
+                    Some(_) => drop(nodes.insert(node.id)),
+                    None if node.status.state == NodeState::Ready
+                        && known.level >= LEVEL_VOLUMES
+                        && known.paths.len() < REPORTED_PATHS_MAX =>
+                    {
+                        return Err(format!("{WAITS_FOR_PATHS} {path}"));
+                    }
+                    None => {}
+                }
+            }
+            if is_lacking && !nodes.is_empty() {
+                found = Some((nodes, path));
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Nodes to which a slot is limited, and the volume or path that limits it.
+type Found<'s> = Option<(BTreeSet<NodeId>, &'s str)>;
+
+/// Returns the nodes on which a task finds the data of a copy. A folder may also be on other nodes: on a network file
+/// system, or copied by the user for the time after a drain or a loss.
+fn nodes_with(view: &ClusterView<'_>, name: &str, copy: &VolumeCopy) -> Vec<NodeId> {
+    let mut nodes = Vec::from_iter((copy.state != CopyState::Missing).then_some(copy.node));
+    if !is_folder(name) {
+        return nodes;
+    }
+    let own = view
+        .node_index(copy.node)
+        .and_then(|at| view.nodes.get(at as usize));
+    let has_left =
+        own.is_none_or(|own| matches!(own.condition, Condition::Drained | Condition::Lost));
+    let is_shared =
+        own.is_some_and(|own| own.node.description.paths.get(name) == Some(&PathKind::Shared));
+    let others = view
+        .nodes
+        .iter()
+        .filter(|other| match other.node.description.paths.get(name) {
+            Some(PathKind::Shared) => has_left || is_shared,
+            Some(kind) => has_left && kind.has_content(),
+            None => false,
+        });
+    nodes.extend(others.map(|other| other.node.id));
+    nodes
+}
+
+/// Returns the message of a task whose copy is missing.
+fn missing(view: &ClusterView<'_>, name: &str, copy: &VolumeCopy) -> String {
+    let (title, node, cure) = (data_title(name), &copy.hostname, forget_cure(name));
+    match view.node_index(copy.node) {
+        Some(_) => format!(
+            "waits for the data of {title}, which has disappeared from {node}; restore it there, or {cure}"
+        ),
+        None => format!(
+            "waits for the data of {title}, which is on the removed node {node}; join that machine again, or {cure}"
+        ),
+    }
+}

@@ -1,0 +1,118 @@
+//! The rule for "in use": the services that need a copy of a volume, with or without a running task.
+
+use super::mounts::{SlotRef, has_data};
+use api::model::{
+    ClusterVolume, MountSource, Service, TaskState, VolumeCopy, is_folder, split_slot,
+};
+use api::state::State;
+use api::template::is_template;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Volumes and paths that the current configurations of services mount.
+#[derive(Default)]
+pub struct Demand<'a> {
+    pub(super) services: BTreeMap<String, Vec<&'a Service>>,
+    /// Paths on which the placement of a task depends.
+    pub(super) paths: BTreeSet<String>,
+}
+
+impl<'a> Demand<'a> {
+    /// Reads all services, except those of removed stacks.
+    #[must_use]
+    pub fn of(state: &'a State) -> Self {
+        let mut demand = Self::default();
+        for service in state.services().values() {
+            if has_data(&service.spec.template) && state.removed_stack(service).is_none() {
+                for number in slot_numbers(state, service) {
+                    demand.add(state, service, SlotRef::new(service, number));
+                }
+            }
+        }
+        demand
+    }
+
+    fn add(&mut self, state: &'a State, service: &'a Service, slot: SlotRef<'a>) {
+        let is_replicated = service.spec.mode.replicas().is_some();
+        let by_node = state
+            .nodes()
+            .values()
+            .flat_map(|node| slot.expanded(Some(node)));
+        for data in slot
+            .sources()
+            .chain(by_node.filter(|data| !is_folder(&data.name)))
+        {
+            if is_folder(&data.name) && (is_replicated || data.mount.project_kind().is_in_place()) {
+                self.paths.insert(data.name.clone());
+            }
+            if data.holds_task() {
+                let users = self.services.entry(data.name).or_default();
+                if users.last().is_none_or(|last| last.id != service.id) {
+                    users.push(service);
+                }
+            }
+        }
+    }
+
+    /// Returns the services that mount a volume or write a folder.
+    #[must_use]
+    pub fn services(&self, name: &str) -> &[&'a Service] {
+        self.services.get(name).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the services whose tasks use a copy, or would use it at their next start.
+    #[must_use]
+    pub fn users(&self, volume: &ClusterVolume, copy: &VolumeCopy) -> Vec<&'a Service> {
+        let needs = |service: &&Service| {
+            let Some(replicas) = service.spec.mode.replicas() else {
+                return true;
+            };
+            let homes = || {
+                volume
+                    .homes()
+                    .filter(|(slot, _)| split_slot(slot).0 == service.spec.name)
+            };
+            homes().any(|(_, node)| node == copy.node)
+                || (homes().count() < replicas.max(1) as usize && !volume.is_stale(copy.node))
+        };
+        let services = self.services(&volume.name).iter().copied();
+        services
+            .filter(|_| copy.state.holds_data())
+            .filter(needs)
+            .collect()
+    }
+
+    /// Returns the services whose tasks wait while they can't have a copy.
+    #[must_use]
+    pub fn waiting(&self, volume: &ClusterVolume, copy: &VolumeCopy) -> Vec<&'a Service> {
+        let mut users = self.users(volume, copy);
+        users.retain(|service| {
+            service.spec.mode.replicas().is_some()
+                && !service.spec.template.placement.ignore_volumes
+        });
+        users
+    }
+}
+
+/// Returns the slots whose data a service needs. Without placeholders, one stands for all.
+fn slot_numbers(state: &State, service: &Service) -> BTreeSet<u32> {
+    let has_placeholders = service.spec.template.container.mounts.iter().any(|mount| {
+        matches!(&mount.source, MountSource::Volume(name) | MountSource::Bind(name) if is_template(name))
+            || mount.options.driver_opts.values().any(|value| is_template(value))
+    });
+    if !has_placeholders {
+        return BTreeSet::from([1]);
+    }
+    let wanted = 1..=service.spec.mode.replicas().unwrap_or(1).max(1);
+    let tasks = state
+        .tasks_of_service(service.id)
+        .filter(|task| task.desired < TaskState::Remove);
+    // A service that is scaled to 0 keeps the data of all its slots.
+    let homes = state.volumes().values().flat_map(|volume| volume.homes());
+    let recorded = homes
+        .map(|(slot, _)| split_slot(slot))
+        .filter(|(name, _)| *name == service.spec.name);
+    wanted
+        .chain(tasks.map(|task| task.slot))
+        .chain(recorded.map(|(_, number)| number))
+        .collect()
+}

@@ -1,0 +1,55 @@
+//! Decisions about the data of services: which node holds it, which copies are in use, and how it moves.
+//!
+//! - `mounts` finds the volumes and folders of a slot, and `demand` the services of a volume.
+//! - `observe` updates the stored volumes from tasks and from the reports of nodes.
+//! - `retained` lists what each node must keep.
+//! - `moves` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
+
+mod demand;
+mod forget;
+mod mounts;
+pub mod moves;
+mod observe;
+mod retained;
+
+pub use demand::Demand;
+pub use forget::{after_recovery, forget};
+pub use mounts::{Data, SlotRef, replicas_share};
+pub(crate) use mounts::{has_data, is_data_on};
+pub use observe::{Observed, observe};
+pub(crate) use observe::{changes, last_users, note_use};
+pub use retained::{image_key, retained};
+
+use api::model::{ClusterVolume, data_title, is_folder};
+use api::state::Op;
+
+/// Returns the operation that stores a volume.
+#[must_use]
+pub fn put(volume: ClusterVolume) -> Op {
+    Op::PutVolume(Box::new(volume))
+}
+
+/// Returns the message of a task whose data is on a node that can't run it. `clause` is the reason, such as `is down`.
+#[must_use]
+pub fn waits_for(hostname: &str, clause: &str, name: &str) -> String {
+    let cure = match (clause, is_folder(name)) {
+        ("is down" | "is not ready yet", _) => forget_cure(name),
+        ("is drained", true) => {
+            format!("copy the folder to another node, or {}", forget_cure(name))
+        }
+        (_, true) => {
+            format!("copy the folder to another node, then run `clusterctl volume forget {name}`")
+        }
+        (_, false) => format!("move it with `clusterctl volume move {name} NODE`"),
+    };
+    format!(
+        "waits for {hostname}, which {clause} and holds the data of {}; {cure}",
+        data_title(name)
+    )
+}
+
+/// Returns the advice for starting without the data of a volume.
+#[must_use]
+pub fn forget_cure(name: &str) -> String {
+    format!("run `clusterctl volume forget {name}` to start without that data")
+}

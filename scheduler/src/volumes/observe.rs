@@ -1,0 +1,325 @@
+//! Updates the stored volumes from the tasks that use them and from the reports of nodes.
+//!
+//! Decisions read the result and not the stored volumes, so they don't have to wait until it is committed. The same step
+//! adopts the volumes of earlier releases.
+
+use super::demand::Demand;
+use super::mounts::{SlotRef, has_data, is_data_on};
+
+use crate::view::{is_live, newest_first};
+use api::model::{
+    ClusterVolume, CopyState, LEVEL_VOLUMES, Node, NodeState, PathKind, REPORTED_VOLUMES_MAX,
+    Service, Task, TaskState, Timestamp, VolumeCopy, VolumeUser, is_folder, split_slot,
+};
+use api::state::State;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Milliseconds for which the node of a folder is stored after the last service with that folder: 90 days.
+const UNUSED_FOLDER_MS: u64 = 90 * 24 * 3_600 * 1_000;
+
+type Volumes = BTreeMap<String, ClusterVolume>;
+
+/// Current volumes of the cluster, and the services that mount them.
+pub struct Observed<'a> {
+    /// Volumes by name, and folders by path.
+    pub volumes: Volumes,
+    /// Their services.
+    pub demand: Demand<'a>,
+}
+
+/// Returns the current volumes.
+#[must_use]
+pub fn observe(state: &State) -> Observed<'_> {
+    let demand = Demand::of(state);
+    let stored = state.volumes().values();
+    let mut volumes: Volumes = stored
+        .map(|volume| (volume.name.clone(), (**volume).clone()))
+        .collect();
+    let mut complete = BTreeMap::new();
+    for service in state.services().values() {
+        let tasks = last_users(state, service, has_run);
+        let replicas = service.spec.mode.replicas().unwrap_or(0) as usize;
+        if replicas > 0 && tasks.len() >= replicas {
+            let slots: BTreeSet<u32> = tasks.iter().map(|task| task.slot).collect();
+            complete.insert(service.spec.name.as_str(), slots);
+        }
+        for task in tasks {
+            note_task(state, &mut volumes, task);
+        }
+    }
+    for node in state.nodes().values() {
+        for name in node
+            .description
+            .volumes
+            .iter()
+            .filter(|name| !is_folder(name))
+        {
+            note_report(state, entry(&mut volumes, name), node);
+        }
+    }
+    for volume in volumes.values_mut() {
+        for (slot, user) in &mut volume.users {
+            let (service, number) = split_slot(slot);
+            user.is_retired |= complete
+                .get(service)
+                .is_some_and(|slots| !slots.contains(&number));
+        }
+        check_copies(state, &demand, volume);
+        drop_former_users(state, &demand, volume);
+    }
+    Observed { volumes, demand }
+}
+
+/// Returns the volumes that have to be stored.
+pub(crate) fn changes(
+    state: &State,
+    observed: &Observed<'_>,
+    now: Timestamp,
+) -> Vec<ClusterVolume> {
+    if state.level() < LEVEL_VOLUMES {
+        return Vec::new();
+    }
+    let changed = observed.volumes.iter().filter_map(|(name, volume)| {
+        let Some(stored) = state.volumes().get(name.as_str()) else {
+            return (!volume.is_empty()).then(|| volume.clone());
+        };
+        if **stored != *volume {
+            return Some(volume.clone());
+        }
+        let has_expired = is_folder(name)
+            && observed.demand.services(name).is_empty()
+            && now.since_ms(volume.meta.updated_at) > UNUSED_FOLDER_MS;
+        has_expired.then(|| ClusterVolume {
+            name: name.clone(),
+            meta: volume.meta,
+            ..ClusterVolume::default()
+        })
+    });
+    changed.collect()
+}
+
+fn entry<'v>(volumes: &'v mut Volumes, name: &str) -> &'v mut ClusterVolume {
+    volumes
+        .entry(name.to_owned())
+        .or_insert_with(|| ClusterVolume {
+            name: name.to_owned(),
+            ..ClusterVolume::default()
+        })
+}
+
+/// Returns true if a task's container may have written to its mounts.
+fn has_run(task: &Task) -> bool {
+    (TaskState::Starting..=TaskState::Failed).contains(&task.status.state)
+}
+
+/// Returns the newest task of each slot for which `counts` is true. Empty unless the service is replicated and has data.
+pub(crate) fn last_users<'a>(
+    state: &'a State,
+    service: &Service,
+    counts: impl Fn(&Task) -> bool,
+) -> Vec<&'a Task> {
+    if service.spec.mode.replicas().is_none() || !has_data(&service.spec.template) {
+        return Vec::new();
+    }
+    let tasks = state.tasks_of_service(service.id).map(AsRef::as_ref);
+    let mut tasks: Vec<&Task> = tasks
+        .filter(|task| task.node.is_some() && task.desired < TaskState::Remove && counts(task))
+        .collect();
+    tasks.sort_unstable_by_key(|task| (task.slot, newest_first(task)));
+    tasks.dedup_by_key(|task| task.slot);
+    tasks
+}
+
+fn note_task(state: &State, volumes: &mut Volumes, task: &Task) {
+    let node = task.node.and_then(|id| state.nodes().get(&id));
+    let (Some(node), Some(slot)) = (node, SlotRef::of_task(state, task)) else {
+        return;
+    };
+    let runs = is_live(task) && node.status.state == NodeState::Ready;
+    for data in slot.data() {
+        let last = volumes
+            .get(&data.name)
+            .and_then(|volume| volume.users.get(&slot.name()));
+        // A task that runs counts in any case: the clock of an earlier leader may have been ahead.
+        if runs || last.is_none_or(|last| task.meta.created_at > last.task_created_at) {
+            let user = VolumeUser {
+                node: Some(node.id),
+                task: task.id,
+                task_created_at: task.meta.created_at,
+                is_retired: false,
+            };
+            note_use(volumes, &data.name, slot.name(), node, user);
+        }
+    }
+}
+
+/// Records that a slot uses the copy on a node.
+pub(crate) fn note_use(
+    volumes: &mut Volumes,
+    name: &str,
+    slot: String,
+    node: &Node,
+    user: VolumeUser,
+) {
+    if !is_data_on(node, name) {
+        return;
+    }
+    let volume = entry(volumes, name);
+    let copy = copy_on(volume, node);
+    if copy.state.is_transient() {
+        return;
+    }
+    if copy.state == CopyState::Forgotten {
+        copy.state = CopyState::Expected;
+    }
+    copy.used_at = copy.used_at.max(user.task_created_at);
+    volume.users.insert(slot, user);
+}
+
+/// Returns the copy on a node, after adding it if necessary.
+fn copy_on<'v>(volume: &'v mut ClusterVolume, node: &Node) -> &'v mut VolumeCopy {
+    let at = volume
+        .copies
+        .iter()
+        .position(|copy| copy.node == node.id)
+        .unwrap_or_else(|| {
+            volume.copies.push(VolumeCopy {
+                id: None,
+                node: node.id,
+                hostname: node.description.hostname.clone(),
+                state: CopyState::Expected,
+                used_at: Timestamp::default(),
+            });
+            volume.copies.len() - 1
+        });
+    &mut volume.copies[at]
+}
+
+/// Records that a node has a named volume.
+fn note_report(state: &State, volume: &mut ClusterVolume, node: &Node) {
+    let report = node.description.volume_reports.get(&volume.name);
+    let id = report.map(|report| report.id);
+    let own = volume.copy_on(node.id).map(|copy| copy.state);
+    if own.is_some_and(CopyState::is_transient) {
+        return;
+    }
+    // A machine that joins again is a new node. A clone of its disk, which has the same identities, is told apart by its
+    // host name and by having been a member at the same time.
+    let former = volume.copies.iter().position(|copy| {
+        let has_same_name = copy.hostname == node.description.hostname;
+        let is_same = match copy.id {
+            Some(_) => copy.id == id && (has_same_name || own.is_none()),
+            None => has_same_name,
+        };
+        is_same && copy.state.holds_data() && !state.nodes().contains_key(&copy.node)
+    });
+    if let Some(at) = former {
+        let former = volume.copies.remove(at);
+        volume.reassign(former.node, Some(node.id));
+        copy_on(volume, node).used_at = former.used_at;
+    }
+    let copy = copy_on(volume, node);
+    copy.hostname.clone_from(&node.description.hostname);
+    if copy.state != CopyState::Forgotten
+        || former.is_some()
+        || (copy.id.is_some() && id.is_some() && copy.id != id)
+    {
+        copy.state = CopyState::Present;
+    }
+    if let Some(report) = report {
+        copy.id = id;
+        copy.used_at = copy.used_at.max(report.written_at);
+    }
+}
+
+/// Marks the copies that their nodes have lost, and drops those that no task would wait for.
+fn check_copies(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) {
+    for copy in volume.copies.clone() {
+        let is_awaited = || !demand.waiting(volume, &copy).is_empty();
+        let has_slots = || volume.slots_on(copy.node).next().is_some();
+        let next = match state.nodes().get(&copy.node) {
+            #[cfg(feature = "sabotage")]
+            None if api::sabotage::has(api::sabotage::Bug::RemovedNodeHoldsNothing) => None,
+            // Without a service, the copy waits for the next deploy of its stack.
+            None => (copy.state.holds_data() && (has_slots() || is_awaited()))
+                .then_some(CopyState::Missing),
+            Some(node) if is_folder(&volume.name) => {
+                folder_state(node, &volume.name, &copy, is_awaited())
+                    .filter(|next| *next == CopyState::Forgotten || has_slots())
+            }
+            Some(node) => volume_state(
+                node,
+                &volume.name,
+                &copy,
+                || !demand.users(volume, &copy).is_empty(),
+                is_awaited,
+            ),
+        };
+        match next {
+            Some(next) => volume.set_state(copy.node, next),
+            None => {
+                volume.copies.retain(|other| other.node != copy.node);
+                volume.reassign(copy.node, None);
+            }
+        }
+    }
+}
+
+/// Returns the state of a folder on a node, or `None` if the path is no folder.
+fn folder_state(node: &Node, path: &str, copy: &VolumeCopy, is_awaited: bool) -> Option<CopyState> {
+    Some(match (node.description.paths.get(path), copy.state) {
+        (Some(PathKind::File), _) => return None,
+        (_, CopyState::Forgotten) => CopyState::Forgotten,
+        // The user may delete the folder of a removed service, to start anew.
+        _ if !is_awaited => CopyState::Expected,
+        (Some(PathKind::Folder | PathKind::Shared), _)
+        | (Some(PathKind::Empty), CopyState::Missing) => CopyState::Present,
+        (Some(PathKind::Missing), CopyState::Present) => CopyState::Missing,
+        (_, state) => state,
+    })
+}
+
+/// Returns the state of a named volume on a node, or `None` if it is gone and no task waits for it.
+fn volume_state(
+    node: &Node,
+    name: &str,
+    copy: &VolumeCopy,
+    is_used: impl Fn() -> bool,
+    is_awaited: impl Fn() -> bool,
+) -> Option<CopyState> {
+    let known = &node.description;
+    let may_exist = known.volume_reports.contains_key(name)
+        || known.volumes.iter().any(|other| other == name)
+        || known.volumes.len() >= REPORTED_VOLUMES_MAX;
+    if may_exist || copy.state.is_transient() {
+        return Some(copy.state);
+    }
+    let was_removed = copy
+        .id
+        .is_some_and(|id| known.removed_volumes.contains(&id));
+    match copy.state {
+        CopyState::Expected => {
+            (is_used() || node.status.state != NodeState::Ready).then_some(copy.state)
+        }
+        _ => (!was_removed && is_awaited()).then_some(CopyState::Missing),
+    }
+}
+
+/// Drops the slots of removed services once they have no copy, or a current service has taken over.
+fn drop_former_users(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) {
+    let services = demand.services(&volume.name);
+    let is_current = |slot: &str| {
+        services
+            .iter()
+            .any(|service| service.spec.name == split_slot(slot).0)
+    };
+    let taken: BTreeSet<_> = volume
+        .homes()
+        .filter(|(slot, _)| is_current(slot))
+        .map(|(_, node)| node)
+        .collect();
+    volume.users.retain(|slot, user| {
+        state.service_by_name(split_slot(slot).0).is_some()
+            || user.node.is_some_and(|node| !taken.contains(&node))
+    });
+}

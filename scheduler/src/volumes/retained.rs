@@ -1,0 +1,79 @@
+//! Lists the volumes and images that each node must keep.
+
+use super::observe;
+use api::model::{
+    ContainerSpec, CopyState, NodeId, REPORTED_PATHS_MAX, Retained, RetainedVolume, Service,
+    is_folder,
+};
+use api::state::State;
+use std::collections::BTreeMap;
+
+/// Returns the id of a container's image, or its name if the deploy has chosen no build.
+#[must_use]
+pub fn image_key(container: &ContainerSpec) -> &str {
+    container
+        .pinned_image
+        .as_ref()
+        .map_or(&container.image, |pinned| &pinned.id)
+}
+
+/// Returns the lists of these nodes.
+pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, Retained> {
+    let observed = observe(state);
+    let demand = &observed.demand;
+    let names = |services: &[&Service]| {
+        services
+            .iter()
+            .map(|service| format!("service {}", service.spec.name))
+            .collect()
+    };
+    let services = state
+        .services()
+        .values()
+        .filter(|service| state.removed_stack(service).is_none());
+    let mut common = Retained {
+        volumes: BTreeMap::new(),
+        images: services
+            .flat_map(|service| service.templates())
+            .map(|template| image_key(&template.container).to_owned())
+            .collect(),
+        paths: demand
+            .paths
+            .iter()
+            .take(REPORTED_PATHS_MAX)
+            .cloned()
+            .collect(),
+    };
+    // A node may create a copy and lose its managers before they have stored that.
+    for (name, services) in demand.services.iter().filter(|(name, _)| !is_folder(name)) {
+        let kept = RetainedVolume {
+            users: names(services),
+            ..RetainedVolume::default()
+        };
+        common.volumes.insert(name.clone(), kept);
+    }
+    let mut lists: BTreeMap<NodeId, Retained> = nodes.map(|node| (node, common.clone())).collect();
+    for (name, volume) in &observed.volumes {
+        for copy in &volume.copies {
+            let Some(list) = lists.get_mut(&copy.node) else {
+                continue;
+            };
+            let kept = RetainedVolume {
+                users: names(&demand.users(volume, copy)),
+                id: copy.id,
+                must_exist: copy.state != CopyState::Expected
+                    && !demand.waiting(volume, copy).is_empty(),
+                moves_to: volume
+                    .moving()
+                    .filter(|moving| moving.from == copy.node)
+                    .map(|moving| moving.to),
+                is_closed: volume.is_closed_on(copy.node),
+            };
+            match kept.users.is_empty() && kept.moves_to.is_none() && !kept.is_closed {
+                true => list.volumes.remove(name),
+                false => list.volumes.insert(name.clone(), kept),
+            };
+        }
+    }
+    lists
+}

@@ -1,0 +1,100 @@
+//! A service never loses its data, and its data can move. Each node has its own `/srv`, so no test passes by shared files.
+
+mod binds;
+mod faults;
+mod keeping;
+mod moving;
+
+use anyhow::{Result, ensure};
+use cluster_tests::{Lab, Node, paths, wait_for};
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(90);
+/// Settings of a service that waits, for `<<: *idle`.
+const IDLE: &str =
+    "x-idle: &idle {image: 'busybox:1', command: sleep 100000, stop_signal: SIGKILL}";
+
+/// Shell on a node, in its `/srv`. `c` is short for `clusterctl`.
+#[derive(Clone, Copy)]
+struct Shell<'a>(Node<'a>);
+
+impl Shell<'_> {
+    fn run(self, script: &str) -> Result<cluster_tests::Output> {
+        self.0.run([
+            "sh",
+            "-ec",
+            &format!("exec 2>&1; cd /srv; c() {{ clusterctl \"$@\"; }}; {script}"),
+        ])
+    }
+
+    /// Returns both outputs of a script that must succeed.
+    fn ok(self, script: &str) -> Result<String> {
+        Ok(self.run(script)?.checked()?.stdout.trim().to_owned())
+    }
+
+    fn prints(self, script: &str, part: &str) -> Result<()> {
+        contains(&self.ok(script)?, &[part])
+    }
+
+    fn prints_soon(self, script: &str, part: &str) -> Result<()> {
+        wait_for(script, LIMIT, || self.prints(script, part).map(|()| true))
+    }
+
+    fn fails(self, script: &str, part: &str) -> Result<()> {
+        let output = self.run(script)?;
+        ensure!(!output.success(), "{output:?}");
+        contains(&output.stdout, &[part])
+    }
+
+    /// Writes `/srv/compose.yml`.
+    fn write(self, compose: &str) -> Result<()> {
+        self.ok(&format!("cat >compose.yml <<'END'\n{IDLE}\n{compose}\nEND"))
+            .map(drop)
+    }
+
+    /// Deploys the stack `s`.
+    fn deploy(self, compose: &str) -> Result<String> {
+        self.write(compose)?;
+        self.ok("c deploy s")
+    }
+
+    /// Waits until a service has a running task on a node.
+    fn runs_on(self, service: &str, node: &str) -> Result<()> {
+        let filter =
+            r#".[] | select(.desired == "running" and .status.state == "running").hostname"#;
+        self.prints_soon(
+            &format!("c service ps --format json {service} | jq -r '{filter}'"),
+            node,
+        )
+    }
+
+    /// Waits until a task of a service has this message.
+    fn waits(self, service: &str, message: &str) -> Result<()> {
+        self.prints_soon(
+            &format!("c service ps --format json {service} | jq -r '.[].status.message'"),
+            message,
+        )
+    }
+}
+
+fn contains(text: &str, parts: &[&str]) -> Result<()> {
+    for part in parts {
+        ensure!(text.contains(part), "no {part:?} in:\n{text}");
+    }
+    Ok(())
+}
+
+/// Runs a scenario in a lab of `N` nodes, the first of which has the image `busybox:1`.
+fn in_lab<const N: usize>(managers: usize, scenario: impl FnOnce([Shell<'_>; N]) -> Result<()>) {
+    let lab = Lab::builder()
+        .nodes(N)
+        .managers(managers)
+        .up()
+        .expect("a lab");
+    let shells = std::array::from_fn(|index| Shell(lab.node(index + 1)));
+    let load = format!(
+        "c image load -i '{}'",
+        paths::image("busybox").expect("the image").display()
+    );
+    lab.passes(shells[0].ok(&load).and_then(|_| scenario(shells)));
+}

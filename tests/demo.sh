@@ -219,7 +219,7 @@ shown node1 clusterctl exec blog_wordpress php -r \
     "require 'wp-load.php'; wp_insert_post(['post_title' => '$post', 'post_status' => 'publish']);"
 shown node1 clusterctl volume move blog_mysql-data node1
 shown node2 clusterctl leave
-shown node1 clusterctl node rm node2
+shown node1 clusterctl node ls
 shown node1 clusterctl volume ls
 bold "\$ curl http://$node1:8080/?feed=rss2"
 for _ in $(seq 300); do

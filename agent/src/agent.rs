@@ -14,7 +14,7 @@ use crate::saved_state::{SavedState, StorageError};
 use crate::session::{Connect, MakeHello, Session};
 use crate::start_queue::StartQueue;
 use crate::status_outbox::StatusOutbox;
-use crate::volumes::Volumes;
+use crate::volumes::{SlotDir, Volumes};
 use api::proto::Standing;
 use futures_util::future::BoxFuture;
 use overlay::Overlay;
@@ -120,7 +120,7 @@ impl Agent {
                 config.state_dir.join("project-files"),
                 config.images.clone(),
             ),
-            slots_dir: config.state_dir.join("slots"),
+            slots_dir: SlotDir::parent(&config.state_dir),
             images: config.images,
             overlay: config.overlay,
             volumes: volumes.clone(),

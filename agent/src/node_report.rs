@@ -1,7 +1,7 @@
 //! Volumes, free disk space and network of this node, which the managers receive with its description.
 
 use crate::overlay_view;
-use crate::volumes::{Volumes, path_kinds};
+use crate::volumes::{SlotDir, Volumes, path_kinds};
 use api::convert::id_bytes;
 use api::model::{CopyId, PathKind, REPORTED_VOLUMES_MAX, VolumeReport};
 use api::proto::{self, NodeDescription, TakenPort};
@@ -30,6 +30,8 @@ pub struct NodeReport {
     volumes: Vec<String>,
     identities: BTreeMap<String, VolumeReport>,
     removed: Vec<CopyId>,
+    slots: Vec<String>,
+    shares: Vec<String>,
     paths: BTreeMap<String, PathKind>,
     low_disk_bytes: Option<u64>,
     network: overlay::Report,
@@ -65,6 +67,15 @@ impl NodeReport {
             removed: volumes.retention().removed(),
             paths: path_kinds(&volumes.retention().list().paths),
             volumes: names,
+            slots: SlotDir::names(&SlotDir::parent(state_dir))
+                .into_iter()
+                .take(REPORTED_VOLUMES_MAX)
+                .collect(),
+            shares: volumes
+                .shares()
+                .into_iter()
+                .take(REPORTED_VOLUMES_MAX)
+                .collect(),
             low_disk_bytes,
             network,
         }
@@ -84,6 +95,8 @@ impl NodeReport {
             .iter()
             .map(|(path, kind)| (path.clone(), proto::PathKind::from(*kind).into()))
             .collect();
+        description.slots.clone_from(&self.slots);
+        description.shares.clone_from(&self.shares);
         description.low_disk_bytes = self.low_disk_bytes;
         let network = &self.network;
         description.routes = network.routes.iter().map(ToString::to_string).collect();

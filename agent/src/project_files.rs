@@ -21,6 +21,8 @@ use tonic::{Status, Streaming};
 use volume_data::archive;
 
 const ARCHIVE: &str = "archive.tar";
+/// Extended attribute of the folders that were unpacked from an archive.
+const UNPACKED: &str = "trusted.clusterd.unpacked";
 
 /// Project files of this node.
 pub(crate) struct ProjectFiles {
@@ -102,7 +104,7 @@ impl ProjectFiles {
     }
 
     /// Creates the project files that this node lacks, and points the mounts at them. Returns the targets at which the
-    /// container may write to a copy.
+    /// container may write to a single file, which other nodes don't see.
     pub async fn provide(
         &self,
         mounts: &mut [Mount],
@@ -111,11 +113,8 @@ impl ProjectFiles {
         let mut binds: Vec<_> = mounts
             .iter_mut()
             .filter_map(|mount| {
-                let MountSource::Bind(path) = &mount.source else {
-                    return None;
-                };
                 Some((
-                    path.clone(),
+                    mount.bind_root()?.to_owned(),
                     mount.options.project.as_ref()?.digest.clone()?,
                     mount,
                 ))
@@ -126,23 +125,18 @@ impl ProjectFiles {
         let mut written = Vec::new();
         for (path, digest, mount) in binds {
             let is_data = mount.project_kind().is_data();
+            written.extend((!is_data && !mount.read_only).then(|| mount.target.clone()));
             let probed = path.clone();
-            // An empty folder may be what an earlier task has left in the place of the missing files.
-            let is_there = move || {
-                Path::new(&probed).exists()
-                    && (is_data || path_kinds([&probed])[&probed] != PathKind::Empty)
-            };
-            if blocking(move || Ok::<_, Status>(is_there())).await? {
+            if blocking(move || Ok::<_, Status>(node_has(&probed, is_data))).await? {
                 continue;
             }
-            let place = if is_data {
+            let mut place = PathBuf::from(&path);
+            if is_data {
                 volumes.retention().check_create(&path)?;
-                PathBuf::from(&path)
             } else {
-                written.extend((!mount.read_only).then(|| mount.target.clone()));
-                self.dir_of(&digest)?.join(name_for(&path))
-            };
-            mount.source = MountSource::Bind(place.to_string_lossy().into_owned());
+                place = self.dir_of(&digest)?.join(name_for(&path));
+                mount.source = MountSource::Bind(place.to_string_lossy().into_owned());
+            }
             let failed = |status: Status| {
                 Status::new(
                     status.code(),
@@ -161,6 +155,16 @@ impl ProjectFiles {
         let archive = self.open(digest)?;
         blocking(move || unpack_at(archive, &place)).await
     }
+}
+
+/// Returns true if a task uses the node's own path. A copy replaces what only earlier tasks have left there: an empty
+/// folder, or the content of a deploy in which the mount was writable.
+fn node_has(path: &String, is_data: bool) -> bool {
+    let is_left_over = || {
+        path_kinds([path])[path] == PathKind::Empty
+            || matches!(xattr::get(path, UNPACKED), Ok(Some(_)))
+    };
+    Path::new(path).exists() && (is_data || !is_left_over())
 }
 
 fn store(dir: &Path, digest: &str, input: impl Read) -> io::Result<()> {
@@ -196,6 +200,8 @@ fn unpack_at(archive: File, place: &Path) -> io::Result<()> {
         .prefix(".clusterd-")
         .tempdir_in(parent)?;
     archive::unpack(BufReader::new(archive), staged.path())?;
+    // Not every file system has extended attributes.
+    let _ = xattr::set(staged.path().join(PROJECT_ROOT), UNPACKED, b"");
     fs::rename(staged.path().join(PROJECT_ROOT), place)?;
     File::open(parent)?.sync_all()
 }

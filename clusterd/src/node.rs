@@ -311,7 +311,6 @@ impl Node {
         for dir in [
             places.raft(),
             places.state.join("agent"),
-            places.state.join("slots"),
             places.state.join("project-files"),
         ]
         .into_iter()

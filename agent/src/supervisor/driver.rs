@@ -163,6 +163,10 @@ impl Driver {
                     });
                 }
                 Action::Stop => {
+                    // The task's record may go with it, so the leader needs the node's list of slots.
+                    if !node.slot_dir(&assigned.task).targets().is_empty() {
+                        node.volumes.notify();
+                    }
                     self.steps.spawn(async move {
                         let grace = Duration::from_millis(assigned.stop_grace_ms());
                         if let Err(error) = node.runtime.stop(&id.to_string(), None, grace).await {

@@ -82,6 +82,32 @@ impl Volumes {
         self.0.dir.join(name)
     }
 
+    /// Returns the directory that records which sources of binds are mount points.
+    pub(super) fn marks_dir(&self) -> PathBuf {
+        self.0.dir.with_file_name("agent").join("mount-points")
+    }
+
+    /// Returns the names of the volumes that mount a network file system.
+    pub(crate) fn shares(&self) -> Vec<String> {
+        let is_share = |volume: &VolumeInfo| {
+            volume
+                .record
+                .driver_opts
+                .get("type")
+                .is_some_and(|kind| super::paths::SHARED_TYPES.contains(&kind.as_str()))
+        };
+        self.list_without_sizes(&[])
+            .into_iter()
+            .filter(is_share)
+            .map(|volume| volume.name)
+            .collect()
+    }
+
+    /// Returns true if a prune may remove a volume: it has no users, and no rollback needs it.
+    pub fn is_dangling(&self, name: &str) -> bool {
+        !self.retention().list().for_rollback.contains(name) && self.users(name).is_empty()
+    }
+
     /// Makes the node report its volumes and paths again.
     pub(crate) fn notify(&self) {
         self.0.changed.notify_one();

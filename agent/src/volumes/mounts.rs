@@ -241,12 +241,19 @@ fn open_path(path: &Path) -> io::Result<File> {
 fn bind_source(volumes: &Volumes, path: &str, mount: &Mount) -> Result<PathBuf, VolumeError> {
     let source = PathBuf::from(path);
     if source.exists() {
+        if volumes.retention().list().paths.contains(path)
+            && super::paths::is_unmounted(&volumes.marks_dir(), path)
+        {
+            volumes.retention().check_create(path)?;
+        }
         return Ok(source);
     }
     if !mount.options.create_source {
         return Err(VolumeError::NoBindSource(path.to_owned()));
     }
-    volumes.retention().check_create(path)?;
+    // A folder inside an existing data folder may be new.
+    let root = mount.bind_root().filter(|root| !Path::new(root).exists());
+    volumes.retention().check_create(root.unwrap_or(path))?;
     let created = DirBuilder::new()
         .recursive(true)
         .mode(0o755)

@@ -4,10 +4,11 @@ use super::mount_table::{MountPoint, mount_of, mount_points};
 use api::model::PathKind;
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Types of file systems whose files are the same on each machine that mounts them.
-const SHARED_TYPES: [&str; 19] = [
+pub(super) const SHARED_TYPES: [&str; 19] = [
     "9p",
     "beegfs",
     "ceph",
@@ -29,6 +30,9 @@ const SHARED_TYPES: [&str; 19] = [
     "virtiofs",
 ];
 
+/// Entries of a folder that has no data: that of a new file system, or of a checkout.
+const PLACEHOLDERS: [&str; 4] = ["lost+found", ".gitkeep", ".gitignore", ".keep"];
+
 /// Returns what this node has at each path.
 pub(crate) fn kinds<'a>(paths: impl IntoIterator<Item = &'a String>) -> BTreeMap<String, PathKind> {
     let mounts = std::cell::LazyCell::new(|| mount_points().unwrap_or_default());
@@ -36,6 +40,28 @@ pub(crate) fn kinds<'a>(paths: impl IntoIterator<Item = &'a String>) -> BTreeMap
         .into_iter()
         .map(|path| (path.clone(), kind(&mounts, Path::new(path))))
         .collect()
+}
+
+/// Returns true if a path is an empty folder that was a mount point at its last use: its disk is not mounted. `marks` has a
+/// file for each such mount point.
+pub(super) fn is_unmounted(marks: &Path, path: &str) -> bool {
+    let mark = marks.join(super::name_for(path));
+    let device = |path: &Path| fs::metadata(path).ok().map(|meta| meta.dev());
+    let path = Path::new(path);
+    if path.is_dir() && device(path) != device(&path.join("..")) {
+        if !mark.exists()
+            && let Err(error) = fs::create_dir_all(marks).and_then(|()| fs::write(&mark, ""))
+        {
+            tracing::warn!(path = %path.display(), %error, "can't record that a bind is a mount point");
+        }
+        return false;
+    }
+    let is_unmounted = mark.exists() && kind(&[], path) == PathKind::Empty;
+    if !is_unmounted {
+        // Usually there is none.
+        let _ = fs::remove_file(mark);
+    }
+    is_unmounted
 }
 
 fn kind(mounts: &[MountPoint], path: &Path) -> PathKind {
@@ -56,7 +82,7 @@ fn kind(mounts: &[MountPoint], path: &Path) -> PathKind {
         return PathKind::File;
     }
     let mut entries = fs::read_dir(path).into_iter().flatten().flatten();
-    match entries.any(|entry| entry.file_name() != "lost+found") {
+    match entries.any(|entry| PLACEHOLDERS.iter().all(|name| entry.file_name() != *name)) {
         true => PathKind::Folder,
         false => PathKind::Empty,
     }

@@ -24,6 +24,22 @@ pub(crate) fn name_for(path: &str) -> String {
 pub struct SlotDir(PathBuf);
 
 impl SlotDir {
+    /// Returns the directory of all slots in clusterd's state directory.
+    pub(crate) fn parent(state_dir: &Path) -> PathBuf {
+        state_dir.join("slots")
+    }
+
+    /// Returns the names of the slots whose last task has left files, sorted.
+    pub(crate) fn names(slots: &Path) -> Vec<String> {
+        let entries = fs::read_dir(slots).into_iter().flatten().flatten();
+        let used = entries.filter(|entry| !Self(entry.path()).targets().is_empty());
+        let mut names: Vec<String> = used
+            .filter_map(|entry| entry.file_name().into_string().ok())
+            .collect();
+        names.sort();
+        names
+    }
+
     /// Returns the directory of a task's slot below `slots`.
     pub(crate) fn new(slots: &Path, task: &Task) -> Self {
         Self(slots.join(format!("{}.{}", task.service, task.slot)))

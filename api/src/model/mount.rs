@@ -77,6 +77,9 @@ pub struct ProjectPath {
     pub kind: ProjectKind,
     /// Digest of the content that the client has uploaded, as 64 hexadecimal digits.
     pub digest: Option<String>,
+    /// Full path of the data folder that contains this one. It holds the task, and `digest` is its content.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub root: Option<String>,
 }
 
 /// Behaviour of a [`ProjectPath`] on a node that lacks it.
@@ -117,6 +120,21 @@ pub fn is_project_digest(text: &str) -> bool {
 }
 
 impl Mount {
+    /// Returns the source of a bind, or the project's data folder that contains it.
+    #[must_use]
+    pub fn bind_root(&self) -> Option<&str> {
+        let MountSource::Bind(path) = &self.source else {
+            return None;
+        };
+        Some(
+            self.options
+                .project
+                .as_ref()
+                .and_then(|project| project.root.as_ref())
+                .unwrap_or(path),
+        )
+    }
+
     /// Returns the behaviour of a bind on a node that lacks its source.
     #[must_use]
     pub fn project_kind(&self) -> ProjectKind {

@@ -150,6 +150,12 @@ pub struct NodeDescription {
     /// Sources of the services' binds on this node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub paths: BTreeMap<String, PathKind>,
+    /// Slots whose volumes without a name are on the node, as `SERVICE_ID.SLOT`. Only the first [`REPORTED_VOLUMES_MAX`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slots: Vec<String>,
+    /// Names of the volumes that mount a network file system.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shares: Vec<String>,
 }
 
 /// A published port of the cluster that a program of a node uses.

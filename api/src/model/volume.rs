@@ -141,7 +141,7 @@ pub enum CopyState {
     Present,
     /// The node was removed or has lost the copy. Its tasks wait.
     Missing,
-    /// The user has given the copy up. It attracts no task, and its files stay until the user removes them.
+    /// The user has given the copy up, or it is a folder that its tasks have left. It attracts no task, and its files stay.
     Forgotten,
     /// A move fills the copy.
     Incoming,
@@ -263,6 +263,8 @@ pub struct Retained {
     pub images: BTreeSet<String>,
     /// Sources of binds that the node has to report.
     pub paths: BTreeSet<String>,
+    /// Volumes of the services' previous configurations. No prune removes them, but a user who names one may.
+    pub for_rollback: BTreeSet<String>,
 }
 
 /// Rules for a node's copy of a volume.

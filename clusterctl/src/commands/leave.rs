@@ -5,16 +5,20 @@ use crate::output;
 use crate::progress::Progress;
 use crate::slow_reply::notify_after;
 use anyhow::{Result, bail};
-use api::proto::LeaveRequest;
+use api::proto::{GetInfoRequest, LeaveRequest, ListVolumesRequest};
 use std::time::Duration;
 
 /// Time after which the progress message appears: a refusal comes faster.
 const PROGRESS_AFTER: Duration = Duration::from_millis(300);
 
+/// Time for which the command waits for the list of volumes. It also has to work without a manager.
+const VOLUMES_BOUND: Duration = Duration::from_secs(1);
+
 /// Leave the cluster and remove its containers, networks and certificate from this machine
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Volumes and images are kept.
+Volumes and images stay on the machine, and tasks that need such a volume wait until it joins again. To avoid that, \
+first run `clusterctl node drain NODE --move-volumes` on a manager.
 
 Examples:
   clusterctl leave
@@ -26,6 +30,7 @@ pub struct Args {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let volumes = tokio::time::timeout(VOLUMES_BOUND, used_volumes(client)).await;
     let mut progress = Progress::start();
     let request = LeaveRequest { force: args.force };
     let mut daemon = client.daemon();
@@ -40,6 +45,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     if !left.advice.is_empty() {
         progress.print(&left.advice);
     }
+    if let Ok(Ok(volumes)) = volumes
+        && !volumes.is_empty()
+    {
+        progress.print(&format!("Warning: services use the volumes {}, which stay on this machine; see `clusterctl status` on a manager", output::join(volumes)));
+    }
     if left.problems.is_empty() {
         return output::line("This machine has left its cluster.");
     }
@@ -47,4 +57,24 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         "this machine has left its cluster, but some parts were not removed: {}",
         left.problems.join("; ")
     )
+}
+
+/// Returns the volumes of this node that services use.
+async fn used_volumes(client: &Client) -> Result<Vec<String>> {
+    let own = client
+        .daemon()
+        .get_info(GetInfoRequest {})
+        .await?
+        .into_inner()
+        .node_id;
+    let rows = client
+        .control()
+        .list_volumes(ListVolumesRequest::default())
+        .await?
+        .into_inner()
+        .volumes;
+    let used = rows
+        .into_iter()
+        .filter(|row| row.node_id == own && !row.users.is_empty());
+    Ok(used.filter_map(|row| Some(row.volume?.name)).collect())
 }

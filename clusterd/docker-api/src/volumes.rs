@@ -76,7 +76,7 @@ fn list(engine: &Engine, request: &Request) -> Result<Response> {
                 .is_none_or(|names| names.is_match(&volume.name))
             && filters.any("driver", |driver| driver == "local")
             && dangling
-                .is_none_or(|dangling| dangling == engine.volumes().users(&volume.name).is_empty())
+                .is_none_or(|dangling| dangling == engine.volumes().is_dangling(&volume.name))
     });
     let volumes: Value = volumes.iter().map(describe).collect();
     Ok(response::json(
@@ -99,7 +99,8 @@ fn prune(engine: &Engine, request: &Request) -> Result<Response> {
     for VolumeInfo { name, record, .. } in engine.volumes().list_without_sizes(&[]) {
         let is_chosen = filters.labels(&record.labels)
             && record.driver_opts.is_empty()
-            && (with_named || record.labels.contains_key(ANONYMOUS_LABEL));
+            && (with_named || record.labels.contains_key(ANONYMOUS_LABEL))
+            && engine.volumes().is_dangling(&name);
         match is_chosen.then(|| engine.remove_volume(&name)) {
             None | Some(Err(engine::Error::Conflict(_) | engine::Error::NotFound(_))) => {}
             Some(size) => {

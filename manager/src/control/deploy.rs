@@ -155,7 +155,9 @@ fn build(
         plan.service(name, service, &ids, &mut new_id);
     }
     plan.restart_dependents(state, spec);
-    plan.reply.notes = volumes::notes::of_deploy(state, &plan.state, spec);
+    plan.reply
+        .notes
+        .extend(volumes::notes::of_deploy(state, &plan.state, spec));
     plan.result()
 }
 
@@ -313,7 +315,39 @@ impl Plan {
         }
     }
 
+    /// Leaves the binds of a service as they are while it runs on a node without project files. They would stop that task.
+    fn spare_old_nodes(&mut self, there: &Service, spec: &mut ServiceSpec) {
+        let has_files = |spec: &ServiceSpec| {
+            spec.template
+                .container
+                .mounts
+                .iter()
+                .any(|mount| mount.options.project.is_some())
+        };
+        if has_files(&there.spec) || !has_files(spec) {
+            return;
+        }
+        let tasks = self
+            .state
+            .tasks_of_service(there.id)
+            .filter(|task| task.is_running());
+        let mut nodes = tasks.filter_map(|task| self.state.nodes().get(&task.node?));
+        if let Some(old) = nodes.find(|node| node.description.level < api::model::LEVEL_VOLUMES) {
+            spec.template
+                .container
+                .mounts
+                .iter_mut()
+                .for_each(|mount| mount.options.project = None);
+            self.reply.notes.push(format!(
+                "Warning: no project files are copied for service {} until its node {} is upgraded",
+                spec.name,
+                lookup::name(old)
+            ));
+        }
+    }
+
     fn kept_service(&mut self, there: &Service, mut spec: ServiceSpec) {
+        self.spare_old_nodes(there, &mut spec);
         // The number of forced restarts isn't part of a file.
         spec.template.force = spec.template.force.max(there.spec.template.force);
         if spec.template != there.spec.template {

@@ -86,7 +86,7 @@ fn resolve(state: &State, text: &str) -> Result<Place, Refusal> {
             state
                 .tasks_of_service(service.id)
                 .filter(|task| runs(task))
-                .min_by_key(|t| (t.slot, t.id))
+                .min_by_key(|t| (!state.is_ready(t), t.slot, t.id))
                 .cloned()
                 .ok_or_else(|| {
                     Refusal::first(format!(

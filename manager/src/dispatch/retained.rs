@@ -29,7 +29,11 @@ impl RetainedLists {
                 .map(|template| image_key(&template.container))
                 .collect()
         }
-        let has_mounts = |service: &Service| !service.spec.template.container.mounts.is_empty();
+        let has_mounts = |service: &Service| {
+            service
+                .templates()
+                .any(|template| !template.container.mounts.is_empty())
+        };
         match event {
             Event::Volume(..)
             | Event::Service(_, _, None)

@@ -87,6 +87,14 @@ fn excess_slots(service: &ServiceTasks<'_, '_>, replicas: u32) -> BTreeSet<u32> 
     if excess == 0 {
         return BTreeSet::new();
     }
+    // The first slots have the oldest data, whatever the state of their tasks.
+    if crate::volumes::is_held(service.service) {
+        return service
+            .used_slots()
+            .skip(replicas)
+            .map(|slot| slot.number)
+            .collect();
+    }
     let mut not_ready = Vec::new();
     let mut ready: BTreeMap<Option<u32>, Vec<_>> = BTreeMap::new();
     for slot in service.used_slots() {

@@ -12,7 +12,7 @@ use super::plan::{Plan, TaskRequest, shut_down};
 use super::restart::{self, Restart, TaskEnd};
 use super::update::{Outdated, successor};
 use crate::view::{Condition, Slot, TaskView, is_live};
-use crate::volumes::SlotRef;
+use crate::volumes::is_held;
 use api::model::{Service, Task, TaskState, Timestamp};
 use api::state::{Op, State};
 use std::cmp::Reverse;
@@ -307,11 +307,8 @@ fn incoming_task<'v, 'a>(slot: &Slot<'v, 'a>, outgoing: &TaskView<'a>) -> Option
 fn returning_task<'v, 'a>(slot: &Slot<'v, 'a>, service: &Service) -> Option<&'v TaskView<'a>> {
     let has_lease = service.spec.template.disconnect.lease_ms().is_some();
     let newest = slot.tasks.first()?;
-    let is_bound = || {
-        !service.spec.template.placement.ignore_volumes
-            && SlotRef::new(service, slot.number).data().next().is_some()
-    };
-    let stays = (service.spec.mode.replicas() == Some(1) || is_bound())
+
+    let stays = (service.spec.mode.replicas() == Some(1) || is_held(service))
         && !has_lease
         && newest.may_return
         && newest.condition == Some(Condition::Lost)

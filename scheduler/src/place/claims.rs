@@ -163,7 +163,7 @@ impl<'a> Claims<'a> {
             };
             let nodes: BTreeSet<NodeId> = copies
                 .iter()
-                .flat_map(|copy| nodes_with(view, name, copy))
+                .flat_map(|copy| nodes_with(view, name, copy, |node| self.is_usable(source, node)))
                 .collect();
             if nodes.is_empty() {
                 return Err(missing(view, name, first));
@@ -228,17 +228,21 @@ impl<'a> Claims<'a> {
         copies
     }
 
-    /// Narrows the nodes to those that have the sources of the slot's other binds, if any of them has.
+    /// Returns false if a node's folder is out of date, or belongs to another replica.
+    fn is_usable(&self, source: &Source<'_>, node: NodeId) -> bool {
+        let copy = source.volume.and_then(|volume| volume.copy_on(node));
+        copy.is_none_or(|copy| copy.state != CopyState::Forgotten)
+            && (source.is_shared || !self.used.contains(&node))
+    }
+
+    /// Narrows the nodes to those that have the sources of the slot's other binds, and its shares, if any of them has.
     fn by_paths<'s>(
         &self,
         view: &ClusterView<'a>,
         sources: &'s [Source<'s>],
         mut found: Found<'s>,
     ) -> Result<Found<'s>, String> {
-        for source in sources
-            .iter()
-            .filter(|source| is_folder(&source.data.name) && source.home().is_none())
-        {
+        for source in sources.iter().filter(|source| source.home().is_none()) {
             let path = source.data.name.as_str();
             let candidates = found.as_ref().map_or(&self.eligible, |(nodes, _)| nodes);
             if candidates.len() < 2 {
@@ -252,14 +256,12 @@ impl<'a> Claims<'a> {
             {
                 let known = &node.description;
                 match known.paths.get(path) {
-                    Some(kind) if !kind.has_content() => is_lacking = true,
-                    Some(PathKind::Folder) if !source.is_shared && self.used.contains(&node.id) => {
+                    None if known.shares.iter().any(|share| share == path) => {
+                        nodes.insert(node.id);
                     }
-                    Some(_)
-                        if source
-                            .volume
-                            .and_then(|volume| volume.copy_on(node.id))
-                            .is_some_and(|copy| copy.state == CopyState::Forgotten) => {}
+                    None if !is_folder(path) => is_lacking = true,
+                    Some(kind) if !kind.has_content() => is_lacking = true,
+                    Some(PathKind::Folder) if !self.is_usable(source, node.id) => is_lacking = true,
                     Some(_) => drop(nodes.insert(node.id)),
                     None if node.status.state == NodeState::Ready
                         && known.level >= LEVEL_VOLUMES
@@ -283,7 +285,12 @@ type Found<'s> = Option<(BTreeSet<NodeId>, &'s str)>;
 
 /// Returns the nodes on which a task finds the data of a copy. A folder may also be on other nodes: on a network file
 /// system, or copied by the user for the time after a drain or a loss.
-fn nodes_with(view: &ClusterView<'_>, name: &str, copy: &VolumeCopy) -> Vec<NodeId> {
+fn nodes_with(
+    view: &ClusterView<'_>,
+    name: &str,
+    copy: &VolumeCopy,
+    is_usable: impl Fn(NodeId) -> bool,
+) -> Vec<NodeId> {
     let mut nodes = Vec::from_iter((copy.state != CopyState::Missing).then_some(copy.node));
     if !is_folder(name) {
         return nodes;
@@ -300,7 +307,7 @@ fn nodes_with(view: &ClusterView<'_>, name: &str, copy: &VolumeCopy) -> Vec<Node
         .iter()
         .filter(|other| match other.node.description.paths.get(name) {
             Some(PathKind::Shared) => has_left || is_shared,
-            Some(kind) => has_left && kind.has_content(),
+            Some(kind) => has_left && kind.has_content() && is_usable(other.node.id),
             None => false,
         });
     nodes.extend(others.map(|other| other.node.id));

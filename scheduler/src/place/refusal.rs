@@ -96,16 +96,23 @@ impl<'a> Refusals<'a> {
         let reasons = nodes
             .iter()
             .map(|node| Some((*node, placer.unfit(&self.needs, *node)?)));
-        let (node, unfit) = reasons.collect::<Option<Vec<_>>>()?.into_iter().next()?;
+        let reasons = reasons.collect::<Option<Vec<_>>>()?;
+        let has_copy = |node: u32| {
+            let found = placer
+                .volumes
+                .known
+                .get(&name)
+                .zip(placer.view.nodes.get(node as usize));
+            found.is_some_and(|(volume, on)| volume.copy_on(on.node.id).is_some())
+        };
+        let (node, unfit) = reasons
+            .into_iter()
+            .min_by_key(|(node, _)| !has_copy(*node))?;
         let (hostname, clause) = (placer.hostname(node), unfit.clause(&self.needs));
-        let has_copies = placer
-            .volumes
-            .known
-            .get(&name)
-            .is_some_and(|volume| !volume.copies.is_empty());
+
         Some(match unfit {
             Unfit::Busy(_) | Unfit::NoHost => format!("waits for {hostname}, which {clause}"),
-            _ if has_copies => waits_for(&hostname, &clause, &name),
+            _ if has_copy(node) => waits_for(&hostname, &clause, &name),
             _ => format!(
                 "waits for {hostname}, which {clause} and has {name}; copy that to another node"
             ),

@@ -10,6 +10,9 @@ use crate::orchestrate::TaskRequest;
 use crate::view::{ServiceTasks, is_live};
 use crate::volumes::SlotRef;
 
+/// Number of refusals in a row after which a task leaves the node with its volumes without a name.
+const PREFERRED_REFUSALS_MAX: usize = 5;
+
 /// State of the search.
 pub(super) struct Search<'v, 'a> {
     pub needs: Needs<'a>,
@@ -112,17 +115,39 @@ impl<'v, 'a> Placer<'v, 'a> {
             .as_ref()
             .map(|claims| claims.claim(self.view, &self.volumes, request.slot));
         let needs = &search.needs;
+        let refusals = |node: &u32| {
+            request
+                .rejected_by
+                .iter()
+                .filter(|other| *other == node)
+                .count()
+        };
+        let untried = |nodes: &[u32]| -> Vec<u32> {
+            nodes
+                .iter()
+                .copied()
+                .filter(|node| refusals(node) == 0)
+                .collect()
+        };
+        let mut preferred = match request.preferred {
+            Some(node) => vec![node],
+            None => self.volumes.nodes_of_slot(needs.service.id, request.slot),
+        };
+        preferred.retain(|node| refusals(node) < PREFERRED_REFUSALS_MAX);
         match claim.unwrap_or(Claim::Any(Vec::new())) {
             Claim::Wait(_) => None,
             Claim::Only(nodes, _) => {
-                let preferred = request.preferred.filter(|node| nodes.contains(node));
-                self.best(needs, preferred.as_slice())
-                    .or_else(|| self.best(needs, &nodes))
+                preferred.retain(|node| nodes.contains(node));
+                [preferred, untried(&nodes), nodes]
+                    .iter()
+                    .find_map(|nodes| self.best(needs, nodes))
             }
-            Claim::Any(near) => self
-                .best(needs, request.preferred.as_slice())
-                .or_else(|| self.best(needs, &near))
-                .or_else(|| self.find_any(search, &request.rejected_by)),
+            Claim::Any(near) => {
+                let found = [preferred, untried(&near)]
+                    .iter()
+                    .find_map(|nodes| self.best(needs, nodes));
+                found.or_else(|| self.find_any(search, &request.rejected_by))
+            }
         }
     }
 

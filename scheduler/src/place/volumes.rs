@@ -4,8 +4,8 @@ use crate::companions;
 use crate::view::ClusterView;
 use crate::volumes::{Data, Demand, Observed, SlotRef, has_data, last_users, note_use};
 use api::model::{
-    ClusterVolume, Node, NodeId, NodeState, Service, Task, TaskId, TaskState, Timestamp,
-    VolumeUser, data_title,
+    ClusterVolume, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState, Timestamp,
+    VolumeUser, data_title, split_slot,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +17,8 @@ pub(super) struct Volumes<'a> {
     companions: BTreeMap<&'a str, Vec<&'a Service>>,
     /// Tasks that still write to a volume although their service no longer mounts it.
     leaving: BTreeMap<String, Vec<&'a Task>>,
+    /// Nodes that report files of a slot, such as volumes without a name.
+    slots: BTreeMap<(ServiceId, u32), Vec<u32>>,
 }
 
 impl<'a> Volumes<'a> {
@@ -27,7 +29,25 @@ impl<'a> Volumes<'a> {
             demand: observed.demand,
             companions: companions::by_host(state),
             leaving: BTreeMap::new(),
+            slots: BTreeMap::new(),
         };
+        for (on, index) in view.nodes.iter().zip(0..) {
+            for (service, slot) in on
+                .node
+                .description
+                .slots
+                .iter()
+                .map(|name| split_slot(name))
+            {
+                if let Ok(service) = service.parse() {
+                    volumes
+                        .slots
+                        .entry((service, slot))
+                        .or_default()
+                        .push(index);
+                }
+            }
+        }
         let node_of = |task: &Task| {
             state
                 .nodes()
@@ -78,6 +98,14 @@ impl<'a> Volumes<'a> {
         for data in slot.data() {
             note_use(&mut self.known, &data.name, slot.name(), node, user);
         }
+    }
+
+    /// Returns the nodes that report files of a slot's earlier tasks.
+    pub fn nodes_of_slot(&self, service: ServiceId, slot: u32) -> Vec<u32> {
+        self.slots
+            .get(&(service, slot))
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Returns the services whose data decides on the node of this one: itself and its companions.

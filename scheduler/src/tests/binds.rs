@@ -53,6 +53,10 @@ fn a_task_leaves_its_folder_only_after_a_drain_and_only_for_a_node_with_content(
     );
     report(&mut cluster, [Missing, Folder, Folder]);
     assert_eq!(cluster.nodes_of(service), [2]);
+    // The folder that the task has left is out of date.
+    cluster.set_availability(NodeId(3), Availability::Active);
+    down(&mut cluster, 2);
+    assert_eq!(cluster.nodes_of(service), [2]);
 }
 
 #[test]

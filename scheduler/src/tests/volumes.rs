@@ -284,6 +284,7 @@ fn a_machine_that_joins_again_brings_its_volume_back_and_a_clone_does_not() {
     report(&mut cluster, 2, &[("data", 7)]);
     cluster.apply(vec![Op::RemoveNode(NodeId(1))]);
     report(&mut cluster, 3, &[("data", 8)]);
+    assert_eq!(users(&cluster, 3), ["service svc1"]);
     assert_eq!(cluster.nodes_of(service), [0]);
     cluster.node(4);
     report(&mut cluster, 4, &[("data", 7)]);
@@ -308,7 +309,7 @@ fn a_later_service_gets_the_copy_that_was_used_last() {
 }
 
 #[test]
-fn the_replica_that_survived_a_scaling_has_the_current_copy() {
+fn scaling_down_keeps_the_replica_with_the_first_data() {
     let (mut cluster, service) = database();
     cluster.scale(service, 2);
     cluster.settle();
@@ -317,13 +318,13 @@ fn the_replica_that_survived_a_scaling_has_the_current_copy() {
     cluster.scale(service, 1);
     cluster.settle();
     up(&mut cluster, 1);
-    assert_eq!(cluster.live_slots(service), [2]);
     cluster.scale(service, 0);
     cluster.settle();
-    assert_eq!(users(&cluster, 2), ["service svc1"]);
-    cluster.scale(service, 1);
+    assert_eq!(users(&cluster, 1), ["service svc1"]);
+    assert!(users(&cluster, 2).is_empty());
+    cluster.scale(service, 2);
     cluster.settle();
-    assert_eq!(cluster.nodes_of(service), [2]);
+    assert_eq!(cluster.nodes_of(service), [1, 2]);
 }
 
 #[test]
@@ -391,4 +392,31 @@ fn a_task_prefers_the_node_with_its_unnamed_volumes() {
     assert_eq!(cluster.nodes_of(service), [1]);
     down(&mut cluster, 1);
     assert_eq!(cluster.nodes_of(service), [2]);
+}
+
+#[test]
+fn an_external_share_is_used_on_any_node_that_has_it() {
+    let mut cluster = TestCluster::with_nodes(3);
+    for node in [2, 3] {
+        cluster.describe(NodeId(node), |node| node.shares = vec!["data".into()]);
+    }
+    let service = cluster.service(1, 1, with(["data"]));
+    cluster.settle();
+    down(&mut cluster, 2);
+    assert_eq!(cluster.nodes_of(service), [3]);
+}
+
+#[test]
+fn a_node_that_keeps_refusing_a_task_is_no_longer_preferred() {
+    let mut cluster = TestCluster::with_nodes(2);
+    cluster.describe(NodeId(2), |node| {
+        node.slots = vec![format!("{}.1", ServiceId(1))]
+    });
+    let service = cluster.service(1, 1, |spec| spec.template.restart.delay_ms = Some(0));
+    for node in [2, 2, 2, 2, 2, 1] {
+        cluster.pass();
+        assert_eq!(cluster.nodes_of(service), [node]);
+        cluster.report(cluster.slot(service, 1).id, TaskState::Rejected);
+        cluster.now = cluster.now.plus_ms(1);
+    }
 }

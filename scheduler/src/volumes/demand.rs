@@ -2,7 +2,7 @@
 
 use super::mounts::{SlotRef, has_data};
 use api::model::{
-    ClusterVolume, MountSource, Service, TaskState, VolumeCopy, is_folder, split_slot,
+    ClusterVolume, CopyState, MountSource, Service, TaskState, VolumeCopy, is_folder, split_slot,
 };
 use api::state::State;
 use api::template::is_template;
@@ -14,6 +14,8 @@ pub struct Demand<'a> {
     pub(super) services: BTreeMap<String, Vec<&'a Service>>,
     /// Paths on which the placement of a task depends.
     pub(super) paths: BTreeSet<String>,
+    /// Volumes that only previous configurations mount.
+    pub for_rollback: BTreeSet<String>,
 }
 
 impl<'a> Demand<'a> {
@@ -27,6 +29,30 @@ impl<'a> Demand<'a> {
                     demand.add(state, service, SlotRef::new(service, number));
                 }
             }
+        }
+        for service in state
+            .services()
+            .values()
+            .filter(|service| state.removed_stack(service).is_none())
+        {
+            let Some(previous) = service
+                .previous
+                .as_ref()
+                .filter(|previous| has_data(&previous.template))
+            else {
+                continue;
+            };
+            let slots = 1..=previous.mode.replicas().unwrap_or(1).max(1);
+            let names = slots
+                .flat_map(|number| {
+                    SlotRef::new(service, number)
+                        .with(&previous.template)
+                        .data()
+                })
+                .map(|data| data.name);
+            demand.for_rollback.extend(
+                names.filter(|name| !is_folder(name) && !demand.services.contains_key(name)),
+            );
         }
         demand
     }
@@ -71,8 +97,15 @@ impl<'a> Demand<'a> {
                     .homes()
                     .filter(|(slot, _)| split_slot(slot).0 == service.spec.name)
             };
-            homes().any(|(_, node)| node == copy.node)
-                || (homes().count() < replicas.max(1) as usize && !volume.is_stale(copy.node))
+            // Another copy may be all that is left of a missing one.
+            let is_missing = |node| {
+                volume
+                    .copy_on(node)
+                    .is_some_and(|home| home.state == CopyState::Missing)
+            };
+            homes().any(|(_, node)| {
+                node == copy.node || (is_missing(node) && copy.state == CopyState::Present)
+            }) || (homes().count() < replicas.max(1) as usize && !volume.is_stale(copy.node))
         };
         let services = self.services(&volume.name).iter().copied();
         services

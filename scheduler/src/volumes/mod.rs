@@ -15,7 +15,7 @@ mod retained;
 pub use demand::Demand;
 pub use forget::{after_recovery, forget};
 pub use mounts::{Data, SlotRef, replicas_share};
-pub(crate) use mounts::{has_data, is_data_on};
+pub(crate) use mounts::{has_data, is_data_on, is_held};
 pub use observe::{Observed, observe};
 pub(crate) use observe::{changes, last_users, note_use};
 pub use retained::{image_key, retained};

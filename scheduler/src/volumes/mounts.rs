@@ -50,7 +50,7 @@ fn source(mount: &Mount) -> Option<&str> {
             option("device")
         }
         MountSource::Volume(name) => return LOCAL_TYPES.contains(&option("type")).then_some(name),
-        MountSource::Bind(path) if mount.project_kind() != ProjectKind::Copied => path,
+        MountSource::Bind(_) if mount.project_kind() != ProjectKind::Copied => mount.bind_root()?,
         _ => return None,
     };
     let is_system = path == "/"
@@ -70,9 +70,16 @@ pub(crate) fn has_data(template: &TaskTemplate) -> bool {
         .any(|mount| source(mount).is_some())
 }
 
-/// Returns false for a path that is a file, socket or device on this node.
+/// Returns true if a service's tasks wait for the nodes of their volumes or folders.
+pub(crate) fn is_held(service: &Service) -> bool {
+    !service.spec.template.placement.ignore_volumes
+        && SlotRef::new(service, 1).data().next().is_some()
+}
+
+/// Returns false for a path that is a file, socket or device on this node, and for a volume that is a share.
 pub(crate) fn is_data_on(node: &Node, name: &str) -> bool {
     node.description.paths.get(name) != Some(&PathKind::File)
+        && !node.description.shares.iter().any(|share| share == name)
 }
 
 /// A slot of a service, with one of its templates.
@@ -105,6 +112,11 @@ impl<'a> SlotRef<'a> {
             number: task.slot,
             template: state.template(task)?,
         })
+    }
+
+    /// Returns the same slot with another template.
+    pub(super) fn with(self, template: &'a TaskTemplate) -> Self {
+        Self { template, ..self }
     }
 
     /// Returns the slot's name, such as `shop_db.1`.

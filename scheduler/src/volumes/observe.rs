@@ -243,9 +243,9 @@ fn check_copies(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) 
             // Without a service, the copy waits for the next deploy of its stack.
             None => (copy.state.holds_data() && (has_slots() || is_awaited()))
                 .then_some(CopyState::Missing),
+            Some(node) if !is_data_on(node, &volume.name) => None,
             Some(node) if is_folder(&volume.name) => {
-                folder_state(node, &volume.name, &copy, is_awaited())
-                    .filter(|next| *next == CopyState::Forgotten || has_slots())
+                folder_state(node, volume, &copy, is_awaited())
             }
             Some(node) => volume_state(
                 node,
@@ -265,15 +265,22 @@ fn check_copies(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) 
     }
 }
 
-/// Returns the state of a folder on a node, or `None` if the path is no folder.
-fn folder_state(node: &Node, path: &str, copy: &VolumeCopy, is_awaited: bool) -> Option<CopyState> {
-    Some(match (node.description.paths.get(path), copy.state) {
-        (Some(PathKind::File), _) => return None,
-        (_, CopyState::Forgotten) => CopyState::Forgotten,
+/// Returns the state of a folder on a node, or `None` once it has no users and no files of its own.
+fn folder_state(
+    node: &Node,
+    folder: &ClusterVolume,
+    copy: &VolumeCopy,
+    is_awaited: bool,
+) -> Option<CopyState> {
+    let kind = node.description.paths.get(&folder.name);
+    if folder.users.values().all(|user| user.node != Some(node.id)) {
+        // Its content is out of date, so no task may fail over to it.
+        return matches!(kind, None | Some(PathKind::Folder)).then_some(CopyState::Forgotten);
+    }
+    Some(match (kind, copy.state) {
         // The user may delete the folder of a removed service, to start anew.
         _ if !is_awaited => CopyState::Expected,
-        (Some(PathKind::Folder | PathKind::Shared), _)
-        | (Some(PathKind::Empty), CopyState::Missing) => CopyState::Present,
+        (Some(PathKind::Folder | PathKind::Shared), _) => CopyState::Present,
         (Some(PathKind::Missing), CopyState::Present) => CopyState::Missing,
         (_, state) => state,
     })

@@ -33,6 +33,7 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
         .filter(|service| state.removed_stack(service).is_none());
     let mut common = Retained {
         volumes: BTreeMap::new(),
+        for_rollback: demand.for_rollback.clone(),
         images: services
             .flat_map(|service| service.templates())
             .map(|template| image_key(&template.container).to_owned())

@@ -90,3 +90,41 @@ fn a_writable_folder_is_created_once_and_holds_its_task() {
         manager.prints("docker ps -q | wc -l", "2")
     });
 }
+
+#[test]
+fn a_reader_runs_with_the_folder_around_it_and_a_folder_can_become_a_copy() {
+    in_lab(1, |[manager, _, _]| {
+        manager.ok("mkdir -p data/public; echo seed >data/rows; c node drain node1")?;
+        let on_workers = "deploy: {placement: {constraints: [node.role==worker]}}";
+        manager.deploy(&format!(
+            "services:
+  web: {{<<: *idle, volumes: ['./data/public:/www:ro'], {on_workers}}}
+  app: {{<<: *idle, volumes: ['./data:/data'], depends_on: [web], {on_workers}}}"
+        ))?;
+        manager.prints(
+            "c exec s_app cp /data/rows /data/public; c exec s_web cat /www/rows",
+            "seed",
+        )?;
+        manager.ok("echo edited >data/rows")?;
+        manager.deploy(
+            "services: {app: {<<: *idle, volumes: ['./data:/data:ro'], deploy: {replicas: 2}}}",
+        )?;
+        manager.prints(
+            "c exec s_app.1 cat /data/rows; c exec s_app.2 cat /data/rows",
+            "edited\nedited",
+        )
+    });
+}
+
+#[test]
+fn a_task_waits_for_a_disk_that_a_reboot_has_not_mounted() {
+    in_lab(1, |[node]| {
+        const MOUNT: &str = "mkdir -p /mnt/disk new; mount -t tmpfs none new; echo precious >new/rows; mount --bind new /mnt/disk";
+        node.ok(MOUNT)?;
+        node.deploy("services: {db: {<<: *idle, volumes: ['/mnt/disk:/data']}}")?;
+        node.0.reboot()?;
+        node.waits("s_db", "folder /mnt/disk has disappeared")?;
+        node.ok(MOUNT)?;
+        node.prints_soon("c exec s_db cat /data/rows", "precious")
+    });
+}

@@ -46,6 +46,11 @@ fn no_prune_removes_what_a_stopped_service_needs_even_without_a_manager() {
         manager.prints_soon("c service scale s_db=1", "")?;
         manager.prints(READ, "precious")?;
 
+        manager.deploy("services: {db: *idle}")?;
+        worker.ok("docker volume prune -af")?;
+        manager.ok("c volume prune -af; c service rollback s_db")?;
+        manager.prints(READ, "precious")?;
+
         // Files that disappear by other means are not replaced by an empty volume.
         manager.ok("c service scale s_db=0")?;
         worker.ok("mv /var/lib/clusterd/volumes/s_data /srv")?;
@@ -128,6 +133,9 @@ fn the_volume_of_an_image_outlives_its_task_and_the_image_its_node() {
         worker.ok("kill -9 $(docker inspect -f '{{.State.Pid}}' $(docker ps -q))")?;
         manager.prints_soon("c service ps s_db", "137")?;
         manager.prints_soon(READ, "precious")?;
+        manager.ok("c service create --name load --constraint node.hostname==node2 --stop-signal KILL busybox:1 sleep 1000")?;
+        manager.ok("c service scale s_db=0; c service scale s_db=1")?;
+        manager.prints(READ, "precious")?;
         let new = build("new")?;
         manager.ok("c deploy s")?;
         manager.prints(READ, "precious")?;
@@ -143,7 +151,7 @@ fn the_volume_of_an_image_outlives_its_task_and_the_image_its_node() {
 
         // A volume that gets a name keeps its files.
         manager.ok("c exec s_db sh -c 'echo later >/data/rows'")?;
-        manager.deploy(DB)?;
+        manager.deploy(&DB.replace("*idle,", "*idle, image: localhost/db,"))?;
         manager.prints(READ, "later")
     });
 }

@@ -4,7 +4,8 @@ use crate::client::Client;
 use crate::output;
 use anyhow::{Context, Result};
 use api::model::{
-    Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, ProjectKind, Service, StackSpec,
+    Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, ProjectKind, ProjectPath, Service,
+    StackSpec,
 };
 use api::proto::{Digests, ListServicesRequest};
 use rpc::chunks;
@@ -54,8 +55,15 @@ fn binds(stack: &mut StackSpec) -> BTreeMap<String, Bind<'_>> {
     binds
 }
 
+/// A mount of a deployed service.
+struct Deployed {
+    mount: Mount,
+    /// The service should run and doesn't, perhaps for lack of this mount's files.
+    is_stuck: bool,
+}
+
 /// Returns the mounts of a stack's deployed services.
-async fn deployed_mounts(client: &Client, stack: String) -> Result<Vec<Mount>> {
+async fn deployed_mounts(client: &Client, stack: String) -> Result<Vec<Deployed>> {
     let request = ListServicesRequest {
         stack: Some(stack),
         ..ListServicesRequest::default()
@@ -65,8 +73,18 @@ async fn deployed_mounts(client: &Client, stack: String) -> Result<Vec<Mount>> {
         reply => reply?.into_inner().services,
     };
     let mut mounts = Vec::new();
-    for service in rows.into_iter().filter_map(|row| row.service) {
-        mounts.extend(Service::try_from(service)?.spec.template.container.mounts);
+    for row in rows {
+        let is_stuck = row.wanted > 0 && row.running + row.completed == 0;
+        let service = Service::try_from(row.service.unwrap_or_default())?;
+        mounts.extend(
+            service
+                .spec
+                .template
+                .container
+                .mounts
+                .into_iter()
+                .map(|mount| Deployed { mount, is_stuck }),
+        );
     }
     Ok(mounts)
 }
@@ -96,7 +114,7 @@ impl Project {
         Ok(project)
     }
 
-    fn decide(&mut self, binds: BTreeMap<String, Bind<'_>>, deployed: &[Mount]) -> Result<()> {
+    fn decide(&mut self, binds: BTreeMap<String, Bind<'_>>, deployed: &[Deployed]) -> Result<()> {
         let is_folder = |path: &str| {
             fs::metadata(path).map_or(!path.ends_with(".sock"), |found| found.is_dir())
         };
@@ -104,63 +122,88 @@ impl Project {
             is_folder(path) && bind.mounts.iter().any(|mount| !mount.read_only)
         });
         let written: Vec<String> = written.map(|(path, _)| path.clone()).collect();
-        for (path, mut bind) in binds {
+        // Outermost data folders: the path here, the path on the nodes, and the settings. A folder precedes its content.
+        let mut roots: Vec<(String, String, ProjectPath)> = Vec::new();
+        for (path, bind) in binds {
             // A reader must see what another mount writes, so it can't have a copy.
             let overlaps = |other: &String| {
                 Path::new(&path).starts_with(other) || Path::new(other).starts_with(&path)
             };
-            let may_be_data = is_folder(&path);
-            // Data that no service writes any more is still on its node, and not on this machine.
-            let was_data = deployed
+            let old: Vec<&Deployed> = deployed
                 .iter()
-                .find(|old| old.project_kind().is_data() && is_same(old, &bind.written));
-            let is_data = may_be_data
-                && (written.iter().any(overlaps)
-                    || (was_data.is_some() && !Path::new(&path).exists()));
-            let of_earlier_release = || {
-                deployed.iter().find(|old| {
-                    old.options.project.is_none() && old.source == MountSource::Bind(path.clone())
-                })
+                .filter(|old| is_same_data(&old.mount, &path, &bind.written))
+                .collect();
+            // Data that no service writes any more is still on its node, and not on this machine.
+            let is_remote = old.iter().any(|old| old.mount.options.project.is_some())
+                && !Path::new(&path).exists();
+            let is_data = is_folder(&path) && (written.iter().any(overlaps) || is_remote);
+            let root = roots.iter().find_map(|(here, there, project)| {
+                let source = Path::new(there).join(Path::new(&path).strip_prefix(here).ok()?);
+                Some((
+                    source.to_string_lossy().into_owned(),
+                    ProjectPath {
+                        root: Some(there.clone()),
+                        ..project.clone()
+                    },
+                ))
+            });
+            let (source, mut project) = match root {
+                _ if !is_data => (path.clone(), self.inspect(&path, &bind.written, false)?),
+                Some(inside)
+                    if old
+                        .iter()
+                        .all(|old| old.mount.source == MountSource::Bind(inside.0.clone())) =>
+                {
+                    inside
+                }
+                _ => {
+                    let (source, project) = self.data_folder(&path, &bind.written, &old)?;
+                    roots.push((path, source.clone(), project.clone()));
+                    (source, project)
+                }
             };
-            if let Some(old) = was_data.or_else(of_earlier_release).filter(|_| is_data) {
-                self.keep(&mut bind, old);
-                continue;
-            }
-            let (kind, digest) = self.inspect(&path, &bind.written, is_data)?;
+            project.written = bind.written;
             for mount in bind
                 .mounts
                 .into_iter()
-                .filter(|_| kind != ProjectKind::Unread)
+                .filter(|_| project.kind != ProjectKind::Unread)
             {
-                mount.options.project = Some(api::model::ProjectPath {
-                    written: bind.written.clone(),
-                    kind,
-                    digest: digest.clone(),
-                });
+                mount.source = MountSource::Bind(source.clone());
+                mount.options.project = Some(project.clone());
             }
         }
         Ok(())
     }
 
-    /// Keeps a data folder as it was deployed: new content restarts no task, and a deploy from another folder or machine
-    /// finds the same data.
-    fn keep(&mut self, bind: &mut Bind<'_>, old: &Mount) {
-        for mount in &mut bind.mounts {
-            mount.source = old.source.clone();
-            mount.options.project.clone_from(&old.options.project);
-        }
-        if let MountSource::Bind(path) = &old.source {
-            self.notes.push(format!("{} is data: it stays at {path} on its node, and changes here are not copied (those of :ro mounts are)", bind.written));
-        }
-    }
-
-    /// Packs a path if that is possible, and returns its kind and digest.
-    fn inspect(
+    /// Returns the path on the nodes and the settings of a data folder. One that is deployed keeps both: new content restarts
+    /// no task, and a deploy from another folder or machine finds the same data.
+    fn data_folder(
         &mut self,
         path: &str,
         written: &str,
-        is_data: bool,
-    ) -> Result<(ProjectKind, Option<String>)> {
+        old: &[&Deployed],
+    ) -> Result<(String, ProjectPath)> {
+        let Some(Mount {
+            source: MountSource::Bind(source),
+            options,
+            ..
+        }) = old.first().map(|old| &old.mount)
+        else {
+            return Ok((path.to_owned(), self.inspect(path, written, true)?));
+        };
+        let kept = options
+            .project
+            .clone()
+            .unwrap_or_else(|| project_path(ProjectKind::Data, None));
+        if kept.root.is_none() && old.iter().all(|old| old.is_stuck) && Path::new(path).exists() {
+            return Ok((source.clone(), self.inspect(path, written, true)?));
+        }
+        self.notes.push(format!("{written} is data: it stays at {source} on its node, and changes here are not copied (those of :ro mounts are)"));
+        Ok((source.clone(), kept))
+    }
+
+    /// Packs a path if that is possible, and returns its kind and digest.
+    fn inspect(&mut self, path: &str, written: &str, is_data: bool) -> Result<ProjectPath> {
         match fs::metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !path.ends_with(".sock") => {
                 let (prefix, kind) = if is_data {
@@ -169,12 +212,12 @@ impl Project {
                     ("Warning: ", ProjectKind::Unread)
                 };
                 self.notes.push(format!("{prefix}{written} doesn't exist here; unless a node has {path}, it starts as an empty folder"));
-                return Ok((kind, None));
+                return Ok(project_path(kind, None));
             }
             Ok(found) if !found.is_dir() && !found.is_file() => {
-                return Ok((ProjectKind::Unread, None));
+                return Ok(ProjectPath::default());
             }
-            Err(_) if path.ends_with(".sock") => return Ok((ProjectKind::Unread, None)),
+            Err(_) if path.ends_with(".sock") => return Ok(ProjectPath::default()),
             _ => {}
         }
         let mut file = tempfile::tempfile().context("can't create a temporary file")?;
@@ -184,7 +227,7 @@ impl Project {
         drop(limited);
         if let Err(error) = packed {
             self.notes.push(format!("Warning: {written} is not copied ({error}); its tasks run only on nodes that have {path}"));
-            return Ok((
+            return Ok(project_path(
                 if is_data {
                     ProjectKind::DataInPlace
                 } else {
@@ -202,7 +245,7 @@ impl Project {
             true => format!("{written} is data: unless a node has {path}, it is created once with the content here ({size})"),
             false => format!("{written} ({size}) is copied to the nodes that run its tasks and lack {path}"),
         });
-        Ok((
+        Ok(project_path(
             if is_data {
                 ProjectKind::Data
             } else {
@@ -246,12 +289,20 @@ impl Project {
     }
 }
 
-fn is_same(mount: &Mount, written: &str) -> bool {
-    mount
-        .options
-        .project
-        .as_ref()
-        .is_some_and(|project| project.written == written)
+fn project_path(kind: ProjectKind, digest: Option<String>) -> ProjectPath {
+    ProjectPath {
+        kind,
+        digest,
+        ..ProjectPath::default()
+    }
+}
+
+/// Returns true if a deployed mount has the data of a relative path. Earlier releases have stored only the full one.
+fn is_same_data(mount: &Mount, path: &str, written: &str) -> bool {
+    match &mount.options.project {
+        Some(project) => project.kind.is_data() && project.written == written,
+        None => mount.bind_root() == Some(path),
+    }
 }
 
 /// Writer that fails after a number of bytes.

@@ -36,8 +36,15 @@ pub struct OnNode {
     pub users: Vec<String>,
     /// Reason why the node did not answer.
     pub trouble: Option<String>,
-    /// `stale`, `missing`, `forgotten`, `incoming` or `obsolete`; `None` for an ordinary copy.
+    /// `stale`, `rollback`, `missing`, `forgotten`, `incoming` or `obsolete`; `None` for an ordinary copy.
     pub condition: Option<String>,
+}
+
+impl OnNode {
+    /// Returns true if a prune may remove the copy.
+    pub fn is_dangling(&self) -> bool {
+        self.users.is_empty() && self.condition.as_deref() != Some("rollback")
+    }
 }
 
 /// Groups the managers' rows, which are sorted by name.
@@ -81,7 +88,7 @@ pub fn group(rows: Vec<proto::VolumeRow>) -> Result<Vec<VolumeRow>> {
 impl VolumeRow {
     /// Returns true if the volume matches the filters.
     pub fn matches(&self, filters: &Filters) -> bool {
-        let is_used = self.nodes.iter().any(|on| !on.users.is_empty());
+        let is_used = self.nodes.iter().any(|on| !on.is_dangling());
         filters.matches(|key, value| match key {
             "name" => self.name.contains(value),
             "label" => has_label(&self.labels, value),

@@ -69,6 +69,9 @@ fn options(what: &str, mount: &Mount, problems: &mut Problems) {
     }
     if let Some(project) = &options.project {
         line(what, "project path", &project.written, problems);
+        if project.root.as_ref().is_some_and(|root| !is_path(root)) {
+            problems.push(format!("{what}: the data folder is not an absolute path"));
+        }
         if !project
             .digest
             .as_deref()

@@ -237,6 +237,7 @@ fn add_state(state: &State, names: &[String], rows: &mut Vec<VolumeRow>) {
             CopyState::Forgotten => "forgotten",
             CopyState::Incoming => "incoming",
             CopyState::Obsolete => "obsolete",
+            _ if row.users.is_empty() && observed.demand.for_rollback.contains(name) => "rollback",
             _ if row.users.is_empty() && volume.is_stale(node) => "stale",
             _ => "",
         }

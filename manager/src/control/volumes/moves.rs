@@ -127,13 +127,7 @@ fn status(control: &Control, state: &State, name: &str) -> Result<MoveStatus, Re
         .filter(|task| task.is_running() && group.services.contains_key(&*task.service_name));
     let notes = tasks
         .filter(|task| !task.status.slot_data.is_empty())
-        .map(|task| {
-            format!(
-                "{}: its writes to {} are in no named volume and don't move",
-                task.name(),
-                task.status.slot_data.join(", ")
-            )
-        });
+        .map(|task| left_behind(task));
     Ok(MoveStatus {
         state: Some(last.into()),
         volumes: volumes().map(|volume| volume.name.clone()).collect(),
@@ -150,6 +144,14 @@ fn status(control: &Control, state: &State, name: &str) -> Result<MoveStatus, Re
         notes: notes.collect(),
         ..control.moves.of(last.id)
     })
+}
+
+fn left_behind(task: &api::model::Task) -> String {
+    format!(
+        "{}: its writes to {} are in no named volume and don't move",
+        task.name(),
+        task.status.slot_data.join(", ")
+    )
 }
 
 pub async fn cancel(control: &Control, place: VolumePlace) -> Result<MoveStatus, Status> {
@@ -188,6 +190,10 @@ pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<
                 .collect(),
             ..DrainPlan::default()
         };
+        let staying = state
+            .tasks_of_node(node.id)
+            .filter(|task| task.is_running() && !task.status.slot_data.is_empty());
+        plan.stops.extend(staying.map(|task| left_behind(task)));
         let observed = observe(state);
         for volume in observed
             .volumes

@@ -23,7 +23,7 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
         let name = &service.spec.name;
         for data in SlotRef::new(service, 1)
             .data()
-            .filter(|data| !is_file(after, data))
+            .filter(|data| !holds_nothing(after, data))
         {
             if !is_folder(&data.name)
                 && !data.is_template
@@ -35,6 +35,10 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
             notes.extend(held(&observed, service, &data));
             notes.extend(writers(&observed, service, &data));
         }
+        let read = SlotRef::new(service, 1)
+            .sources()
+            .filter(|data| !data.holds_task() && !data.mount.project_kind().is_in_place());
+        notes.extend(read.filter_map(|data| limited(after, service, &data)));
         let mounts = &service.spec.template.container.mounts;
         let unnamed = mounts
             .iter()
@@ -59,11 +63,39 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
     notes
 }
 
-fn is_file(state: &State, data: &Data<'_>) -> bool {
+/// Returns true for files and for network file systems.
+fn holds_nothing(state: &State, data: &Data<'_>) -> bool {
     state
         .nodes()
         .values()
-        .any(|node| node.description.paths.get(&data.name) == Some(&PathKind::File))
+        .map(|node| &node.description)
+        .any(|known| {
+            matches!(
+                known.paths.get(&data.name),
+                Some(PathKind::File | PathKind::Shared)
+            ) || known.shares.contains(&data.name)
+        })
+}
+
+/// Names a read-only path, unless all nodes are known to have it.
+fn limited(state: &State, service: &Service, data: &Data<'_>) -> Option<String> {
+    service
+        .spec
+        .mode
+        .replicas()
+        .filter(|_| !service.spec.template.placement.ignore_volumes && state.nodes().len() > 1)?;
+    let is_everywhere = state.nodes().values().all(|node| {
+        node.description
+            .paths
+            .get(&data.name)
+            .is_some_and(|kind| kind.has_content())
+    });
+    (!is_everywhere).then(|| {
+        format!(
+            "service {}: if only some nodes have {}, its tasks run only there",
+            service.spec.name, data.name
+        )
+    })
 }
 
 fn missing_external(observed: &Observed<'_>, name: &str) -> Option<String> {
@@ -226,12 +258,20 @@ pub fn of_status(state: &State) -> Vec<String> {
                 } else {
                     "is on the removed"
                 };
+                let cure = match volume
+                    .copies
+                    .iter()
+                    .find(|other| other.state == CopyState::Present && volume.is_stale(other.node))
+                {
+                    Some(other) => format!(
+                        "run `clusterctl volume forget {name}` to continue with the copy on node {}",
+                        other.hostname
+                    ),
+                    None => forget_cure(name),
+                };
                 warnings.insert(
                     0,
-                    format!(
-                        "{title} {place} node {node}; bring it back, or {}",
-                        forget_cure(name)
-                    ),
+                    format!("{title} {place} node {node}; bring it back, or {cure}"),
                 );
             } else if is_unused() {
                 warnings.push(format!(

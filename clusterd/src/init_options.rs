@@ -17,6 +17,8 @@ const EXPIRY_MAX_MS: u64 = 10 * 365 * 24 * 3_600 * 1_000;
 pub fn cluster_spec(request: &InitRequest) -> Result<ClusterSpec> {
     let mut spec = ClusterSpec {
         worker_exec: !request.no_worker_exec,
+        auto_rebalance: request.auto_rebalance,
+        strict_workers: request.strict_workers,
         ..ClusterSpec::default()
     };
     if request.heartbeat_ms != 0 {
@@ -28,6 +30,7 @@ pub fn cluster_spec(request: &InitRequest) -> Result<ClusterSpec> {
         spec.dead_after_ms = request.dead_after_ms;
     }
     spec.task_history = request.task_history.unwrap_or(spec.task_history);
+    spec.replace_after_ms = request.replace_after_ms.unwrap_or(spec.replace_after_ms);
     if let Some(problem) = spec.problems().into_iter().next() {
         bail!(problem);
     }

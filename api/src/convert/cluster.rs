@@ -1,8 +1,8 @@
 //! The cluster and its settings.
 
 use crate::model::{
-    Autolock, CERT_EXPIRY_MS, Cluster, ClusterCa, ClusterSpec, JoinSecrets, NodeId, Timestamp,
-    UnlockKey,
+    Autolock, CERT_EXPIRY_MS, Cluster, ClusterCa, ClusterSpec, DATA_PATH_PORT, JoinSecrets, NodeId,
+    REPLACE_AFTER_MS, Timestamp, UnlockKey,
 };
 use crate::proto;
 use crate::wire::{ConvertError, FieldName, Problem, ProtoField, message_fields, read};
@@ -114,6 +114,11 @@ impl From<&ClusterSpec> for proto::ClusterSpec {
             task_history: spec.task_history,
             worker_exec: spec.worker_exec,
             cert_expiry_ms: spec.cert_expiry_ms,
+            replace_after_ms: Some(spec.replace_after_ms),
+            auto_rebalance: spec.auto_rebalance,
+            strict_workers: spec.strict_workers,
+            data_path_port: spec.data_path_port.into(),
+            gateway_pool: spec.gateway_pool.to_proto(),
         }
     }
 }
@@ -145,6 +150,20 @@ impl TryFrom<proto::ClusterSpec> for ClusterSpec {
                 0 => CERT_EXPIRY_MS,
                 ms => ms,
             },
+            replace_after_ms: spec.replace_after_ms.unwrap_or(REPLACE_AFTER_MS),
+            auto_rebalance: spec.auto_rebalance,
+            strict_workers: spec.strict_workers,
+            data_path_port: match spec.data_path_port {
+                0 => DATA_PATH_PORT,
+                port => crate::wire::port::from_proto(
+                    port,
+                    FieldName {
+                        message: "ClusterSpec",
+                        field: "data_path_port",
+                    },
+                )?,
+            },
+            gateway_pool: read("ClusterSpec", "gateway_pool", spec.gateway_pool)?,
         })
     }
 }

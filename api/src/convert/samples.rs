@@ -48,8 +48,9 @@ samples! {
         version,
         key: key.and_then(|bytes| UnlockKey::from_bytes(&bytes)),
     }),
-    ClusterSpec: (s(), 0..=32u8, s(), s(), s(), s(), 1..=u64::MAX).prop_map(
-        |(address_pool, subnet_prefix, heartbeat_ms, dead_after_ms, task_history, worker_exec, cert_expiry_ms)| Self {
+    ClusterSpec: (s(), 0..=32u8, s(), s(), s(), s(), 1..=u64::MAX, (s(), s(), s(), 1..=u16::MAX, s())).prop_map(
+        |(address_pool, subnet_prefix, heartbeat_ms, dead_after_ms, task_history, worker_exec, cert_expiry_ms,
+          (replace_after_ms, auto_rebalance, strict_workers, data_path_port, gateway_pool))| Self {
             address_pool,
             subnet_prefix,
             heartbeat_ms,
@@ -57,6 +58,11 @@ samples! {
             task_history,
             worker_exec,
             cert_expiry_ms,
+            replace_after_ms,
+            auto_rebalance,
+            strict_workers,
+            data_path_port,
+            gateway_pool,
         },
     ),
     ClusterCa: (s(), s()).prop_map(|(cert_pem, key_pem)| Self { cert_pem, key_pem }),

@@ -9,6 +9,10 @@ use std::fmt;
 
 /// Default validity of a node's certificate in milliseconds: 90 days.
 pub const CERT_EXPIRY_MS: u64 = 90 * 24 * 3_600 * 1_000;
+/// Default of [`ClusterSpec::replace_after_ms`].
+pub const REPLACE_AFTER_MS: u32 = 20_000;
+/// Default UDP port of VXLAN.
+pub const DATA_PATH_PORT: u16 = 4_789;
 /// Maximum number of entries in [`Cluster::revoked`]. Those that expire first are dropped first.
 pub const REVOKED_MAX: usize = 4_096;
 
@@ -89,6 +93,16 @@ pub struct ClusterSpec {
     pub worker_exec: bool,
     /// Validity of a node's certificate in milliseconds.
     pub cert_expiry_ms: u64,
+    /// Length in milliseconds of the connection loss after which a node's tasks are replaced.
+    pub replace_after_ms: u32,
+    /// Rebalances the services when a node joins or returns.
+    pub auto_rebalance: bool,
+    /// Limits each worker to its own tasks.
+    pub strict_workers: bool,
+    /// UDP port of VXLAN.
+    pub data_path_port: u16,
+    /// Subnet for the link between each node and its tasks. If absent, each node chooses one.
+    pub gateway_pool: Option<Ipv4Net>,
 }
 
 impl Default for ClusterSpec {
@@ -101,6 +115,11 @@ impl Default for ClusterSpec {
             task_history: 5,
             worker_exec: true,
             cert_expiry_ms: CERT_EXPIRY_MS,
+            replace_after_ms: REPLACE_AFTER_MS,
+            auto_rebalance: false,
+            strict_workers: false,
+            data_path_port: DATA_PATH_PORT,
+            gateway_pool: None,
         }
     }
 }

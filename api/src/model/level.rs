@@ -11,8 +11,10 @@ const LEVEL_FIRST: u32 = 1;
 const LEVEL_CONTAINERS: u32 = 2;
 /// Level that adds volumes as objects of the cluster, and project files.
 pub const LEVEL_VOLUMES: u32 = 3;
+/// Level that adds delayed replacement, rebalancing, strict workers and the settings of the data path.
+pub const LEVEL_GUARDS: u32 = 4;
 /// Level of this release.
-pub const LEVEL: u32 = LEVEL_VOLUMES;
+pub const LEVEL: u32 = LEVEL_GUARDS;
 
 impl NodeDescription {
     /// Returns the node's level, also for releases that don't report one.

@@ -30,11 +30,16 @@ Examples:
     #[command(after_help = "\
 Examples:
   clusterctl cluster update --heartbeat 1s --dead-after 3s
+  clusterctl cluster update --replace-after 1m --auto-rebalance=true
   clusterctl cluster update --task-history 5
+  clusterctl cluster update --workers strict
   clusterctl cluster update --autolock=true   # prints the unlock key")]
     Update {
         #[command(flatten)]
         timing: TimingArgs,
+        /// Rights of workers
+        #[arg(long, value_name = "MODE")]
+        workers: Option<Workers>,
         /// Allow `exec` on workers
         #[arg(long, value_name = "true|false")]
         worker_exec: Option<bool>,
@@ -44,15 +49,30 @@ Examples:
     },
 }
 
-/// Options for heartbeats and task history, shared by `init` and `cluster update`.
+/// Rights of workers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Workers {
+    /// A worker sees all services, and may enter tasks that have no power over their node
+    Open,
+    /// A worker sees and touches only its own tasks
+    Strict,
+}
+
+/// Options for heartbeats, replacement and task history, shared by `init` and `cluster update`.
 #[derive(Debug, Clone, clap::Args)]
 pub struct TimingArgs {
     /// Interval between a node's heartbeats [new cluster: 1s]
     #[arg(long, value_name = "TIME", value_parser = crate::time::parse_millis)]
     pub heartbeat: Option<u32>,
-    /// Time without heartbeats after which a node is down and its tasks are replaced [new cluster: 3s]
+    /// Time without heartbeats after which a node is down and its tasks get no more connections [new cluster: 3s]
     #[arg(long, value_name = "TIME", value_parser = crate::time::parse_millis)]
     pub dead_after: Option<u32>,
+    /// Time without heartbeats after which a node's tasks are replaced [new cluster: 20s]
+    #[arg(long, value_name = "TIME", value_parser = crate::time::parse_millis)]
+    pub replace_after: Option<u32>,
+    /// Run `clusterctl rebalance` whenever a node joins or returns [new cluster: false]
+    #[arg(long, value_name = "true|false")]
+    pub auto_rebalance: Option<bool>,
     /// Number of ended tasks to keep per slot; more are kept while a restart limit counts them [new cluster: 5]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     pub task_history: Option<u32>,
@@ -97,6 +117,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         }
         Command::Update {
             timing,
+            workers,
             worker_exec,
             autolock,
         } => {
@@ -106,10 +127,14 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 task_history: timing.task_history,
                 worker_exec,
                 autolock,
+                replace_after_ms: timing.replace_after,
+                auto_rebalance: timing.auto_rebalance,
+                strict_workers: workers.map(|workers| workers == Workers::Strict),
             };
             if request == UpdateClusterRequest::default() {
                 bail!(
-                    "nothing to change: give --heartbeat, --dead-after, --task-history, --worker-exec or --autolock"
+                    "nothing to change: give --heartbeat, --dead-after, --replace-after, --auto-rebalance, \
+                     --task-history, --workers, --worker-exec or --autolock"
                 );
             }
             let was_locked = match autolock {
@@ -140,10 +165,33 @@ fn print(shown: &ClusterSettings) -> Result<()> {
             "Node down",
             format!("after {} ms without heartbeats", spec.dead_after_ms),
         ),
+        (
+            "Replacement",
+            format!("after {} ms without heartbeats", spec.replace_after_ms),
+        ),
+        (
+            "Rebalance",
+            if spec.auto_rebalance {
+                "when a node joins or returns"
+            } else {
+                "by command"
+            }
+            .into(),
+        ),
         ("Task history", format!("{} per slot", spec.task_history)),
         (
             "Address pool",
             format!("{} by /{}", spec.address_pool, spec.subnet_prefix),
+        ),
+        ("Data path", format!("{}/udp", spec.data_path_port)),
+        (
+            "Workers",
+            if spec.strict_workers {
+                "strict"
+            } else {
+                "open"
+            }
+            .into(),
         ),
         ("Worker exec", spec.worker_exec.to_string()),
         ("Autolock", shown.autolock.to_string()),

@@ -1,7 +1,7 @@
 //! `clusterctl init`
 
 use super::ca::OwnCa;
-use super::cluster::TimingArgs;
+use super::cluster::{TimingArgs, Workers};
 use super::recovery;
 use crate::client::Client;
 use crate::output;
@@ -29,6 +29,15 @@ pub struct Args {
     /// Prefix length of each network's subnet
     #[arg(long, value_name = "BITS", default_value_t = 20)]
     subnet_prefix: u32,
+    /// UDP port on which nodes exchange the packets of containers
+    #[arg(long, value_name = "PORT", default_value_t = api::model::DATA_PATH_PORT)]
+    data_path_port: u16,
+    /// Subnet for the link between each node and its tasks [default: one that the node has no route to]
+    #[arg(long, value_name = "CIDR")]
+    gateway_pool: Option<String>,
+    /// Rights of workers
+    #[arg(long, value_name = "MODE", default_value = "open")]
+    workers: Workers,
     /// Refuse `exec` on workers
     #[arg(long)]
     no_worker_exec: bool,
@@ -46,7 +55,7 @@ pub struct Args {
     /// containers. Changes that had reached only the lost managers are lost. Refused while a majority is reachable.
     #[arg(
         long,
-        conflicts_with_all = ["advertise_addr", "address_pool", "subnet_prefix", "no_worker_exec", "autolock", "heartbeat", "dead_after", "task_history", "cert_expiry", "ca_cert", "ca_key"]
+        conflicts_with_all = ["advertise_addr", "address_pool", "subnet_prefix", "no_worker_exec", "autolock", "heartbeat", "dead_after", "replace_after", "auto_rebalance", "workers", "data_path_port", "gateway_pool", "task_history", "cert_expiry", "ca_cert", "ca_key"]
     )]
     force_new_cluster: bool,
     #[command(flatten)]
@@ -76,6 +85,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         ca_cert_pem,
         ca_key_pem,
         autolock: args.autolock,
+        replace_after_ms: args.timing.replace_after,
+        auto_rebalance: args.timing.auto_rebalance.unwrap_or(false),
+        strict_workers: args.workers == Workers::Strict,
+        data_path_port: args.data_path_port.into(),
+        gateway_pool: args.gateway_pool.unwrap_or_default(),
     };
     let made = client.daemon().init(request).await?.into_inner();
     let node = api::convert::node_id(&made.node_id)?;
@@ -84,6 +98,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
          clusterctl join --token {} {}\n\nTo add a manager, run `clusterctl join-token manager` here and follow the instructions.",
         made.worker_token, made.addr
     ))?;
+    if args.workers == Workers::Open {
+        output::line(
+            "\nWorkers may read all services and enter other nodes' unprivileged tasks; \
+             `clusterctl cluster update --workers strict` limits each to its own.",
+        )?;
+    }
     match made.unlock_key.as_str() {
         "" => Ok(()),
         key => output::line(format!("\n{}", super::unlock_key::advice(key))),

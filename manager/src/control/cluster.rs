@@ -3,7 +3,7 @@
 use super::{Change, Control, validate};
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::Cluster;
+use api::model::{Cluster, LEVEL_GUARDS};
 use api::proto::{
     ClusterInfo, ClusterSpec, GetUnlockKeyReply, GetUnlockKeyRequest, InspectClusterRequest, Meta,
     UpdateClusterRequest,
@@ -45,6 +45,17 @@ pub async fn update(
             spec.dead_after_ms = request.dead_after_ms.unwrap_or(spec.dead_after_ms);
             spec.task_history = request.task_history.unwrap_or(spec.task_history);
             spec.worker_exec = request.worker_exec.unwrap_or(spec.worker_exec);
+            spec.replace_after_ms = request.replace_after_ms.unwrap_or(spec.replace_after_ms);
+            spec.auto_rebalance = request.auto_rebalance.unwrap_or(spec.auto_rebalance);
+            spec.strict_workers = request.strict_workers.unwrap_or(spec.strict_workers);
+            let guards = |spec: &api::model::ClusterSpec| {
+                (spec.replace_after_ms, spec.auto_rebalance, spec.strict_workers)
+            };
+            if guards(spec) != guards(&old.spec) && state.level() < LEVEL_GUARDS {
+                return Err(Refusal::first(
+                    "a manager of an earlier release would ignore this setting; upgrade clusterd on all managers",
+                ));
+            }
             let mut problems = spec.problems();
             let services = state.services().values();
             problems.extend(validate::leases(services.map(|s| &s.spec), spec));

@@ -1,0 +1,1 @@
+//! A manager whose disk is full.

@@ -1,0 +1,1 @@
+//! Machines with several interfaces, NAT, small MTUs and closed ports.

@@ -1,0 +1,1 @@
+//! Tasks keep serving through failed deploys, drains and short outages.

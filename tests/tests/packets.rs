@@ -1,0 +1,1 @@
+//! Packets between containers, nodes and neighbours, with and without the daemon.

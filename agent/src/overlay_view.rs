@@ -314,6 +314,7 @@ fn add_endpoint(
         names,
         aliases: Vec::new(),
         ready: endpoint.ready,
+        starting: endpoint.starting,
     };
     network.endpoints.insert(id, Arc::new(made));
     Ok(())

@@ -70,6 +70,7 @@ pub enum Command {
     Deploy(deploy::Args),
     Stack(stack::Args),
     Service(service::Args),
+    Rebalance(rebalance::Args),
     Secret(secret::Args),
     Config(config::Args),
     #[command(flatten)]

@@ -49,8 +49,8 @@ pub fn given_up(state: &State) -> Vec<Op> {
         .collect()
 }
 
-/// Removes stacks' networks that no service uses and on which no task, not even an ending one, holds an address.
-/// Networks created by hand stay.
+/// Removes stacks' networks that no current or previous configuration uses and on which no task, not even an ending one,
+/// holds an address. Networks created by hand stay.
 #[must_use]
 pub fn networks(state: &State) -> Vec<Op> {
     let mut own = state
@@ -64,7 +64,7 @@ pub fn networks(state: &State) -> Vec<Op> {
     let used: BTreeSet<NetworkId> = state
         .services()
         .values()
-        .flat_map(|service| service.needed_templates())
+        .flat_map(|service| service.templates())
         .flat_map(|template| template.networks.iter().map(|on| on.network))
         .collect();
     own.filter(|network| !used.contains(&network.id) && state.addresses(network.id).is_none())
@@ -72,8 +72,8 @@ pub fn networks(state: &State) -> Vec<Op> {
         .collect()
 }
 
-/// Removes versions of stacks' secrets and configs that no service and no running task uses. Those created by hand
-/// stay.
+/// Removes versions of stacks' secrets and configs that no current or previous configuration and no running task uses.
+/// Those created by hand stay.
 #[must_use]
 pub fn payloads(state: &State) -> Vec<Op> {
     let mut own = state
@@ -87,7 +87,7 @@ pub fn payloads(state: &State) -> Vec<Op> {
     let used: BTreeSet<PayloadId> = state
         .services()
         .values()
-        .flat_map(|service| service.needed_templates())
+        .flat_map(|service| service.templates())
         .flat_map(|template| template.payloads.iter().map(|on| on.payload))
         .collect();
     own.filter(|payload| {

@@ -123,7 +123,7 @@ async fn wait(watcher: &mut Watcher, last: Option<Instant>, next: Option<Timesta
 }
 
 /// Returns whether a change can affect a decision. A task's steps between assignment and running can't, except the start of
-/// its container, for which other services may wait. Nor can a new service without tasks.
+/// its container, for which other services may wait, and the steps of a prefetch. Nor can a new service without tasks.
 #[must_use]
 pub fn matters(event: &Event) -> bool {
     match event {
@@ -131,6 +131,7 @@ pub fn matters(event: &Event) -> bool {
             let on_its_way =
                 |state: TaskState| state >= TaskState::Assigned && state < TaskState::Running;
             !(old.desired == new.desired
+                && !new.is_prefetch()
                 && old.node == new.node
                 && old.status.pid == new.status.pid
                 && on_its_way(old.status.state)

@@ -183,6 +183,7 @@ pub fn running_on(
         node: Some(NodeId(node)),
         desired: TaskState::Running,
         not_before: Timestamp(0),
+        restarts: 0,
         addresses: addresses.collect(),
         ports: vec![],
         status: TaskStatus {

@@ -40,7 +40,7 @@ fn stack(name: &str, service: &str, with_network: bool) -> DeployStackRequest {
     };
     DeployStackRequest {
         spec: Some((&spec).into()),
-        dry_run: None,
+        ..DeployStackRequest::default()
     }
 }
 
@@ -100,8 +100,8 @@ async fn concurrent_deploys_get_different_addresses() {
 async fn a_dry_run_returns_the_changes_and_makes_none() {
     let (mut boss, _) = TestManager::found(ClusterSpec::default()).await;
     let dry_run = |request: DeployStackRequest| DeployStackRequest {
-        spec: None,
         dry_run: request.spec,
+        ..DeployStackRequest::default()
     };
     let mut control = boss.control();
     let request = dry_run(stack("shop", "a", true));

@@ -172,7 +172,7 @@ async fn deploy(boss: &TestManager, replicas: u32) {
     boss.control()
         .deploy_stack(DeployStackRequest {
             spec: Some(StackSpec::from(&stack)),
-            dry_run: None,
+            ..DeployStackRequest::default()
         })
         .await
         .unwrap();

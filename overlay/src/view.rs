@@ -93,6 +93,30 @@ pub struct Endpoint {
     pub aliases: Vec<String>,
     /// Includes the endpoint in names and virtual addresses. Packets reach it either way.
     pub ready: bool,
+    /// Includes the endpoint in the names of its service while that has no ready endpoint.
+    #[serde(default)]
+    pub starting: bool,
+}
+
+impl Network {
+    /// Returns the addresses that each service's names lead to: its ready endpoints, or else its starting ones.
+    pub(crate) fn backends(&self) -> BTreeMap<&ServiceId, Vec<Ipv4Addr>> {
+        let (mut ready, mut starting) =
+            (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        for endpoint in self.endpoints.values() {
+            match &endpoint.service {
+                Some(service) if endpoint.ready => {
+                    ready.entry(service).or_default().push(endpoint.addr)
+                }
+                Some(service) if endpoint.starting => {
+                    starting.entry(service).or_default().push(endpoint.addr)
+                }
+                _ => {}
+            }
+        }
+        starting.extend(ready);
+        starting
+    }
 }
 
 /// A service on a network.

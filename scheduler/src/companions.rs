@@ -30,7 +30,7 @@ pub(crate) fn hosts<'a>(state: &State, template: &'a TaskTemplate) -> Option<Hos
     let mut tasks: BTreeMap<NodeId, OnNode> = BTreeMap::new();
     let other = state.service_by_name(service);
     let others = other.into_iter().flat_map(|s| state.tasks_of_service(s.id));
-    for task in others.filter(|t| t.desired <= TaskState::Running && !t.status.state.is_ended()) {
+    for task in others.filter(|t| t.desired == TaskState::Running && !t.status.state.is_ended()) {
         let Some(node) = task.node else { continue };
         let created = task.meta.created_at;
         let on = tasks.entry(node).or_insert(OnNode {

@@ -11,8 +11,8 @@
 //! Invariants, each with a test:
 //! - `State::apply` accepts every transaction that a pass proposes;
 //! - a second pass at the same time, over the state that the first one made, proposes nothing, except after a change of a
-//!   service's update status or of a volume;
-//! - a slot has one task on a node at a time. Tasks on nodes that are down don't count, except those of exclusive
+//!   service's update status or of a volume, and after the removal of a prefetch;
+//! - a slot has one task on a node at a time, unless its successor starts first. Prefetches and tasks on nodes that are down don't count, except those of exclusive
 //!   services whose lease may still run;
 //! - no address, port or VNI has two holders;
 //! - once every node does what its assignments say, each service runs the desired number of tasks.
@@ -20,8 +20,10 @@
 pub mod allocate;
 mod batch;
 mod companions;
+pub mod forecast;
 mod orchestrate;
 mod place;
+pub mod rebalance;
 mod view;
 pub mod volumes;
 
@@ -59,7 +61,13 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
     let view = ClusterView::new(state);
     let mut batch = Batch::new(now, ops_max);
     let mut plans = orchestrate::plans(&view, now);
-    let next = plans.iter().filter_map(|plan| plan.next).min();
+    let (rebalance, rebalance_at) = rebalance::automatic(state, now);
+    let next = plans
+        .iter()
+        .filter_map(|plan| plan.next)
+        .chain(rebalance_at)
+        .min();
+    batch.add_each(rebalance);
     let observed = volumes::observe(state);
     batch.add_each(raised_level(state).map(Op::RaiseLevel));
     let mut changed = volumes::changes(state, &observed, now);
@@ -74,9 +82,7 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
         placer.release(&plan.vacated);
     }
     for plan in plans {
-        let placed = placer.place(plan.service, &plan.vacated, plan.requests, ids, &mut batch);
-        let outdated = plan.update.next_to_stop(placed);
-        batch.add_each(outdated.into_iter().map(orchestrate::shut_down));
+        placer.place(plan, ids, &mut batch);
     }
     placer.report_unplaced(ids, &mut batch);
     // Services go before their last tasks, so that a client that waits for the tasks finds no service either.
@@ -174,11 +180,9 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<(String, 
         {
             continue;
         }
-        for on in tasks
-            .tasks
-            .iter()
-            .filter(|on| on.task.node == Some(node.id) && view::is_live(on.task))
-        {
+        for on in tasks.tasks.iter().filter(|on| {
+            on.task.node == Some(node.id) && view::is_live(on.task) && !on.task.is_prefetch()
+        }) {
             let request = TaskRequest {
                 slot: on.task.slot,
                 ..TaskRequest::default()

@@ -4,8 +4,9 @@
 //! newest comes first, and tasks to be removed come last.
 
 use crate::companions;
+use crate::place::{ConstraintFilter, accepts_tasks};
 use api::model::{
-    Availability, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
+    Availability, MountSource, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
 };
 use api::state::State;
 use std::cmp::Reverse;
@@ -19,10 +20,13 @@ pub(crate) enum Condition {
     /// The node has sent no heartbeat to this leader yet, so its tasks are left alone. Also the condition of an
     /// exclusive service's task on a node that is down, until its lease has surely expired.
     Unknown,
-    /// The user drains the node, or moves a volume of the task away from it.
+    /// The node has been down for less than the cluster's `replace_after_ms`, so the task is left alone.
+    Away,
+    /// The user drains the node.
     Drained,
-    /// The node is connected, but the task's network interfaces are gone: they were those of another service's task.
-    Detached,
+    /// The node is connected, but the task has to end: its volume moves away, its network interfaces were those of another
+    /// service's task that has ended, or it is a prefetch on a node that no longer suits.
+    Evicted,
     /// The node is down or removed. The state of its tasks is unknown, and nothing waits for them.
     Lost,
 }
@@ -75,8 +79,8 @@ impl TaskView<'_> {
         }
         let reports = self
             .condition
-            .is_some_and(|condition| condition != Condition::Lost);
-        reports && !self.task.status.state.is_ended()
+            .is_some_and(|condition| !matches!(condition, Condition::Away | Condition::Lost));
+        reports && !self.task.status.state.is_ended() && !self.task.is_prefetch()
     }
 }
 
@@ -161,17 +165,31 @@ impl<'a> ClusterView<'a> {
                 continue;
             };
             let (mut condition, mut may_return) = (task.node.map(|_| Condition::Lost), false);
+            let owner = services.get(service as usize);
             if let Some(on) = node.and_then(|at| nodes.get_mut(at as usize)) {
                 let drains = on.node.spec.availability == Availability::Drain;
                 may_return = on.condition == Condition::Lost && !drains;
                 condition = Some(match on.condition {
+                    _ if task.is_prefetch()
+                        && !owner.is_some_and(|owner| suits(on.node, owner)) =>
+                    {
+                        Condition::Evicted
+                    }
                     Condition::Lost if state.may_still_run(task) => Condition::Unknown,
-                    Condition::Ready if moving.contains(&task.id) => Condition::Drained,
+                    Condition::Lost
+                        if may_return
+                            && is_live(task)
+                            && on.node.status.silent_ms < state.replace_after_ms(task) =>
+                    {
+                        Condition::Away
+                    }
+                    Condition::Ready | Condition::Drained if moving.contains(&task.id) => {
+                        Condition::Evicted
+                    }
                     condition => condition,
                 });
                 on.load += u32::from(is_live(task));
             }
-            let owner = services.get(service as usize);
             tasks.push(TaskView {
                 key: (service, task.slot),
                 task: task.as_ref(),
@@ -194,7 +212,25 @@ impl<'a> ClusterView<'a> {
             ownerless,
         };
         view.detach_companions();
+        view.give_up_last_tasks();
         view
+    }
+
+    /// Gives up the absent tasks of services that have no ready task left and write no files: waiting would only prolong
+    /// their outage.
+    fn give_up_last_tasks(&mut self) {
+        let state = self.state;
+        let is_away = |t: &TaskView<'_>| t.condition == Some(Condition::Away);
+        for own in self.tasks.chunk_by_mut(|a, b| a.key.0 == b.key.0) {
+            if !own.iter().any(is_away) || own.iter().any(|t| state.is_ready(t.task)) {
+                continue;
+            }
+            for view in own.iter_mut() {
+                if is_away(view) && !has_writable_mounts(state, view.task) {
+                    view.condition = Some(Condition::Lost);
+                }
+            }
+        }
     }
 
     /// Marks the tasks whose network interfaces have gone with another service's task, so that they are replaced.
@@ -209,9 +245,10 @@ impl<'a> ClusterView<'a> {
                 if view.is_current
                     && view.condition == Some(Condition::Ready)
                     && is_live(view.task)
+                    && !view.task.is_prefetch()
                     && !hosts.have(view.task)
                 {
-                    view.condition = Some(Condition::Detached);
+                    view.condition = Some(Condition::Evicted);
                 }
             }
         }
@@ -233,6 +270,24 @@ impl<'a> ClusterView<'a> {
             ServiceTasks { service, tasks }
         })
     }
+}
+
+/// Returns true if a node accepts tasks and meets a service's constraints.
+pub(crate) fn suits(node: &Node, service: &Service) -> bool {
+    accepts_tasks(node).is_ok()
+        && ConstraintFilter::of(service)
+            .iter()
+            .all(|filter| filter.matches(node))
+}
+
+/// Returns true if a task can write to a volume or a bind, including the volumes of its image.
+fn has_writable_mounts(state: &State, task: &Task) -> bool {
+    let mut mounts = state
+        .template(task)
+        .into_iter()
+        .flat_map(|t| &t.container.mounts);
+    !task.status.slot_data.is_empty()
+        || mounts.any(|mount| !mount.read_only && !matches!(mount.source, MountSource::Tmpfs(_)))
 }
 
 /// Sort key of a slot's tasks: the newest first, those to be removed last. Of two created at the same time, the one

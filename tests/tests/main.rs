@@ -32,6 +32,7 @@ mod restart;
 mod roles;
 mod secrets;
 mod settings;
+mod shell;
 mod updates;
 mod volumes;
 mod wordpress;

@@ -13,6 +13,9 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+/// Beginning of the exit message of a container that was stopped for its lease.
+pub const EXPIRED: &str = "its lease expired";
+
 /// Milliseconds since this machine's boot, suspend included.
 pub type BootMs = u64;
 

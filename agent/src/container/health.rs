@@ -42,6 +42,7 @@ pub fn probe(spec: &ContainerSpec, image: &ImageConfig) -> Option<HealthProbe> {
             .or(image.retries)
             .filter(|n| *n > 0)
             .unwrap_or(3),
+        keeps_schedule: false,
     })
 }
 

@@ -22,6 +22,7 @@ fn task() -> Task {
         node: Some(NodeId(3)),
         desired: TaskState::Running,
         not_before: Timestamp(0),
+        restarts: 0,
         addresses: Vec::new(),
         ports: Vec::new(),
         status: TaskStatus::default(),

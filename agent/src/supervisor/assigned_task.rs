@@ -13,12 +13,21 @@ use ipnet::Ipv4Net;
 pub(crate) struct AssignedTask {
     pub task: Task,
     pub template: TaskTemplate,
+    /// True if another service waits until this one is healthy.
+    pub is_awaited: bool,
+    /// True if the service waits for others before it starts.
+    pub has_dependencies: bool,
     stack: Option<String>,
     endpoints: Vec<TaskEndpoint>,
 }
 
 impl AssignedTask {
-    fn new(task: Task, template: TaskTemplate, desired: &Desired) -> Self {
+    fn new(
+        task: Task,
+        template: TaskTemplate,
+        sent: &api::proto::AssignedTask,
+        desired: &Desired,
+    ) -> Self {
         let stack = task.addresses.first().and_then(|held| {
             let key = (id_bytes(held.network.0), id_bytes(task.service.0));
             desired.services.get(&key)?.stack.clone()
@@ -34,6 +43,8 @@ impl AssignedTask {
         });
         Self {
             endpoints: endpoints.collect(),
+            is_awaited: sent.is_awaited,
+            has_dependencies: sent.has_dependencies,
             task,
             template,
             stack,
@@ -47,6 +58,7 @@ impl AssignedTask {
             mut template,
             stack,
             endpoints,
+            ..
         } = self.clone();
         // This succeeded when the task was prepared.
         let _ = container::replace_placeholders(&mut template.container, &task, &node.hostname);
@@ -86,7 +98,7 @@ pub(super) fn assigned_tasks(desired: &Desired) -> Vec<AssignedTask> {
                 Some((Task::try_from(task), TaskTemplate::try_from(template)))
             })();
             match converted {
-                Some((Ok(task), Ok(template))) => Some(AssignedTask::new(task, template, desired)),
+                Some((Ok(task), Ok(template))) => Some(AssignedTask::new(task, template, assigned, desired)),
                 Some((Err(error), _) | (_, Err(error))) => {
                     tracing::error!(%error, "an assigned task is invalid; the managers may run a newer version than this clusterd");
                     None

@@ -4,7 +4,7 @@ use crate::node_context::NodeContext;
 use crate::secret_files;
 use crate::task_dir::TaskDir;
 use crate::volumes::Volumes;
-use api::model::{ServiceId, TaskId};
+use api::model::{CRASH_LOOP_MS, ServiceId, TaskId};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
@@ -14,8 +14,22 @@ use std::time::{Duration, SystemTime};
 
 /// Time for which logs of ended tasks are kept.
 const LOG_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Number of ended tasks per service whose logs are kept.
+/// Number of ended tasks per service whose logs are kept. The repetitions of crash loops count separately, so that they don't
+/// displace the first failure.
 const LOGS_PER_SERVICE: usize = 20;
+/// File that marks the directory of a task that repeated a failure.
+const CRASH_LOOP_MARKER: &str = "crash-loop";
+
+/// Marks a restarted task that has just ended as a repetition, unless it ran for long. Call it before saving the end.
+pub(super) fn mark_crash_loop(node: &NodeContext, task: TaskId) {
+    let dir = node.task_dir(task);
+    let started = fs::metadata(dir.start_marker()).and_then(|marker| marker.modified());
+    let is_short = |run: Duration| run < Duration::from_millis(CRASH_LOOP_MS);
+    if started.is_ok_and(|at| at.elapsed().is_ok_and(is_short)) {
+        // Without the marker, the log only counts among the others.
+        let _ = fs::write(dir.path().join(CRASH_LOOP_MARKER), "");
+    }
+}
 
 /// Removes everything of a task but its log. Continues after errors and returns all of them.
 pub(super) async fn remove_task(node: &NodeContext, task: TaskId) -> Result<(), String> {
@@ -97,7 +111,7 @@ pub(super) async fn remove_container(node: &NodeContext, id: &str) {
 
 /// Removes what remains of tasks for which `keep` returns false: mounts that a crash has left, and old logs.
 pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) -> bool) {
-    let mut logs: BTreeMap<String, Vec<(SystemTime, PathBuf)>> = BTreeMap::new();
+    let mut logs: BTreeMap<(String, bool), Vec<(SystemTime, PathBuf)>> = BTreeMap::new();
     for (task, dir) in task_dirs(node) {
         if keep(task) {
             continue;
@@ -112,9 +126,12 @@ pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) ->
         let written = fs::metadata(dir.log()).and_then(|m| m.modified());
         match written {
             Ok(modified) if modified.elapsed().unwrap_or_default() < LOG_AGE_MAX => {
-                logs.entry(service_of(&dir))
-                    .or_default()
-                    .push((modified, dir.path().to_owned()));
+                logs.entry((
+                    service_of(&dir),
+                    dir.path().join(CRASH_LOOP_MARKER).exists(),
+                ))
+                .or_default()
+                .push((modified, dir.path().to_owned()));
             }
             _ => remove_dir(dir.path()),
         }

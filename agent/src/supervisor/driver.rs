@@ -1,7 +1,7 @@
 //! Driver of one task: carries out the actions of the task's state machine, and returns their results to it as events.
 
 use super::assigned_task::AssignedTask;
-use super::cleanup::remove_task;
+use super::cleanup::{mark_crash_loop, remove_task};
 use super::container_end;
 use super::prepare::{self, Prepared};
 use super::probe::Prober;
@@ -116,6 +116,17 @@ impl Driver {
                     tracing::info!(task = %assigned.task.name(), id = %id, state = status.state.as_str(), message = %status.message);
                     node.statuses.report(id, status);
                 }
+                Action::Prepare if assigned.task.desired == TaskState::Ready => {
+                    let cancel = self.cancel_prepare.clone();
+                    self.steps.spawn(async move {
+                        StepResult::Input(
+                            match prepare::prefetch(&node, &assigned, &cancel).await {
+                                Ok(()) => Input::Prepared,
+                                Err(error) => Input::PrepareFailed(error.to_string()),
+                            },
+                        )
+                    });
+                }
                 Action::Prepare => {
                     let cancel = self.cancel_prepare.clone();
                     self.steps.spawn(async move {
@@ -150,6 +161,9 @@ impl Driver {
                 Action::Watch => {
                     self.steps.spawn(async move {
                         let exit = container_end::wait(&node, &assigned).await;
+                        if assigned.task.restarts > 0 {
+                            mark_crash_loop(&node, id);
+                        }
                         save_end(&node, id, &End::Exited(exit.clone()));
                         StepResult::Input(Input::Exited(exit))
                     });

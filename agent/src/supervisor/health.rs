@@ -1,8 +1,8 @@
 //! Health checks of a container: when to check, and what the results mean. Pure.
 //!
 //! The rules are Docker's: a container is healthy after one success, and unhealthy after `retries` failures in a row, of
-//! which those in the start period don't count. In addition, a new container is checked soon and often at first, so that it
-//! doesn't wait for a whole interval to become ready. Failures of these extra checks don't count either.
+//! which those in the start period don't count. In addition, a new container may be checked soon and often at first, so that
+//! it doesn't wait for a whole interval to become ready. Failures of these extra checks don't count either.
 
 use api::model::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -25,6 +25,10 @@ pub struct HealthProbe {
     pub start_interval_ms: u64,
     /// Number of failures in a row that make the container unhealthy.
     pub retries: u32,
+    /// Leaves out the extra checks. They could find a temporary server that only initialises a database, which matters where
+    /// others wait for the first success.
+    #[serde(default)]
+    pub keeps_schedule: bool,
 }
 
 /// Health of a running container.
@@ -54,7 +58,10 @@ impl Health {
     /// Begins the checks of a container that was started at `started`.
     pub fn new(probe: HealthProbe, started: Timestamp) -> Self {
         Self {
-            counts_from_ms: probe.start_period_ms.max(probe.interval_ms),
+            counts_from_ms: match probe.keeps_schedule {
+                true => probe.start_period_ms,
+                false => probe.start_period_ms.max(probe.interval_ms),
+            },
             probe,
             started,
             was_healthy: false,
@@ -79,7 +86,15 @@ impl Health {
             return interval;
         }
         let age = now.since_ms(self.started);
-        let longest = match age < self.probe.start_period_ms {
+        let is_starting = age < self.probe.start_period_ms;
+        if self.probe.keeps_schedule {
+            return if is_starting {
+                self.probe.start_interval_ms
+            } else {
+                interval
+            };
+        }
+        let longest = match is_starting {
             true => self.probe.start_interval_ms.min(interval),
             false => interval,
         };
@@ -123,6 +138,7 @@ mod tests {
             start_period_ms: 0,
             start_interval_ms: 5_000,
             retries: 3,
+            keeps_schedule: false,
         }
     }
 
@@ -160,6 +176,23 @@ mod tests {
         assert!(times.windows(2).all(|pair| pair[1] - pair[0] <= 10_000));
         let times = failing_from(slow, 200);
         assert_eq!(times, [100, 10_100, 20_100, 30_100]);
+    }
+
+    #[test]
+    fn dockers_schedule_has_no_extra_checks() {
+        let plain = HealthProbe {
+            keeps_schedule: true,
+            ..probe()
+        };
+        assert_eq!(failing_from(plain.clone(), 0), [10_000, 20_000, 30_000]);
+        let slow = HealthProbe {
+            start_period_ms: 12_000,
+            ..plain
+        };
+        assert_eq!(
+            failing_from(slow, 0),
+            [5_000, 10_000, 15_000, 25_000, 35_000]
+        );
     }
 
     #[test]

@@ -29,7 +29,7 @@ use crate::assignments::Desired;
 use crate::launch::SINGLE_ID_LEN;
 use crate::node_context::NodeContext;
 use api::convert;
-use api::model::{ServiceId, TaskId, TaskState};
+use api::model::{START_ORDER_MS, ServiceId, TaskId, TaskState};
 use assigned_task::{AssignedTask, assigned_tasks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -211,7 +211,7 @@ impl Supervisor {
 
     /// Restarts ended tasks by their restart policy while no manager can be reached. Leaves out tasks whose end the managers
     /// know, because they may have replaced them, and exclusive tasks, because the managers may have received their last status
-    /// after all.
+    /// after all. After a reboot, tasks with dependencies leave the managers time to start them in order.
     pub fn restart_offline(&mut self, desired: &Desired, now: Instant) {
         if self.ended.is_empty() {
             return;
@@ -226,7 +226,7 @@ impl Supervisor {
                 .lease_ms()
                 .is_none_or(|ms| self.node.lease.is_valid_for(ms));
             if !self.ended.contains(&id)
-                || assigned.task.desired > TaskState::Running
+                || assigned.task.desired != TaskState::Running
                 || disconnect.exclusive
                 || !has_lease
             {
@@ -235,6 +235,12 @@ impl Supervisor {
             let Some(end) = self.node.statuses.unacknowledged(id) else {
                 continue;
             };
+            if end.interrupted
+                && assigned.has_dependencies
+                && rpc::now().since_ms(end.at) < START_ORDER_MS
+            {
+                continue;
+            }
             let policy = &assigned.template.restart;
             if !self.offline_restarts.is_due(id, policy, end.state, now) {
                 continue;

@@ -60,6 +60,25 @@ pub(super) struct Prepared {
     pub permit: Option<StartPermit>,
 }
 
+/// Brings the image and the project files of a task to this node, and does nothing else.
+pub(super) async fn prefetch(
+    node: &NodeContext,
+    assigned: &AssignedTask,
+    cancel: &CancellationToken,
+) -> Result<(), PrepareError> {
+    let mut spec = assigned.template.container.clone();
+    container::replace_placeholders(&mut spec, &assigned.task, &node.hostname)?;
+    let fetch = async {
+        Box::pin(node.project_files.provide(&mut spec.mounts, &node.volumes)).await?;
+        image_for(&node.images, &spec, assigned.task.id).await?;
+        Ok(())
+    };
+    cancel
+        .run_until_cancelled(fetch)
+        .await
+        .unwrap_or(Err(PrepareError::Cancelled))
+}
+
 /// Prepares a task. After an error, the caller must remove what was created until then.
 ///
 /// `cancel` interrupts only a pull and the waits. Work on disk and network is finished first, so that the removal
@@ -137,7 +156,10 @@ pub(super) async fn prepare(
     if let Some(owner) = owner {
         shim.labels.insert(OWNER_LABEL.to_owned(), owner.id);
     }
-    let health = container::health_probe(spec, &image.config);
+    let health = container::health_probe(spec, &image.config).map(|probe| HealthProbe {
+        keeps_schedule: assigned.is_awaited,
+        ..probe
+    });
     if let Some(text) = health.as_ref().and_then(|h| serde_json::to_string(h).ok()) {
         shim.labels.insert(HEALTH_LABEL.to_owned(), text);
     }

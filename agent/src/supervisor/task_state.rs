@@ -7,6 +7,8 @@
 //! found ended, preparation failed, start failed, or stopped at any point ────────┘
 //! ```
 //!
+//! A task whose desired state is `Ready` is a prefetch: it waits after `Prepared` until it is stopped.
+//!
 //! Invariants: reported states only move forward. The end of a task is reported after everything of it has been removed from
 //! the node, or with a note about the parts that can't be removed. After `done` there are no more actions.
 
@@ -233,7 +235,10 @@ impl TaskMachine {
             InitialState::Lost => {
                 let reason =
                     "its container was gone when clusterd started: the machine was restarted";
-                let end = machine.end_status(TaskState::Failed, now, reason, None);
+                let end = TaskStatus {
+                    interrupted: true,
+                    ..machine.end_status(TaskState::Failed, now, reason, None)
+                };
                 machine.clean(out, end);
             }
         }
@@ -266,6 +271,10 @@ impl TaskMachine {
                 }
             }
             (Phase::Preparing, Input::Prepared) if self.must_stop() => self.shut_down(out, now),
+            (Phase::Preparing, Input::Prepared) if self.desired == TaskState::Ready => {
+                self.phase = Phase::Delayed;
+                self.report(out, status(TaskState::Ready, now));
+            }
             (Phase::Preparing, Input::Prepared) => {
                 let delay = self.not_before.since_ms(now).min(DELAY_MAX_MS);
                 if delay > 0 {
@@ -421,8 +430,11 @@ impl TaskMachine {
     }
 
     fn exited(&mut self, out: &mut Vec<Action>, now: Timestamp, exit: &Exit) {
+        let interrupted = exit.message.starts_with(runtime::lease::EXPIRED);
         let (state, message) = match (self.must_stop(), exit.code) {
             (true, _) => (TaskState::Shutdown, exit.message.clone()),
+            // An exit with 0 after the stop signal completes no work.
+            (false, 0) if interrupted => (TaskState::Failed, exit.message.clone()),
             _ if self.unhealthy.is_some() => {
                 (TaskState::Failed, self.unhealthy.take().unwrap_or_default())
             }
@@ -436,7 +448,7 @@ impl TaskMachine {
             ),
         };
         let end = self.end_status(state, now, &message, Some(exit.code));
-        self.clean(out, end);
+        self.clean(out, TaskStatus { interrupted, ..end });
     }
 
     /// Ends a task without a container. A task that must stop counts as shut down, not as failed.

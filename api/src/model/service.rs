@@ -36,18 +36,6 @@ impl Service {
         let specs = std::iter::once(&self.spec).chain(self.previous.as_deref());
         specs.map(|spec| &spec.template)
     }
-
-    /// Returns the templates whose networks, secrets and configs the service may need: the current one, and until the end of
-    /// an update also the one before, for a rollback.
-    pub fn needed_templates(&self) -> impl Iterator<Item = &TaskTemplate> {
-        let is_open = |update: &&UpdateStatus| !update.state.has_ended();
-        let previous = self
-            .update
-            .as_ref()
-            .filter(is_open)
-            .and(self.previous.as_ref());
-        std::iter::once(&self.spec.template).chain(previous.map(|previous| &previous.template))
-    }
 }
 
 /// The configuration of a service, as the user deployed it.

@@ -6,6 +6,11 @@ use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+/// Milliseconds within which a restarted task has to end to continue a crash loop.
+pub const CRASH_LOOP_MS: u64 = 60_000;
+/// Longest time in milliseconds for which a task waits for its dependencies after its machine restarted or was lost.
+pub const START_ORDER_MS: u64 = 120_000;
+
 /// A task runs one container of a service. A service has numbered slots, and each restart is a new task in the same slot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Proto)]
 pub struct Task {
@@ -23,7 +28,7 @@ pub struct Task {
     pub template_revision: u64,
     /// Node that runs the task; absent until the scheduler assigns one.
     pub node: Option<NodeId>,
-    /// Desired state.
+    /// Desired state; see [`Task::is_prefetch`] for [`TaskState::Ready`].
     pub desired: TaskState,
     /// Earliest start, which delays a restart.
     pub not_before: Timestamp,
@@ -33,6 +38,9 @@ pub struct Task {
     pub ports: Vec<PublishedPort>,
     /// Current state, as the node reports it.
     pub status: TaskStatus,
+    /// Number of earlier tasks of the slot with the same configuration that ended by themselves.
+    #[serde(default)]
+    pub restarts: u32,
 }
 
 impl Task {
@@ -54,6 +62,28 @@ impl Task {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.is_running() && !self.status.unhealthy
+    }
+
+    /// Returns true if the task only brings its image and project files to its node, before the slot's running task is
+    /// stopped. A prefetch never has a container, addresses or ports.
+    #[must_use]
+    pub fn is_prefetch(&self) -> bool {
+        self.desired == TaskState::Ready && !self.status.state.is_ended()
+    }
+
+    /// Returns true if the task's container runs and waits for its first successful health check.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        self.status.state == TaskState::Starting
+            && self.status.pid.is_some()
+            && self.desired <= TaskState::Running
+    }
+
+    /// Returns true if the task's own program ended it, which counts against `max_attempts`.
+    #[must_use]
+    pub fn has_exited(&self) -> bool {
+        matches!(self.status.state, TaskState::Complete | TaskState::Failed)
+            && !self.status.interrupted
     }
 
     /// Returns true if the task's container has been started. It may have ended, or wait for its first successful health
@@ -100,6 +130,9 @@ pub struct TaskStatus {
     /// Paths in the container whose files the node keeps for the slot's next task, such as volumes without a name.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slot_data: Vec<String>,
+    /// The task ended because its machine restarted or its lease expired.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub interrupted: bool,
 }
 
 /// State of a task, with the same names and order as Swarm's. It only moves forward.

@@ -1,8 +1,15 @@
 //! Updates of services: the settings that a user chooses, and the progress.
 
-use super::Timestamp;
+use super::{NodeId, TaskId, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
+
+/// Message of a `start-first` update that has stopped a task before starting its successor.
+pub const STOPPED_FIRST: &str =
+    "no node has room for a new task beside the old one, so the old one stops first";
+
+/// Beginning of the message of a rebalance that has ended at a failed task.
+pub const REBALANCE_STOPPED: &str = "the rebalance was stopped";
 
 /// Way in which tasks are replaced after a change of their service. The defaults are Swarm's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Proto)]
@@ -99,8 +106,22 @@ pub struct UpdateStatus {
     pub started_at: Timestamp,
     /// End of the update; 0 before.
     pub ended_at: Timestamp,
-    /// Reason for a pause or a rollback.
+    /// Reason for a pause or a rollback, or a remark about the update.
     pub message: String,
+    /// Tasks that a rebalance moves, sorted by slot. Empty in other updates, and after the end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<TaskMove>,
+}
+
+/// Step of a rebalance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct TaskMove {
+    /// Slot of the task.
+    pub slot: u32,
+    /// Task to replace.
+    pub task: TaskId,
+    /// Node for the successor.
+    pub node: NodeId,
 }
 
 /// State of an update.

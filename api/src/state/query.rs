@@ -292,7 +292,7 @@ impl State {
 
     /// Finds a task by name, id or prefix of its id.
     ///
-    /// A name such as `shop_redis.1` finds the newest task of the slot that has not ended, or the newest of all.
+    /// A name such as `shop_redis.1` finds the newest task of the slot that runs, or else that has not ended, or else of all.
     #[must_use]
     pub fn find_task(&self, text: &str) -> Lookup<Arc<Task>> {
         let named = text.rsplit_once('.').and_then(|(name, slot)| {
@@ -300,7 +300,14 @@ impl State {
             let slot: u32 = slot.parse().ok()?;
             self.tasks_of_service(service.id)
                 .filter(|t| t.slot == slot)
-                .max_by_key(|t| (!t.status.state.is_ended(), t.meta.created_at, t.id))
+                .max_by_key(|t| {
+                    (
+                        t.is_running(),
+                        !t.status.state.is_ended(),
+                        t.meta.created_at,
+                        t.id,
+                    )
+                })
         });
         match named {
             Some(task) => Lookup::Found(task.clone()),

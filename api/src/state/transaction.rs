@@ -138,7 +138,7 @@ pub enum Op {
         /// New state.
         status: TaskStatus,
     },
-    /// Removes a task that has ended or was never assigned to a node.
+    /// Removes a task that has ended, was never assigned to a node, or is a prefetch.
     RemoveTask(TaskId),
     /// Raises the feature level. Has no effect if the cluster has a higher one.
     RaiseLevel(u32),

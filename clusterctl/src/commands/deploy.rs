@@ -23,6 +23,7 @@ Examples:
   clusterctl deploy -c flask-redis.yml shop
   clusterctl deploy -c compose.yml -c production.yml --env-file production.env shop
   clusterctl deploy --plan -c flask-redis.yml shop
+  clusterctl deploy --pull -c flask-redis.yml shop
   clusterctl deploy --check -c flask-redis.yml
   clusterctl deploy --detach -c - shop < flask-redis.yml")]
 pub struct Args {
@@ -43,6 +44,9 @@ pub struct Args {
     /// Use the existing images of services with build: instead of building them
     #[arg(long)]
     no_build: bool,
+    /// Ask the registries for newer images, as with pull_policy: always; not for services with build:
+    #[arg(long)]
+    pull: bool,
     /// Also wait until all jobs have completed
     #[arg(long, conflicts_with = "detach")]
     wait_jobs: bool,
@@ -94,10 +98,18 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     args.registry_auth
         .attach(spec.services.values_mut().map(|service| &mut service.spec));
     let mut project = project::Project::read(client, &mut spec).await?;
+    let is_built =
+        |image: &String| !args.no_build && builds.iter().any(|build| build.tags.contains(image));
+    let pulled = spec
+        .services
+        .iter()
+        .filter(|(_, service)| args.pull && !is_built(&service.spec.template.container.image));
+    let pull: Vec<String> = pulled.map(|(name, _)| name.clone()).collect();
     if args.plan {
         let request = DeployStackRequest {
             spec: None,
             dry_run: Some((&spec).into()),
+            pull,
         };
         let planned = client.control().deploy_stack(request).await?.into_inner();
         if !builds.is_empty() && !args.no_build {
@@ -120,6 +132,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = DeployStackRequest {
         spec: Some((&spec).into()),
         dry_run: None,
+        pull,
     };
     let done = client.control().deploy_stack(request).await?.into_inner();
     let progress = Progress::start();

@@ -25,6 +25,7 @@ pub mod man;
 pub mod network;
 pub mod node;
 pub mod payload;
+pub mod rebalance;
 pub mod reconnect;
 pub mod recovery;
 pub mod restore;
@@ -114,6 +115,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Deploy(args) => deploy::run(&client, args).await?,
         Command::Stack(args) => stack::run(&client, args).await?,
         Command::Service(args) => service::run(&client, args).await?,
+        Command::Rebalance(args) => rebalance::run(&client, args).await?,
         Command::Secret(args) => secret::run(&client, args).await?,
         Command::Config(args) => config::run(&client, args).await?,
         Command::Unlock(args) => unlock::run(&client, args).await?,

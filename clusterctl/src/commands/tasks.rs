@@ -198,8 +198,15 @@ fn line(
     } else {
         row.name.clone()
     };
+    let restarts = match task.restarts {
+        count if count == 0 || earlier => String::new(),
+        count => format!(
+            " ({count} {})",
+            output::plural(count, "restart", "restarts")
+        ),
+    };
     let state = format!(
-        "{} {}",
+        "{} {}{restarts}",
         task.status.state.as_str(),
         ago(task.status.at.0, now)
     );

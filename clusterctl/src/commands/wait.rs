@@ -30,7 +30,7 @@ const AFTER_FAILURE_FACTOR: u32 = 5;
 ///
 /// # Errors
 /// If Ctrl-C was pressed. `operation` continues in the cluster.
-async fn pause(operation: &str) -> Result<()> {
+pub async fn pause(operation: &str) -> Result<()> {
     tokio::select! {
         () = tokio::time::sleep(POLL_INTERVAL) => Ok(()),
         _ = tokio::signal::ctrl_c() => {

@@ -1,7 +1,7 @@
 //! Plans a deploy: computes one transaction from the state and the Compose file. Pure.
 //!
 //! A stack's network is created only if a service of the file uses it. The leader's garbage collection
-//! ([`crate::garbage_collection`]) removes it when its last task has ended. The same goes for each version of the
+//! ([`crate::garbage_collection`]) removes it when no task and no rollback needs it. The same goes for each version of the
 //! stack's secrets and configs: a payload never changes, so a file with other content creates another version of the
 //! same name. The services then refer to that version, and their tasks are replaced as after any other change.
 
@@ -10,6 +10,7 @@ mod dependents;
 mod payloads;
 mod ports;
 mod stack_networks;
+mod warnings;
 
 use super::{lookup, networks, room, validate, volumes};
 use crate::refusal::Refusal;
@@ -43,7 +44,12 @@ pub fn plan(
     at: Timestamp,
     new_id: impl FnMut() -> u128,
 ) -> Result<(Vec<Op>, DeployStackReply), Refusal> {
-    build(state, spec, at, new_id).map(|plan| (plan.ops, plan.reply))
+    let mut plan = build(state, spec, at, new_id)?;
+    // The tasks of a new service give their reasons themselves.
+    plan.reply
+        .notes
+        .extend(warnings::of(&plan.state, &plan.reply.updated));
+    Ok((plan.ops, plan.reply))
 }
 
 /// Returns the change that creates a service without a Compose file, or replaces the configuration of an existing one.
@@ -116,8 +122,10 @@ pub fn dry_run(
     at: Timestamp,
     new_id: impl FnMut() -> u128,
 ) -> Result<DeployStackReply, Refusal> {
-    let plan = build(state, spec, at, new_id)?;
+    let mut plan = build(state, spec, at, new_id)?;
     room::check(state, &plan.ops)?;
+    let changed = [plan.reply.created.as_slice(), &plan.reply.updated].concat();
+    plan.reply.notes.extend(warnings::of(&plan.state, &changed));
     let changes = changes::changes(state, &plan.state, spec, &plan.reply);
     Ok(DeployStackReply {
         changes,

@@ -2,7 +2,7 @@
 
 use super::{
     Control, address, backup_stream, backups, ca, claims, cluster, events, exec, images, logs,
-    networks, nodes, payloads, roles, services, stacks, status, tasks, tunnel, volumes,
+    networks, nodes, payloads, rebalance, roles, services, stacks, status, tasks, tunnel, volumes,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -116,6 +116,7 @@ delegate! {
     remove_service(RemoveServiceRequest) -> RemoveServiceReply = services::remove,
     put_service(PutServiceRequest) -> Service = services::put,
     rollback_service(RollbackServiceRequest) -> Service = services::rollback,
+    rebalance(RebalanceRequest) -> RebalanceReply = rebalance::rebalance,
     list_tasks(ListTasksRequest) -> ListTasksReply = tasks::list,
     note_backup(NoteBackupRequest) -> NoteBackupReply = backups::note,
     list_backups(ListBackupsRequest) -> Backups = backups::list,

@@ -1,7 +1,8 @@
 //! Stacks: list, deploy, remove.
 
+use super::deploy_images::Resolved;
 use super::services::task_ids;
-use super::{Change, Control, deploy, images, lookup};
+use super::{Change, Control, deploy, lookup};
 use crate::refusal::Refusal;
 use api::model::{ServiceMode, StackSpec};
 use api::proto::{
@@ -37,9 +38,12 @@ pub async fn deploy(
 ) -> Result<DeployStackReply, Status> {
     if let Some(spec) = request.dry_run {
         let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
-        let pins = resolve_images(control, &spec).await;
+        let images = Resolved::new(control, &spec, &request.pull).await;
         let plan = |state: &State| {
-            deploy::dry_run(state, &pins.applied_to(state, &spec), now(), rand::random)
+            let pinned = images.pinned(state);
+            let mut reply = deploy::dry_run(state, &pinned, now(), rand::random)?;
+            images.annotate(state, &pinned, &mut reply);
+            Ok::<_, Refusal>(reply)
         };
         let look = |state: &State| match spec.services.len() {
             ..=SMALL => plan(state),
@@ -51,26 +55,19 @@ pub async fn deploy(
         .spec
         .ok_or_else(|| Status::invalid_argument("the request has no stack"))?;
     let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
-    let pins = resolve_images(control, &spec).await;
+    let images = Resolved::new(control, &spec, &request.pull).await;
     control
         .change_stack(&spec.name, |state, at| {
-            let plan = || deploy::plan(state, &pins.applied_to(state, &spec), at, rand::random);
-            let (ops, answer) = match spec.services.len() {
+            let pinned = images.pinned(state);
+            let plan = || deploy::plan(state, &pinned, at, rand::random);
+            let (ops, mut answer) = match spec.services.len() {
                 ..=SMALL => plan(),
                 _ => blocking(plan),
             }?;
+            images.annotate(state, &pinned, &mut answer);
             Ok(Change { ops, answer })
         })
         .await
-}
-
-async fn resolve_images(control: &Control, stack: &StackSpec) -> images::Pins {
-    let specs = stack
-        .services
-        .values()
-        .map(|service| &service.spec)
-        .collect();
-    images::resolve(control, specs).await
 }
 
 /// Removes the stack at once. Its services stay hidden until their last task has ended, so that the containers still

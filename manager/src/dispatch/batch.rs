@@ -1,6 +1,6 @@
 //! Objects that events may have changed, grouped by the nodes they concern. Pure.
 
-use api::model::{NetworkId, NodeId, Service, ServiceId, Task, TaskId, TaskState};
+use api::model::{NetworkId, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState};
 use api::state::{Event, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +29,17 @@ impl Batch {
     /// Adds an event. The state may be newer than the event, so objects are looked up again there.
     pub fn add(&mut self, event: &Event, state: &State) {
         match event {
-            Event::Task(id, old, new) => self.task(*id, old.as_ref(), new.as_ref()),
+            Event::Task(id, old, new) => {
+                self.task(*id, old.as_ref(), new.as_ref());
+                let is_ready =
+                    |task: &Option<Arc<Task>>| task.as_ref().is_some_and(|task| task.is_ready());
+                if is_ready(old) != is_ready(new) {
+                    self.absent_tasks(
+                        old.iter().chain(new).map(|task| task.service).collect(),
+                        state,
+                    );
+                }
+            }
             Event::Service(id, old, new) => {
                 for network in old
                     .iter()
@@ -58,12 +68,16 @@ impl Batch {
             }
             Event::Node(id, old, new) => {
                 self.containers_of(*id, state);
-                let moved =
-                    old.as_ref().map(|node| node.addr) != new.as_ref().map(|node| node.addr);
-                if moved {
+                let known =
+                    |node: &Option<Arc<Node>>| node.as_ref().map(|node| (node.addr, is_down(node)));
+                if known(old) != known(new) {
                     for task in state.tasks_of_node(*id) {
                         self.endpoint(task);
                     }
+                    self.absent_tasks(
+                        state.tasks_of_node(*id).map(|task| task.service).collect(),
+                        state,
+                    );
                 }
             }
             // Unless the stack is deployed again.
@@ -91,6 +105,7 @@ impl Batch {
                 (
                     is_ended,
                     is_running,
+                    task.is_starting(),
                     task.status.unhealthy,
                     task.desired,
                     task.node,
@@ -100,6 +115,18 @@ impl Batch {
         };
         if shape(old) != shape(new) {
             for task in old.into_iter().chain(new) {
+                self.endpoint(task);
+            }
+        }
+    }
+
+    /// Adds these services' tasks on nodes that are down. They receive traffic only while no other task does.
+    fn absent_tasks(&mut self, services: BTreeSet<ServiceId>, state: &State) {
+        for node in state.nodes().values().filter(|node| is_down(node)) {
+            for task in state
+                .tasks_of_node(node.id)
+                .filter(|task| services.contains(&task.service))
+            {
                 self.endpoint(task);
             }
         }
@@ -124,6 +151,10 @@ impl Batch {
                 .insert(task.id);
         }
     }
+}
+
+fn is_down(node: &Node) -> bool {
+    node.status.state == NodeState::Down
 }
 
 fn networks_of(service: &Service) -> impl Iterator<Item = NetworkId> {

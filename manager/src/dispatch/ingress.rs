@@ -1,7 +1,8 @@
 //! Published ports that every node accepts, as all nodes receive them. Pure.
 
+use super::view::receives_traffic;
 use api::convert;
-use api::model::{Service, Task};
+use api::model::{Node, Service, Task};
 use api::proto::{Ingress, IngressRoute, IngressTask};
 use api::state::{Event, State};
 use std::sync::Arc;
@@ -27,7 +28,9 @@ pub fn concerns(event: &Event, state: &State) -> bool {
                 && service.is_some_and(|service| !service.spec.ingress_ports.is_empty())
         }
         Event::Node(_, old, new) => {
-            old.as_ref().map(|node| node.addr) != new.as_ref().map(|node| node.addr)
+            let known =
+                |node: &Option<Arc<Node>>| node.as_ref().map(|node| (node.addr, node.status.state));
+            known(old) != known(new)
         }
         _ => false,
     }
@@ -42,7 +45,8 @@ pub fn table(state: &State) -> Ingress {
         }
         let live = state.tasks_of_service(service.id);
         let live = live.filter(|task| task.node.is_some() && !task.status.state.is_ended());
-        let (ready, others): (Vec<_>, Vec<_>) = live.partition(|task| task.is_ready());
+        let (ready, others): (Vec<_>, Vec<_>) =
+            live.partition(|task| receives_traffic(state, task));
         let others = others.iter().map(|task| convert::id_bytes(task.id.0));
         let others: Vec<_> = others.collect();
         let tasks: Vec<IngressTask> = ready

@@ -2,7 +2,7 @@
 //! and pure.
 //!
 //! A node that is down has its silence written beside its state: the time for which it has certainly sent nothing. It
-//! is written again when the silence has become long enough for the lease of one of its exclusive tasks to be over. The
+//! is written again when the silence has become long enough to replace one of its tasks, or for a lease to be over. The
 //! scheduler has no clock and decides by this value. The leader measures the silence with its own monotonic clock.
 //! Messages to earlier leaders don't count: they were acknowledged only while those still led, which was before this
 //! leader's election.
@@ -118,10 +118,17 @@ fn given_up(state: &State, node: &Node, silence: Duration, when: When) -> Option
             let known = node.status.silent_ms;
             let is_over = state
                 .tasks_of_node(node.id)
-                .filter_map(|task| state.exclusive_until_ms(task))
+                .filter(|task| !task.status.state.is_ended())
+                .flat_map(|task| {
+                    [
+                        Some(state.replace_after_ms(task)),
+                        state.exclusive_until_ms(task),
+                    ]
+                })
+                .flatten()
                 .any(|over| known < over && over <= silent_ms);
             is_over.then(|| {
-                tracing::info!(node = %node.id, %hostname, silent_ms, "the leases of a node that is down have expired");
+                tracing::info!(node = %node.id, %hostname, silent_ms, "tasks of a node that is down can be replaced");
                 set(
                     node.id,
                     NodeStatus {

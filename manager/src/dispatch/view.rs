@@ -2,7 +2,8 @@
 
 use api::convert;
 use api::model::{
-    Network, NetworkId, NodeId, NodeState, Payload, PayloadId, Service, Task, TaskState,
+    Dependency, DependencyCondition, Network, NetworkId, NodeId, NodeState, Payload, PayloadId,
+    Service, Task, TaskState,
 };
 use api::proto::{AssignedPayload, AssignedTask, Endpoint, NetworkView, ServiceView};
 use api::state::{Holder, State};
@@ -27,15 +28,36 @@ pub fn is_assigned(task: &Task, node: NodeId) -> bool {
 /// Returns the task as its node receives it, or `None` if its template was deleted.
 pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
     let template = state.template(task)?;
-    let stack = state
+    let spec = state
         .services()
         .get(&task.service)
-        .and_then(|service| service.spec.stack.clone());
+        .map(|service| &service.spec);
+    let stack = spec.and_then(|spec| spec.stack.clone());
+    let awaits = |on: &Dependency| {
+        on.condition == DependencyCondition::Healthy && on.service == *task.service_name
+    };
+    let mut of_stack = stack
+        .iter()
+        .flat_map(|stack| state.services_of_stack(stack));
+    let is_awaited = of_stack.any(|other| other.spec.depends_on.iter().any(awaits));
+    drop(of_stack);
     Some(AssignedTask {
         task: Some(task.into()),
         template: Some((&**template).into()),
         stack,
+        is_awaited,
+        has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
     })
+}
+
+/// Returns true if names and published ports lead to a task. A ready task on a node that is down stays only while its
+/// service has no other: the node may merely have lost its daemon.
+pub fn receives_traffic(state: &State, task: &Task) -> bool {
+    state.is_ready(task)
+        || (task.is_ready()
+            && !state
+                .tasks_of_service(task.service)
+                .any(|other| state.is_ready(other)))
 }
 
 /// Returns the secrets and configs of the task's files.
@@ -88,7 +110,8 @@ pub fn endpoint(state: &State, network: NetworkId, task: &Task) -> Option<Endpoi
         service: convert::id_bytes(task.service.0),
         service_name: task.service_name.to_string(),
         slot: task.slot,
-        ready: task.is_ready() || says_goodbye(state, task),
+        ready: receives_traffic(state, task) || says_goodbye(state, task),
+        starting: task.is_starting() && node.status.state != NodeState::Down,
         names: Vec::new(),
     })
 }
@@ -108,6 +131,7 @@ pub fn container_endpoint(state: &State, network: NetworkId, id: TaskId) -> Opti
         service_name: container.names.first()?.clone(),
         slot: 0,
         ready: node.status.state != NodeState::Down,
+        starting: false,
         names: container.names.clone(),
     })
 }

@@ -64,7 +64,7 @@ fn existence(
 fn task(state: &State, old: Option<&Task>, new: Option<&Task>) -> Option<ClusterEvent> {
     let new = new?;
     let before = old.map(|old| (old.status.state, old.status.unhealthy));
-    if before == Some((new.status.state, new.status.unhealthy)) {
+    if before == Some((new.status.state, new.status.unhealthy)) || new.is_prefetch() {
         return None;
     }
     let action = match new.status.state {

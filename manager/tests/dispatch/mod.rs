@@ -74,7 +74,7 @@ async fn a_stack_is_deployed_and_removed() {
     let refused = control
         .deploy_stack(DeployStackRequest {
             spec: Some(stack(2)),
-            dry_run: None,
+            ..DeployStackRequest::default()
         })
         .await
         .unwrap_err();
@@ -95,7 +95,7 @@ async fn a_stack_is_deployed_and_removed() {
     let reply = control
         .deploy_stack(DeployStackRequest {
             spec: Some(stack(2)),
-            dry_run: None,
+            ..DeployStackRequest::default()
         })
         .await
         .unwrap()
@@ -140,7 +140,7 @@ async fn a_stack_is_deployed_and_removed() {
     let again = control
         .deploy_stack(DeployStackRequest {
             spec: Some(stack(2)),
-            dry_run: None,
+            ..DeployStackRequest::default()
         })
         .await
         .unwrap()
@@ -361,7 +361,7 @@ async fn a_session_moves_to_the_next_leader() {
         .control()
         .deploy_stack(DeployStackRequest {
             spec: Some(stack(3)),
-            dry_run: None,
+            ..DeployStackRequest::default()
         })
         .await
         .unwrap();

@@ -37,7 +37,7 @@ fn pinned(name: &str, node: &str, secret: Option<&str>) -> DeployStackRequest {
     };
     DeployStackRequest {
         spec: Some((&stack).into()),
-        dry_run: None,
+        ..DeployStackRequest::default()
     }
 }
 

@@ -2,10 +2,11 @@
 //!
 //! A task's own names come first, then its networks in order: the first network that has the name answers. If several
 //! services share a name, those of the client's own stack answer. `name.network` asks only that network. Case doesn't
-//! matter. Only ready endpoints have names, but a task always resolves its own.
+//! matter. Only ready endpoints have names, but a task always resolves its own, and is among the addresses of its service. A
+//! service without ready endpoints has the addresses of its starting ones.
 
 use crate::{
-    ContainerLink, ContainerNet, Network, NetworkId, Segment, TaskNet, View, plan::ipv6_of,
+    ContainerLink, ContainerNet, Network, NetworkId, Segment, Service, TaskNet, View, plan::ipv6_of,
 };
 use ipnet::{Ipv4Net, Ipv6Net};
 use std::{
@@ -39,6 +40,8 @@ pub struct NetZone {
     domain: String,
     names: HashMap<String, Vec<NameOwner>>,
     reverse: HashMap<Ipv4Addr, String>,
+    /// Service of each endpoint that is not ready.
+    unready: HashMap<Ipv4Addr, Service>,
     subnet: Ipv4Net,
     subnet6: Option<Ipv6Net>,
 }
@@ -63,13 +66,19 @@ impl NetZone {
             subnet6: network.subnet6,
             ..Self::default()
         };
-        let mut ready: BTreeMap<_, Vec<Ipv4Addr>> = BTreeMap::new();
+        let mut backends = network.backends();
         for endpoint in network.endpoints.values() {
             if let Some(name) = endpoint.names.first() {
                 zone.reverse
                     .insert(endpoint.addr, format!("{name}.{}", network.name));
             }
             if !endpoint.ready {
+                let service = endpoint
+                    .service
+                    .as_ref()
+                    .and_then(|id| network.services.get(id));
+                zone.unready
+                    .extend(service.map(|service| (endpoint.addr, service.clone())));
                 continue;
             }
             let service = endpoint.service.as_ref();
@@ -80,12 +89,9 @@ impl NetZone {
             for name in names {
                 zone.add(name, stack, &[endpoint.addr]);
             }
-            if let Some(service) = service {
-                ready.entry(service).or_default().push(endpoint.addr);
-            }
         }
         for (id, service) in &network.services {
-            let tasks = ready.remove(id).unwrap_or_default();
+            let tasks = backends.remove(id).unwrap_or_default();
             let stack = service.stack.as_deref();
             let names: BTreeSet<_> = service.names.iter().collect();
             for name in names {
@@ -132,7 +138,23 @@ impl NetZone {
         });
     }
 
-    fn lookup(&self, name: &str, stack: Option<&str>) -> Option<Vec<Ipv4Addr>> {
+    /// Returns true if a name lists the tasks of the service that an endpoint which is not ready belongs to.
+    fn lists_own_tasks(&self, name: &str, client: Ipv4Addr) -> bool {
+        self.unready.get(&client).is_some_and(|service| {
+            let name = name
+                .strip_prefix("tasks.")
+                .or(service.vip.is_none().then_some(name));
+            name.is_some_and(|name| {
+                service
+                    .names
+                    .iter()
+                    .any(|own| own.eq_ignore_ascii_case(name))
+            })
+        })
+    }
+
+    /// Returns the addresses of a name for the task with the address `client`.
+    fn lookup(&self, name: &str, stack: Option<&str>, client: Ipv4Addr) -> Option<Vec<Ipv4Addr>> {
         let owners = self.names.get(name)?;
         let own = |owner: &&NameOwner| stack.is_some() && owner.stack.as_deref() == stack;
         let any_own = owners.iter().any(|owner| own(&owner));
@@ -141,6 +163,7 @@ impl NetZone {
             .filter(|owner| !any_own || own(owner))
             .flat_map(|owner| owner.addrs.iter().copied())
             .collect();
+        addrs.extend(self.lists_own_tasks(name, client).then_some(client));
         addrs.sort_unstable();
         addrs.dedup();
         Some(addrs)
@@ -232,8 +255,8 @@ impl Client {
                 .iter()
                 .filter_map(|(id, addr)| Some((zones.get(id)?, *addr)))
         };
-        for (zone, _) in networks() {
-            if let Some(addrs) = zone.lookup(&name, self.stack.as_deref()) {
+        for (zone, addr) in networks() {
+            if let Some(addrs) = zone.lookup(&name, self.stack.as_deref(), addr) {
                 return Lookup::Addresses(addrs);
             }
         }
@@ -246,7 +269,7 @@ impl Client {
             };
             let found = self
                 .own_addrs(short, Some(addr))
-                .or_else(|| zone.lookup(short, self.stack.as_deref()));
+                .or_else(|| zone.lookup(short, self.stack.as_deref(), addr));
             if let Some(addrs) = found {
                 return Lookup::Addresses(addrs);
             }

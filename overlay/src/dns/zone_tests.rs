@@ -26,6 +26,7 @@ fn endpoint(last: u8, service: &str, ready: bool) -> (TaskId, Arc<Endpoint>) {
         ],
         aliases: vec![format!("alias{last}")],
         ready,
+        starting: false,
     };
     (id, endpoint.into())
 }

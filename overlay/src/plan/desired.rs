@@ -7,7 +7,7 @@ use super::{
     state::{
         HostRules, HostState, LinkState, NetworkState, NodeState, PeerNs, TaskNetState, Vxlan,
     },
-    vips::{VipTable, add_network, vip_table},
+    vips::{VipTable, add_network, own_table, vip_table},
 };
 use crate::{ContainerNet, Network, NetworkId, TaskId, TaskNet, View};
 use ipnet::{Ipv4Net, Ipv6Net};
@@ -157,7 +157,7 @@ pub fn desired<'a>(
             let vips = vips
                 .entry(networks)
                 .or_insert_with(|| Arc::new(vip_table(params, view, task)));
-            let task_netns = task_state(params, view, local, vips.clone());
+            let task_netns = task_state(params, view, local, own_table(params, view, task, vips));
             state.tasks.insert(task.id.clone(), task_netns);
             let gateway = local.gateway_addr;
             let rules = state.host.rules.get_or_insert_default();

@@ -59,6 +59,7 @@ fn state_of(scenario: &Scenario) -> NodeState {
                         names: Vec::new(),
                         aliases: Vec::new(),
                         ready: *ready,
+                        starting: false,
                     };
                     (id, endpoint.into())
                 })

@@ -3,15 +3,15 @@
 use super::{
     desired::NodeParams, flows::Flow, ipv6::ipv6_of, slots::EndpointChange, state::TaskNetState,
 };
-use crate::{Network, ServiceId, TaskNet, View};
+use crate::{Network, TaskNet, View};
 use ipnet::Ipv6Net;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
+    net::IpAddr,
     sync::Arc,
 };
 
-/// Addresses of the ready endpoints behind each VIP, sorted. A VIP without endpoints refuses connections.
+/// Addresses of the endpoints behind each VIP, sorted. A VIP without endpoints refuses connections.
 pub type VipTable = BTreeMap<IpAddr, Vec<IpAddr>>;
 
 /// Change of a namespace's VIPs, made in one transaction.
@@ -60,13 +60,41 @@ pub fn vip_table(params: &NodeParams, view: &View, task: &TaskNet) -> VipTable {
     table
 }
 
-pub(super) fn add_network(table: &mut VipTable, network: &Network, subnet6: Option<Ipv6Net>) {
-    let mut backends: BTreeMap<&ServiceId, Vec<Ipv4Addr>> = BTreeMap::new();
-    for endpoint in network.endpoints.values().filter(|e| e.ready) {
-        if let Some(service) = &endpoint.service {
-            backends.entry(service).or_default().push(endpoint.addr);
+/// Returns the table of one task, from the table that all tasks on its networks share. Until the task is ready, its own
+/// service's VIP leads to the task itself, so that a health check by that name tests this task and no other.
+pub(super) fn own_table(
+    params: &NodeParams,
+    view: &View,
+    task: &TaskNet,
+    shared: &Arc<VipTable>,
+) -> Arc<VipTable> {
+    let mut table = shared.clone();
+    for network in task
+        .networks
+        .iter()
+        .filter_map(|on| view.networks.get(&on.network))
+    {
+        let Some(own) = network.endpoints.get(&task.id).filter(|own| !own.ready) else {
+            continue;
+        };
+        let service = own.service.as_ref().and_then(|id| network.services.get(id));
+        let Some(vip) = service.and_then(|service| service.vip) else {
+            continue;
+        };
+        let table = Arc::make_mut(&mut table);
+        table.insert(vip.into(), vec![own.addr.into()]);
+        if let Some(subnet) = params.ipv6_subnet(network) {
+            table.insert(
+                ipv6_of(subnet, vip).into(),
+                vec![ipv6_of(subnet, own.addr).into()],
+            );
         }
     }
+    table
+}
+
+pub(super) fn add_network(table: &mut VipTable, network: &Network, subnet6: Option<Ipv6Net>) {
+    let mut backends = network.backends();
     for (id, service) in &network.services {
         let Some(vip) = service.vip else { continue };
         let mut addrs = backends.remove(id).unwrap_or_default();

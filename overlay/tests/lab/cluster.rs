@@ -84,6 +84,7 @@ impl Cluster {
                 names: names.clone(),
                 aliases: Vec::new(),
                 ready: true,
+                starting: false,
             }
             .into(),
         );
@@ -114,6 +115,7 @@ impl Cluster {
                 names: task.names.clone(),
                 aliases: Vec::new(),
                 ready: true,
+                starting: false,
             };
             network.endpoints.insert(task.id.clone(), endpoint.into());
         }

@@ -1,6 +1,6 @@
 //! Keeps track of published ports. Each port of a node has one holder at a time.
 
-use api::model::{NodeId, Protocol, PublishedPort};
+use api::model::{NodeId, Protocol, PublishedPort, TaskId};
 use api::state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +20,13 @@ impl<'a> Ports<'a> {
         }
     }
 
-    /// Returns true if no task holds any of the ports on a node.
-    pub fn are_free(&self, node: NodeId, ports: &[PublishedPort]) -> bool {
+    /// Returns true if no task holds any of the ports on a node, apart from holders for which `ends` is true.
+    pub fn are_free(
+        &self,
+        node: NodeId,
+        ports: &[PublishedPort],
+        ends: impl Fn(TaskId) -> bool,
+    ) -> bool {
         #[cfg(feature = "sabotage")]
         if api::sabotage::has(api::sabotage::Bug::CapacityExceeded) {
             return true;
@@ -29,7 +34,7 @@ impl<'a> Ports<'a> {
         ports.iter().all(|port| {
             self.state
                 .port_holder(node, port.protocol, port.published)
-                .is_none()
+                .is_none_or(&ends)
                 && !self
                     .taken
                     .contains_key(&(node, port.protocol, port.published))
@@ -37,9 +42,15 @@ impl<'a> Ports<'a> {
     }
 
     /// Returns the first of the ports that is taken on a node, and the name of the task that holds it.
-    pub fn taken(&self, node: NodeId, ports: &[PublishedPort]) -> Option<(PublishedPort, String)> {
+    pub fn taken(
+        &self,
+        node: NodeId,
+        ports: &[PublishedPort],
+        ends: impl Fn(TaskId) -> bool,
+    ) -> Option<(PublishedPort, String)> {
         ports.iter().find_map(|port| {
-            let holder = match self.state.port_holder(node, port.protocol, port.published) {
+            let holder = self.state.port_holder(node, port.protocol, port.published);
+            let holder = match holder.filter(|id| !ends(*id)) {
                 Some(id) => self
                     .state
                     .tasks()

@@ -1,18 +1,113 @@
 //! Start order of services (Compose `depends_on`).
 //!
-//! A service without started tasks waits until each service it depends on has started, is healthy or has completed.
-//! Restarts, updates and moves to other nodes don't wait, so a dependency that fails later stops nothing.
+//! | The next task is | It waits for |
+//! | --- | --- |
+//! | the service's first | each dependency to start, become healthy or complete |
+//! | the first of an update | jobs, and the new tasks of dependencies that changed with it or later |
+//! | the successor of one whose machine restarted | each dependency to run now, for a limited time |
+//! | the successor of one whose node is lost | dependencies that are starting, for a limited time |
+//! | any other | nothing, so a dependency that fails later stops nothing |
 
-use api::model::{Dependency, DependencyCondition, Service, Task, TaskState};
+use crate::view::{Condition, TaskView};
+use api::model::{
+    ClusterSpec, Dependency, DependencyCondition, NodeState, START_ORDER_MS, Service, Task,
+    TaskState, Timestamp,
+};
 use api::state::State;
 use std::collections::BTreeSet;
 
-/// Returns the first dependency that a service still has to wait for.
+/// Returns the first dependency that all new tasks of a service still have to wait for.
 pub(crate) fn awaited<'a>(state: &State, service: &'a Service) -> Option<&'a Dependency> {
-    let mut dependencies = service.spec.depends_on.iter();
-    let awaited = dependencies.find(|on| !is_met(state, on))?;
-    let has_begun = state.tasks_of_service(service.id).any(|task| counts(task));
-    (!has_begun).then_some(awaited)
+    let mut dependencies = service.spec.depends_on.iter().peekable();
+    dependencies.peek()?;
+    let begun = || {
+        state
+            .tasks_of_service(service.id)
+            .filter(|task| counts(task))
+    };
+    if begun().next().is_none() {
+        return dependencies.find(|on| !is_met(state, on, false));
+    }
+    let is_rollback = service
+        .update
+        .as_ref()
+        .is_some_and(|update| update.state.is_rollback());
+    if is_rollback || begun().any(|task| state.is_current(service, task)) {
+        return None;
+    }
+    let has_changed = |on: &Dependency| {
+        let other = state.service_by_name(&on.service);
+        other.is_some_and(|other| other.template_revision >= service.template_revision)
+    };
+    dependencies.find(|on| {
+        (on.condition == DependencyCondition::Completed || has_changed(on))
+            && !is_met(state, on, true)
+    })
+}
+
+/// Returns the dependency that the successor of `last` waits for after an outage, and the time at which that may change.
+pub(super) fn after_outage<'a>(
+    state: &State,
+    service: &'a Service,
+    last: &TaskView<'_>,
+    now: Timestamp,
+) -> Option<(&'a Dependency, Timestamp)> {
+    let is_reboot = last.task.status.interrupted;
+    let since = match last.condition {
+        _ if is_reboot => last.task.meta.updated_at,
+        Some(Condition::Lost) if !last.task.status.state.is_ended() => {
+            state.nodes().get(&last.task.node?)?.status.since
+        }
+        _ => return None,
+    };
+    let limit = since.plus_ms(START_ORDER_MS);
+    if !(since..limit).contains(&now) {
+        return None;
+    }
+    // The dependency's machine may have restarted too. By this time, its node has reported that or is down.
+    let silence_ms = state.cluster().map_or_else(
+        || ClusterSpec::default().silence_max_ms(),
+        |c| c.spec.silence_max_ms(),
+    );
+    let confirmed_at = since.plus_ms(2 * u64::from(silence_ms) + 1_000);
+    let is_confirmed = |task: &Task| {
+        !is_reboot || now >= confirmed_at || task.meta.revision > last.task.meta.revision
+    };
+    let is_up = |task: &Task| {
+        let node = task.node.and_then(|id| state.nodes().get(&id));
+        node.is_some_and(|node| node.status.state != NodeState::Down)
+    };
+    let is_awaited = |on: &&Dependency| {
+        let Some(other) = state.service_by_name(&on.service) else {
+            return false;
+        };
+        let tasks = || state.tasks_of_service(other.id);
+        let runs = |task: &Task| match on.condition {
+            DependencyCondition::Started => task.is_running() || task.is_starting(),
+            _ => task.is_ready(),
+        };
+        let meets = |task: &Task| {
+            task.status.state == TaskState::Complete
+                || (runs(task) && is_up(task) && is_confirmed(task))
+        };
+        let is_coming = |task: &Task| {
+            let awaits_others = task.node.is_none() && !other.spec.depends_on.is_empty();
+            task.status.state < TaskState::Running && (is_up(task) || awaits_others)
+        };
+        on.condition != DependencyCondition::Completed
+            && state.desired_tasks(other) > 0
+            && !tasks().any(|task| meets(task))
+            && (is_reboot || tasks().any(|task| is_coming(task)))
+    };
+    let awaited = service.spec.depends_on.iter().find(is_awaited)?;
+    Some((
+        awaited,
+        if now < confirmed_at {
+            confirmed_at.min(limit)
+        } else {
+            limit
+        },
+    ))
 }
 
 /// Returns the message of a task that waits for a dependency.
@@ -34,8 +129,8 @@ fn counts(task: &Task) -> bool {
 }
 
 /// Returns true once a service no longer has to wait for a dependency. Nothing waits for a service that was removed or has
-/// no desired tasks.
-fn is_met(state: &State, on: &Dependency) -> bool {
+/// no desired tasks. With `only_current`, tasks of earlier configurations don't count.
+fn is_met(state: &State, on: &Dependency, only_current: bool) -> bool {
     let Some(service) = state.service_by_name(&on.service) else {
         return true;
     };
@@ -50,11 +145,12 @@ fn is_met(state: &State, on: &Dependency) -> bool {
         return true;
     }
     let has_completed = |task: &Task| task.status.state == TaskState::Complete;
+    let mut counted = tasks().filter(|task| !only_current || state.is_current(service, task));
     match on.condition {
         // Later failures don't matter.
-        DependencyCondition::Started => tasks().any(|task| task.has_started()),
+        DependencyCondition::Started => counted.any(|task| task.has_started()),
         DependencyCondition::Healthy => {
-            tasks().any(|task| state.is_ready(task) || has_completed(task))
+            counted.any(|task| state.is_ready(task) || has_completed(task))
         }
         DependencyCondition::Completed => {
             let done =

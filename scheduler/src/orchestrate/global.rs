@@ -7,7 +7,7 @@
 //! node is active ──────────────────────> as in a replicated service, on this node only
 //! node is drained ─────────────────────> the task ends; the slot keeps its number
 //! node is down or not ready yet ───────> nothing changes until it returns
-//! node fails a constraint or is removed > the slot is removed
+//! node fails a constraint or is removed > the slot is removed, unless an update has left no node that meets them
 //! ```
 
 use super::plan::{Plan, TaskRequest};
@@ -28,8 +28,9 @@ pub(super) fn plan<'v, 'a>(
     let filters = ConstraintFilter::of(service.service);
     let node = |index: u32| view.nodes.get(index as usize).map(|view| view.node);
     let fits = |index: u32| node(index).is_some_and(|node| filters.iter().all(|f| f.matches(node)));
+    let fits_any = (0u32..).take(view.nodes.len()).any(fits);
     let mut run = Run {
-        plan: Plan::new(service),
+        plan: Plan::new(view.state, service),
         task_history,
         now,
         numbers: BTreeSet::new(),
@@ -63,7 +64,12 @@ pub(super) fn plan<'v, 'a>(
             run.remove(&slot);
             continue;
         };
-        if !fits(index) || !taken.insert(index) {
+        let is_irreplaceable = !fits_any
+            && slot
+                .tasks
+                .iter()
+                .any(|t| !t.is_current && t.task.is_ready());
+        if !(fits(index) || is_irreplaceable) || !taken.insert(index) {
             let blocking = slot.tasks.iter().filter(|t| t.blocks_slot());
             stopping.extend(blocking.filter_map(|t| t.node));
             run.remove(&slot);

@@ -5,10 +5,11 @@ use super::{restart, slot};
 use crate::view::Slot;
 use api::model::Timestamp;
 use api::state::Op;
+use std::collections::BTreeSet;
 
 /// Removes the oldest ended tasks of a slot. The slot keeps as many as the cluster's `task_history` says, at least the
-/// last one, and those that the restart policy counts. `has_successor`: the slot has a live task, or this pass requests
-/// one.
+/// last one, those that the restart policy counts, and the first of a crash loop. `has_successor`: the slot has a live
+/// task, or this pass requests one.
 pub(super) fn trim(
     slot: &Slot<'_, '_>,
     task_history: u32,
@@ -23,8 +24,15 @@ pub(super) fn trim(
     let ends = slot::ends(slot.tasks, has_successor, now);
     let policy = &plan.service.service.spec.template.restart;
     let history = usize::try_from(task_history).unwrap_or(usize::MAX).max(1);
-    let keep = history.max(restart::needed_history(policy, &ends));
-    for end in ends.iter().skip(keep) {
+    if ends.len() <= history {
+        return;
+    }
+    let needed = restart::needed_history(policy, &ends).into_iter();
+    let kept: BTreeSet<usize> = needed.chain(restart::first_failure(&ends)).collect();
+    for (index, end) in ends.iter().enumerate().skip(history) {
+        if kept.contains(&index) {
+            continue;
+        }
         if end.is_unrecorded() {
             plan.forget(end.task.id);
         }

@@ -11,16 +11,17 @@ mod replicated;
 mod restart;
 mod rollback;
 mod slot;
+mod successor;
 mod teardown;
 mod update;
 
 use crate::view::{ClusterView, ServiceTasks};
 use api::model::{ClusterSpec, ServiceMode, Timestamp};
-pub(crate) use plan::{Plan, TaskRequest, shut_down};
+pub(crate) use plan::{Outgoing, Plan, TaskRequest, shut_down};
 pub use rollback::rollback;
 pub(crate) use slot::has_completed;
 pub(crate) use teardown::finished_stacks;
-pub(crate) use update::Placed;
+pub(crate) use update::{Placed, starts_first};
 
 /// Plans all services.
 pub(crate) fn plans<'v, 'a>(view: &'v ClusterView<'a>, now: Timestamp) -> Vec<Plan<'v, 'a>> {
@@ -41,7 +42,9 @@ pub(crate) fn plan<'v, 'a>(
         |c| c.spec.task_history,
     );
     let mut plan = match service.service.spec.mode {
-        ServiceMode::Replicated { replicas } => replicated::plan(service, replicas, history, now),
+        ServiceMode::Replicated { replicas } => {
+            replicated::plan(view.state, service, replicas, history, now)
+        }
         ServiceMode::Global => global::plan(view, service, history, now),
     };
     update::advance(view.state, &mut plan, now);

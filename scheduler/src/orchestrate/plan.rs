@@ -2,8 +2,20 @@
 
 use super::update::RollingUpdate;
 use crate::view::{ServiceTasks, TaskView, is_live};
-use api::model::{Task, TaskId, TaskState, Timestamp};
-use api::state::Op;
+use api::model::{Dependency, Task, TaskId, TaskState, Timestamp};
+use api::state::{Op, State};
+
+/// A task that keeps running until its successor is possible.
+#[derive(Clone, Copy)]
+pub(crate) struct Outgoing<'a> {
+    pub task: &'a Task,
+    /// Index of the task's node.
+    pub node: u32,
+    /// True if the successor starts beside the task, provided that a node has room for both.
+    pub starts_first: bool,
+    /// True if the task ends even without a successor, because its node is drained.
+    pub must_leave: bool,
+}
 
 /// A request for a node, for a new task or for one that waits.
 #[derive(Default)]
@@ -15,12 +27,19 @@ pub(crate) struct TaskRequest<'a> {
     pub node: Option<u32>,
     /// True if the task gets no node and only tells the user why the service runs nowhere.
     pub is_idle: bool,
-    /// True if the slot's last task was stopped for an update.
+    /// True if the slot's last task is replaced for an update.
     pub is_update: bool,
+    /// The slot's task, if it still runs.
+    pub replaces: Option<Outgoing<'a>>,
+    /// Dependency that the slot waits for after an outage.
+    pub awaits: Option<&'a Dependency>,
+    /// Number of restarts before the new task.
+    pub restarts: u32,
     /// Nodes that rejected the slot's last tasks, for example because they lack the image; the last one first. Chosen only
     /// if no other fits.
     pub rejected_by: Vec<u32>,
-    /// Node that keeps files of the slot's earlier tasks, such as volumes without a name. Chosen if it fits.
+    /// Node that keeps files of the slot's earlier tasks, has fetched the image, or is the target of a rebalance. Chosen if it
+    /// fits.
     pub preferred: Option<u32>,
     /// True if the slot's task stays on its node, which is down, unless another node fits.
     pub optional: bool,
@@ -33,6 +52,7 @@ pub(crate) struct TaskRequest<'a> {
 
 /// The result of a pass over one service.
 pub(crate) struct Plan<'v, 'a> {
+    pub state: &'a State,
     pub service: ServiceTasks<'v, 'a>,
     /// Independent changes of existing tasks.
     pub ops: Vec<Op>,
@@ -46,8 +66,9 @@ pub(crate) struct Plan<'v, 'a> {
 }
 
 impl<'v, 'a> Plan<'v, 'a> {
-    pub(super) fn new(service: ServiceTasks<'v, 'a>) -> Self {
+    pub(super) fn new(state: &'a State, service: ServiceTasks<'v, 'a>) -> Self {
         Self {
+            state,
             service,
             ops: Vec::new(),
             requests: Vec::new(),
@@ -66,8 +87,9 @@ impl<'v, 'a> Plan<'v, 'a> {
         if is_live(task) {
             self.vacated.extend(view.node);
         }
-        let is_removable =
-            task.node.is_none() || (desired == TaskState::Remove && task.status.state.is_ended());
+        let is_removable = task.node.is_none()
+            || task.is_prefetch()
+            || (desired == TaskState::Remove && task.status.state.is_ended());
         Some(if is_removable {
             Op::RemoveTask(task.id)
         } else {
@@ -81,8 +103,7 @@ impl<'v, 'a> Plan<'v, 'a> {
     /// Drops planned changes of a task whose record is about to be removed.
     pub(super) fn forget(&mut self, id: TaskId) {
         let concerns = |op: &Op| matches!(op, Op::SetTaskDesired { id: of, .. } if *of == id);
-        let requests = self.requests.iter_mut().chain(self.update.requests());
-        let lists = requests.map(|request| &mut request.ops);
+        let lists = self.requests.iter_mut().map(|request| &mut request.ops);
         for ops in lists.chain([&mut self.ops]) {
             ops.retain(|op| !concerns(op));
         }

@@ -7,17 +7,19 @@ use super::plan::{Plan, TaskRequest};
 use super::{history, slot};
 use crate::view::{Condition, ServiceTasks, Slot, TaskView, is_live};
 use api::model::{TaskState, Timestamp};
+use api::state::State;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
 /// Plans a replicated service.
 pub(super) fn plan<'v, 'a>(
+    state: &'a State,
     service: ServiceTasks<'v, 'a>,
     replicas: u32,
     task_history: u32,
     now: Timestamp,
 ) -> Plan<'v, 'a> {
-    let mut plan = Plan::new(service);
+    let mut plan = Plan::new(state, service);
     let excess = excess_slots(&service, replicas);
     for slot in service.used_slots() {
         if excess.contains(&slot.number) {
@@ -63,9 +65,11 @@ impl Candidate {
         let live = live.min_by_key(|t| !t.task.is_ready());
         let health = match live.map(|t| (t.condition, t.task.is_ready())) {
             Some((None, _)) => Health::Pending,
-            None | Some((Some(Condition::Lost | Condition::Drained | Condition::Detached), _)) => {
-                Health::Failing
-            }
+            None
+            | Some((
+                Some(Condition::Away | Condition::Lost | Condition::Drained | Condition::Evicted),
+                _,
+            )) => Health::Failing,
             Some((_, false)) => Health::Starting,
             Some((_, true)) => Health::Ready,
         };

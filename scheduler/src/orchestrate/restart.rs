@@ -3,7 +3,9 @@
 //! All times are by the leader's clock, since the nodes' clocks may differ. The leader records the end of a task by
 //! changing its desired state to shutdown; the task's `updated_at` is then the time of its end.
 
-use api::model::{RestartCondition, RestartPolicy, Service, Task, TaskState, Timestamp};
+use api::model::{
+    CRASH_LOOP_MS, RestartCondition, RestartPolicy, Service, Task, TaskState, Timestamp,
+};
 
 /// Delay before the first restart, ms. Doubles with each quick end.
 const BACKOFF_FIRST_MS: u64 = 100;
@@ -30,7 +32,7 @@ pub(super) struct TaskEnd<'a> {
     at: Timestamp,
     /// True if the task ran its service's current configuration.
     is_current: bool,
-    /// False if the task was asked to end.
+    /// False if the task was asked to end, or ended with its machine or lease.
     by_itself: bool,
     /// The leader has asked the task to end, or recorded that it did.
     is_recorded: bool,
@@ -48,7 +50,9 @@ impl<'a> TaskEnd<'a> {
         let is_recorded = task.desired > TaskState::Running;
         let is_shutdown = task.status.state == TaskState::Shutdown;
         let by_itself = match task.status.state {
-            TaskState::Complete | TaskState::Failed | TaskState::Rejected => true,
+            TaskState::Complete | TaskState::Failed | TaskState::Rejected => {
+                !task.status.interrupted
+            }
             // The node says that the task was asked to end, but no leader did. Recording the end hides the difference.
             TaskState::Shutdown => !is_recorded && !has_successor,
             _ => return None,
@@ -81,11 +85,16 @@ impl<'a> TaskEnd<'a> {
         self.at.since_ms(self.task.meta.created_at) < HEALTHY_MS
     }
 
+    fn is_rejection(&self) -> bool {
+        self.task.status.state == TaskState::Rejected
+    }
+
     /// Returns true if the policy counts this end as a restart attempt before `last`.
     fn is_attempt(&self, policy: &RestartPolicy, last: &Self) -> bool {
         let in_window = |window: u64| last.at.since_ms(self.at) <= window;
         self.task.template_revision == last.task.template_revision
             && self.by_itself
+            && !self.is_rejection()
             && policy.window_ms.is_none_or(in_window)
     }
 }
@@ -113,7 +122,8 @@ pub(super) fn decide(service: &Service, ends: &[TaskEnd<'_>], now: Timestamp) ->
             .count()
     };
     let is_exhausted = |max: u32| attempts() >= to_usize(max);
-    if !is_allowed || policy.max_attempts.is_some_and(is_exhausted) {
+    // A rejected task never ran, so the next one is no restart.
+    if !last.is_rejection() && (!is_allowed || policy.max_attempts.is_some_and(is_exhausted)) {
         return Restart::Never { failed };
     }
     let due = last.at.plus_ms(delay_ms(policy, ends));
@@ -143,27 +153,59 @@ fn delay_ms(policy: &RestartPolicy, ends: &[TaskEnd<'_>]) -> u64 {
     if api::sabotage::has(api::sabotage::Bug::RestartStorm) {
         return 0;
     }
-    policy.delay_ms.unwrap_or_else(|| {
+    let backoff = || {
         let doublings = u32::try_from(quick_ends(ends).saturating_sub(1)).unwrap_or(u32::MAX);
         let delay = BACKOFF_FIRST_MS.saturating_mul(2u64.saturating_pow(doublings));
         delay.min(BACKOFF_MAX_MS)
-    })
+    };
+    match policy.delay_ms {
+        None => backoff(),
+        // No limit ends a series of rejections.
+        Some(delay) if ends.first().is_some_and(TaskEnd::is_rejection) => delay.max(backoff()),
+        Some(delay) => delay,
+    }
 }
 
-/// Returns how many of the newest ends the next restart decision needs.
-pub(super) fn needed_history(policy: &RestartPolicy, ends: &[TaskEnd<'_>]) -> usize {
-    let for_backoff = match policy.delay_ms {
-        Some(_) => 0,
-        None => quick_ends(ends),
+/// Returns the indexes of the ends that the next restart decision needs.
+pub(super) fn needed_history(policy: &RestartPolicy, ends: &[TaskEnd<'_>]) -> Vec<usize> {
+    let Some(last) = ends.first() else {
+        return Vec::new();
     };
-    let for_attempts = match (policy.max_attempts, ends.first()) {
-        (Some(max), Some(last)) => {
-            let numbered = ends.iter().zip(1..);
-            let attempts = numbered.filter(|(end, _)| end.is_attempt(policy, last));
-            let counted = attempts.take(to_usize(max).saturating_add(1));
-            counted.last().map_or(0, |(_, number)| number)
+    let mut needed = Vec::new();
+    if policy.delay_ms.is_none() || last.is_rejection() {
+        needed.extend(0..quick_ends(ends));
+    }
+    if let Some(max) = policy.max_attempts {
+        let attempts = ends
+            .iter()
+            .zip(0..)
+            .filter(|(end, _)| end.is_attempt(policy, last));
+        needed.extend(
+            attempts
+                .map(|(_, index)| index)
+                .take(to_usize(max).saturating_add(1)),
+        );
+    }
+    needed
+}
+
+/// Returns the index of the end that began the slot's last crash loop. Its log usually has the cause, and later ones only
+/// the consequences.
+pub(super) fn first_failure(ends: &[TaskEnd<'_>]) -> Option<usize> {
+    let version = ends.first()?.task.template_revision;
+    let mut first = None;
+    for (index, end) in ends
+        .iter()
+        .enumerate()
+        .filter(|(_, end)| !end.is_rejection())
+    {
+        if !end.task.has_exited() || end.task.template_revision != version {
+            break;
         }
-        _ => 0,
-    };
-    for_backoff.max(for_attempts)
+        first = Some(index);
+        if end.at.since_ms(end.task.meta.created_at) >= CRASH_LOOP_MS {
+            break;
+        }
+    }
+    first
 }

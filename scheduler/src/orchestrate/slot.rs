@@ -1,18 +1,18 @@
-//! Decides what happens in one slot of a service. A slot has one task at a time; only while an update starts the new task
-//! first, it has two.
+//! Decides what happens in one slot of a service. A slot runs one task at a time; only while the new task starts first, it
+//! runs two.
 //!
 //! ```text
-//! live task ──┬── node down or removed ───────> successor on another node at once (exception: `returning_task`)
-//!             ├── node drained or new version ─> asked to end; successor once it has ended
-//!             ├── new version, start-first ────> successor now; asked to end once that is ready
-//!             └── ended by itself ─────────────> successor now, later or never: see `restart`
+//! live task ──┬── node lost or removed ───────> successor on another node (exception: `returning_task`)
+//!             ├── node drained, stop-first ───> asked to end; successor once it has ended
+//!             ├── new version, rebalance,
+//!             │   or drain with start-first ──> runs until its successor is possible: see `successor`
+//!             └── ended by itself ────────────> successor now, later or never: see `restart`
 //! ```
 
 use super::plan::{Plan, TaskRequest, shut_down};
 use super::restart::{self, Restart, TaskEnd};
-use super::update::{Outdated, successor};
+use super::{dependencies, successor};
 use crate::view::{Condition, Slot, TaskView, is_live};
-use crate::volumes::is_held;
 use api::model::{Service, Task, TaskState, Timestamp};
 use api::state::{Op, State};
 use std::cmp::Reverse;
@@ -57,18 +57,19 @@ pub(super) fn plan_slot<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan
 }
 
 fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) -> bool {
-    let current = current_task(slot);
-    let incoming = match plan.update.starts_first() {
-        true => current.and_then(|outgoing| incoming_task(slot, outgoing)),
-        false => None,
-    };
+    let current = current_task(slot, plan);
+    let outgoing = current.filter(|current| successor::is_outgoing(current, plan));
+    let incoming = outgoing.and_then(|outgoing| incoming_task(slot, outgoing, plan));
     let returning = match current {
         Some(_) => None,
         None => returning_task(slot, plan.service.service),
     };
+    let prefetch = slot.tasks.iter().find(|t| is_usable_prefetch(t));
+    let is_awaiting_end = current.is_none() && slot.tasks.iter().any(TaskView::blocks_slot);
     let is_kept = |task: &TaskView<'_>| {
-        let mut kept = current.or(returning).into_iter().chain(incoming);
-        kept.any(|kept| kept.task.id == task.task.id)
+        let kept = current.or(returning).into_iter().chain(incoming);
+        kept.chain(prefetch.filter(|_| is_awaiting_end))
+            .any(|kept| kept.task.id == task.task.id)
     };
     // True while an earlier task of the slot may still run: nothing new may start.
     let mut is_blocked = slot.removed.iter().any(TaskView::blocks_slot);
@@ -92,18 +93,39 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
         let orphans = slot.tasks.iter().filter(orphaned);
         ops.extend(orphans.map(|t| Op::RemoveTask(t.task.id)));
     }
-    let request = TaskRequest {
+    let is_update = was_stopped_for_update(slot, plan);
+    if is_update && outgoing.is_none() && had_been_ready(slot) {
+        plan.update.note_stop();
+    }
+    let mut request = TaskRequest {
         slot: slot.number,
-        is_update: was_stopped_for_update(slot),
-        preferred: node_with_files(slot),
+        is_update,
+        preferred: prefetch
+            .and_then(|t| t.node)
+            .or_else(|| successor::target(slot.number, plan))
+            .or_else(|| node_with_files(slot)),
         rejected_by: rejected_by(slot),
+        restarts: restarts(slot),
         ..TaskRequest::default()
     };
+    if current.is_none_or(|current| current.condition.is_none())
+        && let Some(last) = last_on_node(slot)
+        && let Some((on, until)) =
+            dependencies::after_outage(plan.state, plan.service.service, last, now)
+    {
+        request.awaits = Some(on);
+        plan.wake_at(until);
+    }
     if let Some(current) = current {
         plan.ops.append(&mut ops);
-        let outgoing = !current.is_current && current.task.is_ready();
-        if outgoing && plan.update.starts_first() {
-            plan_successor(slot, current, incoming, is_blocked, now, plan);
+        if outgoing.is_some() {
+            request.not_before = last_created_at(slot);
+            let handover = successor::Handover {
+                outgoing: current,
+                incoming,
+                is_blocked,
+            };
+            successor::plan(slot, &handover, request, now, plan);
         } else {
             plan_current(current, is_blocked, request, plan);
         }
@@ -122,73 +144,13 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
             optional: true,
             ops: end.into_iter().collect(),
             not_before: last_created_at(slot),
+            awaits: request.awaits,
+            restarts: request.restarts,
             ..TaskRequest::default()
         });
         return true;
     }
     plan_restart(slot, now, ops, request, plan)
-}
-
-/// Plans the successor of a task that runs on until the successor is ready. `incoming` is the successor, if it exists.
-fn plan_successor<'a>(
-    slot: &Slot<'_, 'a>,
-    outgoing: &TaskView<'a>,
-    incoming: Option<&TaskView<'a>>,
-    is_blocked: bool,
-    now: Timestamp,
-    plan: &mut Plan<'_, 'a>,
-) {
-    let request = TaskRequest {
-        slot: slot.number,
-        is_update: true,
-        preferred: node_with_files(slot),
-        rejected_by: rejected_by(slot),
-        not_before: last_created_at(slot),
-        ..TaskRequest::default()
-    };
-    if let Some(incoming) = incoming {
-        plan.update.block();
-        if incoming.condition.is_none() && !is_blocked {
-            plan.requests.push(TaskRequest {
-                pending: Some(incoming.task),
-                ..request
-            });
-        }
-        return;
-    }
-    if is_blocked {
-        plan.update.block();
-        return;
-    }
-    let attempts = slot.tasks.iter().filter(|task| task.is_current);
-    let attempts: Vec<TaskEnd<'_>> = attempts
-        .filter_map(|t| TaskEnd::of(t.task, t.is_current, false, now))
-        .collect();
-    let record = |end: &TaskEnd<'_>| shut_down(end.task.id);
-    let restart = restart::decide(plan.service.service, &attempts, now);
-    if let Restart::Now = restart {
-        let unrecorded = attempts.iter().filter(|end| end.is_unrecorded());
-        let request = TaskRequest {
-            ops: unrecorded.map(record).collect(),
-            node: outgoing.node,
-            ..request
-        };
-        match attempts.is_empty() {
-            true => plan.update.add_outdated(Outdated {
-                task: outgoing.task.id,
-                request: Some(request),
-            }),
-            // A new attempt doesn't wait for its turn: its success ends a pause of the update.
-            false => plan.requests.push(successor(request, plan.service.service)),
-        }
-        return;
-    }
-    let unrecorded = attempts.iter().filter(|end| end.needs_record());
-    plan.ops.extend(unrecorded.map(record));
-    plan.update.block();
-    if let Restart::At(due) = restart {
-        plan.wake_at(due);
-    }
 }
 
 /// Plans a slot in which nothing runs. Returns true if it requests a task now.
@@ -256,68 +218,104 @@ fn last_created_at(slot: &Slot<'_, '_>) -> Timestamp {
     newest.map_or(Timestamp::default(), |t| t.task.meta.created_at)
 }
 
-/// Returns true if the slot's last task on a node was stopped for an update. False if it failed, or if its node was
-/// lost or drained.
-fn was_stopped_for_update(slot: &Slot<'_, '_>) -> bool {
+/// Returns the slot's newest task that has or had a node, apart from prefetches.
+fn last_on_node<'v, 'a>(slot: &Slot<'v, 'a>) -> Option<&'v TaskView<'a>> {
     let mut tasks = slot.tasks.iter();
-    let last = tasks.find(|t| t.condition.is_some() && t.task.status.state != TaskState::Orphaned);
-    last.is_some_and(|t| {
-        !t.is_current
+    tasks.find(|t| {
+        t.condition.is_some() && !t.task.is_prefetch() && t.task.status.state != TaskState::Orphaned
+    })
+}
+
+/// Returns the number of restarts before the slot's next task.
+fn restarts(slot: &Slot<'_, '_>) -> u32 {
+    let last = last_on_node(slot).filter(|last| last.is_current);
+    last.map_or(0, |last| {
+        last.task
+            .restarts
+            .saturating_add(u32::from(last.task.has_exited()))
+    })
+}
+
+/// Returns true if the slot's last task on a node was stopped for an update or a rebalance. False if it failed, or if its
+/// node was lost or drained.
+fn was_stopped_for_update(slot: &Slot<'_, '_>, plan: &Plan<'_, '_>) -> bool {
+    last_on_node(slot).is_some_and(|t| {
+        (!t.is_current || plan.update.moves(t.task))
             && t.task.status.state == TaskState::Shutdown
             && t.condition == Some(Condition::Ready)
     })
 }
 
-/// Returns the live task that the slot keeps. Of several, a ready one wins, preferably with the current configuration, then
-/// the one in the most advanced state. After a rollback, the older of two ready tasks is the current one.
-fn current_task<'v, 'a>(slot: &Slot<'v, 'a>) -> Option<&'v TaskView<'a>> {
+fn had_been_ready(slot: &Slot<'_, '_>) -> bool {
+    last_on_node(slot).is_some_and(|t| t.task.status.ready_ms.is_some())
+}
+
+/// Returns the live task that the slot keeps. Of several, a ready one wins, preferably one that is reachable and has the
+/// current configuration, then the one in the most advanced state. After a rollback, the older of two ready tasks is the
+/// current one.
+fn current_task<'v, 'a>(slot: &Slot<'v, 'a>, plan: &Plan<'_, '_>) -> Option<&'v TaskView<'a>> {
     #[cfg(feature = "sabotage")]
     if api::sabotage::has(api::sabotage::Bug::SuccessorNotAwaited) {
         return slot.tasks.iter().find(|t| may_stay(t));
     }
     let live = slot.tasks.iter().enumerate();
-    live.filter(|(_, t)| may_stay(t))
+    live.filter(|(_, t)| may_stay(t) || successor::is_draining(t, plan))
         .max_by_key(|(age, t)| {
             let is_ready = t.task.is_ready();
-            let is_wanted = is_ready && t.is_current;
-            (is_ready, is_wanted, t.task.status.state, Reverse(*age))
+            let serves = is_ready && t.condition != Some(Condition::Away);
+            let is_wanted = is_ready && !successor::is_outgoing(t, plan);
+            (
+                serves,
+                is_ready,
+                is_wanted,
+                t.task.status.state,
+                Reverse(*age),
+            )
         })
         .map(|(_, task)| task)
 }
 
 fn may_stay(task: &TaskView<'_>) -> bool {
+    use Condition::{Away, Ready, Unknown};
     is_live(task.task)
+        && !task.task.is_prefetch()
         && match task.condition {
             None => task.is_current,
-            Some(condition) => matches!(condition, Condition::Ready | Condition::Unknown),
+            Some(condition) => matches!(condition, Ready | Unknown | Away),
         }
 }
 
-/// Returns the task that is to replace `outgoing` once it is ready.
-fn incoming_task<'v, 'a>(slot: &Slot<'v, 'a>, outgoing: &TaskView<'a>) -> Option<&'v TaskView<'a>> {
-    if outgoing.is_current || !outgoing.task.is_ready() {
-        return None;
-    }
-    slot.tasks.iter().find(|t| t.is_current && may_stay(t))
+fn is_usable_prefetch(task: &TaskView<'_>) -> bool {
+    task.task.is_prefetch() && task.is_current && task.condition == Some(Condition::Ready)
 }
 
-/// Returns a task that may return with its node, which is down: a service's only task, or one whose volumes are there.
-/// Unless another node fits, the task stays: a new one on the same node would lose its memory and connections for
-/// nothing. A task with a lease is stopped by its node.
+/// Returns the task that is to replace `outgoing`, or the prefetch for that task.
+fn incoming_task<'v, 'a>(
+    slot: &Slot<'v, 'a>,
+    outgoing: &TaskView<'a>,
+    plan: &Plan<'_, '_>,
+) -> Option<&'v TaskView<'a>> {
+    let may_overlap = |t: &TaskView<'_>| plan.update.starts_first() || t.condition.is_none();
+    let mut others = slot.tasks.iter().filter(|t| t.task.id != outgoing.task.id);
+    others.find(|t| is_usable_prefetch(t) || (t.is_current && may_stay(t) && may_overlap(t)))
+}
+
+/// Returns a task that may return with its node, which is down. Unless another node fits, the task stays: a new one on the
+/// same node would lose its memory and connections for nothing. A task with a lease is stopped by its node.
 fn returning_task<'v, 'a>(slot: &Slot<'v, 'a>, service: &Service) -> Option<&'v TaskView<'a>> {
     let has_lease = service.spec.template.disconnect.lease_ms().is_some();
-    let newest = slot.tasks.first()?;
-
-    let stays = (service.spec.mode.replicas() == Some(1) || is_held(service))
-        && !has_lease
+    let newest = slot
+        .tasks
+        .iter()
+        .find(|t| is_live(t.task) && !t.task.is_prefetch())?;
+    let stays = !has_lease
         && newest.may_return
         && newest.condition == Some(Condition::Lost)
-        && is_live(newest.task)
         && newest.is_current;
     stays.then_some(newest)
 }
 
-/// Plans a slot with a live task. `request` is made if the task has no node yet.
+/// Plans a slot with a live task that has no successor. `request` is made if the task has no node yet.
 fn plan_current<'a>(
     current: &TaskView<'a>,
     is_blocked: bool,
@@ -335,16 +333,14 @@ fn plan_current<'a>(
             pending: Some(task),
             ..request
         }),
+        // The task serves nobody now, so an update takes no further one.
+        Some(Condition::Away) => plan.update.block(),
         Some(_) if current.is_current => {
             if !task.is_ready() {
                 plan.update.block();
             }
         }
         Some(Condition::Unknown) => {}
-        Some(_) if task.is_ready() => plan.update.add_outdated(Outdated {
-            task: task.id,
-            request: None,
-        }),
         // An outdated task that is not ready serves nobody: it is replaced without waiting for its turn.
         Some(_) => {
             let op = plan.end(current, TaskState::Shutdown);

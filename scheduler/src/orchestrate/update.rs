@@ -1,29 +1,22 @@
 //! Rolling update of a service, by the settings `update_config` and `rollback_config`.
 //!
 //! The progress follows from the tasks: a slot is being updated while it is between two tasks, or while its new task isn't
-//! ready, or has been ready for less than the delay. At most `parallelism` slots are. So a version that fails or finds no
-//! node costs the service these tasks, not more. The service's update status records what users should know, and that a
-//! failed update is being rolled back.
+//! ready, or has been ready for less than the delay. At most `parallelism` slots are. So a version that fails
+//! costs the service these tasks, not more. The service's update status records what users should know, that a failed update
+//! is being rolled back, and the moves of a rebalance, which is an update without a new configuration.
 
 use super::plan::{Plan, TaskRequest};
 use super::rollback::rollback;
 use crate::view::{Slot, TaskView, is_live};
 use api::model::{
-    FailureAction, Service, ServiceMode, TaskId, TaskState, Timestamp, UpdateOrder, UpdatePolicy,
-    UpdateState, UpdateStatus,
+    FailureAction, REBALANCE_STOPPED, RestartCondition, STOPPED_FIRST, Service, Task, TaskMove,
+    TaskState, Timestamp, UpdateOrder, UpdatePolicy, UpdateState, UpdateStatus,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
 
 /// Number of refusals by different nodes that count as a failure. A slot remembers at least as many tasks.
 const REFUSALS_MAX: usize = 5;
-
-/// A ready task with an earlier configuration.
-pub(crate) struct Outdated<'a> {
-    pub task: TaskId,
-    /// Request for the successor, if that starts first.
-    pub request: Option<TaskRequest<'a>>,
-}
 
 /// State of a service's update, collected while its slots are planned.
 pub(crate) struct RollingUpdate<'a> {
@@ -33,7 +26,10 @@ pub(crate) struct RollingUpdate<'a> {
     /// Number of slots that are being updated.
     in_progress: u32,
     is_slot_blocked: bool,
-    outdated: Vec<Outdated<'a>>,
+    /// Requests for the successors of ready tasks.
+    outdated: Vec<TaskRequest<'a>>,
+    moves: &'a [TaskMove],
+    has_stopped_first: bool,
     /// Slots whose tasks end without a successor.
     ending: BTreeSet<u32>,
     /// Number of slots whose new task fails, which doesn't hold up the others.
@@ -45,7 +41,7 @@ pub(crate) struct RollingUpdate<'a> {
 pub(crate) struct Placed {
     /// Number of tasks that got a node.
     pub count: u32,
-    /// Number of successors of tasks that were stopped for the update which got no node.
+    /// Number of successors in the update that got no node.
     pub stuck: u32,
 }
 
@@ -58,8 +54,25 @@ fn policy(service: &Service) -> &UpdatePolicy {
     }
 }
 
+/// Returns true if a service's new tasks start before the old ones end. An exclusive service never has two tasks in a slot,
+/// and a job's tasks serve nobody.
+pub(crate) fn starts_first(service: &Service) -> bool {
+    let spec = &service.spec;
+    // A finished rollback has no say in a later drain.
+    let is_open = service
+        .update
+        .as_ref()
+        .is_some_and(|update| !update.state.has_ended());
+    let policy = if is_open {
+        policy(service)
+    } else {
+        &spec.update
+    };
+    policy.order == UpdateOrder::StartFirst && !spec.template.disconnect.exclusive && !spec.job
+}
+
 impl<'a> RollingUpdate<'a> {
-    pub fn new(service: &Service) -> Self {
+    pub fn new(service: &'a Service) -> Self {
         let policy = policy(service);
         let spec = &service.spec;
         Self {
@@ -70,10 +83,9 @@ impl<'a> RollingUpdate<'a> {
                 _ if spec.job => u32::MAX,
                 parallelism => parallelism,
             },
-            // An exclusive service never has two tasks in a slot, and a job's tasks serve nobody.
-            starts_first: policy.order == UpdateOrder::StartFirst
-                && !spec.template.disconnect.exclusive
-                && !spec.job,
+            starts_first: starts_first(service),
+            moves: service.update.as_ref().map_or(&[], |update| &update.moves),
+            has_stopped_first: false,
             in_progress: 0,
             is_slot_blocked: false,
             outdated: Vec::new(),
@@ -104,30 +116,43 @@ impl<'a> RollingUpdate<'a> {
             .saturating_add(u32::from(std::mem::take(&mut self.is_slot_blocked)));
     }
 
-    /// Notes a ready task that runs an earlier configuration.
-    pub fn add_outdated(&mut self, task: Outdated<'a>) {
-        self.outdated.push(task);
+    /// Notes the request for the successor of a ready task, which waits for its turn.
+    pub fn add_outdated(&mut self, request: TaskRequest<'a>) {
+        self.outdated.push(request);
     }
 
-    /// Returns the requests for successors that start first.
-    pub fn requests(&mut self) -> impl Iterator<Item = &mut TaskRequest<'a>> {
-        let outdated = self.outdated.iter_mut();
-        outdated.filter_map(|old| old.request.as_mut())
+    /// Notes that a ready task was stopped before its successor started.
+    pub fn note_stop(&mut self) {
+        self.has_stopped_first = true;
     }
 
-    /// Returns the outdated tasks to stop now.
-    pub fn next_to_stop(self, placed: Placed) -> Vec<TaskId> {
+    /// Returns the step of the current rebalance that concerns a slot.
+    pub fn move_of(&self, slot: u32) -> Option<&'a TaskMove> {
+        let at = self.moves.binary_search_by_key(&slot, |step| step.slot);
+        self.moves.get(at.ok()?)
+    }
+
+    /// Returns true if the current rebalance replaces a task.
+    pub fn moves(&self, task: &Task) -> bool {
+        self.move_of(task.slot)
+            .is_some_and(|step| step.task == task.id)
+    }
+
+    /// Returns true if tasks wait for their turn.
+    pub fn has_outdated(&self) -> bool {
+        !self.outdated.is_empty()
+    }
+
+    /// Returns the requests for the successors whose turn has come.
+    pub fn next_to_replace(mut self, placed: Placed) -> Vec<TaskRequest<'a>> {
         let busy = self.in_progress.saturating_add(placed.count);
         let busy = busy.saturating_add(placed.stuck);
         let free = self
             .parallelism
             .saturating_sub(busy.saturating_sub(self.accepted_failures));
-        let stopping = self
-            .outdated
-            .into_iter()
-            .filter(|old| old.request.is_none());
-        let free = usize::try_from(free).unwrap_or(usize::MAX);
-        stopping.take(free).map(|old| old.task).collect()
+        self.outdated
+            .truncate(usize::try_from(free).unwrap_or(usize::MAX));
+        self.outdated
     }
 }
 
@@ -182,6 +207,12 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
         plan.update.accepted_failures = u32::try_from(progress.failures.len()).unwrap_or(u32::MAX);
     }
     let next = match failure.map(|failure| (policy.failure_action, reason(failure))) {
+        // The configuration is not at fault, so there is nothing to roll back or to correct.
+        Some((_, reason)) if !status.moves.is_empty() => {
+            plan.update.outdated.clear();
+            let message = format!("{REBALANCE_STOPPED}: {reason}");
+            with(status.clone(), UpdateState::Completed, message)
+        }
         Some((FailureAction::Rollback, reason)) if !is_rollback => {
             plan.update.outdated.clear();
             let rolling_back = UpdateStatus {
@@ -224,23 +255,31 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 true => UpdateState::Completed,
                 false => UpdateState::Updating,
             };
-            with(status.clone(), state, String::new())
+            let is_reordered = plan.update.starts_first && plan.update.has_stopped_first;
+            let message = match is_reordered || status.message == STOPPED_FIRST {
+                true => STOPPED_FIRST.to_owned(),
+                false => String::new(),
+            };
+            with(status.clone(), state, message)
         }
     };
     if next != status || known.is_none() {
-        let ended_at = match next.state.has_ended() {
-            true => now,
-            false => Timestamp::default(),
+        let (ended_at, moves) = match next.state.has_ended() {
+            true => (now, Vec::new()),
+            false => (Timestamp::default(), status.moves),
         };
         plan.ops.push(Op::UpdateService {
             id: service.id,
             spec: Box::new(service.spec.clone()),
             vips: service.vips.clone(),
             at_revision: service.meta.revision,
-            update: Some(UpdateStatus { ended_at, ..next }),
+            update: Some(UpdateStatus {
+                ended_at,
+                moves,
+                ..next
+            }),
         });
     }
-    start_successors(plan);
 }
 
 fn with(status: UpdateStatus, state: UpdateState, message: String) -> UpdateStatus {
@@ -248,34 +287,6 @@ fn with(status: UpdateStatus, state: UpdateState, message: String) -> UpdateStat
         state,
         message,
         ..status
-    }
-}
-
-/// Requests the successors that start before the old tasks end.
-fn start_successors(plan: &mut Plan<'_, '_>) {
-    if !plan.update.starts_first {
-        return;
-    }
-    let service = plan.service.service;
-    let requests = u32::try_from(plan.requests.len()).unwrap_or(u32::MAX);
-    let busy = plan.update.in_progress.saturating_add(requests);
-    let busy = busy.saturating_sub(plan.update.accepted_failures);
-    let free = plan.update.parallelism.saturating_sub(busy);
-    let free = usize::try_from(free).unwrap_or(usize::MAX);
-    let outdated = std::mem::take(&mut plan.update.outdated);
-    let requests = outdated.into_iter().filter_map(|old| old.request);
-    let requests = requests
-        .take(free)
-        .map(|request| successor(request, service));
-    plan.requests.extend(requests);
-}
-
-/// Returns the request for a successor that starts first. Only a global service's has to run on the same node.
-pub(super) fn successor<'a>(request: TaskRequest<'a>, service: &Service) -> TaskRequest<'a> {
-    let is_global = service.spec.mode == ServiceMode::Global;
-    TaskRequest {
-        node: request.node.filter(|_| is_global),
-        ..request
     }
 }
 
@@ -302,7 +313,10 @@ where
             continue;
         }
         progress.slots += 1;
-        let mut serving = slot.tasks.iter().filter(|t| t.is_current);
+        let mut serving = slot
+            .tasks
+            .iter()
+            .filter(|t| t.is_current && !plan.update.moves(t.task));
         let ready = serving.find(|t| is_live(t.task) && t.task.is_ready());
         // The last change of a task that runs is that it became ready.
         let since = ready.map(|t| t.task.meta.updated_at);
@@ -331,7 +345,7 @@ where
         }
         progress
             .failures
-            .extend(last_failure(&slot, policy, started_at));
+            .extend(last_failure(&slot, plan.service.service, started_at));
     }
     progress
 }
@@ -340,9 +354,11 @@ where
 /// have: others may have the image that it lacks.
 fn last_failure<'v, 'a>(
     slot: &Slot<'v, 'a>,
-    policy: &UpdatePolicy,
+    service: &Service,
     started_at: Timestamp,
 ) -> Option<&'v TaskView<'a>> {
+    let policy = policy(service);
+    let runs_forever = service.spec.template.restart.condition == RestartCondition::Any;
     let new = |t: &&TaskView<'_>| t.is_current && t.task.meta.created_at >= started_at;
     let is_early = |t: &TaskView<'_>| {
         let ready_ms = t.task.status.ready_ms;
@@ -355,7 +371,9 @@ fn last_failure<'v, 'a>(
         by_same.count() > 1 || refusals().count() >= REFUSALS_MAX
     };
     let has_failed = |t: &&TaskView<'_>| match t.task.status.state {
+        _ if t.task.status.interrupted => false,
         TaskState::Failed => is_early(t),
+        TaskState::Complete => runs_forever && is_early(t),
         TaskState::Rejected => is_repeated(t),
         _ => false,
     };

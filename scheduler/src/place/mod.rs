@@ -7,7 +7,9 @@
 mod claims;
 mod filters;
 mod needs;
+mod prefetch;
 mod reasons;
+pub(crate) mod rebalance;
 mod refusal;
 mod resources;
 mod search;
@@ -16,8 +18,8 @@ mod volumes;
 
 use crate::allocate::{Addresses, Ports};
 use crate::batch::Batch;
-use crate::orchestrate::{Placed, TaskRequest, dependencies};
-use crate::view::{ClusterView, ServiceTasks};
+use crate::orchestrate::{Outgoing, Placed, Plan, TaskRequest, dependencies, shut_down};
+use crate::view::ClusterView;
 use crate::volumes::Observed;
 use api::model::{Meta, Service, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp};
 use api::state::Op;
@@ -50,6 +52,18 @@ pub(crate) struct Placer<'v, 'a> {
     unplaced: Vec<(Refusals<'a>, Vec<TaskRequest<'a>>)>,
 }
 
+/// Placement of one service's tasks in progress.
+struct Run<'r, 'v, 'a> {
+    search: Search<'v, 'a>,
+    name: Arc<str>,
+    /// True while the service waits for a dependency.
+    waits: bool,
+    placed: Placed,
+    unplaced: Vec<TaskRequest<'a>>,
+    ids: &'r mut dyn FnMut() -> u128,
+    batch: &'r mut Batch,
+}
+
 impl<'v, 'a> Placer<'v, 'a> {
     pub fn new(view: &'v ClusterView<'a>, observed: Observed<'a>, now: Timestamp) -> Self {
         let nodes = view.nodes.iter().zip(0u32..);
@@ -77,66 +91,126 @@ impl<'v, 'a> Placer<'v, 'a> {
         }
     }
 
-    /// Finds nodes for a service's tasks, and adds the changes that assign them. `vacated` are the nodes of the
-    /// service's tasks that this pass stops.
-    pub fn place(
+    /// Finds nodes for the requests of a plan, then for the successors whose turn has come, and adds the changes.
+    pub fn place(&mut self, plan: Plan<'v, 'a>, ids: &mut dyn FnMut() -> u128, batch: &mut Batch) {
+        if plan.requests.is_empty() && !plan.update.has_outdated() {
+            return;
+        }
+        let service = plan.service.service;
+        let mut run = Run {
+            search: Search::new(self, plan.service, &plan.vacated),
+            name: service.spec.name.as_str().into(),
+            waits: dependencies::awaited(self.view.state, service).is_some(),
+            placed: Placed::default(),
+            unplaced: Vec::new(),
+            ids,
+            batch,
+        };
+        for request in plan.requests {
+            self.serve(&mut run, request);
+        }
+        for request in plan.update.next_to_replace(run.placed) {
+            self.serve(&mut run, request);
+        }
+        let refusals = run.search.finish(self);
+        if !run.unplaced.is_empty() {
+            self.unplaced.push((refusals, run.unplaced));
+        }
+    }
+
+    fn serve(&mut self, run: &mut Run<'_, 'v, 'a>, request: TaskRequest<'a>) {
+        let waits = run.waits || request.is_idle || request.awaits.is_some();
+        let outgoing = request.replaces;
+        if !waits
+            && outgoing.is_none_or(|outgoing| outgoing.starts_first)
+            && let Some(node) = self.find(&mut run.search, &request, None)
+        {
+            run.placed.count += 1;
+            return self.start(run, request, node);
+        }
+        let after_stop = match outgoing {
+            Some(outgoing) if outgoing.must_leave => Some((outgoing, None)),
+            Some(outgoing) if !waits => {
+                let found = self.find_instead(&mut run.search, &request, outgoing);
+                found.map(|node| (outgoing, Some(node)))
+            }
+            _ => None,
+        };
+        match after_stop {
+            Some((outgoing, node)) => {
+                run.placed.count += 1;
+                self.make_room(run, request, outgoing, node);
+            }
+            None => {
+                run.placed.stuck += u32::from(request.is_update);
+                run.unplaced.push(request);
+            }
+        }
+    }
+
+    /// Adds the changes that start a request's task on a node.
+    fn start(&mut self, run: &mut Run<'_, 'v, 'a>, request: TaskRequest<'a>, index: u32) {
+        let Some(node) = self.view.nodes.get(index as usize).map(|on| on.node.id) else {
+            return;
+        };
+        let addresses = self.take(&mut run.search, &run.name, request.slot, index);
+        let needs = &run.search.needs;
+        let host = needs
+            .hosts
+            .as_ref()
+            .and_then(|hosts| hosts.running_on(node));
+        let status = self.status(TaskState::Assigned, String::new());
+        let task = Task {
+            node: Some(node),
+            addresses,
+            ports: needs.ports.to_vec(),
+            ..new_task(needs.service, &run.name, &request, 0, status)
+        };
+        let mut ops = request.ops;
+        let pending = match request.pending {
+            // Its creation time would be that of before the host.
+            Some(task) if host.is_some() => {
+                ops.push(Op::RemoveTask(task.id));
+                None
+            }
+            pending => pending,
+        };
+        let op = assign(task, pending, run.ids);
+        let not_before = request.not_before.max(host.unwrap_or_default());
+        run.batch.add_together(followed_by(ops, op), not_before);
+    }
+
+    /// Adds the changes that stop the outgoing task, or that first bring the image to `target`, the successor's node.
+    fn make_room(
         &mut self,
-        tasks: ServiceTasks<'v, 'a>,
-        vacated: &[u32],
-        requests: Vec<TaskRequest<'a>>,
-        ids: &mut dyn FnMut() -> u128,
-        batch: &mut Batch,
-    ) -> Placed {
-        let mut placed = Placed::default();
-        if requests.is_empty() {
-            return placed;
-        }
-        let service = tasks.service;
-        let name: Arc<str> = service.spec.name.as_str().into();
-        let waits = dependencies::awaited(self.view.state, service).is_some();
-        let mut search = Search::new(self, tasks, vacated);
-        let mut unplaced = Vec::new();
-        for request in requests {
-            let found = match waits || request.is_idle {
-                true => None,
-                false => self.find(&mut search, &request),
-            };
-            let place =
-                found.and_then(|index| Some((index, self.view.nodes.get(index as usize)?.node.id)));
-            let Some((index, node)) = place else {
-                placed.stuck += u32::from(request.is_update);
-                unplaced.push(request);
-                continue;
-            };
-            placed.count += 1;
-            let addresses = self.take(&mut search, &name, request.slot, index);
-            let host = search.needs.hosts.as_ref();
-            let host = host.and_then(|hosts| hosts.running_on(node));
-            let mut ops = request.ops;
-            let pending = match request.pending {
-                // Its creation time would be that of before the host.
-                Some(task) if host.is_some() => {
-                    ops.push(Op::RemoveTask(task.id));
-                    None
-                }
-                pending => pending,
-            };
-            let status = self.status(TaskState::Assigned, String::new());
-            let task = Task {
-                node: Some(node),
-                addresses,
-                ports: search.needs.ports.to_vec(),
-                ..new_task(service, &name, request.slot, 0, status)
-            };
-            let op = assign(task, pending, ids);
-            let not_before = request.not_before.max(host.unwrap_or_default());
-            batch.add_together(followed_by(ops, op), not_before);
-        }
-        let refusals = search.finish(self);
-        if !unplaced.is_empty() {
-            self.unplaced.push((refusals, unplaced));
-        }
-        placed
+        run: &mut Run<'_, 'v, 'a>,
+        request: TaskRequest<'a>,
+        outgoing: Outgoing<'a>,
+        target: Option<u32>,
+    ) {
+        let prefetch = target.and_then(|index| {
+            let node = self.view.nodes.get(index as usize)?.node;
+            prefetch::is_needed(self.view.state, &run.search.tasks, node)
+                .then_some((index, node.id))
+        });
+        run.search.count(self, outgoing.node, -1);
+        let op = match prefetch {
+            Some((index, node)) => {
+                run.search.count(self, index, 1);
+                let status = self.status(TaskState::Assigned, String::new());
+                let service = run.search.needs.service;
+                Op::CreateTask(Box::new(Task {
+                    node: Some(node),
+                    desired: TaskState::Ready,
+                    ..new_task(service, &run.name, &request, (run.ids)(), status)
+                }))
+            }
+            None => shut_down(outgoing.task.id),
+        };
+        let mut ops = request.ops;
+        ops.extend(request.pending.map(|task| Op::RemoveTask(task.id)));
+        run.batch
+            .add_together(followed_by(ops, op), request.not_before);
     }
 
     /// Takes all that a task needs on a node, and returns its addresses.
@@ -205,7 +279,7 @@ impl<'v, 'a> Placer<'v, 'a> {
                         status,
                     },
                     None => {
-                        let mut task = new_task(service, &name, request.slot, ids(), status);
+                        let mut task = new_task(service, &name, &request, ids(), status);
                         if request.is_idle {
                             task.desired = TaskState::Pending;
                         }
@@ -248,13 +322,20 @@ fn assign(task: Task, pending: Option<&Task>, ids: &mut dyn FnMut() -> u128) -> 
     }
 }
 
-fn new_task(service: &Service, name: &Arc<str>, slot: u32, id: u128, status: TaskStatus) -> Task {
+fn new_task(
+    service: &Service,
+    name: &Arc<str>,
+    request: &TaskRequest<'_>,
+    id: u128,
+    status: TaskStatus,
+) -> Task {
     Task {
         id: TaskId(id),
         meta: Meta::default(),
         service: service.id,
         service_name: name.clone(),
-        slot,
+        slot: request.slot,
+        restarts: request.restarts,
         template_revision: service.template_revision,
         node: None,
         desired: TaskState::Running,

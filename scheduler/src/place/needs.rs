@@ -4,10 +4,13 @@ use super::Placer;
 use super::filters::{ConstraintFilter, accepts_tasks};
 use super::resources::{Amounts, Shortage};
 use crate::companions::{self, Hosts};
+use crate::orchestrate::Outgoing;
 use crate::view::ServiceTasks;
 use crate::volumes::SlotRef;
-use api::model::{NetworkId, NetworkMode, Node, NodeId, PublishedPort, Service};
+use api::model::{NetworkId, NetworkMode, Node, NodeId, PublishedPort, Service, Task, TaskId};
+use api::state::State;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Requirements of the tasks of one service.
 pub(super) struct Needs<'a> {
@@ -34,6 +37,8 @@ pub(super) struct Needs<'a> {
     family: Vec<&'a Service>,
     /// Nodes on which the current slot can't use its data yet, with the reasons.
     busy: Vec<(NodeId, String)>,
+    /// Task that ends before the current slot's next task starts.
+    outgoing: Option<Outgoing<'a>>,
 }
 
 /// Reason why a node can't run a task.
@@ -82,7 +87,7 @@ impl<'a> Needs<'a> {
             let running = tasks
                 .tasks
                 .iter()
-                .filter(|t| !t.task.status.state.is_ended());
+                .filter(|t| !t.task.status.state.is_ended() && !t.task.is_prefetch());
             for node in running.filter_map(|t| t.node) {
                 *per_node.entry(node).or_default() += 1;
             }
@@ -106,12 +111,35 @@ impl<'a> Needs<'a> {
                 .collect(),
             family: placer.volumes.family(service),
             busy: Vec::new(),
+            outgoing: None,
         }
     }
 
     /// Selects the slot that the following checks are for.
-    pub fn set_slot(&mut self, placer: &Placer<'_, 'a>, slot: u32) {
-        self.busy = placer.volumes.busy_nodes(&self.family, slot);
+    ///
+    /// With `outgoing`, the checks are for the time after that task's end. Ports and volumes that outdated tasks of other
+    /// services hold then count as free too: two services that swap them would otherwise wait for each other.
+    pub fn set_slot(&mut self, placer: &Placer<'_, 'a>, slot: u32, outgoing: Option<Outgoing<'a>>) {
+        self.outgoing = outgoing;
+        self.busy = match outgoing {
+            Some(_) => Vec::new(),
+            None => placer.volumes.busy_nodes(&self.family, slot),
+        };
+    }
+
+    fn outgoing_on(&self, node: u32) -> Option<&'a Task> {
+        Some(self.outgoing.filter(|outgoing| outgoing.node == node)?.task)
+    }
+
+    /// Returns true if a port's holder ends before the current slot's next task starts.
+    fn outlasts(&self, state: &State, holder: TaskId) -> bool {
+        let (Some(outgoing), Some(holder)) = (self.outgoing, state.tasks().get(&holder)) else {
+            return false;
+        };
+        let owner = state.services().get(&holder.service);
+        let gives_up =
+            |owner: &Arc<Service>| owner.id != self.service.id && holder.ports != owner.spec.ports;
+        holder.id == outgoing.task.id || owner.is_none_or(gives_up)
     }
 
     /// Returns the reason why a node can't give a task its settings or its files.
@@ -148,6 +176,7 @@ impl<'a> Needs<'a> {
     /// Returns the number of tasks on a node that has the maximum.
     fn full(&self, node: u32) -> Option<u32> {
         let count = self.per_node.get(&node).copied().unwrap_or(0);
+        let count = count.saturating_sub(u32::from(self.outgoing_on(node).is_some()));
         self.most_per_node
             .filter(|most| count >= *most)
             .map(|_| count)
@@ -166,7 +195,9 @@ impl<'a> Placer<'_, 'a> {
             && needs.unsupported(view.node).is_none()
             && needs.full(node).is_none()
             && needs.hosts.as_ref().is_none_or(has_host)
-            && self.ports.are_free(on, needs.ports)
+            && self.ports.are_free(on, needs.ports, |holder| {
+                needs.outlasts(self.view.state, holder)
+            })
             && self.shortage(needs, node).is_none()
     }
 
@@ -175,7 +206,26 @@ impl<'a> Placer<'_, 'a> {
             return None;
         }
         let view = self.view;
-        self.reservations().shortage(view, node, needs.amounts)
+        let outgoing = needs
+            .outgoing_on(node)
+            .and_then(|task| view.state.template(task));
+        let freed = outgoing
+            .map(|template| Amounts::of(template))
+            .unwrap_or_default();
+        self.reservations()
+            .shortage(view, node, needs.amounts, freed)
+    }
+
+    /// Returns the refusal of the first network without a free address for a task.
+    pub(super) fn full_network(&mut self, needs: &Needs<'a>) -> Option<String> {
+        let freed = needs
+            .outgoing
+            .map_or(&[][..], |outgoing| &outgoing.task.addresses);
+        let mut networks = needs
+            .networks
+            .iter()
+            .filter(|id| freed.iter().all(|held| held.network != **id));
+        networks.find_map(|id| Some(self.addresses().check(*id).err()?.to_string()))
     }
 
     /// Returns the first reason why a node can't run a task, or none if it can.
@@ -205,7 +255,8 @@ impl<'a> Placer<'_, 'a> {
         if let Some(count) = needs.full(node) {
             return Some(Unfit::Full(count));
         }
-        if let Some((port, holder)) = self.ports.taken(on.id, needs.ports) {
+        let ends = |holder| needs.outlasts(self.view.state, holder);
+        if let Some((port, holder)) = self.ports.taken(on.id, needs.ports, ends) {
             return Some(Unfit::Port(port, holder));
         }
         self.shortage(needs, node).map(Unfit::Short)

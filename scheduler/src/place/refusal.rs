@@ -60,8 +60,17 @@ impl<'a> Refusals<'a> {
     }
 
     /// Returns why a task would find no node now, or none if it would find one.
-    pub fn of(&mut self, placer: &mut Placer<'_, 'a>, request: &TaskRequest<'_>) -> Option<String> {
-        self.needs.set_slot(placer, request.slot);
+    pub fn of(&mut self, placer: &mut Placer<'_, 'a>, request: &TaskRequest<'a>) -> Option<String> {
+        self.needs.set_slot(placer, request.slot, request.replaces);
+        let reason = self.of_nodes(placer, request);
+        reason.or_else(|| request.awaits.map(dependencies::message))
+    }
+
+    fn of_nodes(
+        &mut self,
+        placer: &mut Placer<'_, 'a>,
+        request: &TaskRequest<'a>,
+    ) -> Option<String> {
         if let Some(node) = request.node {
             let clause = self.clause(placer, node);
             let text = clause.map(|clause| format!("{} {clause}", placer.hostname(node)));
@@ -73,6 +82,9 @@ impl<'a> Refusals<'a> {
             if reason.is_some() {
                 return reason;
             }
+        }
+        if request.replaces.is_some() {
+            return self.of_any(placer);
         }
         if self.of_any.is_none() {
             self.of_any = Some(self.of_any(placer));
@@ -137,11 +149,8 @@ impl<'a> Refusals<'a> {
 
     /// Returns the reason that doesn't depend on the node.
     fn of_cluster(&self, placer: &mut Placer<'_, 'a>) -> Option<String> {
-        let addresses = placer.addresses();
-        let mut networks = self.needs.networks.iter();
-        let refusal = networks.find_map(|id| addresses.check(*id).err());
         // The start order comes last: this pass may stop the dependency, and the next one has to give the same reason.
-        refusal.map(|refusal| refusal.to_string()).or_else(|| {
+        placer.full_network(&self.needs).or_else(|| {
             let awaited = dependencies::awaited(placer.view.state, self.needs.service)?;
             Some(dependencies::message(awaited))
         })

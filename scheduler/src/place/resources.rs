@@ -106,7 +106,10 @@ impl Reservations {
             let own = Amounts::of(&service.service.spec.template);
             for on in service.tasks {
                 let is_current = on.task.template_revision == version;
-                if (is_current && own.is_zero()) || on.task.status.state.is_ended() {
+                if (is_current && own.is_zero())
+                    || on.task.status.state.is_ended()
+                    || on.task.is_prefetch()
+                {
                     continue;
                 }
                 if let Some(node) = on.node {
@@ -134,18 +137,26 @@ impl Reservations {
         }
     }
 
-    /// Returns what a node lacks for a task, or none if the task fits.
-    pub fn shortage(&self, view: &ClusterView<'_>, node: u32, needed: Amounts) -> Option<Shortage> {
+    /// Returns what a node lacks for a task, or none if the task fits. `freed` is released before the task starts.
+    pub fn shortage(
+        &self,
+        view: &ClusterView<'_>,
+        node: u32,
+        needed: Amounts,
+        freed: Amounts,
+    ) -> Option<Shortage> {
         let description = &view.nodes.get(node as usize)?.node.description;
         let reserved = self.0.get(node as usize)?;
         let memory = description
             .memory_bytes
-            .saturating_sub(reserved.memory_bytes);
+            .saturating_sub(reserved.memory_bytes.saturating_sub(freed.memory_bytes));
         if needed.memory_bytes > memory {
             let (free, needed) = (memory, needed.memory_bytes);
             return Some(Shortage::Memory { free, needed });
         }
-        let free = description.nano_cpus.saturating_sub(reserved.nano_cpus);
+        let free = description
+            .nano_cpus
+            .saturating_sub(reserved.nano_cpus.saturating_sub(freed.nano_cpus));
         let needed = needed.nano_cpus;
         (needed > free).then_some(Shortage::Cpus { free, needed })
     }

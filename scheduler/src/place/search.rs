@@ -6,7 +6,7 @@ use super::filters::attribute;
 use super::needs::Needs;
 use super::refusal::Refusals;
 use super::spread::{Candidate, Spread};
-use crate::orchestrate::TaskRequest;
+use crate::orchestrate::{Outgoing, TaskRequest};
 use crate::view::{ServiceTasks, is_live};
 use crate::volumes::SlotRef;
 
@@ -16,7 +16,7 @@ const PREFERRED_REFUSALS_MAX: usize = 5;
 /// State of the search.
 pub(super) struct Search<'v, 'a> {
     pub needs: Needs<'a>,
-    tasks: ServiceTasks<'v, 'a>,
+    pub tasks: ServiceTasks<'v, 'a>,
     /// The service's nodes by load. Created when the first task may go to any.
     spread: Option<Spread>,
     /// Nodes that the slots are bound to. None if no volume binds them.
@@ -48,6 +48,17 @@ impl<'v, 'a> Search<'v, 'a> {
     pub fn finish(self, placer: &mut Placer<'v, 'a>) -> Refusals<'a> {
         placer.service_load.fill(0);
         Refusals::new(self.needs, self.claims)
+    }
+
+    /// Changes the load of a node by a task that takes nothing else there.
+    pub fn count(&mut self, placer: &mut Placer<'v, 'a>, node: u32, change: i32) {
+        for counts in [&mut placer.load, &mut placer.service_load] {
+            if let Some(count) = counts.get_mut(node as usize) {
+                *count = count.saturating_add_signed(change);
+            }
+        }
+        // Its order assumes that loads only grow.
+        self.spread = None;
     }
 
     /// Notes that a slot's task goes to a node.
@@ -89,24 +100,30 @@ fn nodes<'t>(tasks: &ServiceTasks<'t, '_>) -> impl Iterator<Item = u32> + use<'t
 }
 
 impl<'v, 'a> Placer<'v, 'a> {
-    /// Returns the best node for a slot's next task.
+    /// Returns the node that a slot's next task would get once `outgoing` has ended.
+    pub(super) fn find_instead(
+        &mut self,
+        search: &mut Search<'v, 'a>,
+        request: &TaskRequest<'_>,
+        outgoing: Outgoing<'a>,
+    ) -> Option<u32> {
+        search.count(self, outgoing.node, -1);
+        let found = self.find(search, request, Some(outgoing));
+        search.count(self, outgoing.node, 1);
+        found
+    }
+
+    /// Returns the best node for a slot's next task. All that `outgoing` holds counts as free.
     pub(super) fn find(
         &mut self,
         search: &mut Search<'v, 'a>,
         request: &TaskRequest<'_>,
+        outgoing: Option<Outgoing<'a>>,
     ) -> Option<u32> {
-        if !search.needs.networks.is_empty() {
-            let addresses = self.addresses();
-            if search
-                .needs
-                .networks
-                .iter()
-                .any(|id| addresses.check(*id).is_err())
-            {
-                return None;
-            }
+        search.needs.set_slot(self, request.slot, outgoing);
+        if self.full_network(&search.needs).is_some() {
+            return None;
         }
-        search.needs.set_slot(self, request.slot);
         if let Some(node) = request.node {
             return self.best(&search.needs, &[node]);
         }

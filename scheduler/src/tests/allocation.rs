@@ -243,7 +243,7 @@ fn an_address_is_reused_as_late_as_possible() {
         cluster.settle();
         let task = cluster.slot(service, 1);
         allocated.push(addr_of(&task));
-        cluster.now = cluster.now.plus_ms(20_000);
+        cluster.now = cluster.now.plus_ms(CRASH_LOOP_MS);
         cluster.report(task.id, TaskState::Failed);
     }
     assert_eq!(allocated[..13], (2..=14).collect::<Vec<_>>());

@@ -51,6 +51,15 @@ impl TestCluster {
         cluster
     }
 
+    /// Creates a cluster whose nodes run this release.
+    pub fn with_current_nodes(nodes: u128) -> Self {
+        let mut cluster = Self::with_nodes(nodes);
+        for n in 1..=nodes {
+            cluster.describe(NodeId(n), |node| node.level = LEVEL);
+        }
+        cluster
+    }
+
     pub fn apply(&mut self, ops: Vec<Op>) {
         self.commit(Transaction { at: self.now, ops });
     }
@@ -114,8 +123,9 @@ impl TestCluster {
         id
     }
 
+    /// Sets the state of a node. A node that is down has been silent for long enough to replace its tasks.
     pub fn set_node(&mut self, id: NodeId, state: NodeState) {
-        self.set_silent_node(id, state, 0);
+        self.set_silent_node(id, state, REPLACE_AFTER_MS.into());
     }
 
     /// Sets the state of a node and the time since its last heartbeat.
@@ -123,6 +133,7 @@ impl TestCluster {
         let status = NodeStatus {
             state,
             silent_ms,
+            since: self.now,
             ..NodeStatus::default()
         };
         self.apply(vec![Op::SetNodeStatus {
@@ -262,6 +273,14 @@ impl TestCluster {
     /// change their state.
     pub fn pass(&mut self) -> Decision {
         let decision = self.decide(256);
+        let is_prefetch = |id| {
+            self.state
+                .tasks()
+                .get(id)
+                .is_some_and(|task| task.is_prefetch())
+        };
+        let mut ops = decision.transactions.iter().flat_map(|t| &t.ops);
+        let ends_prefetch = ops.any(|op| matches!(op, Op::RemoveTask(id) if is_prefetch(id)));
         self.commit_all(decision.transactions.clone());
         let again = self.decide(256);
         let is_progress = |op: &Op| {
@@ -276,6 +295,23 @@ impl TestCluster {
         let transactions = decision.transactions.iter().chain(&again.transactions);
         if transactions.flat_map(|t| &t.ops).any(is_progress) {
             // An update has made progress, and may have been rolled back.
+            return self.pass();
+        }
+        // The first pass has stopped a service's last ready task, so one on a node that is down is given up.
+        let is_absent = |id| {
+            let node = self
+                .state
+                .tasks()
+                .get(id)
+                .and_then(|task| self.state.nodes().get(&task.node?));
+            node.is_some_and(|node| {
+                node.status.state == NodeState::Down
+                    && node.status.silent_ms < REPLACE_AFTER_MS.into()
+            })
+        };
+        let mut ops = again.transactions.iter().flat_map(|t| &t.ops);
+        let gives_up = ops.any(|op| matches!(op, Op::SetTaskDesired { id, .. } if is_absent(id)));
+        if gives_up || (ends_prefetch && !again.transactions.is_empty()) {
             return self.pass();
         }
         // A move has taken a step, or the pass has removed the last user of a volume.
@@ -309,7 +345,10 @@ impl TestCluster {
         );
         // A task that the first pass has stopped needs no attention any more.
         let is_later = |next| decision.next.is_some_and(|first| first <= next);
-        assert!(again.next.is_none_or(is_later), "{again:?}");
+        // A dependency that the first pass has placed may begin a wait.
+        let mut services = self.state.services().values();
+        let may_wait = services.any(|service| !service.spec.depends_on.is_empty());
+        assert!(may_wait || again.next.is_none_or(is_later), "{again:?}");
         decision
     }
 
@@ -389,8 +428,8 @@ impl TestCluster {
             if task.desired > TaskState::Running {
                 self.report(task.id, TaskState::Shutdown);
                 changed = true;
-            } else if task.status.state < TaskState::Running {
-                self.report(task.id, TaskState::Running);
+            } else if task.status.state < task.desired {
+                self.report(task.id, task.desired);
                 changed = true;
             }
         }

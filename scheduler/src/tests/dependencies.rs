@@ -56,12 +56,12 @@ fn a_dependency_that_fails_later_stops_and_delays_nothing() {
     cluster.report(task.id, TaskState::Failed);
     let restarted = cluster.slot(web, 1);
     cluster.report(restarted.id, TaskState::Failed);
-    cluster.update(web, |spec| spec.template.force += 1);
-    cluster.scale(web, 3);
     cluster.update(db, |spec| {
         spec.template.placement.constraints = vec!["node.role==manager".parse().unwrap()];
         spec.template.restart.condition = RestartCondition::None;
     });
+    cluster.update(web, |spec| spec.template.force += 1);
+    cluster.scale(web, 3);
     cluster.settle();
     assert_eq!((cluster.running(db), cluster.running(web)), (0, 3));
 }
@@ -138,5 +138,18 @@ fn a_service_waits_until_its_dependency_is_healthy_or_has_completed() {
     assert_eq!(waiting(&cluster, web), ["waits for service db to complete"]);
     cluster.report(db, TaskState::Complete);
     cluster.pass();
+    assert_eq!(waiting(&cluster, web), [""; 0]);
+}
+
+#[test]
+fn an_update_waits_for_the_new_tasks_of_a_dependency_that_changed_too() {
+    let (mut cluster, db, web) = two(2);
+    cluster.settle();
+    cluster.update(web, |spec| spec.template.force += 1);
+    cluster.update(db, |spec| spec.template.force += 1);
+    cluster.pass();
+    assert_eq!(waiting(&cluster, web), ["waits for service db to start"]);
+    assert_eq!(cluster.running(web), 2);
+    cluster.settle();
     assert_eq!(waiting(&cluster, web), [""; 0]);
 }

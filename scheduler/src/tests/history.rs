@@ -13,6 +13,7 @@ fn a_slot_keeps_its_newest_ended_tasks() {
             cluster.settle();
             let id = cluster.slot(service, 1).id;
             ids.push(id);
+            cluster.now = cluster.now.plus_ms(CRASH_LOOP_MS);
             cluster.report(id, TaskState::Failed);
         }
         cluster.settle();

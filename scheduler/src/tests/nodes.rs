@@ -3,7 +3,7 @@ use api::model::*;
 use api::state::Op;
 
 #[test]
-fn tasks_of_a_node_that_is_down_are_replaced_at_once_and_end_when_it_returns() {
+fn tasks_of_a_node_that_is_down_are_replaced_and_end_when_it_returns() {
     let mut cluster = TestCluster::with_nodes(2);
     let network = cluster.network(1, "10.1.0.0/24");
     let service = cluster.service(1, 4, |spec| spec.template.networks = attached(network));
@@ -115,6 +115,8 @@ fn successors_without_a_suitable_node_wait_and_give_the_reason() {
     let mut cluster = TestCluster::with_nodes(2);
     let service = service_on_node_2(&mut cluster, 2);
     cluster.set_node(NodeId(2), NodeState::Down);
+    // Tasks of the current configuration would stay.
+    cluster.update(service, |spec| spec.template.force += 1);
     cluster.settle();
     let waits = cluster.slot(service, 1);
     assert_eq!(
@@ -128,6 +130,18 @@ fn successors_without_a_suitable_node_wait_and_give_the_reason() {
     cluster.settle();
     assert_eq!(cluster.slot(service, 1).id, waits.id);
     assert_eq!(cluster.running(service), 2);
+}
+
+#[test]
+fn tasks_that_nothing_could_replace_continue_when_their_node_returns() {
+    let mut cluster = TestCluster::with_nodes(2);
+    let service = service_on_node_2(&mut cluster, 3);
+    let before = cluster.live(service);
+    for state in [NodeState::Down, NodeState::Ready] {
+        cluster.set_node(NodeId(2), state);
+        cluster.settle();
+    }
+    assert_eq!(cluster.live(service), before);
 }
 
 #[test]

@@ -23,6 +23,7 @@ enum Step {
     Scale(usize, u32),
     Update(usize, usize),
     Remove(usize),
+    Rebalance,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -40,6 +41,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (n(), 0u32..8).prop_map(|(s, r)| Step::Scale(s, r)),
         1 => (n(), n()).prop_map(|(s, u)| Step::Update(s, u)),
         1 => n().prop_map(Step::Remove),
+        1 => Just(Step::Rebalance),
     ]
 }
 
@@ -94,7 +96,8 @@ struct Run {
 
 impl Run {
     fn new(policies: &[RestartPolicy], history: u32) -> Self {
-        let mut cluster = TestCluster::with_nodes(3);
+        // Nodes that join later run an earlier release.
+        let mut cluster = TestCluster::with_current_nodes(3);
         cluster.settings(|spec| spec.task_history = history);
         let (wide, narrow) = (
             cluster.network(1, "10.1.0.0/24"),
@@ -182,7 +185,18 @@ impl Run {
                     .map(|t| t.id)
                     .collect();
                 if let (Some(id), Some(state)) = (pick(&ids, n), pick(&REPORTED, how)) {
-                    cluster.report(id, state);
+                    // A prefetch has no container.
+                    let is_prefetch = cluster.state.tasks()[&id].is_prefetch();
+                    let has_container =
+                        ![TaskState::Preparing, TaskState::Rejected].contains(&state);
+                    cluster.report(
+                        id,
+                        if is_prefetch && has_container {
+                            TaskState::Ready
+                        } else {
+                            state
+                        },
+                    );
                 }
             }
             Step::RunNodes => drop(cluster.run_nodes()),
@@ -244,6 +258,10 @@ impl Run {
                     });
                 }
             }
+            Step::Rebalance => {
+                let ops = crate::rebalance::plan(&cluster.state, |_| true).ops(cluster.now);
+                cluster.apply(ops);
+            }
             Step::Remove(n) => {
                 if self.services.len() > 1 {
                     let id = self.services.remove(n % self.services.len());
@@ -268,7 +286,7 @@ fn check_transactions(cluster: &TestCluster, transactions: &[Transaction]) {
         .state
         .tasks()
         .values()
-        .filter(|t| is_live(t))
+        .filter(|t| is_live(t) && !t.is_prefetch())
         .map(|t| t.id)
         .collect();
     for op in &ops {
@@ -284,6 +302,7 @@ fn check_transactions(cluster: &TestCluster, transactions: &[Transaction]) {
     }
     for op in ops {
         let (service, slot, node) = match op {
+            Op::CreateTask(task) if task.is_prefetch() => continue,
             Op::CreateTask(task) => (task.service, task.slot, task.node),
             Op::AssignTask { id, node, .. } => {
                 let task = &cluster.state.tasks()[id];
@@ -302,11 +321,7 @@ fn check_transactions(cluster: &TestCluster, transactions: &[Transaction]) {
             });
             let gone = down && !cluster.state.may_still_run(t);
             // The old task serves until the new one is ready.
-            let overlaps = service.0 == OVERLAPPING
-                && t.is_ready()
-                && !cluster
-                    .state
-                    .is_current(&cluster.state.services()[&service], t);
+            let overlaps = (service.0 == OVERLAPPING && t.is_ready()) || t.is_prefetch();
             t.slot == slot && t.node.is_some() && !gone && !overlaps && !t.status.state.is_ended()
         });
         assert_eq!(
@@ -336,7 +351,10 @@ fn check_transactions(cluster: &TestCluster, transactions: &[Transaction]) {
             .state
             .tasks_of_service(service)
             .any(|t| t.slot == slot && t.status.state == TaskState::Rejected);
-        let is_spread = ![GLOBAL, RESERVING, STORING].contains(&service.0);
+        // During an update, a slot counts on the node that was chosen before its task stopped.
+        let update = cluster.state.services()[&service].update.as_ref();
+        let is_updating = update.is_some_and(|update| !update.state.has_ended());
+        let is_spread = ![GLOBAL, RESERVING, STORING].contains(&service.0) && !is_updating;
         if service.0 == GLOBAL {
             assert_eq!(count(node), 0, "a node gets two tasks of a global service");
         }
@@ -361,6 +379,7 @@ fn home(cluster: &TestCluster, service: ServiceId, slot: u32) -> Option<NodeId> 
         task.slot == slot
             && task.desired != TaskState::Remove
             && task.status.state != TaskState::Rejected
+            && !task.is_prefetch()
             && node.is_some_and(|node| has_started || node.status.state != NodeState::Down)
     };
     let tasks = cluster.state.tasks_of_service(service).filter(has_data);
@@ -373,7 +392,7 @@ fn home(cluster: &TestCluster, service: ServiceId, slot: u32) -> Option<NodeId> 
 fn check(cluster: &TestCluster) {
     let mut addresses = BTreeSet::new();
     let mut ports = BTreeSet::new();
-    let mut live = BTreeSet::new();
+    let mut live = BTreeMap::new();
     for task in cluster
         .state
         .tasks()
@@ -392,16 +411,11 @@ fn check(cluster: &TestCluster) {
                 "a port has two holders"
             );
         }
-        if is_live(task) {
-            // A new version starts before the old one ends.
-            let version = match task.service.0 {
-                OVERLAPPING => task.template_revision,
-                _ => 0,
-            };
-            assert!(
-                live.insert((task.service, task.slot, version)),
-                "a slot has two live tasks"
-            );
+        if is_live(task) && task.node.is_some() && !task.is_prefetch() {
+            let count = live.entry((task.service, task.slot)).or_insert(0);
+            *count += 1;
+            let most = if task.service.0 == OVERLAPPING { 2 } else { 1 };
+            assert!(*count <= most, "a slot has {count} live tasks");
         }
     }
 }
@@ -448,9 +462,8 @@ fn check_settled(run: &Run, history: u32) {
         if service.spec.ports.is_empty() && ![2, RESERVING].contains(&id.0) {
             assert_eq!(waiting, 0, "{} has tasks without a node", service.spec.name);
         }
-        let kept = history
-            .max(7)
-            .max(restart.max_attempts.map_or(0, |max| max + 1));
+        // For the backoff, the attempts and the first failure.
+        let kept = history.max(7) + restart.max_attempts.map_or(0, |max| max + 1) + 1;
         for tasks in slots.values() {
             let ended = tasks.iter().filter(|t| t.status.state.is_ended()).count();
             assert!(ended <= kept as usize, "{ended} ended tasks in a slot");

@@ -117,7 +117,7 @@ fn an_update_continues_when_new_tasks_complete() {
 }
 
 #[test]
-fn a_version_without_a_suitable_node_replaces_only_one_task() {
+fn a_version_without_a_suitable_node_replaces_no_task() {
     let mut cluster = TestCluster::with_nodes(2);
     let service = cluster.service(1, 3, |_| {});
     cluster.settle();
@@ -125,7 +125,7 @@ fn a_version_without_a_suitable_node_replaces_only_one_task() {
         spec.template.placement.constraints = vec!["node.labels.disk==ssd".parse().unwrap()];
     });
     cluster.settle();
-    assert_eq!(versions(&cluster, service), (1, 2));
+    assert_eq!(versions(&cluster, service), (1, 3));
     let waits = cluster
         .live(service)
         .into_iter()

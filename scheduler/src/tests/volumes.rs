@@ -417,6 +417,6 @@ fn a_node_that_keeps_refusing_a_task_is_no_longer_preferred() {
         cluster.pass();
         assert_eq!(cluster.nodes_of(service), [node]);
         cluster.report(cluster.slot(service, 1).id, TaskState::Rejected);
-        cluster.now = cluster.now.plus_ms(1);
+        cluster.now = cluster.pass().next.expect("a backoff");
     }
 }

@@ -123,7 +123,12 @@ pub(crate) fn last_users<'a>(
     }
     let tasks = state.tasks_of_service(service.id).map(AsRef::as_ref);
     let mut tasks: Vec<&Task> = tasks
-        .filter(|task| task.node.is_some() && task.desired < TaskState::Remove && counts(task))
+        .filter(|task| {
+            task.node.is_some()
+                && task.desired < TaskState::Remove
+                && !task.is_prefetch()
+                && counts(task)
+        })
         .collect();
     tasks.sort_unstable_by_key(|task| (task.slot, newest_first(task)));
     tasks.dedup_by_key(|task| task.slot);

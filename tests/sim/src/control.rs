@@ -61,6 +61,11 @@ impl World {
             nano_cpus: 4_000_000_000,
             memory_bytes: 4 << 30,
             engine_labels: [("disk".to_owned(), disk.to_owned())].into(),
+            // The last worker runs an earlier release.
+            level: match host >= self.script.managers && host + 1 == self.hosts.len() {
+                true => api::model::LEVEL_VOLUMES,
+                false => api::model::LEVEL,
+            },
             volumes: self.hosts[host].machine.volumes.iter().cloned().collect(),
             ..NodeDescription::default()
         }
@@ -98,6 +103,8 @@ impl World {
             meta: Meta::default(),
             spec: ClusterSpec {
                 task_history: 2,
+                // Shorter than many of the faults.
+                replace_after_ms: 8_000,
                 ..ClusterSpec::default()
             },
             ca: ClusterCa {

@@ -79,6 +79,7 @@ fn probe_of(template: &TaskTemplate) -> Option<HealthProbe> {
         start_period_ms: 0,
         start_interval_ms: 1_000,
         retries: check.retries?,
+        keeps_schedule: false,
     })
 }
 

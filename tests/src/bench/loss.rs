@@ -13,39 +13,56 @@ const TASKS: usize = 6;
 const KILLS: usize = 20;
 const LIMIT: Duration = Duration::from_secs(120);
 
-/// Returns the seconds from a node's disconnection until all tasks run on the others.
+/// Returns the seconds from a node's disconnection until all tasks run on the others, for a service with tasks on each node.
 pub fn worker(system: &dyn System) -> Result<f64> {
-    const SERVICE: &str = "survive";
-    let leader = system.leader()?;
-    let victim = (1..=NODES)
+    let seconds = cut_off(system, "survive", TASKS)?;
+    super::measure::remove(system, "survive")?;
+    seconds.context("only the leader has tasks")
+}
+
+/// Returns the same for a service whose only task is on that node.
+pub fn only_task(system: &dyn System) -> Result<f64> {
+    // A task that lands on the leader stays there, so that the next one goes elsewhere.
+    for attempt in 0..NODES {
+        if let Some(seconds) = cut_off(system, &format!("single{attempt}"), 1)? {
+            for earlier in 0..attempt {
+                system.remove(&format!("single{earlier}"))?;
+            }
+            super::measure::remove(system, &format!("single{attempt}"))?;
+            return Ok(seconds);
+        }
+    }
+    anyhow::bail!("only the leader gets tasks")
+}
+
+/// Deploys a service and cuts off a node with one of its tasks. Returns `None` if only the leader has tasks.
+fn cut_off(system: &dyn System, service: &str, replicas: usize) -> Result<Option<f64>> {
+    system.deploy(service, replicas, None)?;
+    wait_for("all tasks run", LIMIT, || {
+        Ok(system.running(service)? >= replicas)
+    })?;
+    let (leader, tasks) = (system.leader()?, system.tasks(service)?);
+    let mut others = (1..=NODES)
         .rev()
-        .find(|number| *number != leader)
-        .context("there is only one node")?;
-    let node = system.lab().node(victim);
-    system.deploy(SERVICE, TASKS, None)?;
+        .filter(|number| *number != leader)
+        .map(|number| system.lab().node(number));
+    let Some(node) = others.find(|node| tasks.iter().any(|task| task.node == node.name())) else {
+        return Ok(None);
+    };
     let on_other_nodes = || -> Result<usize> {
-        let tasks = system.tasks(SERVICE)?;
+        let tasks = system.tasks(service)?;
         Ok(tasks.iter().filter(|t| t.node != node.name()).count())
     };
-    wait_for("all tasks run", LIMIT, || {
-        Ok(system.running(SERVICE)? >= TASKS)
-    })?;
-    anyhow::ensure!(
-        on_other_nodes()? < TASKS,
-        "{} has none of the tasks",
-        node.name()
-    );
     let start = Instant::now();
     node.cut(Cut::Silent)?;
     let replaced = wait_for("the tasks run on other nodes", LIMIT, || {
-        Ok(on_other_nodes()? >= TASKS)
+        Ok(on_other_nodes()? >= replicas)
     });
     let seconds = start.elapsed().as_secs_f64();
     node.heal()?;
     replaced?;
     system.wait_ready()?;
-    super::measure::remove(system, SERVICE)?;
-    Ok(seconds)
+    Ok(Some(seconds))
 }
 
 /// Returns the seconds from SIGKILL to the leader until another manager accepts a write, for each kill.

@@ -141,6 +141,12 @@ pub fn measure(
             "s",
             &[loss::worker(system)?],
         ))?;
+        found(Figure::of(
+            "worker-loss-only-task",
+            name,
+            "s",
+            &[loss::only_task(system)?],
+        ))?;
     }
     if rows.contains(&"writes") {
         let one = system.writes("one", 1, WRITES)?;

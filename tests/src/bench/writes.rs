@@ -87,7 +87,7 @@ fn request(stack: &str) -> Result<DeployStackRequest> {
     }
     Ok(DeployStackRequest {
         spec: Some((&spec).into()),
-        dry_run: None,
+        ..DeployStackRequest::default()
     })
 }
 

@@ -67,7 +67,8 @@ impl<'a> LeaseEnforcer<'a> {
     pub fn exit_message(&self) -> Option<String> {
         let (terms, _) = self.terms.zip(self.stopped)?;
         Some(format!(
-            "its lease expired: this node had no contact with a manager for {} ms",
+            "{}: this node had no contact with a manager for {} ms",
+            crate::lease::EXPIRED,
             terms.lease_ms
         ))
     }

@@ -280,6 +280,7 @@ fn a_task_stopped_before_its_container_started_is_shut_down_not_failed() {
 
 fn probe() -> HealthProbe {
     HealthProbe {
+        keeps_schedule: false,
         command: vec!["check".into()],
         interval_ms: 1_000,
         timeout_ms: 1_000,
@@ -343,4 +344,42 @@ fn a_task_with_a_health_check_runs_once_that_succeeds_and_fails_when_it_fails_la
         (status.state, status.message.as_str(), status.ready_ms),
         (TaskState::Failed, "unhealthy: exit code 1", Some(8_000))
     );
+}
+
+#[test]
+fn a_prefetch_never_starts() {
+    let (mut machine, mut all) = new(TaskState::Ready, InitialState::New);
+    for input in [
+        Input::Prepared,
+        Input::Desired(TaskState::Shutdown),
+        Input::Cleaned(Ok(())),
+    ] {
+        all.extend(machine.on(input, NOW));
+    }
+    use TaskState::{Preparing, Ready, Shutdown};
+    assert_eq!(states(&all), [Preparing, Ready, Shutdown]);
+    assert!(!all.contains(&Action::Start), "{all:?}");
+}
+
+#[test]
+fn a_reboot_or_an_expired_lease_is_reported_as_an_interruption() {
+    let expired = Exit {
+        code: 0,
+        message: format!("{}: no contact", runtime::lease::EXPIRED),
+    };
+    for (initial, interrupted) in [
+        (InitialState::Lost, true),
+        (InitialState::Exited(expired), true),
+        (InitialState::Exited(exit(1)), false),
+    ] {
+        let (mut machine, _) = new(TaskState::Running, initial);
+        let actions = machine.on(Input::Cleaned(Ok(())), NOW);
+        let [Action::Report(end)] = actions.as_slice() else {
+            panic!("{actions:?}");
+        };
+        assert_eq!(
+            (end.state, end.interrupted),
+            (TaskState::Failed, interrupted)
+        );
+    }
 }

@@ -80,6 +80,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/RemoveService", Access::Operate),
     ("/clusterd.v1.Control/PutService", Access::Operate),
     ("/clusterd.v1.Control/RollbackService", Access::Operate),
+    ("/clusterd.v1.Control/Rebalance", Access::Operate),
     ("/clusterd.v1.Control/Events", Access::Read),
     ("/clusterd.v1.Control/ListTasks", Access::Read),
     ("/clusterd.v1.Control/ListBlobs", Access::Read),

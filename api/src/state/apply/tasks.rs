@@ -137,7 +137,7 @@ impl Run<'_> {
 
     pub(super) fn remove_task(&mut self, id: TaskId) -> Outcome {
         let task = self.task(id)?;
-        if task.node.is_some() && !task.status.state.is_ended() {
+        if task.node.is_some() && !task.status.state.is_ended() && !task.is_prefetch() {
             return refuse(
                 ErrorKind::InUse,
                 format!("task {id} has not ended on its node"),

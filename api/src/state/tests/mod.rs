@@ -148,6 +148,7 @@ pub(super) fn task(id: u128, service: u128, template_revision: u64) -> Task {
         node: None,
         desired: TaskState::Running,
         not_before: Timestamp(0),
+        restarts: 0,
         addresses: Vec::new(),
         ports: Vec::new(),
         status: TaskStatus::default(),

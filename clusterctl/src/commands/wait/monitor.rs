@@ -7,7 +7,10 @@ use crate::commands::tasks::{down_nodes, error_text, fetch};
 use crate::output::few;
 use crate::progress::Progress;
 use anyhow::{Result, bail};
-use api::model::{RestartCondition, RestartPolicy, TaskId, TaskState, UpdateState};
+use api::model::{
+    DependencyCondition, RestartCondition, RestartPolicy, STOPPED_FIRST, TaskId, TaskState,
+    UpdateState,
+};
 use api::proto::{ListTasksRequest, LogsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -56,12 +59,30 @@ pub struct Monitor<'c> {
     logs_advised: BTreeSet<String>,
     /// Global services for which the reason why they run nowhere is printed.
     idle: BTreeSet<String>,
+    /// Services for which the change to stop-first is printed.
+    reordered: BTreeSet<String>,
+    /// Time at which each job that others wait for was first seen to fail.
+    failing_jobs: BTreeMap<String, Instant>,
+    /// Services that still run tasks of an earlier configuration.
+    outdated: BTreeSet<String>,
     has_failed: bool,
 }
 
 /// Returns false for a global service that needs no task, because no node suits it, or none was looked for yet.
 fn service_needs_tasks(row: &ServiceRow) -> bool {
     row.service.spec.mode.replicas().is_some() || row.wanted > 0
+}
+
+/// Returns true for a job that has not completed, and that one of the services waits for.
+fn is_awaited_job(row: &ServiceRow, services: &[ServiceRow]) -> bool {
+    let mut dependencies = services
+        .iter()
+        .flat_map(|other| &other.service.spec.depends_on);
+    row.service.spec.job
+        && row.completed < row.wanted
+        && dependencies.any(|on| {
+            on.condition == DependencyCondition::Completed && on.service == row.service.spec.name
+        })
 }
 
 impl<'c> Monitor<'c> {
@@ -80,6 +101,9 @@ impl<'c> Monitor<'c> {
             errors: BTreeMap::new(),
             logs_advised: BTreeSet::new(),
             idle: BTreeSet::new(),
+            reordered: BTreeSet::new(),
+            failing_jobs: BTreeMap::new(),
+            outdated: BTreeSet::new(),
             has_failed: false,
         }
     }
@@ -112,6 +136,9 @@ impl<'c> Monitor<'c> {
                 }
                 true => true,
             };
+            if is_awaited_job(row, services) {
+                self.check_job(row).await?;
+            }
             if !is_done {
                 findings.waiting.push(name.clone());
             }
@@ -146,6 +173,12 @@ impl<'c> Monitor<'c> {
             return Ok(());
         };
         let why = &update.message;
+        if why == STOPPED_FIRST
+            && self.updating.contains_key(name)
+            && self.reordered.insert(name.clone())
+        {
+            self.progress.print(&format!("{name}: {why}"));
+        }
         match update.state {
             UpdateState::Updating => drop(self.updating.insert(name.clone(), None)),
             UpdateState::Paused => {
@@ -166,6 +199,42 @@ impl<'c> Monitor<'c> {
                 )
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    /// Fails if a job that others wait for keeps failing. Its first failures are tolerated: its database may still be starting.
+    async fn check_job(&mut self, row: &ServiceRow) -> Result<()> {
+        let name = &row.service.spec.name;
+        let request = ListTasksRequest {
+            service: Some(row.service.id.to_string()),
+            ..ListTasksRequest::default()
+        };
+        let tasks = fetch(self.client, request).await?;
+        let has_failed = |row: &&TaskRow| {
+            row.outdated != Some(true)
+                && row.task.status.state == TaskState::Failed
+                && row.task.has_exited()
+        };
+        let Some(last) = tasks.iter().find(has_failed) else {
+            return Ok(());
+        };
+        let is_new = self
+            .failed
+            .as_ref()
+            .is_none_or(|(_, id)| *id != last.task.id);
+        self.failed = Some((last.name.clone(), last.task.id));
+        let since = self
+            .failing_jobs
+            .entry(name.clone())
+            .or_insert_with(Instant::now);
+        let is_retrying = tasks.iter().any(|row| !row.task.status.state.is_ended());
+        if since.elapsed() >= super::stall::TIMEOUT && (is_new || !is_retrying) {
+            bail!(
+                "job {name} keeps failing: {}; services that wait for it keep their current tasks, if they have any; the cluster \
+                 keeps trying until you correct the job and deploy again",
+                error_text(&last.task)
+            );
         }
         Ok(())
     }
@@ -252,6 +321,10 @@ impl<'c> Monitor<'c> {
             earlier.retain(|t| t.task.node.is_none_or(|node| !down.contains(&node)));
         }
         let has_earlier_task = !earlier.is_empty();
+        match earlier.iter().any(|row| row.task.is_ready()) {
+            true => self.outdated.insert(service.spec.name.clone()),
+            false => self.outdated.remove(&service.spec.name),
+        };
         if !has_earlier_task && row.running >= row.wanted {
             return Ok(has_stopped);
         }
@@ -326,6 +399,10 @@ impl<'c> Monitor<'c> {
         }
         let mut reasons = by_reason(&self.errors);
         reasons.extend(findings.stopping);
+        if !self.outdated.is_empty() {
+            let names = few(self.outdated.iter().map(String::as_str));
+            reasons.push(format!("the earlier tasks of {names} keep running"));
+        }
         let example = waiting.first().map_or("SERVICE", String::as_str);
         let logs = match self.logs_advised.is_empty() {
             true => String::new(),
@@ -356,12 +433,6 @@ fn newest(tasks: &[TaskRow]) -> Vec<&TaskRow> {
 /// Returns the number of slots whose task has completed for good, and a task that has failed for good. `tasks` are
 /// those of one version of a service.
 fn ended_for_good<'a>(policy: &RestartPolicy, tasks: &'a [TaskRow]) -> (u32, Option<&'a TaskRow>) {
-    let ended = |state| {
-        matches!(
-            state,
-            TaskState::Failed | TaskState::Rejected | TaskState::Complete
-        )
-    };
     let (mut done, mut failed) = (0, None);
     for last in newest(tasks) {
         let state = last.task.status.state;
@@ -375,10 +446,10 @@ fn ended_for_good<'a>(policy: &RestartPolicy, tasks: &'a [TaskRow]) -> (u32, Opt
         let used_up = policy.window_ms.is_none()
             && policy.max_attempts.is_some_and(|most| {
                 let of_slot = tasks.iter().filter(|row| row.name == last.name);
-                let ends = of_slot.filter(|row| ended(row.task.status.state)).count();
+                let ends = of_slot.filter(|row| row.task.has_exited()).count();
                 ends > usize::try_from(most).unwrap_or(usize::MAX)
             });
-        if !ended(state) || (again && !used_up) {
+        if !last.task.has_exited() || (again && !used_up) {
             continue;
         }
         if is_complete {
@@ -405,7 +476,11 @@ fn failed_for_good(row: &TaskRow) -> String {
 /// Describes the surplus tasks of a service that have not stopped yet, except those on nodes that are down: they stop
 /// when the node is back.
 async fn stopping(client: &Client, tasks: &[TaskRow], wanted: u32) -> Result<Vec<String>> {
-    let live = tasks.iter().filter(|row| !row.task.status.state.is_ended());
+    // A successor without a container is no surplus.
+    let is_waiting = |row: &TaskRow| row.task.node.is_none() || row.task.is_prefetch();
+    let live = tasks
+        .iter()
+        .filter(|row| !row.task.status.state.is_ended() && !is_waiting(row));
     let mut live: Vec<&TaskRow> = live.collect();
     let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
     if live.len() > wanted {

@@ -78,8 +78,10 @@ fn count_tasks(
     let is_live = |task: &&std::sync::Arc<api::model::Task>| {
         task.desired <= TaskState::Running && !task.status.state.is_ended()
     };
+    // A slot has two live tasks while an update waits.
     let live = old.map_or(0, |old| {
-        before.tasks_of_service(old.id).filter(is_live).count()
+        let tasks = before.tasks_of_service(old.id).filter(is_live);
+        tasks.map(|task| task.slot).collect::<BTreeSet<_>>().len()
     });
     let live = u32::try_from(live).unwrap_or(u32::MAX);
     // The number of tasks of a global service follows from the nodes, which a deploy doesn't change.

@@ -14,6 +14,8 @@ use std::sync::Arc;
 pub struct Pins {
     pub(super) on_nodes: Arc<Inventory>,
     pub(super) in_registries: BTreeMap<String, PinnedImage>,
+    /// Reasons why registries gave no image, by name.
+    pub(super) errors: BTreeMap<String, String>,
 }
 
 /// Image of a service before the deploy.
@@ -55,6 +57,11 @@ pub fn credentials(state: &State, spec: &ServiceSpec) -> Option<RegistryAuth> {
 }
 
 impl Pins {
+    /// Returns the reason why an image's registry was asked in vain.
+    pub fn registry_error(&self, image: &str) -> Option<&str> {
+        self.errors.get(image).map(String::as_str)
+    }
+
     /// Returns a requested stack with the builds and credentials of its services.
     pub fn applied_to(&self, state: &State, stack: &StackSpec) -> StackSpec {
         let mut stack = stack.clone();
@@ -170,6 +177,7 @@ mod tests {
                 .iter()
                 .map(|id| ("app".into(), image((id, 99))))
                 .collect(),
+            ..Pins::default()
         };
         let container = ContainerSpec {
             image: "app".into(),

@@ -22,7 +22,7 @@ const SURVEY_REUSE_MS: u32 = 200;
 const LOOKUPS_MAX: usize = 16;
 
 type Question = (String, Option<RegistryAuth>);
-pub type RegistryAnswers = SharedCall<Question, Option<PinnedImage>>;
+pub type RegistryAnswers = SharedCall<Question, Option<Result<PinnedImage, String>>>;
 
 /// Returns the current meanings of the services' tags.
 pub async fn resolve(control: &Control, mut specs: Vec<&ServiceSpec>) -> Pins {
@@ -78,10 +78,17 @@ pub async fn resolve(control: &Control, mut specs: Vec<&ServiceSpec>) -> Pins {
         .buffer_unordered(LOOKUPS_MAX)
         .collect()
         .await;
-    Pins {
+    let mut pins = Pins {
         on_nodes,
-        in_registries: answers.into_iter().flatten().collect(),
+        ..Pins::default()
+    };
+    for (name, answer) in answers.into_iter().flatten() {
+        match answer {
+            Ok(image) => drop(pins.in_registries.insert(name, image)),
+            Err(reason) => drop(pins.errors.insert(name, reason)),
+        }
     }
+    pins
 }
 
 /// Asks through this node's own service, which has the settings for registries.
@@ -89,7 +96,7 @@ async fn ask_registry(
     control: &Control,
     (name, auth): &Question,
     deadline: Instant,
-) -> Option<PinnedImage> {
+) -> Option<Result<PinnedImage, String>> {
     let local = &control.local;
     let me = local
         .handle
@@ -100,7 +107,7 @@ async fn ask_registry(
         auth: auth.as_ref().map(Into::into),
     };
     let reason = match timeout_at(deadline, survey::client(local, &me).resolve(request)).await {
-        Ok(Ok(image)) => return image.into_inner().try_into().ok(),
+        Ok(Ok(image)) => return image.into_inner().try_into().ok().map(Ok),
         Ok(Err(status)) => status.message().to_owned(),
         Err(_) => format!("no answer within {} s", REGISTRY_BOUND.as_secs()),
     };
@@ -109,5 +116,5 @@ async fn ask_registry(
         reason,
         "deploying without the registry's digest"
     );
-    None
+    Some(Err(reason))
 }

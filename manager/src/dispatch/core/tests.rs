@@ -205,6 +205,7 @@ impl World {
                     node: node.map(NodeId),
                     desired: TaskState::Running,
                     not_before: Timestamp(0),
+                    restarts: 0,
                     addresses,
                     ports: vec![],
                     status: TaskStatus {

@@ -1,4 +1,4 @@
-//! A running container is stopped only for a reason: a change by a user, a node that is down or drained, or an expired
+//! A running container is stopped only for a reason: a change by a user, a node that is lost or drained, or an expired
 //! lease. Restarts of daemons and managers stop none.
 
 use super::Invariant;
@@ -58,8 +58,15 @@ fn has_reason_to_end(state: &Cluster, task: &Task) -> bool {
         return true;
     };
     let node = task.node.and_then(|id| state.nodes().get(&id));
+    let is_unserved = || {
+        !state
+            .tasks_of_service(service.id)
+            .any(|task| state.is_ready(task))
+    };
     let is_node_unavailable = node.is_none_or(|node| {
-        node.status.state == NodeState::Down || node.spec.availability == Availability::Drain
+        let is_overdue = node.status.silent_ms >= state.replace_after_ms(task);
+        (node.status.state == NodeState::Down && (is_overdue || is_unserved()))
+            || node.spec.availability == Availability::Drain
     });
     let others = || {
         let all = state.tasks_of_service(service.id);
@@ -71,7 +78,7 @@ fn has_reason_to_end(state: &Cluster, task: &Task) -> bool {
         .chain([task.slot])
         .collect();
     let is_twin = |other: &Task| {
-        let is_live = !other.status.state.is_ended() && other.desired <= TaskState::Running;
+        let is_live = !other.status.state.is_ended() && other.desired == TaskState::Running;
         is_live && other.slot == task.slot
     };
     // After a change of the mode, a node may have several tasks.

@@ -104,9 +104,8 @@ fn is_node_down(state: &State, task: &Task) -> bool {
     node.is_some_and(|node| node.status.state == NodeState::Down)
 }
 
-/// Returns true if the service's only task stays on a node that is down, because no other node fits.
+/// Returns true if a slot's task stays on a node that is down, because no other node fits.
 fn stays_on_lost_node(state: &State, service: &Service, tasks: &[&Task]) -> bool {
-    let replicas = state.desired_tasks(service);
     let is_left = |task: &&&Task| {
         !task.status.state.is_ended()
             && task.desired == TaskState::Running
@@ -117,8 +116,7 @@ fn stays_on_lost_node(state: &State, service: &Service, tasks: &[&Task]) -> bool
             node: None,
             ..(**task).clone()
         };
-        let may_stay = replicas == 1 || scheduler::bound_volume(state, task).is_some();
-        may_stay && scheduler::explain(state, &elsewhere).is_some()
+        scheduler::explain(state, &elsewhere).is_some()
     })
 }
 
@@ -208,7 +206,7 @@ fn service(world: &World, state: &State, service: &Service) -> Option<String> {
                     ));
                 }
             }
-            // The new task of an update starts first, but no node has room for it beside the old one.
+            // The old task of an update runs on, because its successor gets no node.
             [a, b]
                 if [a, b].iter().any(|task| task.is_ready())
                     && [a, b]

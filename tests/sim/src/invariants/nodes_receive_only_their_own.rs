@@ -20,6 +20,8 @@ pub fn comparable(desired: &Desired) -> Desired {
     for assigned in desired.tasks.values_mut() {
         // A full message has no stack for tasks of a removed service, which only have to end.
         assigned.stack = None;
+        // These matter only at a task's start, so their changes are not sent.
+        (assigned.is_awaited, assigned.has_dependencies) = (false, false);
         if let Some(task) = &mut assigned.task {
             (task.status, task.meta) = (None, None);
         }

@@ -27,6 +27,8 @@ impl Invariant for State {
         let mut pass = Pass::default();
         for op in decision.transactions.iter().flat_map(|t| &t.ops) {
             let (service, slot, node, ports) = match op {
+                // A prefetch takes nothing from its node.
+                Op::CreateTask(task) if task.is_prefetch() => continue,
                 Op::CreateTask(task) => (task.service, task.slot, task.node, &task.ports),
                 Op::AssignTask {
                     id, node, ports, ..
@@ -76,7 +78,7 @@ fn check_demands(
     *placed += needed;
     let running = state
         .tasks_of_node(id)
-        .filter(|task| !task.status.state.is_ended());
+        .filter(|task| !task.status.state.is_ended() && !task.is_prefetch());
     let reserved: u64 = running
         .filter_map(|task| state.template(task))
         .map(|t| memory(t))
@@ -109,6 +111,7 @@ fn home(state: &Cluster, service: &Service, slot: u32) -> Option<NodeId> {
         task.slot == slot
             && task.desired != TaskState::Remove
             && task.status.state != TaskState::Rejected
+            && !task.is_prefetch()
             && node.is_some_and(|node| has_started || node.status.state != NodeState::Down)
             && state.template(task).and_then(|t| volume(t)).as_ref() == Some(&own)
     };

@@ -1,5 +1,5 @@
 //! An update stops no more ready tasks than its settings allow. If the new tasks start first, an old one is stopped only
-//! once another task of its slot is ready.
+//! once another task of its slot is ready, unless no node may have room for both.
 
 use super::Invariant;
 use crate::observation::Observation;
@@ -75,7 +75,11 @@ fn check(state: &Cluster, service: &Service, stopped: &[&Arc<Task>]) -> Result<(
         .filter(|slot| !is_served(*slot))
         .collect();
     let is_exclusive = service.spec.template.disconnect.exclusive;
-    if policy.order == UpdateOrder::StartFirst && !is_exclusive {
+    let template = &service.spec.template;
+    let needs_room = !service.spec.ports.is_empty()
+        || template.placement.max_replicas_per_node.is_some()
+        || template.container.resources.memory_bytes_reserved.is_some();
+    if policy.order == UpdateOrder::StartFirst && !is_exclusive && !needs_room {
         return match unserved.first() {
             None => Ok(()),
             Some(slot) => Err(format!(

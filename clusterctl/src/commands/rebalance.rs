@@ -1,0 +1,124 @@
+//! `clusterctl rebalance`
+
+use super::rows::ServiceRow;
+use super::{service, wait};
+use crate::client::Client;
+use crate::output::{self, Format, FormatArg, few, plural};
+use crate::progress::Progress;
+use anyhow::{Result, bail};
+use api::proto::{ListServicesRequest, RebalanceRequest};
+use serde::Serialize;
+use std::collections::BTreeSet;
+
+/// Spread tasks evenly over the nodes, as after a node has joined or returned
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Tasks are replaced as in an update, at the pace and in the order of their service's update_config. Tasks with volumes or \
+folders on their node stay. `clusterctl cluster update --auto-rebalance=true` rebalances whenever a node joins or returns.
+
+Examples:
+  clusterctl rebalance --plan
+  clusterctl rebalance
+  clusterctl rebalance shop_web shop_api")]
+pub struct Args {
+    /// Show the moves, and change nothing
+    #[arg(long)]
+    plan: bool,
+    /// Exit immediately instead of waiting until the tasks have moved
+    #[arg(short, long, conflicts_with = "plan")]
+    detach: bool,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Services to rebalance [default: all]
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+}
+
+/// A move in `--format json`.
+#[derive(Serialize)]
+struct Row {
+    task: String,
+    service: String,
+    from: String,
+    to: String,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let request = RebalanceRequest {
+        services: args.services,
+        dry_run: args.plan,
+    };
+    let reply = client.control().rebalance(request).await?.into_inner();
+    for note in &reply.notes {
+        eprintln!("{note}");
+    }
+    let rows = reply.moves.into_iter().map(|step| Row {
+        task: format!("{}.{}", step.service, step.slot),
+        service: step.service,
+        from: step.from,
+        to: step.to,
+    });
+    let rows: Vec<Row> = rows.collect();
+    let format = args.format.format;
+    if rows.is_empty() && format == Format::Table {
+        return output::line("No move would spread the tasks more evenly.");
+    }
+    output::list(format, &rows, &["TASK", "FROM", "TO"], |row| {
+        vec![row.task.clone(), row.from.clone(), row.to.clone()]
+    })?;
+    let tasks = format!("{} {}", rows.len(), plural(rows.len(), "task", "tasks"));
+    let summary = match (args.plan, args.detach) {
+        (true, _) => format!("{tasks} would move. Nothing was changed."),
+        (_, true) => format!("Moving {tasks}."),
+        _ => {
+            until_moved(
+                client,
+                rows.iter().map(|row| row.service.as_str()).collect(),
+            )
+            .await?;
+            format!("Moved {tasks}.")
+        }
+    };
+    match format {
+        Format::Table => output::line(summary),
+        Format::Json => Ok(()),
+    }
+}
+
+/// Waits until the rebalance of these services has ended.
+///
+/// # Errors
+/// If a moved task has failed, which stops the rebalance of its service.
+async fn until_moved(client: &Client, names: BTreeSet<&str>) -> Result<()> {
+    let mut progress = Progress::start();
+    loop {
+        let rows: Vec<ServiceRow> = service::fetch(client, ListServicesRequest::default()).await?;
+        let updates = rows.iter().filter_map(|row| {
+            let name = names.get(row.service.spec.name.as_str())?;
+            Some((*name, row.service.update.as_ref()?))
+        });
+        let (open, ended): (Vec<_>, Vec<_>) =
+            updates.partition(|(_, update)| !update.moves.is_empty());
+        if open.is_empty() {
+            progress.finish();
+            let failed = ended
+                .iter()
+                .filter(|(_, update)| update.message.starts_with(api::model::REBALANCE_STOPPED));
+            let failed: Vec<String> = failed
+                .map(|(name, update)| format!("service {name}: {}", update.message))
+                .collect();
+            if !failed.is_empty() {
+                bail!(
+                    "{}; `clusterctl service ps SERVICE` shows the tasks",
+                    failed.join("; ")
+                );
+            }
+            return Ok(());
+        }
+        progress.show(&format!(
+            "moving tasks of {}",
+            few(open.iter().map(|(name, _)| *name))
+        ));
+        wait::pause("the rebalance").await?;
+    }
+}

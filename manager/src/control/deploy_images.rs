@@ -1,0 +1,117 @@
+//! Images of a deploy: the lookups that `--pull` asks for, and remarks about images that are missing or may be old.
+
+use super::{Control, images};
+use api::model::{PullPolicy, ServiceSpec, StackSpec};
+use api::proto::DeployStackReply;
+use api::state::State;
+
+/// Maximum number of images that a remark names.
+const NAMES_MAX: usize = 3;
+
+/// A stack, and the meanings of its tags.
+pub struct Resolved<'a> {
+    stack: &'a StackSpec,
+    /// The stack with `pull_policy: always` for the services of `--pull`.
+    pulling: StackSpec,
+    pins: images::Pins,
+}
+
+impl<'a> Resolved<'a> {
+    /// Looks up the tags. Those of the services in `pull` are looked up in their registries, unless their policy forbids it.
+    pub async fn new(control: &Control, stack: &'a StackSpec, pull: &[String]) -> Self {
+        let mut pulling = stack.clone();
+        for (name, service) in &mut pulling.services {
+            let policy = &mut service.spec.template.container.pull_policy;
+            if *policy == PullPolicy::Missing && pull.contains(name) {
+                *policy = PullPolicy::Always;
+            }
+        }
+        let specs = pulling.services.values().map(|service| &service.spec);
+        let pins = images::resolve(control, specs.collect()).await;
+        Self {
+            stack,
+            pulling,
+            pins,
+        }
+    }
+
+    /// Returns the stack with the builds that its services run.
+    pub fn pinned(&self, state: &State) -> StackSpec {
+        let mut pinned = self.pins.applied_to(state, &self.pulling);
+        for (service, own) in pinned
+            .services
+            .values_mut()
+            .zip(self.stack.services.values())
+        {
+            service.spec.template.container.pull_policy = own.spec.template.container.pull_policy;
+        }
+        pinned
+    }
+
+    /// Adds the remarks about images to the reply to the deploy of `pinned`.
+    pub fn annotate(&self, state: &State, pinned: &StackSpec, reply: &mut DeployStackReply) {
+        let is_idle = reply.created.is_empty() && reply.updated.is_empty();
+        let mut unchecked = Vec::new();
+        for (service, asked) in pinned.services.values().zip(self.pulling.services.values()) {
+            let (spec, policy) = (&service.spec, asked.spec.template.container.pull_policy);
+            let container = &spec.template.container;
+            let image = container.image.as_str();
+            let is_pulled = container
+                .pinned_image
+                .as_ref()
+                .is_some_and(|pin| pin.digest.is_some());
+            if let Some(reason) = self.pins.registry_error(image) {
+                reply.notes.push(unreachable(state, spec, reason));
+            } else if policy == PullPolicy::Missing
+                && is_pulled
+                && (is_idle || is_latest(image))
+                && !image.contains('@')
+                && reply.unchanged.contains(&format!("service {}", spec.name))
+                && !unchecked.contains(&image)
+            {
+                unchecked.push(image);
+            }
+        }
+        if !unchecked.is_empty() {
+            let more = if unchecked.len() > NAMES_MAX {
+                " and others"
+            } else {
+                ""
+            };
+            unchecked.truncate(NAMES_MAX);
+            reply.notes.push(format!(
+                "No registry was asked for a newer {}{more}; use `clusterctl deploy --pull`, or set `pull_policy: always`",
+                unchecked.join(", ")
+            ));
+        }
+    }
+}
+
+/// Returns the warning for a service whose registry gave no image.
+fn unreachable(state: &State, spec: &ServiceSpec, reason: &str) -> String {
+    let (name, container) = (&spec.name, &spec.template.container);
+    let image = &container.image;
+    let stored = state.service_by_name(name);
+    let runs = stored.is_some_and(|service| {
+        state
+            .tasks_of_service(service.id)
+            .any(|task| task.is_ready())
+    });
+    match (&container.pinned_image, runs) {
+        (Some(_), _) => format!(
+            "Warning: service {name} uses the cluster's copy of {image}, which may be old: {reason}"
+        ),
+        (None, true) => format!(
+            "Warning: service {name} keeps its current tasks until a node has {image}: {reason}"
+        ),
+        (None, false) => {
+            format!("Warning: service {name} can't start until a node has {image}: {reason}")
+        }
+    }
+}
+
+/// Returns true for an image with the tag `latest`, or without a tag.
+fn is_latest(image: &str) -> bool {
+    let last = image.rsplit('/').next().unwrap_or(image);
+    last.split_once(':').is_none_or(|(_, tag)| tag == "latest")
+}

@@ -19,7 +19,7 @@ pub enum Fault {
     /// The compressed data is damaged.
     #[error("damaged ({0}); copy or download it again")]
     Corrupt(String),
-    /// The name of an entry contains `..`.
+    /// The name of an entry leads above the root.
     #[error(
         "entry `{0}` leads out of its archive, which is hostile or damaged; get it from a trusted source"
     )]

@@ -161,7 +161,7 @@ fn layers_are_stacked_as_specified() {
     let user = resolve_user(&rootfs, &image.config.user).unwrap();
     assert_eq!(
         (user.uid, user.gid, user.additional_gids, user.home.as_str()),
-        (101, 102, vec![500], "/srv/app")
+        (101, 102, vec![102, 500], "/srv/app")
     );
 
     fs::write(rootfs.join("written"), "w").unwrap();

@@ -50,19 +50,20 @@ pub(crate) fn printable(path: &[u8]) -> String {
     }
 }
 
-/// Returns a path relative to the root, without `.` and empty parts. Returns `None` if it contains `..`.
+/// Returns a path relative to the root, without `.`, `..` and empty parts. `..` cancels the part before it, even if
+/// that names a symlink. Returns `None` if a relative path leaves the root.
 pub(crate) fn normalise(path: &[u8]) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(path.len());
+    let mut parts = Vec::new();
     for part in path.split(|byte| *byte == b'/') {
         match part {
-            b"" | b"." => continue,
-            b".." => return None,
-            _ => {}
+            b"" | b"." => {}
+            b".." => {
+                if parts.pop().is_none() && !path.starts_with(b"/") {
+                    return None;
+                }
+            }
+            _ => parts.push(part),
         }
-        if !out.is_empty() {
-            out.push(b'/');
-        }
-        out.extend_from_slice(part);
     }
-    Some(out)
+    Some(parts.join(&b'/'))
 }

@@ -1,6 +1,7 @@
 //! Extended headers: PAX records and GNU long names. They replace fields of the entry that follows.
 
 use super::fields::text;
+use super::sparse::SparseRecords;
 
 /// Fields from the extended headers of one entry.
 #[derive(Default)]
@@ -12,7 +13,7 @@ pub(super) struct ExtendedHeader {
     pub(super) gid: Option<u64>,
     pub(super) mtime: Option<(i64, u32)>,
     pub(super) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
-    pub(super) sparse: bool,
+    pub(super) sparse: Option<SparseRecords>,
 }
 
 impl ExtendedHeader {
@@ -59,9 +60,11 @@ impl ExtendedHeader {
             b"uid" => self.uid = Some(number("uid")?),
             b"gid" => self.gid = Some(number("gid")?),
             b"mtime" => self.mtime = Some(pax_time(value).ok_or("mtime")?),
-            _ if key.starts_with(b"GNU.sparse.") => self.sparse = true,
             _ => {
-                if let Some(name) = key.strip_prefix(b"SCHILY.xattr.") {
+                if let Some(key) = key.strip_prefix(b"GNU.sparse.") {
+                    let sparse = self.sparse.get_or_insert_default();
+                    sparse.record(key, value).ok_or("map of a sparse file")?;
+                } else if let Some(name) = key.strip_prefix(b"SCHILY.xattr.") {
                     if name.is_empty() || name.contains(&0) {
                         return Err("extended attribute".to_owned());
                     }

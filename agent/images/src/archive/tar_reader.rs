@@ -1,8 +1,8 @@
 //! Reads untrusted tar archives in the formats ustar, GNU and PAX.
 //!
 //! Extended headers are limited to `metadata_bytes_max` and paths to `path_bytes_max`. PAX records are split by their
-//! length, so that values may contain any byte: file capabilities contain newlines. Sparse files are refused, because
-//! no image builder writes them.
+//! length, so that values may contain any byte: file capabilities contain newlines. Sparse files of the old GNU format
+//! are refused, as in Docker.
 
 use std::io::{self, Read};
 
@@ -11,6 +11,7 @@ use tar::{EntryType, Header};
 use super::entry::{Entry, Kind, printable};
 use super::extended_header::ExtendedHeader;
 use super::fields::{number, until_nul};
+use super::sparse::{SparseMap, SparseRecords};
 use crate::fault::Fault;
 use crate::limits::{Limits, within};
 
@@ -41,6 +42,8 @@ pub(crate) struct TarReader<R> {
     padding: u64,
     ended: bool,
     first: bool,
+    is_layer: bool,
+    sparse: Option<SparseMap>,
 }
 
 impl<R: Read> TarReader<R> {
@@ -52,7 +55,22 @@ impl<R: Read> TarReader<R> {
             padding: 0,
             ended: false,
             first: true,
+            is_layer: false,
+            sparse: None,
         }
+    }
+
+    /// Creates a reader for a layer. A layer may be empty, lack its last padding and have sparse files.
+    pub(crate) fn of_layer(inner: R, limits: Limits) -> Self {
+        Self {
+            is_layer: true,
+            ..Self::new(inner, limits)
+        }
+    }
+
+    /// Returns the layout of the current entry's data if the entry is a sparse file.
+    pub(crate) fn take_sparse_map(&mut self) -> Option<SparseMap> {
+        self.sparse.take()
     }
 
     pub(crate) fn get_mut(&mut self) -> &mut R {
@@ -110,11 +128,15 @@ impl<R: Read> TarReader<R> {
     fn entry(
         &mut self,
         header: &Header,
-        extended: ExtendedHeader,
+        mut extended: ExtendedHeader,
         size: u64,
     ) -> Result<Entry, TarError> {
-        let path = extended
-            .path
+        let sparse_name = extended
+            .sparse
+            .as_mut()
+            .and_then(|sparse| sparse.name.take());
+        let path = sparse_name
+            .or(extended.path)
             .unwrap_or_else(|| header.path_bytes().into_owned());
         let field = |reason: &str| Fault::Entry {
             path: printable(&path),
@@ -132,7 +154,7 @@ impl<R: Read> TarReader<R> {
             path: printable(&path),
             kind: kind.to_owned(),
         };
-        if extended.sparse {
+        if extended.sparse.is_some() && !self.is_layer {
             return Err(refuse("a sparse file").into());
         }
         let kind = match header.entry_type() {
@@ -145,7 +167,9 @@ impl<R: Read> TarReader<R> {
             EntryType::Char => Kind::CharDevice,
             EntryType::Block => Kind::BlockDevice,
             EntryType::Fifo => Kind::Fifo,
-            EntryType::GNUSparse => return Err(refuse("a sparse file").into()),
+            EntryType::GNUSparse => {
+                return Err(refuse("a sparse file in the old GNU format").into());
+            }
             other => {
                 return Err(refuse(&format!("of type {:?}", char::from(other.as_byte()))).into());
             }
@@ -206,6 +230,11 @@ impl<R: Read> TarReader<R> {
             0
         };
         self.begin(size);
+        self.sparse = None;
+        if let Some(records) = extended.sparse.filter(|_| kind == Kind::File) {
+            let map = self.sparse_map(records)?;
+            self.sparse = Some(map.ok_or_else(|| field("bad map of a sparse file"))?);
+        }
         Ok(Entry {
             target,
             kind,
@@ -213,12 +242,34 @@ impl<R: Read> TarReader<R> {
                 .unwrap_or(0),
             uid: id(extended.uid, &old.uid, "uid")?,
             gid: id(extended.gid, &old.gid, "gid")?,
-            size,
+            size: self.data,
             mtime,
             device,
             xattrs: extended.xattrs,
             path,
         })
+    }
+
+    /// Returns the layout of the current entry, or `None` if it is invalid.
+    fn sparse_map(&mut self, mut records: SparseRecords) -> Result<Option<SparseMap>, TarError> {
+        if records.has_map_in_data() {
+            let (mut bytes, mut failure) = (0, None);
+            let read = records.read_map(|| {
+                if self.data < BLOCK as u64 {
+                    return None;
+                }
+                bytes += BLOCK as u64;
+                let limit = self.limits.metadata_bytes_max;
+                let block = within("map of a sparse file in bytes", bytes, limit)
+                    .map_err(TarError::from)
+                    .and_then(|()| self.read_data(BLOCK as u64));
+                block.map_err(|error| failure = Some(error)).ok()
+            });
+            if read.is_none() {
+                return failure.map_or(Ok(None), Err);
+            }
+        }
+        Ok(records.into_map(self.data))
     }
 
     /// Returns the next header block, or `None` at the end of the archive.
@@ -231,7 +282,7 @@ impl<R: Read> TarReader<R> {
         let mut filled = 0;
         while filled < BLOCK {
             match self.inner.read(&mut block[filled..]) {
-                Ok(0) if filled == 0 && !self.first => {
+                Ok(0) if filled == 0 && (self.is_layer || !self.first) => {
                     self.ended = true;
                     return Ok(None);
                 }
@@ -293,7 +344,8 @@ impl<R: Read> TarReader<R> {
             .ok_or(Fault::Truncated)?;
         let skipped = io::copy(&mut self.inner.by_ref().take(rest), &mut io::sink())
             .map_err(TarError::Read)?;
-        if skipped != rest {
+        let required = if self.is_layer { self.data } else { rest };
+        if skipped < required {
             return Err(Fault::Truncated.into());
         }
         (self.data, self.padding) = (0, 0);

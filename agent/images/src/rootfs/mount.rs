@@ -117,17 +117,12 @@ fn prepare(image: &Image, dir: &Path) -> Result<MountFolders> {
         lowers.push(open_dir(layer)?);
     }
     if new {
-        // The root folder of the mount shows the attributes of the upper one, which gets those of the top layer.
-        if let Some(top) = image.layers.last() {
-            let attributes = fs::metadata(top).map_err(Error::io("read", top))?;
-            std::os::unix::fs::chown(&upper, Some(attributes.uid()), Some(attributes.gid()))
-                .map_err(Error::io("set the owner of", &upper))?;
-            fs::set_permissions(&upper, attributes.permissions())
-                .map_err(Error::io("set the mode of", &upper))?;
-        } else {
-            fs::set_permissions(&upper, fs::Permissions::from_mode(0o755))
-                .map_err(Error::io("set the mode of", &upper))?;
-        }
+        // The root folder of the mount shows the attributes of the upper one. As in Docker, those of the layers don't
+        // count: an archive of a private temporary folder has `./` with mode 0700.
+        std::os::unix::fs::chown(&upper, Some(0), Some(0))
+            .map_err(Error::io("set the owner of", &upper))?;
+        fs::set_permissions(&upper, fs::Permissions::from_mode(0o755))
+            .map_err(Error::io("set the mode of", &upper))?;
     }
     if lowers.is_empty() {
         // Overlayfs requires at least one lower layer.

@@ -3,6 +3,9 @@
 //! The rules are Docker's. A number needs no entry in the files. Without a group, the process gets the user's own
 //! group and all groups that list the user. With a group, it gets only that one. Links in the image can't lead out of
 //! it.
+//!
+//! The primary group is also a supplementary one. Otherwise a setgid program would drop it, and gain access to files
+//! whose mode excludes that group.
 
 use std::path::Path;
 
@@ -22,7 +25,7 @@ pub struct User {
     pub uid: u32,
     /// Primary group id.
     pub gid: u32,
-    /// Supplementary group ids, sorted.
+    /// Supplementary group ids, sorted. They include the primary one.
     pub additional_gids: Vec<u32>,
     /// Home directory. `/` if the image doesn't define the user.
     pub home: String,
@@ -83,10 +86,7 @@ fn lookup(spec: &str, passwd: &str, group: &str) -> Result<User> {
             additional_gids = groups(group)
                 .filter(|entry| entry.members.split(',').any(|member| member == login))
                 .filter_map(|entry| entry.gid)
-                .filter(|other| *other != gid)
                 .collect();
-            additional_gids.sort_unstable();
-            additional_gids.dedup();
         }
         gid
     } else {
@@ -97,6 +97,9 @@ fn lookup(spec: &str, passwd: &str, group: &str) -> Result<User> {
             .or_else(|| id(group_name))
             .ok_or_else(|| missing("group", group_name, GROUP))?
     };
+    additional_gids.push(gid);
+    additional_gids.sort_unstable();
+    additional_gids.dedup();
     let home = if home.is_empty() { "/" } else { home };
     Ok(User {
         uid,
@@ -184,18 +187,18 @@ mod tests {
     fn users_are_resolved_as_in_docker() {
         // User, then the expected uid, gid, additional gids and home.
         for (spec, uid, gid, additional, home) in [
-            ("", 0, 0, vec![10], "/root"),
-            ("root", 0, 0, vec![10], "/root"),
-            ("0", 0, 0, vec![10], "/root"),
-            ("redis", 999, 998, vec![26, 50], "/data"),
-            ("999", 999, 998, vec![26, 50], "/data"),
-            ("redis:redis", 999, 998, vec![], "/data"),
-            ("redis:26", 999, 26, vec![], "/data"),
-            ("redis:4000", 999, 4000, vec![], "/data"),
-            ("1000", 5, 6, vec![], "/five"),
-            ("1001", 1001, 0, vec![], "/"),
-            ("1001:tape", 1001, 26, vec![], "/"),
-            (":50", 0, 50, vec![], "/root"),
+            ("", 0, 0, vec![0, 10], "/root"),
+            ("root", 0, 0, vec![0, 10], "/root"),
+            ("0", 0, 0, vec![0, 10], "/root"),
+            ("redis", 999, 998, vec![26, 50, 998], "/data"),
+            ("999", 999, 998, vec![26, 50, 998], "/data"),
+            ("redis:redis", 999, 998, vec![998], "/data"),
+            ("redis:26", 999, 26, vec![26], "/data"),
+            ("redis:4000", 999, 4000, vec![4000], "/data"),
+            ("1000", 5, 6, vec![6], "/five"),
+            ("1001", 1001, 0, vec![0], "/"),
+            ("1001:tape", 1001, 26, vec![26], "/"),
+            (":50", 0, 50, vec![50], "/root"),
         ] {
             let user = lookup(spec, PASSWD_TEXT, GROUP_TEXT).unwrap();
             let expected = User {

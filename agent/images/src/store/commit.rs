@@ -67,6 +67,11 @@ impl Store {
         let layer = self
             .inner
             .stage_layer(object, archive, &Budget::new(Limits::default()))?;
+        // A layer may be empty, but here the program that should have sent the archive has failed.
+        if layer.diff_id == Digest::of(b"") {
+            let fault = Fault::NotATar("it is empty".to_owned());
+            return Err(Error::invalid(object, fault));
+        }
         let id = self.add_image(None, Some(layer), config)?;
         self.sync()?;
         Ok(id)

@@ -6,7 +6,7 @@
 //!   mode 0755.
 //! - Owners, modes including setuid, times, extended attributes, hard links, devices and FIFOs are preserved.
 //!   Attributes that control overlayfs (`trusted.overlay.*`, `user.overlay.*`) are ignored.
-//! - Paths stay inside the folder: a leading `/` stands for it, `..` is refused, and links in parent paths are
+//! - Paths stay inside the folder: a leading `/` stands for it, `..` can't leave it, and links in parent paths are
 //!   resolved within it. Only newly created files are opened.
 
 mod implied;
@@ -16,9 +16,10 @@ mod target;
 use std::collections::HashMap;
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::Read;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use nix::errno::Errno;
@@ -26,7 +27,7 @@ use nix::fcntl::{AtFlags, OFlag, openat};
 use nix::sys::stat::{FileStat, Mode, SFlag, UtimensatFlags, makedev, mkdirat, mknodat, utimensat};
 use nix::unistd::{linkat, symlinkat};
 
-use crate::archive::{Entry, Kind, TarError, TarReader, normalise, printable};
+use crate::archive::{Entry, Extent, Kind, SparseMap, TarError, TarReader, normalise, printable};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::limits::{Budget, within};
@@ -57,7 +58,7 @@ pub(crate) fn unpack(
     recipe: &Path,
     budget: &Budget,
 ) -> Result<(u64, ImpliedDirs)> {
-    let mut reader = TarReader::new(Recorder::create(tar, recipe)?, budget.limits);
+    let mut reader = TarReader::of_layer(Recorder::create(tar, recipe)?, budget.limits);
     let mut unpacker = Unpacker {
         target: Target::open(object, into)?,
         budget,
@@ -249,9 +250,44 @@ impl Unpacker<'_> {
             Mode::from_bits_truncate(0o600),
         )
         .map_err(self.target.failed("create", path))?;
-        let mut file = File::from(file);
-        data.get_mut().file_follows(path, entry.size)?;
-        let (mut left, mut unwritten) = (entry.size, 0);
+        let file = File::from(file);
+        match data.take_sparse_map() {
+            // The recipe keeps the data of a sparse file, because its references are to whole files.
+            Some(SparseMap { size, extents }) => {
+                self.budget
+                    .take_bytes(size - entry.size)
+                    .map_err(|fault| self.target.fault(fault))?;
+                file.set_len(size)
+                    .map_err(Error::io("write", &self.target.root.full_path(path)))?;
+                for extent in extents {
+                    self.write_extent(&file, path, extent, data)?;
+                }
+            }
+            None => {
+                data.get_mut().file_follows(path, entry.size)?;
+                let whole = Extent {
+                    offset: 0,
+                    length: entry.size,
+                };
+                self.write_extent(&file, path, whole, data)?;
+            }
+        }
+        self.bytes = self.bytes.saturating_add(entry.size);
+        self.target.open_metadata(entry, &file, path)?;
+        let time = timespec(entry.mtime);
+        nix::sys::stat::futimens(&file, &time, &time)
+            .map_err(self.target.failed("set the time of", path))
+    }
+
+    fn write_extent(
+        &mut self,
+        file: &File,
+        path: &[u8],
+        extent: Extent,
+        data: &mut impl Read,
+    ) -> Result<()> {
+        let mut data = data.take(extent.length);
+        let (mut left, mut unwritten) = (extent.length, 0);
         while left > 0 {
             let n = match data.read(&mut self.buffer) {
                 Ok(0) => return Err(self.target.fault(Fault::Truncated)),
@@ -259,7 +295,7 @@ impl Unpacker<'_> {
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(self.target.tar_error(TarError::Read(error))),
             };
-            file.write_all(&self.buffer[..n])
+            file.write_all_at(&self.buffer[..n], extent.offset + (extent.length - left))
                 .map_err(|error| Error::io("write", &self.target.root.full_path(path))(error))?;
             left = left.saturating_sub(n as u64);
             unwritten += n;
@@ -270,15 +306,11 @@ impl Unpacker<'_> {
                     WRITEBACK_BYTES_MAX
                 }
             {
-                start_writeback(&file);
+                start_writeback(file);
                 unwritten = 0;
             }
         }
-        self.bytes = self.bytes.saturating_add(entry.size);
-        self.target.open_metadata(entry, &file, path)?;
-        let time = timespec(entry.mtime);
-        nix::sys::stat::futimens(&file, &time, &time)
-            .map_err(self.target.failed("set the time of", path))
+        Ok(())
     }
 
     fn hard_link(&self, entry: &Entry, path: &[u8], dir: &OwnedFd, name: &[u8]) -> Result<()> {

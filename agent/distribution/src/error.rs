@@ -19,6 +19,11 @@ pub enum Error {
         /// Error of the pull.
         reason: String,
     },
+    /// A pull for a task has failed shortly before, with this error.
+    #[error(
+        "{0}; this node pauses for up to 3 minutes between attempts, and `clusterctl pull` on it tries at once"
+    )]
+    Paused(String),
     /// No node has the image, and the service forbids a pull.
     #[error(
         "pull_policy: image {0} is not on this node or any other, and `never` forbids pulling it; build it, or load it with `clusterctl image load -i FILE`"

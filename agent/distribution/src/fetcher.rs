@@ -1,5 +1,6 @@
 //! Chooses the source of an image: this node, other nodes, or the registry. All methods are cancel-safe.
 
+use crate::backoff::{Attempt, PullBackoff};
 use crate::cluster::{Cluster, Location};
 use crate::error::{Error, Result};
 use crate::peer;
@@ -9,11 +10,12 @@ use api::model::{ContainerSpec, PinnedImage, PullPolicy, TaskId};
 use api::proto::LocateImageRequest;
 use arc_swap::ArcSwapOption;
 use images::{
-    Auth, Digest, Image, ImageId, Platform, ProgressFn, PullOptions, Reference, RemoteImage, Store,
-    no_progress,
+    Auth, Digest, Fault, Image, ImageId, Platform, ProgressFn, PullOptions, Reference, RemoteImage,
+    Store, no_progress,
 };
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Instant;
 
 /// The node's access to all images of the cluster and of registries. Cheap to clone.
 #[derive(Clone)]
@@ -23,6 +25,7 @@ pub struct Fetcher {
     cluster: Arc<ArcSwapOption<Cluster>>,
     /// Locks by name, so that tasks that start together fetch their image once.
     locks: Arc<Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>>,
+    backoff: Arc<Mutex<PullBackoff>>,
 }
 
 /// Result of a pull.
@@ -46,6 +49,7 @@ impl Fetcher {
             options: options.into(),
             cluster: Arc::default(),
             locks: Arc::default(),
+            backoff: Arc::default(),
         }
     }
 
@@ -115,10 +119,15 @@ impl Fetcher {
             }) => query.name = format!("{name}@{digest}"),
             _ if spec.pull_policy == PullPolicy::Always && !name.contains('@') => {
                 let auth = self.locate(query.clone()).await.auth;
-                if let Err(error) = self
-                    .pull(&name.parse()?, &auth, &self.options, &progress)
-                    .await
-                {
+                let reference = name.parse()?;
+                let pull = async {
+                    let pulled = self.pull(&reference, &auth, &self.options, &progress).await;
+                    pulled.map_err(|error| Error::Pull {
+                        name: name.clone(),
+                        reason: error.to_string(),
+                    })
+                };
+                if let Err(error) = self.with_backoff(name, pin, &auth, pull).await {
                     tracing::warn!(image = name, %error, "can't look for a newer image");
                 }
             }
@@ -128,7 +137,8 @@ impl Fetcher {
         self.fetch(name, pin, query, None, &progress).await
     }
 
-    /// Returns the image that `query` names. Without `auth`, uses the credentials from the leader.
+    /// Returns the image that `query` names. Without `auth`, the image is for a task: a pull then uses the
+    /// credentials from the leader, and pauses after failures.
     async fn fetch(
         &self,
         name: &str,
@@ -149,9 +159,11 @@ impl Fetcher {
         let image = match self.copy(&key, &location, progress).await {
             Ok(Some(image)) => image,
             copied if may_pull => {
-                let pulled = self
-                    .download(name, pin, auth.unwrap_or(&location.auth), progress)
-                    .await;
+                let pull = self.download(name, pin, auth.unwrap_or(&location.auth), progress);
+                let pulled = match auth {
+                    Some(_) => pull.await,
+                    None => self.with_backoff(name, pin, &location.auth, pull).await,
+                };
                 pulled.map_err(|error| copied.err().unwrap_or(error))?
             }
             Ok(None) => return Err(Error::Never(name.to_owned())),
@@ -161,6 +173,59 @@ impl Fetcher {
             self.adopt(image.id, name, pin).await?;
         }
         Ok(image)
+    }
+
+    /// Runs a pull for a task, or repeats its last error during the pause after a failure.
+    async fn with_backoff<T>(
+        &self,
+        name: &str,
+        pin: Option<&PinnedImage>,
+        auth: &Auth,
+        pull: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let attempt = Attempt {
+            name,
+            pin: pin.map(|pin| (pin.id.as_str(), pin.tagged_ms)),
+            auth,
+        };
+        if let Some(last) = self.backoff().paused(&attempt, Instant::now()) {
+            return Err(Error::Paused(last.to_owned()));
+        }
+        let result = pull.await;
+        match &result {
+            Ok(_) => self.backoff().succeeded(&attempt),
+            Err(error) => self
+                .backoff()
+                .failed(&attempt, error.to_string(), Instant::now()),
+        }
+        result
+    }
+
+    fn backoff(&self) -> MutexGuard<'_, PullBackoff> {
+        self.backoff.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Looks up a name in its registry: the image for this node, or else for the first Linux platform that has one.
+    pub(crate) async fn resolve(&self, name: &Reference, auth: &Auth) -> Result<RemoteImage> {
+        let error = match self.store.find_remote(name, auth, &self.options).await {
+            Err(
+                error @ images::Error::Invalid {
+                    fault: Fault::Platform { .. },
+                    ..
+                },
+            ) => error,
+            found => return Ok(found?),
+        };
+        let remote = self.store.inspect_remote(name, auth, &self.options).await?;
+        let platform = remote
+            .platforms
+            .into_iter()
+            .find(|platform| platform.os == "linux");
+        let options = PullOptions {
+            platform: Some(platform.ok_or(error)?),
+            ..self.options().clone()
+        };
+        Ok(self.store.find_remote(name, auth, &options).await?)
     }
 
     /// Pulls an image that no node has supplied.
@@ -180,7 +245,10 @@ impl Fetcher {
             Some(digest) => format!("{name}@{digest}").parse()?,
             None => name.parse()?,
         };
-        let remote = RemoteImage::find(&reference, auth, &self.options).await;
+        let remote = self
+            .store
+            .find_remote(&reference, auth, &self.options)
+            .await;
         // A loaded image may be in the registry too.
         if let Some(pin) = pin.filter(|pin| pin.digest.is_none())
             && !remote
@@ -241,7 +309,7 @@ impl Fetcher {
         {
             return Ok(pulled(image.id, None, None));
         }
-        let remote = match RemoteImage::find(reference, auth, options).await {
+        let remote = match self.store.find_remote(reference, auth, options).await {
             Ok(remote) => remote,
             Err(error) => {
                 let is_down = matches!(

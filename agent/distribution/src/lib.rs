@@ -8,11 +8,14 @@
 //!
 //! The leader turns a name into an id. All bytes from other nodes are verified against that id.
 
+mod backoff;
 mod cluster;
 mod error;
 mod fetcher;
 mod peer;
 mod service;
+#[cfg(test)]
+mod tests;
 mod wire;
 
 pub use cluster::Cluster;

@@ -7,7 +7,7 @@ use api::proto::{
     DescribeImageRequest, FindImagesReply, FindImagesRequest, ImageDocuments, LayerChunk,
     PinnedImage, ReadLayerRequest, ResolveImageRequest, images_server::Images,
 };
-use images::{Digest, Reference, RemoteImage, Store};
+use images::{Digest, Reference, Store};
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -48,7 +48,9 @@ impl Images for ImageService {
     async fn resolve(&self, request: Request<ResolveImageRequest>) -> Reply<PinnedImage> {
         let ResolveImageRequest { name, auth } = request.into_inner();
         let name = name.parse().map_err(failed)?;
-        let image = RemoteImage::find(&name, &received_auth(auth), self.0.options())
+        let image = self
+            .0
+            .resolve(&name, &received_auth(auth))
             .await
             .map_err(failed)?;
         Ok(Response::new(PinnedImage {

@@ -127,7 +127,7 @@ pub enum Error {
         /// Host and port of the registry.
         registry: String,
         /// Settings and services to check.
-        hint: &'static str,
+        hint: String,
         /// Cause of the failure.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,

@@ -51,7 +51,7 @@ pub use fault::Fault;
 pub use limits::Limits;
 pub use load::LoadOptions;
 pub use progress::{Phase, Progress, ProgressFn, no_progress};
-pub use pull::{Chunks, LayerSource, RemoteImage};
+pub use pull::{Chunks, LayerSource, RemoteImage, RemoteName};
 pub use push::Pushed;
 pub use reference::Reference;
 pub use registry::{Auth, Mirror, PullOptions, login, search};

@@ -23,6 +23,8 @@ pub enum Phase {
     Uploaded,
     /// The registry had the layer before.
     Present,
+    /// The registry has taken the layer from another repository.
+    Mounted,
 }
 
 /// Progress report on one object.

@@ -43,10 +43,6 @@ impl Reference {
         }
     }
 
-    pub(crate) fn oci(&self) -> &oci_spec::distribution::Reference {
-        &self.0
-    }
-
     /// Returns the name without its digest, or `None` if it has no tag.
     pub(crate) fn without_digest(&self) -> Option<Self> {
         let tag = self.0.tag()?;

@@ -1,10 +1,13 @@
 //! Tests of the crate's public interface, as one program.
 
+mod connections;
 mod damaged;
 mod export;
 mod hostile;
+mod lenient;
 mod misbehaving_registry;
 mod registry;
+mod requests;
 mod rootfs;
 mod store;
 mod support;

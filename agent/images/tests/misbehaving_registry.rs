@@ -47,7 +47,8 @@ async fn changed_registry(
 async fn wrong_data_from_a_registry_is_refused() {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().join("images");
-    let store = Store::open(&dir).unwrap();
+    // Opened for each case, because a store remembers the correct documents that it has received.
+    let store = || Store::open(&dir).unwrap();
     let image = image("x");
     let blob = |n: usize| Digest::of(&image.layers[n].1).hex();
     let (first, second, config) = (blob(0), blob(1), image.id().hex());
@@ -167,7 +168,7 @@ async fn wrong_data_from_a_registry_is_refused() {
     ];
     for (what, change, texts) in cases {
         let (host, _server) = changed_registry(&image, change).await;
-        let error = pull(&store, &format!("{host}/app:1"), &Auth::Anonymous)
+        let error = pull(&store(), &format!("{host}/app:1"), &Auth::Anonymous)
             .await
             .unwrap_err()
             .full();
@@ -178,7 +179,7 @@ async fn wrong_data_from_a_registry_is_refused() {
     }
     // The unchanged registry works, so the errors above come from the changes.
     let (host, _server) = changed_registry(&image, |_, answer| answer).await;
-    pull(&store, &format!("{host}/app:1"), &Auth::Anonymous)
+    pull(&store(), &format!("{host}/app:1"), &Auth::Anonymous)
         .await
         .unwrap();
 }

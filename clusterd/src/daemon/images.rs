@@ -70,7 +70,7 @@ fn reporter(reports: &Reports) -> ProgressFn {
             Phase::Reading => "reading",
             Phase::Downloading => "downloading",
             Phase::Compressing | Phase::Uploading => "pushing",
-            Phase::Done | Phase::Uploaded | Phase::Present => "done:",
+            Phase::Done | Phase::Uploaded | Phase::Present | Phase::Mounted => "done:",
         };
         let report = ImageProgress {
             message: format!("{doing} {}", progress.object),

@@ -100,6 +100,9 @@ fn deploys(manager: &User<'_>, worker: &User<'_>, registry: Registry) -> Result<
     // Leaves the image in the registry only, and returns the start of its digest.
     let publish = |version| {
         manager.build(&base, &app, version)?;
+        if version == 1 {
+            manager.prints(&format!("docker push {app}"), "Mounted from")?;
+        }
         let pushed = manager.ok(&format!("clusterctl push --format json {app}"))?;
         manager.ok(&format!("docker rmi {app} {base}; docker image prune -f"))?;
         let pushed: serde_json::Value = serde_json::from_str(&pushed)?;
@@ -143,6 +146,7 @@ fn deploys(manager: &User<'_>, worker: &User<'_>, registry: Registry) -> Result<
     manager.sees_version("s_web", 2, 3)?;
 
     publish(3)?;
+    other_platform(manager, &registry.host)?;
     manager.ok(&format!("docker service create -d --with-registry-auth --name d --constraint node.hostname==node3 {app}"))?;
     manager.sees_version("d", 3, 1)?;
     worker.ok(&format!("clusterctl pull {base}"))?;
@@ -150,6 +154,41 @@ fn deploys(manager: &User<'_>, worker: &User<'_>, registry: Registry) -> Result<
 
     drop(registry);
     manager.prints(&deploy("always"), "service s_web")
+}
+
+/// Publishes `app` in an index that lacks the manager's platform. The manager still describes and resolves it.
+fn other_platform(manager: &User<'_>, host: &str) -> Result<()> {
+    let curl = format!("curl -fsS --noproxy '*' --cacert ca.crt -u me:{PASSWORD}");
+    let (url, types) = (
+        format!("https://{host}/v2/app/manifests"),
+        "application/vnd.docker.distribution.manifest",
+    );
+    let digest_of = |file| manager.ok(&format!("echo sha256:$(sha256sum < {file} | cut -c -64)"));
+    manager.ok(&format!(
+        "{curl} -H 'Accept: {types}.v2+json' -o manifest {url}/latest"
+    ))?;
+    let index = serde_json::json!({
+        "schemaVersion": 2,
+        "mediaType": format!("{types}.list.v2+json"),
+        "manifests": [{
+            "mediaType": format!("{types}.v2+json"),
+            "digest": digest_of("manifest")?,
+            "size": fs::metadata(manager.dir.join("manifest"))?.len(),
+            "platform": {"os": "linux", "architecture": "s390x"},
+        }],
+    });
+    fs::write(manager.dir.join("index"), index.to_string())?;
+    manager.ok(&format!(
+        "{curl} -H 'Content-Type: {types}.list.v2+json' -T index {url}/s390x"
+    ))?;
+    let create = "service create -d --constraint node.hostname==none";
+    let image = format!("{host}/app:s390x");
+    let digest = digest_of("index")?;
+    let (start, list) = (&digest[7..19], "clusterctl service ls");
+    manager.prints_soon(&format!("clusterctl {create} {image}; {list}"), start)?;
+    // `docker` takes the digest from `/distribution`.
+    let inspect = format!("docker service inspect $(docker {create} --with-registry-auth {image})");
+    manager.prints(&inspect, &format!("app:s390x@{digest}"))
 }
 
 #[tokio::main(flavor = "current_thread")]

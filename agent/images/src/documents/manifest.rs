@@ -1,11 +1,12 @@
 //! Manifests and indexes, in OCI's and Docker's formats.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use super::json::{nullable, parse};
-use super::platform::Platform;
+use super::platform::{Fit, Platform};
 use crate::digest::Digest;
 use crate::error::{Error, Result};
 use crate::fault::Fault;
@@ -17,6 +18,8 @@ pub(crate) const DOCKER_INDEX: &str = "application/vnd.docker.distribution.manif
 pub(crate) const OCI_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 pub(crate) const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 pub(crate) const OCI_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
+const OCI_GZIP_LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
+pub(crate) const DOCKER_GZIP_LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
 
 /// Annotation with an image's full name, written by containerd and Docker.
 pub(crate) const NAME_ANNOTATION: &str = "io.containerd.image.name";
@@ -29,13 +32,13 @@ pub(crate) const INDEX_DEPTH_MAX: usize = 4;
 /// Supported media types of layers. The data itself determines its compression.
 const LAYER_TYPES: [&str; 10] = [
     OCI_LAYER,
-    "application/vnd.oci.image.layer.v1.tar+gzip",
+    OCI_GZIP_LAYER,
     "application/vnd.oci.image.layer.v1.tar+zstd",
     "application/vnd.oci.image.layer.nondistributable.v1.tar",
     "application/vnd.oci.image.layer.nondistributable.v1.tar+gzip",
     "application/vnd.oci.image.layer.nondistributable.v1.tar+zstd",
     "application/vnd.docker.image.rootfs.diff.tar",
-    "application/vnd.docker.image.rootfs.diff.tar.gzip",
+    DOCKER_GZIP_LAYER,
     "application/vnd.docker.image.rootfs.diff.tar.zstd",
     "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip",
 ];
@@ -64,6 +67,16 @@ impl Descriptor {
             let shown: String = self.digest.chars().take(100).collect();
             Error::invalid(object, Fault::BadDigest(format!("bad digest `{shown}`")))
         })
+    }
+
+    /// Returns how well the entry of an index suits a platform, or `None` if it doesn't.
+    pub(crate) fn fit(&self, platform: &Platform) -> Option<Fit> {
+        platform.fit(self.platform.as_ref()?)
+    }
+
+    /// Returns true for a gzip layer that registries store themselves.
+    pub(crate) fn is_gzip_layer(&self) -> bool {
+        matches!(self.media_type.as_str(), OCI_GZIP_LAYER | DOCKER_GZIP_LAYER)
     }
 
     pub(crate) fn is_index(&self) -> bool {
@@ -173,19 +186,17 @@ pub(crate) fn parse_manifest(object: &str, bytes: &[u8]) -> Result<Manifest> {
     Ok(manifest)
 }
 
-/// Returns the index entry for this machine. A single entry without a platform is accepted, too.
+/// Returns the first of the index entries that suit a platform best. A single entry without a platform is accepted, too.
 pub(crate) fn select<'a>(
     object: &str,
     index: &'a Index,
     host: &Platform,
 ) -> Result<&'a Descriptor> {
-    let fits = |entry: &&Descriptor| {
-        entry
-            .platform
-            .as_ref()
-            .is_some_and(|p| p.os == host.os && p.architecture == host.architecture)
-    };
-    if let Some(entry) = index.manifests.iter().find(fits) {
+    let fitting = index
+        .manifests
+        .iter()
+        .filter_map(|entry| Some((entry.fit(host)?, entry)));
+    if let Some((_, entry)) = fitting.min_by_key(|(fit, _)| Reverse(*fit)) {
         return Ok(entry);
     }
     if let [only] = index.manifests.as_slice()

@@ -1,5 +1,7 @@
 //! Operating system and processor architecture of an image.
 
+use std::cmp::Reverse;
+
 use serde::{Deserialize, Serialize};
 
 use super::json::nullable;
@@ -16,6 +18,18 @@ pub struct Platform {
     /// Variant of the architecture, such as `v7` for arm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variant: Option<String>,
+}
+
+/// Major and minor number of a variant. A processor also runs programs for lower ones.
+type Level = (u32, u32);
+
+/// Suitability of an image for a platform. Greater is better.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fit {
+    /// The image or the platform names no variant, and the image's may be too high.
+    MayRun(Reverse<Level>),
+    /// The image's variant is the platform's or a lower one.
+    Runs(Level),
 }
 
 impl Platform {
@@ -54,6 +68,38 @@ impl Platform {
             architecture: architecture.to_owned(),
             variant: None,
         }
+    }
+
+    /// Returns how well an image for `offered` suits this platform, or `None` if it doesn't.
+    pub(crate) fn fit(&self, offered: &Self) -> Option<Fit> {
+        if (&offered.os, &offered.architecture) != (&self.os, &self.architecture) {
+            return None;
+        }
+        match (self.level(), offered.level()) {
+            (Some(own), Some(level)) if level <= own => Some(Fit::Runs(level)),
+            _ if self.variant() == offered.variant() => Some(Fit::Runs((0, 0))),
+            (_, level) if self.variant().is_none() || offered.variant().is_none() => {
+                Some(Fit::MayRun(Reverse(level.unwrap_or((u32::MAX, 0)))))
+            }
+            _ => None,
+        }
+    }
+
+    fn variant(&self) -> Option<&str> {
+        self.variant.as_deref().filter(|text| !text.is_empty())
+    }
+
+    /// Returns the variant as numbers, or `None` if it is a name. No variant stands for the usual one. For amd64 and
+    /// arm64 that is the lowest, which runs on every node that the image is copied to.
+    fn level(&self) -> Option<Level> {
+        let usual = match self.architecture.as_str() {
+            "arm" => "v7",
+            "arm64" => "v8",
+            _ => "v1",
+        };
+        let text = self.variant().unwrap_or(usual).trim_start_matches('v');
+        let (major, minor) = text.split_once('.').unwrap_or((text, "0"));
+        Some((major.parse().ok()?, minor.parse().ok()?))
     }
 
     /// Returns the platform as text: `linux/arm/v7`.

@@ -115,3 +115,42 @@ fn the_entry_for_the_host_platform_is_selected() {
     }];
     assert!(select("x", &index, &host).is_ok());
 }
+
+#[test]
+fn the_highest_variant_that_runs_is_selected() {
+    for (wanted, offered, expected) in [
+        ("arm/v7", "arm/v5 arm/v6 arm/v7", Some("arm/v7")),
+        ("arm/v6", "arm/v7 arm/v5 arm/v6", Some("arm/v6")),
+        ("arm/v7", "arm/v5 arm/v6", Some("arm/v6")),
+        ("arm", "arm/v5 arm/v7", Some("arm/v7")),
+        ("arm/v6", "arm/v7", None),
+        ("arm/v6", "arm/v7 arm", Some("arm")),
+        ("amd64", "amd64/v3 amd64/v2 amd64", Some("amd64")),
+        ("amd64", "amd64/v3 amd64/v2", Some("amd64/v2")),
+        ("amd64/v3", "amd64 amd64/v4 amd64/v3", Some("amd64/v3")),
+        ("amd64/v3", "amd64", Some("amd64")),
+        ("arm64", "arm/v7 arm64/v8.2 arm64/v8", Some("arm64/v8")),
+        ("arm64/v8", "arm64/v9 arm64", Some("arm64")),
+        (
+            "ppc64le/power9",
+            "ppc64le ppc64le/power9",
+            Some("ppc64le/power9"),
+        ),
+        ("ppc64le/power8", "ppc64le/power9", None),
+    ] {
+        let platform = |text: &str| Platform::named(&format!("linux/{text}"));
+        let entry = |text: &str| Descriptor {
+            media_type: OCI_MANIFEST.to_owned(),
+            digest: text.to_owned(),
+            size: 1,
+            platform: Some(platform(text)),
+            annotations: BTreeMap::new(),
+        };
+        let index = Index {
+            manifests: offered.split(' ').map(entry).collect(),
+        };
+        let found = select("x", &index, &platform(wanted)).ok();
+        let found = found.map(|entry| entry.digest.as_str());
+        assert_eq!(found, expected, "{wanted} of {offered}");
+    }
+}

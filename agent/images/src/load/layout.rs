@@ -26,7 +26,10 @@ pub(super) fn from_layout(source: &Source, index: &[u8]) -> Result<Vec<FoundImag
     // A single image is accepted for any platform, because it may run in an emulator.
     let choose = index.manifests.len() > 1;
     let mut candidates: Vec<FoundImage> = Vec::new();
-    for entry in &index.manifests {
+    // An image gets a name last, and so keeps it, if its variant suits this machine best.
+    let mut entries: Vec<&Descriptor> = index.manifests.iter().collect();
+    entries.sort_by_key(|entry| entry.fit(&host));
+    for entry in entries {
         if choose && foreign(entry) {
             continue;
         }

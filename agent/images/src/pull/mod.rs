@@ -7,6 +7,7 @@
 //! Cancel safety: dropping the future stops the downloads. Their blocking threads then remove the partial layers.
 
 mod download;
+mod lookup;
 mod remote;
 mod source;
 
@@ -29,11 +30,12 @@ use crate::progress::{Counter, Phase, ProgressFn};
 use crate::reference::Reference;
 use crate::registry::{Auth, PullOptions};
 use crate::store::{
-    ImageInfo, ImageRecord, Ingest, LayerGuard, LayerJob, LayerRecord, StagedLayer, Store, seconds,
+    ImageInfo, ImageRecord, Ingest, LayerGuard, LayerJob, LayerRecord, Publication, RemoteBlob,
+    StagedLayer, Store, seconds,
 };
 use download::Download;
 
-pub use remote::RemoteImage;
+pub use remote::{RemoteImage, RemoteName};
 pub use source::{Chunks, LayerSource};
 
 /// Maximum number of downloads at a time, the same as Docker's default.
@@ -89,7 +91,7 @@ impl Store {
         {
             return Ok(info);
         }
-        self.pull_found(RemoteImage::find(reference, auth, options).await?, progress)
+        self.pull_found(self.find_remote(reference, auth, options).await?, progress)
             .await
     }
 
@@ -106,11 +108,12 @@ impl Store {
             servers,
             ..
         } = remote;
+        let entries = parse_manifest(&reference.familiar(), &remote.manifest)?.layers;
         let incoming = Incoming {
             name: reference.familiar(),
             manifest: remote.manifest,
             config: remote.config,
-            list_digests: remote.lists,
+            list_digests: remote.lists.iter().map(|list| Digest::of(list)).collect(),
             // A name with a digest moves no tag.
             tag: reference.digest().is_none().then(|| reference.clone()),
             limits: remote.limits,
@@ -119,11 +122,27 @@ impl Store {
             .iter()
             .map(|server| server as &dyn LayerSource)
             .collect();
-        self.take_in(incoming, &|_| sources.clone(), progress)
+        let (info, downloaded) = self
+            .take_in(incoming, &|_| sources.clone(), progress)
             .await?;
+        let mut blobs = Vec::new();
+        for at in downloaded
+            .into_iter()
+            .filter(|at| entries[*at].is_gzip_layer())
+        {
+            let entry = &entries[at];
+            let blob =
+                RemoteBlob::new(&reference, entry.digest(&reference.familiar())?, entry.size);
+            blobs.push((info.rootfs[at].diff_id, blob));
+        }
+        let publication = Publication {
+            digest,
+            documents: remote.lists,
+            blobs,
+        };
         let store = self.clone();
         blocking(move || {
-            store.note_digest(id, &reference, digest)?;
+            store.note_publication(id, &reference, publication)?;
             store.describe(&id.to_string())
         })
         .await
@@ -139,9 +158,9 @@ impl Store {
         progress: &ProgressFn,
     ) -> Result<ImageInfo> {
         let name = format!("image {}", id.short());
-        remote::verify(&name, &config, id)?;
+        lookup::verify(&name, &config, id)?;
         // Otherwise the image could be found by the digest of another image's manifest.
-        remote::verify(
+        lookup::verify(
             &name,
             &config,
             parse_manifest(&name, &manifest)?.config.digest(&name)?,
@@ -163,15 +182,16 @@ impl Store {
                 .take(sources.len())
                 .collect()
         };
-        self.take_in(incoming, &rotated, progress).await
+        Ok(self.take_in(incoming, &rotated, progress).await?.0)
     }
 
+    /// Stores an image. Also returns the numbers of the layers that were downloaded and matched their diff ids.
     async fn take_in(
         &self,
         incoming: Incoming,
         sources: &Sources<'_>,
         progress: &ProgressFn,
-    ) -> Result<ImageInfo> {
+    ) -> Result<(ImageInfo, Vec<usize>)> {
         let Incoming {
             name,
             manifest,
@@ -205,8 +225,11 @@ impl Store {
             name: name.clone(),
             _done: done,
         });
+        let mut downloaded = Vec::new();
         let result = match layers(sources, &shared).await {
-            Ok(layers) => {
+            Ok(added) => {
+                downloaded.extend((0..added.len()).filter(|at| added[*at].is_downloaded));
+                let layers = added.into_iter().map(|layer| layer.record).collect();
                 let record = ImageRecord {
                     manifest: manifest_digest,
                     list_digests,
@@ -234,15 +257,23 @@ impl Store {
         })
         .await?;
         let _ = all_done.await;
-        result?.pop().ok_or_else(|| Error::NotFound {
+        let info = result?.pop().ok_or_else(|| Error::NotFound {
             name,
             looked_for: manifest_digest.to_string(),
-        })
+        })?;
+        Ok((info, downloaded))
     }
 }
 
+/// Layer that is in the store.
+struct AddedLayer {
+    record: LayerRecord,
+    /// False if the store had the layer before.
+    is_downloaded: bool,
+}
+
 /// Downloads and unpacks all layers.
-async fn layers(sources: &Sources<'_>, shared: &Arc<Shared>) -> Result<Vec<LayerRecord>> {
+async fn layers(sources: &Sources<'_>, shared: &Arc<Shared>) -> Result<Vec<AddedLayer>> {
     let (senders, receivers): (Vec<_>, Vec<_>) = shared
         .doc
         .layers
@@ -295,18 +326,24 @@ async fn fetch(sources: &Sources<'_>, shared: &Arc<Shared>, at: usize) -> Result
     Ok(guard)
 }
 
-fn add_fetched(shared: &Shared, at: usize, _guard: LayerGuard) -> Result<LayerRecord> {
+fn add_fetched(shared: &Shared, at: usize, _guard: LayerGuard) -> Result<AddedLayer> {
     let job = LayerJob {
         image: &shared.name,
         layer: &shared.doc.layers[at],
         below: &shared.doc.layers[..at],
         progress: &shared.progress,
     };
-    shared.ingest.inner.add_layer(&job, |object| {
+    let mut is_downloaded = false;
+    let record = shared.ingest.inner.add_layer(&job, |object| {
+        is_downloaded = true;
         shared
             .staged()
             .remove(&at)
             .ok_or_else(|| Error::invalid(object, Fault::Truncated))
+    })?;
+    Ok(AddedLayer {
+        record,
+        is_downloaded,
     })
 }
 

@@ -1,149 +1,146 @@
 //! Looks up an image in its registry or in a mirror.
 
-use std::collections::BTreeSet;
+use futures_util::future::BoxFuture;
 
-use reqwest::Method;
-use reqwest::header::ACCEPT;
-
+use super::lookup::{Config, Lookup};
 use crate::digest::{Digest, ImageId};
-use crate::documents::{
-    DOCKER_INDEX, DOCKER_MANIFEST, INDEX_DEPTH_MAX, Index, OCI_INDEX, OCI_MANIFEST, Platform,
-    is_index, parse, parse_manifest, select,
-};
+use crate::documents::{INDEX_DEPTH_MAX, Index, Platform, is_index, parse, select};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
-use crate::limits::{Limits, within};
+use crate::limits::Limits;
 use crate::reference::Reference;
 use crate::registry::{Auth, PullOptions, Registry};
+use crate::store::Store;
 
-/// Image in a registry.
+/// Image for one platform in a registry.
 pub struct RemoteImage {
-    /// Id of the image for the requested platform.
+    /// Id of the image.
     pub id: ImageId,
-    /// Digest of `root`.
+    /// Digest of the manifest or index that the name refers to.
     pub digest: Digest,
-    /// Manifest or index that the name refers to.
-    pub root: Vec<u8>,
-    /// Platforms of an index, or the one of a single image.
-    pub platforms: Vec<Platform>,
-    /// Platform of the image `id`.
+    /// Platform of the image.
     pub platform: Platform,
     pub(super) reference: Reference,
     pub(super) manifest: Vec<u8>,
     pub(super) config: Vec<u8>,
-    /// Digests of the indexes that lead to the manifest.
-    pub(super) lists: BTreeSet<Digest>,
+    /// Indexes that lead to the manifest.
+    pub(super) lists: Vec<Vec<u8>>,
     /// Server that has answered, then the remaining ones.
     pub(super) servers: Vec<Registry>,
     pub(super) limits: Limits,
 }
 
-impl RemoteImage {
+/// Meaning of a name in a registry, for all platforms.
+pub struct RemoteName {
+    /// Manifest or index that the name refers to.
+    pub root: Vec<u8>,
+    /// Platforms of an index, or the one of a single image.
+    pub platforms: Vec<Platform>,
+}
+
+/// Documents of an image for one platform.
+struct Documents {
+    lists: Vec<Vec<u8>>,
+    manifest: Vec<u8>,
+    config: Config,
+}
+
+impl Store {
     /// Reads and verifies an image's manifest and config. Tries the mirrors first.
-    pub async fn find(reference: &Reference, auth: &Auth, options: &PullOptions) -> Result<Self> {
+    pub async fn find_remote(
+        &self,
+        reference: &Reference,
+        auth: &Auth,
+        options: &PullOptions,
+    ) -> Result<RemoteImage> {
+        let wanted = options.platform.clone().unwrap_or_else(Platform::host);
+        let (found, servers) = self
+            .ask_servers(reference, auth, options, |lookup| {
+                Box::pin(read_image(lookup, wanted.clone()))
+            })
+            .await?;
+        Ok(RemoteImage {
+            id: found.config.id,
+            digest: Digest::of(found.lists.first().unwrap_or(&found.manifest)),
+            platform: found.config.platform,
+            reference: reference.clone(),
+            manifest: found.manifest,
+            config: found.config.bytes,
+            lists: found.lists,
+            servers,
+            limits: options.limits,
+        })
+    }
+
+    /// Describes a name, which needs no image for this machine. Tries the mirrors first.
+    pub async fn inspect_remote(
+        &self,
+        reference: &Reference,
+        auth: &Auth,
+        options: &PullOptions,
+    ) -> Result<RemoteName> {
+        let (found, _) = self
+            .ask_servers(reference, auth, options, |lookup| {
+                Box::pin(read_name(lookup))
+            })
+            .await?;
+        Ok(found)
+    }
+
+    /// Returns the first result of `read` on the mirrors and the registry, with its server and then the registry.
+    async fn ask_servers<T>(
+        &self,
+        reference: &Reference,
+        auth: &Auth,
+        options: &PullOptions,
+        read: impl for<'a> Fn(Lookup<'a>) -> BoxFuture<'a, Result<T>>,
+    ) -> Result<(T, Vec<Registry>)> {
+        let bytes_max = options.limits.metadata_bytes_max;
         let origin = Registry::of(reference, "pull", auth, options).await?;
         for mirror in &options.mirrors {
             if mirror.registry != reference.registry() {
                 continue;
             }
-            match Self::read(
-                Registry::mirror(mirror, reference, options).await?,
-                reference,
-                options,
-            )
-            .await
-            {
-                Ok(mut found) => {
-                    found.servers.push(origin);
-                    return Ok(found);
-                }
+            let mirror = Registry::mirror(mirror, reference, options).await?;
+            let found = read(Lookup::new(self, &mirror, reference, bytes_max)).await;
+            match found {
+                Ok(found) => return Ok((found, vec![mirror, origin])),
                 Err(error) => tracing::info!(%error, "skipping a mirror"),
             }
         }
-        Self::read(origin, reference, options).await
-    }
-
-    async fn read(
-        registry: Registry,
-        reference: &Reference,
-        options: &PullOptions,
-    ) -> Result<Self> {
-        let bytes_max = options.limits.metadata_bytes_max;
-        let wanted = options.platform.clone().unwrap_or_else(Platform::host);
-        let asked = reference.digest().map(|digest| digest.to_string());
-        let asked = asked.as_deref().or(reference.tag()).unwrap_or("latest");
-        let object = format!("{}: manifest {asked}", registry.name);
-        let root = read_manifest(&registry, asked, bytes_max).await?;
-        let (mut manifest, mut lists, mut platforms) = (root.clone(), BTreeSet::new(), Vec::new());
-        while is_index(&manifest) {
-            lists.insert(Digest::of(&manifest));
-            if lists.len() > INDEX_DEPTH_MAX {
-                let fault = Fault::Malformed("its indexes are nested too deeply".to_owned());
-                return Err(Error::invalid(object, fault));
-            }
-            let index: Index = parse(&object, &manifest)?;
-            let entry = select(&object, &index, &wanted)?.digest(&object)?;
-            platforms.extend(
-                index
-                    .manifests
-                    .into_iter()
-                    .filter_map(|entry| entry.platform),
-            );
-            manifest = read_manifest(&registry, &entry.to_string(), bytes_max).await?;
-        }
-        let entry = parse_manifest(&object, &manifest)?.config;
-        let id = entry.digest(&object)?;
-        let object = format!("{}: config {id}", registry.name);
-        within("config in bytes", entry.size, bytes_max)
-            .map_err(|fault| Error::invalid(&object, fault))?;
-        let response = registry
-            .send(Method::GET, &format!("blobs/{id}"), |request| request)
-            .await?;
-        let config = registry.body(response, entry.size, &object).await?;
-        verify(&object, &config, id)?;
-        let platform: Platform = parse(&object, &config)?;
-        if platforms.is_empty() {
-            platforms.push(platform.clone());
-        }
-        Ok(Self {
-            id,
-            digest: Digest::of(&root),
-            root,
-            platforms,
-            platform,
-            reference: reference.clone(),
-            manifest,
-            config,
-            lists,
-            servers: vec![registry],
-            limits: options.limits,
-        })
+        let found = read(Lookup::new(self, &origin, reference, bytes_max)).await?;
+        Ok((found, vec![origin]))
     }
 }
 
-/// Returns the manifest or index with this tag or digest.
-async fn read_manifest(registry: &Registry, asked: &str, bytes_max: u64) -> Result<Vec<u8>> {
-    let accept = [OCI_MANIFEST, OCI_INDEX, DOCKER_MANIFEST, DOCKER_INDEX].join(", ");
-    let path = format!("manifests/{asked}");
-    let response = registry
-        .send(Method::GET, &path, |request| {
-            request.header(ACCEPT, &accept)
-        })
-        .await?;
-    let announced = response.headers().get("docker-content-digest");
-    let requested = asked.parse().ok().filter(|_| asked.contains(':'));
-    let expected = requested.or_else(|| announced?.to_str().ok()?.parse().ok());
-    let object = format!("{}: manifest {asked}", registry.name);
-    let body = registry.body(response, bytes_max, &object).await?;
-    if let Some(expected) = expected {
-        verify(&object, &body, expected)?;
+async fn read_image(lookup: Lookup<'_>, wanted: Platform) -> Result<Documents> {
+    let object = lookup.object();
+    let (mut manifest, mut lists) = (lookup.root().await?, Vec::new());
+    while is_index(&manifest) {
+        if lists.len() == INDEX_DEPTH_MAX {
+            let fault = Fault::Malformed("its indexes are nested too deeply".to_owned());
+            return Err(Error::invalid(object, fault));
+        }
+        let index: Index = parse(&object, &manifest)?;
+        let entry = select(&object, &index, &wanted)?.digest(&object)?;
+        lists.push(manifest);
+        manifest = lookup.entry(entry).await?;
     }
-    Ok(body)
+    Ok(Documents {
+        config: lookup.config(&manifest).await?,
+        lists,
+        manifest,
+    })
 }
 
-pub(super) fn verify(object: &str, document: &[u8], expected: Digest) -> Result<()> {
-    match Digest::of(document) {
-        actual if actual == expected => Ok(()),
-        actual => Err(Error::wrong_digest(object, expected, actual)),
-    }
+async fn read_name(lookup: Lookup<'_>) -> Result<RemoteName> {
+    let root = lookup.root().await?;
+    let platforms = if is_index(&root) {
+        let index: Index = parse(&lookup.object(), &root)?;
+        let entries = index.manifests.into_iter();
+        entries.filter_map(|entry| entry.platform).collect()
+    } else {
+        vec![lookup.config(&root).await?.platform]
+    };
+    Ok(RemoteName { root, platforms })
 }

@@ -6,13 +6,14 @@ use serde_json::Value;
 
 use super::client::Registry;
 use super::options::{Auth, PullOptions};
+use super::transport::{image_server, search_server};
 use crate::documents::parse;
 use crate::error::{Error, Result, root_cause};
 
 /// Checks that the registry at `host[:port]` accepts the credentials.
 pub async fn login(host: &str, auth: &Auth, options: &PullOptions) -> Result<()> {
     let checked = async {
-        let registry = connect(host, auth, options).await?;
+        let registry = connect(host, image_server(host), auth, options).await?;
         registry
             .send(Method::GET, "v2/", |request| request)
             .await
@@ -36,7 +37,7 @@ pub async fn search(
         results: Option<Vec<Value>>,
     }
     let found = async {
-        let registry = connect(host, auth, options).await?;
+        let registry = connect(host, search_server(host), auth, options).await?;
         let mut url = registry.url("v1/search")?;
         url.query_pairs_mut()
             .extend_pairs([("q", term), ("n", &limit.to_string())]);
@@ -53,11 +54,8 @@ pub async fn search(
         .map_err(|error| without_image("search", host, error))
 }
 
-async fn connect(host: &str, auth: &Auth, options: &PullOptions) -> Result<Registry> {
-    // The library knows the server behind the default registry's name.
-    let any =
-        oci_spec::distribution::Reference::with_tag(host.to_owned(), String::new(), String::new());
-    Registry::at(any.resolve_registry(), None, String::new(), auth, options).await
+async fn connect(name: &str, host: &str, auth: &Auth, options: &PullOptions) -> Result<Registry> {
+    Registry::at(name, host, None, String::new(), auth, options).await
 }
 
 /// Rewords the errors that name an image.

@@ -1,17 +1,20 @@
-//! Requests to one registry, with authentication and retries.
+//! Requests to one registry, with authentication, redirects and retries.
 
 use std::io;
 use std::time::{Duration, SystemTime};
 
-use reqwest::header::RETRY_AFTER;
-use reqwest::{Method, RequestBuilder, Response, StatusCode, Url};
+use reqwest::header::{HeaderName, LOCATION, RETRY_AFTER};
+use reqwest::{Method, Request, RequestBuilder, Response, StatusCode, Url};
 use tokio::sync::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
+use super::diagnosis::{Diagnosis, diagnose, proxy_note};
 use super::options::{Auth, Mirror, PullOptions};
+use super::redirect::{Hop, REDIRECTS_MAX};
+use super::retry::{Attempt, Failure, Retry, retrying};
 use super::token::{TokenServer, sign, token_in};
-use super::{retry, transport};
-use crate::error::{Error, Result, root_cause};
+use super::transport;
+use crate::error::{Error, Result};
 use crate::limits::within;
 use crate::reference::Reference;
 
@@ -24,6 +27,7 @@ const SHORT_BYTES_MAX: u64 = 64 << 10;
 pub(crate) struct Registry {
     /// Name of the image, for messages.
     pub(crate) name: String,
+    /// Registry as in image names, for messages.
     host: String,
     /// URL that paths are relative to.
     base: Url,
@@ -43,8 +47,9 @@ impl Registry {
         auth: &Auth,
         options: &PullOptions,
     ) -> Result<Self> {
-        let host = reference.oci().resolve_registry();
-        let mut registry = Self::at(host, None, reference.familiar(), auth, options).await?;
+        let (host, name) = (reference.registry(), reference.familiar());
+        let server = transport::image_server(host);
+        let mut registry = Self::at(host, server, None, name, auth, options).await?;
         registry.base = registry.url(&format!("v2/{}/", reference.repository()))?;
         registry.scope = Some(format!("repository:{}:{actions}", reference.repository()));
         Ok(registry)
@@ -57,41 +62,36 @@ impl Registry {
         options: &PullOptions,
     ) -> Result<Self> {
         let (url, name) = (&mirror.url, reference.familiar());
-        let mut registry = Self::at(
-            url.authority(),
-            Some(url.scheme()),
-            name,
-            &Auth::Anonymous,
-            options,
-        )
-        .await?;
+        let (host, scheme) = (url.authority(), Some(url.scheme()));
+        let mut registry = Self::at(host, host, scheme, name, &Auth::Anonymous, options).await?;
         let prefix = url.path().trim_end_matches('/');
         registry.base = registry.url(&format!("{prefix}/v2/{}/", reference.repository()))?;
         Ok(registry)
     }
 
-    /// Connects to the root of the registry at `host[:port]`.
+    /// Connects to the root of `server`, which serves the registry `host`. Both may have a port.
     pub(super) async fn at(
         host: &str,
+        server: &str,
         scheme: Option<&str>,
         name: String,
         auth: &Auth,
         options: &PullOptions,
     ) -> Result<Self> {
-        let failed = |hint, source| Error::Registry {
+        let failed = |hint: &str, source| Error::Registry {
             name: name.clone(),
             registry: host.to_owned(),
-            hint,
+            hint: hint.to_owned(),
             source,
         };
-        let http = transport::builder(host, options)?.build().map_err(|error| {
-            failed("this machine's root certificates (package ca-certificates) and those in certs.d", error.into())
-        })?;
+        let http = transport::builder(host, server, options)?
+            .build()
+            .map_err(|error| failed("the files in certs.d", error.into()))?;
         let scheme = match scheme {
             Some(scheme) => scheme,
-            None => transport::scheme(&http, host, options).await,
+            None => transport::scheme(&http, server, options).await,
         };
-        let base = Url::parse(&format!("{scheme}://{host}/"))
+        let base = Url::parse(&format!("{scheme}://{server}/"))
             .map_err(|error| failed("the name", error.into()))?;
         Ok(Self {
             name,
@@ -102,6 +102,21 @@ impl Registry {
             scope: None,
             current: Mutex::default(),
         })
+    }
+
+    /// Returns a connection whose tokens also allow reading another repository. It has its own token, because a token
+    /// server may refuse the whole request for that right.
+    pub(crate) fn also_reading(&self, repository: &str) -> Self {
+        let own = self.scope.as_deref().unwrap_or_default();
+        Self {
+            name: self.name.clone(),
+            host: self.host.clone(),
+            base: self.base.clone(),
+            http: self.http.clone(),
+            auth: self.auth.clone(),
+            scope: Some(format!("{own} repository:{repository}:pull")),
+            current: Mutex::default(),
+        }
     }
 
     pub(crate) fn url(&self, path: &str) -> Result<Url> {
@@ -115,6 +130,28 @@ impl Registry {
         path: &str,
         fill: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<Response> {
+        retrying(|| self.send_once(method.clone(), path, &fill)).await
+    }
+
+    /// Does the same as [`send`](Self::send) without retries.
+    pub(crate) async fn send_once(
+        &self,
+        method: Method,
+        path: &str,
+        fill: impl Fn(RequestBuilder) -> RequestBuilder,
+    ) -> Attempt<Response> {
+        let has_quota = method == Method::GET && path.starts_with("manifests/");
+        let response = self.exchange(method, path, fill).await?;
+        self.successful(response, has_quota).await
+    }
+
+    /// Sends a request, again with credentials if the registry demands them, and returns the response of any status.
+    pub(crate) async fn exchange(
+        &self,
+        method: Method,
+        path: &str,
+        fill: impl Fn(RequestBuilder) -> RequestBuilder,
+    ) -> Attempt<Response> {
         let url = self.url(path)?;
         // Uploads and redirects may lead to other servers, which get no credentials.
         let is_own = |url: &Url| url.origin() == self.base.origin();
@@ -125,12 +162,12 @@ impl Registry {
                 false => Auth::Anonymous,
             };
             let request = || fill(sign(self.http.request(method.clone(), url.clone()), &auth));
-            let response = self.retrying(request).await?;
+            let response = self.follow(request, false).await?;
             if response.status() != StatusCode::UNAUTHORIZED
                 || !is_own(response.url())
                 || !may_authenticate
             {
-                return self.successful(response).await;
+                return Ok(response);
             }
             may_authenticate = false;
             let mut current = self.current.lock().await;
@@ -140,40 +177,62 @@ impl Registry {
                     .authenticate(TokenServer::named_in(response.headers()))
                     .await?;
             }
+            // Each repetition of a refused password would count towards locking the account.
+            if *current == auth {
+                return Ok(response);
+            }
         }
     }
 
-    async fn retrying(&self, request: impl Fn() -> RequestBuilder) -> Result<Response> {
-        let mut retries = 0;
-        loop {
-            let attempt = request().build().map_err(|error| self.unreachable(error))?;
-            // An upload has a longer timeout of its own.
-            let limit = attempt.timeout().copied().unwrap_or(READ_TIMEOUT);
-            let sent = timeout(limit, self.http.execute(attempt))
-                .await
-                .map_err(|_| self.timed_out())?;
-            let pause = match &sent {
-                Ok(response) => retry::pause(
-                    response.status(),
-                    retry_after(response),
-                    retries,
-                    SystemTime::now(),
-                ),
-                Err(error) => {
-                    retry::backoff(retries).filter(|_| error.is_request() && !error.is_connect())
-                }
+    /// Sends a request and follows its redirects. A secret body goes to the first server only.
+    async fn follow(
+        &self,
+        request: impl Fn() -> RequestBuilder,
+        has_secret_body: bool,
+    ) -> Attempt<Response> {
+        let mut redirect: Option<Hop> = None;
+        for _ in 0..=REDIRECTS_MAX {
+            let mut request = request()
+                .build()
+                .map_err(|error| self.unreachable(&self.base, error))?;
+            let origin = request.url().origin();
+            if let Some(hop) = &redirect {
+                hop.apply(&mut request);
+            }
+            let hop = Hop {
+                method: request.method().clone(),
+                url: request.url().clone(),
             };
-            let Some(pause) = pause else {
-                return sent.map_err(|error| self.unreachable(error));
-            };
-            drop(sent);
-            tracing::info!(registry = self.host, ?pause, "repeating a request");
-            sleep(pause).await;
-            retries += 1;
+            if has_secret_body && request.body().is_some() && hop.url.origin() != origin {
+                let reason = "its token server redirects the credentials to another server";
+                return Err(self.bad_answer(reason).into());
+            }
+            let response = self.execute(request).await?;
+            redirect = hop.next(response.status(), header(&response, LOCATION));
+            if redirect.is_none() {
+                return Ok(response);
+            }
         }
+        Err(self.bad_answer("it redirects in a loop").into())
     }
 
-    async fn authenticate(&self, server: Option<TokenServer>) -> Result<Auth> {
+    async fn execute(&self, request: Request) -> Attempt<Response> {
+        let url = request.url().clone();
+        // An upload has a longer timeout of its own.
+        let limit = request.timeout().copied().unwrap_or(READ_TIMEOUT);
+        let sent = timeout(limit, self.http.execute(request))
+            .await
+            .map_err(|_| self.timed_out(&url))?;
+        sent.map_err(|error| Failure {
+            retry: match error.is_request() && !error.is_connect() {
+                true => Retry::Backoff,
+                false => Retry::Never,
+            },
+            error: self.unreachable(&url, error),
+        })
+    }
+
+    async fn authenticate(&self, server: Option<TokenServer>) -> Attempt<Auth> {
         let Some(server) = server.filter(|_| !matches!(self.auth, Auth::Bearer(_))) else {
             return Ok(self.auth.clone());
         };
@@ -181,38 +240,41 @@ impl Registry {
             && server.url.scheme() != "https"
             && self.auth != Auth::Anonymous
         {
-            return Err(
-                self.bad_answer("its token server would receive the credentials without HTTPS")
-            );
+            let reason = "its token server would receive the credentials without HTTPS";
+            return Err(self.bad_answer(reason).into());
         }
-        let response = self
-            .retrying(|| server.request(&self.http, &self.auth, self.scope.as_deref()))
-            .await?;
+        let request = || server.request(&self.http, &self.auth, self.scope.as_deref());
+        let response = self.follow(request, true).await?;
+        let response = self.successful(response, false).await?;
         let object = format!("{}: token", self.host);
-        let body = self
-            .body(self.successful(response).await?, SHORT_BYTES_MAX, &object)
-            .await?;
-        token_in(&body)
-            .map(Auth::Bearer)
-            .ok_or_else(|| self.bad_answer("its token server sent no token"))
+        let body = self.body(response, SHORT_BYTES_MAX, &object).await?;
+        let token =
+            token_in(&body).ok_or_else(|| self.bad_answer("its token server sent no token"))?;
+        Ok(Auth::Bearer(token))
     }
 
-    async fn successful(&self, response: Response) -> Result<Response> {
+    async fn successful(&self, response: Response, has_quota: bool) -> Attempt<Response> {
         let status = response.status();
         if status.is_success() {
             return Ok(response);
         }
         let (name, registry) = (self.name.clone(), self.host.clone());
-        let asked = response.url().path().to_owned();
-        let wait = retry_after(&response).map(|text| format!(" (Retry-After: {text:.40})"));
+        let url = response.url().clone();
+        let retry_after = header(&response, RETRY_AFTER);
+        let retry = Retry::of(status, retry_after, has_quota, SystemTime::now());
+        let wait = retry_after.map(|text| format!(" (Retry-After: {text:.40})"));
         let body = self
             .body(response, SHORT_BYTES_MAX, &name)
             .await
             .unwrap_or_default();
-        let reason = format!("{status} {}{}", message_in(&body), wait.unwrap_or_default())
+        let mut reason = format!("{status} {}{}", message_in(&body), wait.unwrap_or_default())
             .trim_end()
             .to_owned();
-        Err(match status {
+        // Without HTTPS, the response may be the proxy's own.
+        if let Some(proxy) = self.proxy(&url).filter(|_| url.scheme() == "http") {
+            reason = format!("{reason}; {}", proxy_note(&proxy));
+        }
+        let error = match status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Error::Unauthorized {
                 name,
                 registry,
@@ -221,18 +283,18 @@ impl Registry {
             StatusCode::NOT_FOUND => Error::NotInRegistry {
                 name,
                 registry,
-                asked,
+                asked: url.path().to_owned(),
             },
             _ => self.bad_answer(reason),
-        })
+        };
+        Err(Failure { error, retry })
     }
 
     /// Returns the next piece of a response's body.
     pub(crate) async fn chunk(&self, response: &mut Response) -> Result<Option<bytes::Bytes>> {
-        let chunk = timeout(READ_TIMEOUT, response.chunk())
-            .await
-            .map_err(|_| self.timed_out())?;
-        chunk.map_err(|error| self.unreachable(error))
+        let chunk = timeout(READ_TIMEOUT, response.chunk()).await;
+        let chunk = chunk.map_err(|_| self.timed_out(response.url()))?;
+        chunk.map_err(|error| self.unreachable(response.url(), error))
     }
 
     /// Returns a response's body. Fails if it exceeds `limit` bytes.
@@ -259,36 +321,38 @@ impl Registry {
         }
     }
 
-    fn timed_out(&self) -> Error {
-        self.unreachable(io::Error::from(io::ErrorKind::TimedOut))
+    fn proxy(&self, url: &Url) -> Option<String> {
+        transport::proxy(self.base.authority(), url)
     }
 
-    fn unreachable(&self, error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    fn timed_out(&self, url: &Url) -> Error {
+        self.unreachable(url, io::Error::from(io::ErrorKind::TimedOut))
+    }
+
+    fn unreachable(
+        &self,
+        url: &Url,
+        error: impl Into<Box<dyn std::error::Error + Send + Sync>>,
+    ) -> Error {
         let source = error.into();
-        let mut cause = root_cause(source.as_ref());
-        while let Some(inner) = cause.downcast_ref().and_then(io::Error::get_ref) {
-            cause = inner;
-        }
-        let hint = match cause.downcast_ref() {
-            Some(rustls::Error::InvalidCertificate(_)) => {
-                "its certificate, and that its CA is in /etc/clusterd/certs.d/HOST:PORT/ca.crt"
-            }
-            Some(_) => {
-                "that the registry supports https, or allow plain http with clusterd's --insecure-registry"
-            }
-            None => "the name, the network and that the registry runs",
-        };
+        let server = url.authority().rsplit('@').next().unwrap_or_default();
+        let Diagnosis { cause, hint } = diagnose(
+            source.as_ref(),
+            &self.host,
+            server,
+            self.proxy(url).as_deref(),
+        );
         Error::Registry {
             name: self.name.clone(),
             registry: self.host.clone(),
             hint,
-            source,
+            source: cause.map_or(source, Into::into),
         }
     }
 }
 
-fn retry_after(response: &Response) -> Option<&str> {
-    response.headers().get(RETRY_AFTER)?.to_str().ok()
+fn header(response: &Response, name: HeaderName) -> Option<&str> {
+    response.headers().get(name)?.to_str().ok()
 }
 
 /// Returns the message of an error response as one short line.

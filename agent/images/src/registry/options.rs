@@ -56,7 +56,7 @@ impl FromStr for Mirror {
 }
 
 /// Credentials for a registry. `Debug` hides the secrets.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub enum Auth {
     /// No account. The registry's token server may still issue a token.
     #[default]

@@ -8,6 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
+use super::remote_blobs::RemoteBlob;
 use crate::digest::{Digest, ImageId};
 use crate::error::{Error, Result};
 use crate::reference::Reference;
@@ -65,6 +66,9 @@ pub(crate) struct Index {
     pub(super) local_names: BTreeSet<Reference>,
     #[serde(default)]
     pub(super) origins: BTreeMap<Reference, TagOrigin>,
+    /// Blobs of layers in registries by diff id, newest first.
+    #[serde(default)]
+    pub(super) remote_blobs: BTreeMap<Digest, Vec<RemoteBlob>>,
     /// Images whose files may not be on disk yet. The index file leaves them out.
     #[serde(skip)]
     pub(super) unsynced: BTreeSet<ImageId>,
@@ -119,6 +123,9 @@ impl Index {
         self.origins.retain(|name, _| names.contains(name));
         self.parents
             .retain(|id, parent| self.images.contains_key(id) && self.images.contains_key(parent));
+        let layers = self.images.values().flat_map(|record| &record.layers);
+        let diff_ids: BTreeSet<Digest> = layers.map(|layer| layer.diff_id).collect();
+        self.remote_blobs.retain(|id, _| diff_ids.contains(id));
         let mut synced = self.clone();
         for id in &self.unsynced {
             synced.delete(*id);
@@ -353,7 +360,12 @@ impl Index {
     pub(crate) fn blobs(&self) -> BTreeSet<String> {
         self.images
             .iter()
-            .flat_map(|(id, record)| [id.hex(), record.manifest.hex()])
+            .flat_map(|(id, record)| {
+                [id, &record.manifest]
+                    .into_iter()
+                    .chain(&record.list_digests)
+            })
+            .map(Digest::hex)
             .collect()
     }
 

@@ -3,7 +3,7 @@
 //! ```text
 //! images/lock               held by the process that has the store open
 //!        index.json         index of the images
-//!        blobs/sha256/HEX   manifests and configs, unchanged
+//!        blobs/sha256/HEX   indexes, manifests and configs, unchanged
 //!        layers/HEX         unpacked layers, by chain id
 //!        recipes/HEX        tar headers of the layers, by chain id
 //!        reserve            space for writing the index on a full disk
@@ -19,6 +19,7 @@
 
 mod blobs;
 mod commit;
+mod documents;
 mod export;
 mod handle;
 mod hold;
@@ -27,6 +28,7 @@ mod index;
 mod layer;
 mod layer_locks;
 mod prune;
+mod remote_blobs;
 mod reserve;
 mod state;
 mod tags;
@@ -41,5 +43,7 @@ pub use index::{LayerRecord, Removed, TagOrigin};
 pub(crate) use layer::{LayerJob, StagedLayer};
 pub(crate) use layer_locks::LayerGuard;
 pub use prune::{CacheLimit, Pruned};
+pub(crate) use remote_blobs::RemoteBlob;
 pub(crate) use state::{Ingest, Inner};
+pub(crate) use tags::Publication;
 pub(crate) use temp_dir::TempDir;

@@ -11,6 +11,7 @@ use std::time::{Instant, SystemTime};
 use nix::fcntl::Flock;
 
 use super::blobs::{blob_path, names_in};
+use super::documents::RecentDocuments;
 use super::image_info::ImageInfo;
 use super::index::{ImageRecord, Index, seconds};
 use super::layer_locks::LayerLocks;
@@ -26,6 +27,7 @@ pub(crate) struct Inner {
     state: Mutex<State>,
     /// Locks by chain id. Each layer is downloaded and unpacked only once at a time.
     pub(crate) layer_locks: LayerLocks,
+    pub(super) recent_documents: RecentDocuments,
     temp_dirs: AtomicU64,
 }
 
@@ -61,6 +63,7 @@ impl Inner {
                 reused_until: Instant::now(),
             }),
             layer_locks: LayerLocks::default(),
+            recent_documents: RecentDocuments::default(),
             temp_dirs: AtomicU64::new(0),
         }
     }

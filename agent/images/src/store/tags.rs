@@ -1,10 +1,22 @@
 //! Age and origin of names, by which a cluster finds the newest image of a name.
 
+use super::blobs::read_blob;
 use super::handle::Store;
 use super::index::TagOrigin;
+use super::remote_blobs::RemoteBlob;
 use crate::digest::{Digest, ImageId};
 use crate::error::Result;
 use crate::reference::Reference;
+
+/// Result of a pull or push that later ones can use.
+pub(crate) struct Publication {
+    /// Digest that the name refers to in the registry.
+    pub(crate) digest: Digest,
+    /// Indexes and manifests to keep with the image.
+    pub(crate) documents: Vec<Vec<u8>>,
+    /// Blobs of layers by diff id.
+    pub(crate) blobs: Vec<(Digest, RemoteBlob)>,
+}
 
 impl Store {
     /// Lets the caller reuse the results of its next lookups until this time. A change of names returns no earlier, so
@@ -45,8 +57,22 @@ impl Store {
         })
     }
 
-    /// Records the digest under which the registry of `name` has the image.
-    pub(crate) fn note_digest(&self, id: ImageId, name: &Reference, digest: Digest) -> Result<()> {
+    /// Records how the registry of `name` has the image.
+    pub(crate) fn note_publication(
+        &self,
+        id: ImageId,
+        name: &Reference,
+        publication: Publication,
+    ) -> Result<()> {
+        let _ingest = self.inner.ingest();
+        // These files aren't synced. A damaged one fails its digest and is requested again.
+        for document in &publication.documents {
+            let digest = Digest::of(document);
+            if read_blob(&self.inner.dir, digest).is_err() {
+                self.inner.put_blob(&digest, document)?;
+            }
+        }
+        let digest = publication.digest;
         self.inner.change(|index| {
             if let Some(record) = index.images.get_mut(&id) {
                 if record.manifest != digest {
@@ -55,6 +81,9 @@ impl Store {
                 if record.references.contains(name) {
                     index.origins.entry(name.clone()).or_default().digest = Some(digest);
                 }
+            }
+            for (diff_id, blob) in publication.blobs {
+                index.add_remote_blob(diff_id, blob);
             }
             Ok(())
         })

@@ -1,6 +1,7 @@
 //! Builds images and archives in memory.
 
 pub mod registry;
+pub mod relay;
 
 use std::collections::BTreeMap;
 use std::path::Path;

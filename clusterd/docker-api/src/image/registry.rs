@@ -7,7 +7,7 @@ use crate::protocol::{ApiError, Request, Response, Result, credentials, response
 use api::model::{registry_at, registry_of};
 use distribution::auth_of;
 use http::StatusCode;
-use images::{Auth, Platform, PullOptions, Pushed, Reference, RemoteImage};
+use images::{Auth, Digest, Platform, PullOptions, Pushed, Reference};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +124,8 @@ pub(super) async fn inspect(api: &Arc<Api>, name: String, request: Request) -> R
     }
     let found = tokio::time::timeout(
         INSPECT_BOUND,
-        RemoteImage::find(&reference, &auth, api.fetcher.options()),
+        api.images
+            .inspect_remote(&reference, &auth, api.fetcher.options()),
     )
     .await;
     let image = found.map_err(|_| {
@@ -132,7 +133,7 @@ pub(super) async fn inspect(api: &Arc<Api>, name: String, request: Request) -> R
     })??;
     let root: Value = serde_json::from_slice(&image.root).unwrap_or_default();
     Ok(response::json(&json!({
-        "Descriptor": { "mediaType": root["mediaType"].as_str().unwrap_or_default(), "digest": image.digest, "size": image.root.len() },
+        "Descriptor": { "mediaType": root["mediaType"].as_str().unwrap_or_default(), "digest": Digest::of(&image.root), "size": image.root.len() },
         "Platforms": image.platforms,
     })))
 }

@@ -69,6 +69,7 @@ pub(crate) fn message(report: &Progress) -> Value {
         Phase::Uploading => ("Pushing", bytes),
         Phase::Uploaded => ("Pushed", json!({})),
         Phase::Present => ("Layer already exists", json!({})),
+        Phase::Mounted => ("Mounted from another repository", json!({})),
     };
     json!({ "status": status, "progressDetail": detail, "id": report.object })
 }

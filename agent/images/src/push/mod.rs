@@ -1,34 +1,34 @@
 //! Pushes images to registries.
 //!
-//! The store has no compressed layers, so each is compressed to a temporary file first. The result is the same each
-//! time, so a layer that the repository has is not uploaded again.
+//! A layer that this node has pulled from the registry or pushed to it is mounted from that repository. The store has
+//! no compressed layers, so any other is compressed to a temporary file first. The result is the same each time, so a
+//! layer that the repository has is not uploaded again.
+
+mod upload;
 
 use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use flate2::{Compression, bufread::GzEncoder};
 use futures_util::{StreamExt, TryStreamExt, stream};
-use reqwest::header::{CONTENT_LENGTH, CONTENT_TYPE, LOCATION};
+use reqwest::header::CONTENT_TYPE;
 use reqwest::{Body, Method, RequestBuilder};
 use serde_json::{Value, json};
 use tokio_util::io::ReaderStream;
 
 use crate::blocking::blocking;
 use crate::digest::{Digest, Hasher};
-use crate::documents::{DOCKER_CONFIG, DOCKER_MANIFEST};
+use crate::documents::{DOCKER_CONFIG, DOCKER_GZIP_LAYER, DOCKER_MANIFEST};
 use crate::error::{Error, Result};
 use crate::progress::{Counter, CountingReader, Phase, ProgressFn};
 use crate::reference::Reference;
-use crate::registry::{Auth, PullOptions, READ_TIMEOUT, Registry};
-use crate::store::{ExportedLayer, Store};
+use crate::registry::{Auth, PullOptions, Registry};
+use crate::store::{ExportedLayer, Publication, RemoteBlob, Store};
+use upload::{exists, mount, no_repository, upload};
 
-const GZIP_LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar.gzip";
 /// Maximum number of layers that are compressed or uploaded at a time.
 const UPLOADS_MAX: usize = 3;
-/// Rate below which an upload times out.
-const BYTES_PER_S_MIN: u64 = 10_000;
 const CHUNK_BYTES: usize = 256 << 10;
 
 /// Blob or manifest in a registry.
@@ -82,12 +82,16 @@ impl Store {
         let uploads: Vec<_> = image
             .layers
             .iter()
-            .map(|layer| self.push_layer(&registry, layer, progress))
+            .map(|layer| self.push_layer(&registry, name, layer, progress))
             .collect();
-        let layers: Vec<Value> = stream::iter(uploads)
+        let blobs: Vec<Pushed> = stream::iter(uploads)
             .buffered(UPLOADS_MAX)
             .try_collect()
             .await?;
+        let layers: Vec<Value> = blobs
+            .iter()
+            .map(|blob| blob.descriptor(DOCKER_GZIP_LAYER))
+            .collect();
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": DOCKER_MANIFEST,
@@ -102,20 +106,48 @@ impl Store {
         };
         registry
             .send(Method::PUT, &format!("manifests/{tag}"), fill)
-            .await?;
-        let (store, name, pushed) = (self.clone(), name.clone(), Pushed::of(manifest.as_bytes()));
-        blocking(move || store.note_digest(id, &name, pushed.digest)).await?;
+            .await
+            .map_err(|error| match error {
+                Error::NotInRegistry { .. } => no_repository(&registry),
+                other => other,
+            })?;
+        let pushed = Pushed::of(manifest.as_bytes());
+        let blobs = image.layers.iter().zip(blobs);
+        let publication = Publication {
+            digest: pushed.digest,
+            documents: vec![manifest.into_bytes()],
+            blobs: blobs
+                .map(|(layer, blob)| (layer.digest, RemoteBlob::new(name, blob.digest, blob.size)))
+                .collect(),
+        };
+        let (store, name) = (self.clone(), name.clone());
+        blocking(move || store.note_publication(id, &name, publication)).await?;
         Ok(pushed)
     }
 
-    /// Returns the layer's entry in the manifest.
+    /// Returns the layer's blob in the repository of `name`.
     async fn push_layer(
         &self,
         registry: &Registry,
+        name: &Reference,
         layer: &ExportedLayer,
         progress: &ProgressFn,
-    ) -> Result<Value> {
+    ) -> Result<Pushed> {
         let begin = |phase, size| Counter::new(progress, layer.digest.short(), phase, Some(size));
+        for known in self.remote_blobs(layer.digest, name) {
+            let RemoteBlob { digest, size, .. } = known;
+            let phase = if exists(registry, digest).await? {
+                Phase::Present
+            } else if known.repository != name.repository()
+                && mount(registry, digest, &known.repository).await
+            {
+                Phase::Mounted
+            } else {
+                continue;
+            };
+            begin(phase, size);
+            return Ok(Pushed { digest, size });
+        }
         let (store, digest, counter) = (
             self.clone(),
             layer.digest,
@@ -143,7 +175,7 @@ impl Store {
             },
             blob.size,
         );
-        Ok(blob.descriptor(GZIP_LAYER))
+        Ok(blob)
     }
 }
 
@@ -170,45 +202,4 @@ fn file_body(path: PathBuf, mut counter: Counter) -> Body {
         .map_ok(|file| ReaderStream::with_capacity(file, CHUNK_BYTES))
         .try_flatten();
     Body::wrap_stream(chunks.inspect_ok(move |chunk| counter.add(chunk.len() as u64)))
-}
-
-/// Uploads a blob. Returns false if the repository has it already.
-async fn upload(registry: &Registry, blob: Pushed, body: impl Fn() -> Body) -> Result<bool> {
-    match registry
-        .send(Method::HEAD, &format!("blobs/{}", blob.digest), |request| {
-            request
-        })
-        .await
-    {
-        Ok(_) => return Ok(false),
-        // The next request is refused with a reason, which a response to HEAD lacks.
-        Err(Error::NotInRegistry { .. } | Error::Unauthorized { .. }) => {}
-        Err(error) => return Err(error),
-    }
-    let begun = match registry
-        .send(Method::POST, "blobs/uploads/", |request| {
-            request.header(CONTENT_LENGTH, 0)
-        })
-        .await
-    {
-        Err(Error::NotInRegistry { .. }) => {
-            Err(registry.bad_answer("the repository has to be created first"))
-        }
-        begun => begun,
-    }?;
-    let location = begun.headers().get(LOCATION);
-    let mut url = location
-        .and_then(|location| begun.url().join(location.to_str().ok()?).ok())
-        .ok_or_else(|| registry.bad_answer("it named no location for the upload"))?;
-    url.query_pairs_mut()
-        .append_pair("digest", &blob.digest.to_string());
-    let fill = |request: RequestBuilder| {
-        request
-            .header(CONTENT_TYPE, "application/octet-stream")
-            .header(CONTENT_LENGTH, blob.size)
-            .timeout(READ_TIMEOUT + Duration::from_secs(blob.size / BYTES_PER_S_MIN))
-            .body(body())
-    };
-    registry.send(Method::PUT, url.as_str(), fill).await?;
-    Ok(true)
 }

@@ -142,10 +142,16 @@ fn deploys(manager: &User<'_>, worker: &User<'_>, registry: Registry) -> Result<
 
     let second = publish(2)?;
     manager.prints(&deploy("missing"), "unchanged service s_web")?;
-    manager.prints_soon(&deploy("always"), &second)?;
+    manager.prints(
+        &deploy("missing"),
+        "use `clusterctl deploy --pull`, or set `pull_policy: always`",
+    )?;
+    manager.prints_soon(&deploy("missing").replace(" -d ", " -d --pull "), &second)?;
+    manager.prints(&deploy("missing"), &second)?;
     manager.sees_version("s_web", 2, 3)?;
 
-    publish(3)?;
+    let third = publish(3)?;
+    manager.prints_soon(&deploy("always"), &third)?;
     other_platform(manager, &registry.host)?;
     manager.ok(&format!("docker service create -d --with-registry-auth --name d --constraint node.hostname==node3 {app}"))?;
     manager.sees_version("d", 3, 1)?;

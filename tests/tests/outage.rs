@@ -131,7 +131,7 @@ fn health_checks_reach_their_own_service_and_peers_that_are_starting() {
                 "  {name}:
     <<: *idle
     command: sh -c 'mkdir /www; echo {page} >/www/index.html; exec httpd -f -h /www'
-    healthcheck: {{test: 'wget -T 1 -qO- http://{peer}/ | grep good', interval: 500ms, retries: 1000}}
+    healthcheck: {{test: 'timeout 2 wget -qO- http://{peer}/ | grep good', interval: 500ms, retries: 1000}}
     deploy: {{update_config: {{order: start-first}}, {more}}}\n"
             )
         };
@@ -174,7 +174,7 @@ fn an_app_starts_after_its_database_also_after_a_reboot() {
     healthcheck: {test: ls /up, interval: 2s, retries: 30}
   app:
     <<: *idle
-    command: sh -c 'wget -T 5 -qO- http://db/ >/seen; sleep 100000'
+    command: sh -c 'timeout 5 wget -qO- http://db/ >/seen; sleep 100000'
     restart: 'no'
     depends_on: {db: {condition: service_healthy}}",
         )?;

@@ -14,7 +14,9 @@ pub struct Config {
     pub run_dir: PathBuf,
     /// Advertise address of this node. Other nodes send VXLAN packets to it.
     pub vtep: Ipv4Addr,
-    /// UDP port of VXLAN. Must be the same on all nodes of a cluster.
+    /// Address of this machine at which those packets arrive. Differs from `vtep` behind 1:1 NAT.
+    pub local_addr: Ipv4Addr,
+    /// UDP port of VXLAN, until a [`View`](crate::View) names one.
     pub vxlan_port: u16,
     /// Candidate subnets for the node-local network between tasks and the host. The first that overlaps no route of
     /// the host is used, and kept as long as the gateway bridge exists.
@@ -35,6 +37,7 @@ impl Config {
         Self {
             run_dir,
             vtep,
+            local_addr: vtep,
             vxlan_port: 4789,
             gateway_pools: vec![
                 pool(30),

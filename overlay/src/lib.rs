@@ -41,11 +41,12 @@ pub use config::Config;
 pub use container::{ContainerLink, ContainerNet, PortBinding, Segment, SegmentKind};
 pub use error::Error;
 pub use ids::{InvalidId, NetworkId, ServiceId, TaskId};
+pub use linux::uplink_mtu;
 pub use local::LocalNetworks;
 pub use reconciler::Overlay;
 pub use report::{Report, TakenPort};
 pub use task::{Attached, Attachment, Protocol, PublishedPort, TaskNet};
-pub use view::{Endpoint, Ingress, IngressPort, Network, Service, View};
+pub use view::{DataPath, Endpoint, Ingress, IngressPort, Network, Service, View};
 
 /// Result with this crate's [`Error`] by default.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

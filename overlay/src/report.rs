@@ -16,6 +16,8 @@ pub struct Report {
     pub encryption_problem: String,
     /// Routes of the node to other networks. Overlay networks should not overlap them.
     pub routes: Vec<Ipv4Net>,
+    /// MTU in bytes of the link that carries the packets to other nodes.
+    pub uplink_mtu: u32,
 }
 
 /// A port that a program of the node uses.

@@ -26,6 +26,22 @@ pub struct View {
     /// Public keys of the nodes that can encrypt, by advertise address. Empty if no network is encrypted.
     #[serde(default)]
     pub keys: BTreeMap<Ipv4Addr, [u8; 32]>,
+    /// Settings of the path between the nodes.
+    #[serde(default)]
+    pub data_path: DataPath,
+}
+
+/// Settings of the path between the nodes. Managers of earlier releases send none of them.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataPath {
+    /// UDP port of VXLAN. If absent, the last known one applies.
+    pub port: Option<u16>,
+    /// Subnet for the links between each node and its tasks. If absent, each node chooses one.
+    pub gateway_pool: Option<Ipv4Net>,
+    /// Smallest uplink MTU of all nodes in bytes. If absent, the last known one applies.
+    pub mtu: Option<u32>,
+    /// Addresses from which VXLAN packets are accepted. If empty, those of the nodes that the view names elsewhere.
+    pub members: BTreeSet<Ipv4Addr>,
 }
 
 /// Published ports that every node accepts, and forwards to ready tasks on any node.

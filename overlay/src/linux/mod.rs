@@ -18,6 +18,7 @@ mod resolver_sockets;
 mod rtnl;
 mod sysctl;
 mod tunnel;
+mod uplink;
 
 pub(crate) use blocking::blocking;
 pub(crate) use container_netns::configure_container_netns;
@@ -43,3 +44,4 @@ pub use tunnel::{
     Backend, KeyPair, PublicKey, Tunnel, TunnelSettings, find_backend, parse_public_key,
     show_public_key,
 };
+pub use uplink::uplink_mtu;

@@ -46,7 +46,10 @@ impl State {
             zones: ArcSwap::from_pointee(Zones::new()),
             upstream: Upstream::new(config.resolv_conf.clone(), thread.clone()),
         });
-        let mut known = Report::default();
+        let mut known = Report {
+            uplink_mtu: underlay_mtu,
+            ..Report::default()
+        };
         let encryption = EncryptionState::start(&config, &rtnl, &mut known).await?;
         report.send_replace(known);
         let context = Arc::new(Context {

@@ -1,6 +1,5 @@
 //! Checks of the machine at the start, with cures for what is missing.
 
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Missing requirement.
@@ -36,7 +35,7 @@ pub fn machine() -> Vec<Problem> {
              CONFIG_OVERLAY_FS",
         );
     }
-    if !Path::new("/sys/module/vxlan").exists() && !modprobe("vxlan") {
+    if !overlay::linux::has_vxlan() && !modprobe("vxlan") {
         lack(
             false,
             "the kernel has no VXLAN, so networks can't span nodes; load it with `modprobe vxlan`, or use a kernel with \

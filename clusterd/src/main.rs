@@ -36,12 +36,17 @@ use anyhow::Context;
 use clap::Parser;
 
 fn main() -> std::process::ExitCode {
-    // A container's shim forks, which has to happen before this process has a second thread.
+    // Shims and companions fork, which has to happen before this process has a second thread.
     let mut args = std::env::args_os().skip(1);
-    if args.next().is_some_and(|first| first == "shim") {
+    let first = args.next().unwrap_or_default();
+    if first == "shim" {
         return std::process::ExitCode::from(u8::try_from(runtime::shim_main(args)).unwrap_or(1));
     }
     spare_memory();
+    if first == overlay::companion::ARGUMENT {
+        return overlay::companion::main::<overlay::NetworkService>(args);
+    }
+    overlay::companion::use_processes();
     let cli = cli::Cli::parse();
     logging::init(&cli.log);
     match start(cli) {

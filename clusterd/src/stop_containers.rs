@@ -21,6 +21,8 @@ pub async fn run(cli: &Cli) -> Result<()> {
     }
     let runtime = runtime::Runtime::new(runtime::RuntimeConfig::new(containers, shim()))?;
     let errors = runtime.stop_all().await?;
+    // Containers resolve names until they have ended.
+    overlay::companion::dismiss::<overlay::NetworkService>(&cli.run_dir);
     if errors.is_empty() {
         return Ok(());
     }

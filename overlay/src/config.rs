@@ -16,10 +16,10 @@ pub struct Config {
     pub vtep: Ipv4Addr,
     /// Address of this machine at which those packets arrive. Differs from `vtep` behind 1:1 NAT.
     pub local_addr: Ipv4Addr,
-    /// UDP port of VXLAN, until a [`View`](crate::View) names one.
+    /// UDP port of VXLAN. Must be the same on all nodes of a cluster.
     pub vxlan_port: u16,
     /// Candidate subnets for the node-local network between tasks and the host. The first that overlaps no route of
-    /// the host is used, and kept as long as the gateway bridge exists.
+    /// the host is used, and kept as long as the gateway bridge exists. A single one may be a part of a wider route.
     pub gateway_pools: Vec<Ipv4Net>,
     /// The host's `resolv.conf`, read again when it changes.
     pub resolv_conf: PathBuf,

@@ -45,7 +45,7 @@ pub enum Error {
     },
     /// All gateway pools overlap the host's routes.
     #[error(
-        "all gateway pools ({pools}) overlap routes of this host ({routes}); configure one that doesn't"
+        "all gateway pools ({pools}) overlap routes of this host ({routes}); choose a free subnet with --gateway-pool of `clusterctl init` or `clusterctl join`"
     )]
     NoGatewayPool {
         /// Candidate subnets, listed.

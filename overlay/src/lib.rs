@@ -5,6 +5,8 @@
 //! - [`linux`]: reads and changes the kernel's state through netlink, nftables and network namespaces.
 //! - [`dns`]: resolves names for tasks.
 //! - `ipv6_ports`: published ports on the node's IPv6 addresses.
+//! - [`companion`]: starts, feeds and replaces a process that outlives the daemon.
+//! - `network_companion`: the one that serves the IPv6 ports, and the names while the daemon is down.
 //! - [`LocalNetworks`]: bridges, ports and names of the node's own containers, also outside a cluster.
 //! - [`Overlay`]: the public handle. One actor behind it owns all state and reconciles.
 //!
@@ -28,11 +30,13 @@ mod error;
 mod ids;
 mod ipv6_ports;
 mod local;
+mod network_companion;
 mod reconciler;
 mod report;
 mod task;
 mod view;
 
+pub mod companion;
 pub mod dns;
 pub mod linux;
 pub mod plan;
@@ -43,6 +47,7 @@ pub use error::Error;
 pub use ids::{InvalidId, NetworkId, ServiceId, TaskId};
 pub use linux::uplink_mtu;
 pub use local::LocalNetworks;
+pub use network_companion::NetworkService;
 pub use reconciler::Overlay;
 pub use report::{Report, TakenPort};
 pub use task::{Attached, Attachment, Protocol, PublishedPort, TaskNet};

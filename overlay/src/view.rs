@@ -34,10 +34,6 @@ pub struct View {
 /// Settings of the path between the nodes. Managers of earlier releases send none of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataPath {
-    /// UDP port of VXLAN. If absent, the last known one applies.
-    pub port: Option<u16>,
-    /// Subnet for the links between each node and its tasks. If absent, each node chooses one.
-    pub gateway_pool: Option<Ipv4Net>,
     /// Smallest uplink MTU of all nodes in bytes. If absent, the last known one applies.
     pub mtu: Option<u32>,
     /// Addresses from which VXLAN packets are accepted. If empty, those of the nodes that the view names elsewhere.

@@ -156,7 +156,7 @@ fn start_fails_with_the_cause_on_an_unsuitable_machine() {
             .to_string()
     };
     let before = node.listing();
-    let error = start(&|c| c.vtep = ip("10.1.2.3"));
+    let error = start(&|c| (c.vtep, c.local_addr) = (ip("10.1.2.3"), ip("10.1.2.3")));
     assert_eq!(
         error,
         format!(

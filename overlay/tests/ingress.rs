@@ -9,7 +9,7 @@ use std::{
 };
 
 /// Publishes port 8080 of the cluster, TCP and UDP, for these tasks and their nodes.
-fn publish(cluster: &mut Cluster, nodes: u8, tasks: &[(&TaskNet, u8)]) {
+pub fn publish(cluster: &mut Cluster, nodes: u8, tasks: &[(&TaskNet, u8)]) {
     let port = |target| IngressPort {
         target,
         addr: None,

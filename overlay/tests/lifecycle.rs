@@ -129,7 +129,7 @@ fn a_restart_loses_no_packet_and_no_dns_question() {
     let rules = run_in(&lab.nodes[0].ns, "nft list ruleset");
     lab.nodes[0].shutdown();
     assert_eq!(run_in(&lab.nodes[0].ns, "nft list ruleset"), rules);
-    // A question sent while the daemon is down stays queued in the socket that the shim holds.
+    // A question sent while the daemon is down is answered by the companion.
     let waiting = {
         let ns = first.ns.clone();
         std::thread::spawn(move || inside(&ns, || one_question("tasks.web")))

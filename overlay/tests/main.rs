@@ -1,5 +1,7 @@
 //! Tests of the crate's public interface, as one program.
 
+mod companion;
+mod data_path;
 mod encryption;
 mod figures;
 mod host;
@@ -7,4 +9,6 @@ mod ingress;
 mod lab;
 mod lifecycle;
 mod names;
+mod neighbours;
 mod networks;
+mod packets;

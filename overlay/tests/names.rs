@@ -110,7 +110,7 @@ fn answer_to(question: &[u8], hosts: impl IntoIterator<Item = u8>) -> Vec<u8> {
 }
 
 /// Answers all questions with the address 203.0.113.`last`, from the calling thread's namespace.
-fn serve_dns(addr: &str, last: u8) {
+pub fn serve_dns(addr: &str, last: u8) {
     serve_dns_after(Duration::ZERO, addr, last);
 }
 

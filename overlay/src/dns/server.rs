@@ -15,6 +15,7 @@ use std::{io, os::fd::OwnedFd, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
+    sync::watch,
     task::{JoinHandle, JoinSet},
     time::{sleep, timeout},
 };
@@ -39,6 +40,8 @@ pub struct Shared {
 #[derive(Debug)]
 pub struct Server {
     client: Arc<ArcSwap<Client>>,
+    /// Set to receive no more questions.
+    finishing: watch::Sender<bool>,
     udp: JoinHandle<()>,
     tcp: JoinHandle<()>,
 }
@@ -68,10 +71,16 @@ impl Server {
             shared,
             forwarding: Arc::new(forwarding),
         };
+        let finishing = watch::Sender::new(false);
         Ok(Self {
             client,
-            udp: tokio::spawn(serve_udp(Arc::new(udp), resolver.clone())),
-            tcp: tokio::spawn(serve_tcp(tcp, resolver)),
+            udp: tokio::spawn(serve_udp(
+                Arc::new(udp),
+                resolver.clone(),
+                finishing.subscribe(),
+            )),
+            tcp: tokio::spawn(serve_tcp(tcp, resolver, finishing.subscribe())),
+            finishing,
         })
     }
 
@@ -80,6 +89,13 @@ impl Server {
         if **self.client.load() != client {
             self.client.store(Arc::new(client));
         }
+    }
+
+    /// Leaves new questions to another process that holds the sockets, and answers the received ones within `limit`.
+    pub async fn finish(self, limit: Duration) {
+        self.finishing.send_replace(true);
+        let _ = timeout(limit, self.finishing.closed()).await;
+        self.stop().await;
     }
 
     /// Stops serving. Questions stay queued in the sockets while another process holds duplicates.
@@ -137,11 +153,19 @@ impl Resolver {
     }
 }
 
-async fn serve_udp(socket: Arc<UdpSocket>, resolver: Resolver) {
+async fn serve_udp(
+    socket: Arc<UdpSocket>,
+    resolver: Resolver,
+    mut finishing: watch::Receiver<bool>,
+) {
     let mut forwarding = JoinSet::new();
     let mut buffer = vec![0; 4096];
     loop {
-        let (n, from) = match socket.recv_from(&mut buffer).await {
+        let received = tokio::select! {
+            received = socket.recv_from(&mut buffer) => received,
+            Ok(()) = finishing.changed() => break,
+        };
+        let (n, from) = match received {
             Ok(received) => received,
             Err(e) => {
                 tracing::debug!(error = %e, "receiving a DNS question failed");
@@ -171,9 +195,14 @@ async fn serve_udp(socket: Arc<UdpSocket>, resolver: Resolver) {
             let _ = socket.send_to(&answer, from).await;
         }
     }
+    while forwarding.join_next().await.is_some() {}
 }
 
-async fn serve_tcp(listener: TcpListener, resolver: Resolver) {
+async fn serve_tcp(
+    listener: TcpListener,
+    resolver: Resolver,
+    mut finishing: watch::Receiver<bool>,
+) {
     let mut connections = JoinSet::new();
     loop {
         // At the limit, new clients wait in the backlog.
@@ -181,7 +210,11 @@ async fn serve_tcp(listener: TcpListener, resolver: Resolver) {
             let _ = connections.join_next().await;
         }
         while connections.try_join_next().is_some() {}
-        match listener.accept().await {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            Ok(()) = finishing.changed() => break,
+        };
+        match accepted {
             Ok((stream, _)) => {
                 let resolver = resolver.clone();
                 connections.spawn(async move {
@@ -195,6 +228,7 @@ async fn serve_tcp(listener: TcpListener, resolver: Resolver) {
             }
         }
     }
+    while connections.join_next().await.is_some() {}
 }
 
 async fn serve_stream(mut stream: TcpStream, resolver: &Resolver) -> io::Result<()> {

@@ -4,7 +4,11 @@ use super::{
     message::{Transport, answers, is_server_failure},
     resolv_conf::NodeSettings,
 };
-use crate::linux::{HostThread, Ns, RESOLVER};
+use crate::{
+    ContainerNet, TaskNet, View,
+    linux::{HostThread, Ns, RESOLVER},
+    plan::is_internal,
+};
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use std::{
     fs, io,
@@ -39,6 +43,29 @@ pub enum Forwarding {
     Task(OwnServers),
     /// None: the task has no way to the outside, and questions could carry data there.
     Nowhere,
+}
+
+impl Forwarding {
+    /// Returns the servers for a task in the namespace `ns`.
+    #[must_use]
+    pub fn of_task(task: &TaskNet, view: &View, ns: Ns) -> Self {
+        Self::new(&task.dns_servers, ns, is_internal(view, task))
+    }
+
+    /// Returns the servers for a node's own container in the namespace `ns`.
+    #[must_use]
+    pub fn of_container(net: &ContainerNet, ns: Ns) -> Self {
+        let is_internal = net.links.iter().all(|link| link.network.internal);
+        Self::new(&net.dns_servers, ns, is_internal)
+    }
+
+    fn new(own: &[IpAddr], ns: Ns, is_internal: bool) -> Self {
+        match OwnServers::new(own, ns) {
+            Some(own) => Self::Task(own),
+            None if is_internal => Self::Nowhere,
+            None => Self::Node,
+        }
+    }
 }
 
 /// Name servers of one task.

@@ -1,17 +1,12 @@
 //! TCP connections over IPv6.
 
-use super::{bind_ipv6, source};
-use crate::linux::HostThread;
+use super::{Target, bind_ipv6};
 use nix::sys::socket::{Backlog, SockType, listen as start_listening, setsockopt, sockopt};
-use std::{
-    io,
-    net::{SocketAddr, SocketAddrV4, TcpListener as StdListener},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, net::SocketAddr, os::fd::OwnedFd, time::Duration};
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpSocket, TcpStream},
+    sync::oneshot,
     task::JoinSet,
     time::sleep,
 };
@@ -24,25 +19,30 @@ const KEEPALIVE_SECONDS: u32 = 30;
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Listens on a port of all IPv6 addresses.
-pub(super) fn listen(port: u16) -> io::Result<StdListener> {
+pub(super) fn listen(port: u16) -> io::Result<OwnedFd> {
     let socket = bind_ipv6(SockType::Stream, port)?;
     start_listening(&socket, Backlog::MAXCONN)?;
-    Ok(socket.into())
+    Ok(socket)
 }
 
-/// Accepts connections and passes them on to `to`.
-pub(super) async fn serve(host: Arc<HostThread>, listener: TcpListener, to: SocketAddrV4) {
+/// Accepts connections until `finishing` ends, and passes them on.
+pub(super) async fn serve(
+    listener: TcpListener,
+    target: Target,
+    mut finishing: oneshot::Receiver<()>,
+) {
+    let to = target.to;
     let mut connections = JoinSet::new();
     loop {
-        while connections.len() >= CONNECTIONS_MAX {
-            let _ = connections.join_next().await;
-        }
-        while connections.try_join_next().is_some() {}
-        match listener.accept().await {
+        let accepted = tokio::select! {
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => accepted,
+            Some(_) = connections.join_next() => continue,
+            _ = &mut finishing => break,
+        };
+        match accepted {
             Ok((client, _)) => {
-                let host = host.clone();
                 connections.spawn(async move {
-                    if let Err(error) = pass_on(&host, client, to).await {
+                    if let Err(error) = pass_on(client, target).await {
                         tracing::debug!(%to, %error, "a connection over IPv6 ended");
                     }
                 });
@@ -53,22 +53,33 @@ pub(super) async fn serve(host: Arc<HostThread>, listener: TcpListener, to: Sock
             }
         }
     }
+    drop(listener);
+    while connections.join_next().await.is_some() {}
 }
 
-async fn pass_on(host: &HostThread, mut client: TcpStream, to: SocketAddrV4) -> io::Result<()> {
+/// Sets if closing the socket sends a reset.
+fn reset_on_close(stream: &TcpStream, reset: bool) -> io::Result<()> {
+    let linger = libc::linger {
+        l_onoff: reset.into(),
+        l_linger: 0,
+    };
+    Ok(setsockopt(stream, sockopt::Linger, &linger)?)
+}
+
+/// Unless both sides close in order, the other one gets a reset, and so doesn't take a part of the data for all of it.
+async fn pass_on(mut client: TcpStream, target: Target) -> io::Result<()> {
+    reset_on_close(&client, true)?;
     // The container's own keepalives end here, so clients that have vanished must be found here too.
     setsockopt(&client, sockopt::KeepAlive, &true)?;
     setsockopt(&client, sockopt::TcpKeepIdle, &KEEPALIVE_SECONDS)?;
     setsockopt(&client, sockopt::TcpKeepInterval, &KEEPALIVE_SECONDS)?;
-    let open = move || {
-        let socket = TcpSocket::new_v4()?;
-        socket.bind(SocketAddr::from((source(*to.ip()), 0)))?;
-        io::Result::Ok(socket)
-    };
-    let socket = host.run(open).await.map_err(io::Error::other)??;
-    let mut server = socket.connect(to.into()).await?;
+    let socket = TcpSocket::new_v4()?;
+    socket.bind(SocketAddr::from((target.source(), 0)))?;
+    let mut server = socket.connect(target.to.into()).await?;
+    reset_on_close(&server, true)?;
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     copy_bidirectional(&mut client, &mut server).await?;
-    Ok(())
+    reset_on_close(&client, false)?;
+    reset_on_close(&server, false)
 }

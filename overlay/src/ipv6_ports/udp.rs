@@ -1,7 +1,6 @@
 //! UDP packets over IPv6. Each client gets a socket of its own, by which its answers are recognised.
 
-use super::{bind_ipv6, source};
-use crate::linux::HostThread;
+use super::{Target, bind_ipv6};
 use nix::{
     cmsg_space,
     sys::socket::{
@@ -12,14 +11,15 @@ use nix::{
 use std::{
     collections::HashMap,
     io::{self, IoSlice, IoSliceMut},
-    net::{Ipv6Addr, SocketAddrV4, SocketAddrV6, UdpSocket as StdSocket},
-    os::fd::AsRawFd,
+    net::{Ipv6Addr, SocketAddrV6, UdpSocket as StdSocket},
+    os::fd::{AsRawFd, OwnedFd},
     sync::Arc,
     time::Duration,
 };
 use tokio::{
     io::Interest,
     net::UdpSocket,
+    sync::oneshot,
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -28,14 +28,16 @@ use tokio::{
 const CLIENTS_MAX: usize = 1_024;
 /// Time without an answer after which a client is forgotten.
 const IDLE: Duration = Duration::from_secs(60);
+/// Time for which answers are still passed on after another process has taken over.
+const HANDOVER: Duration = Duration::from_secs(2);
 /// Pause after a socket error, which keeps a lasting error from using up the processor.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Binds a port of all IPv6 addresses. Each packet then comes with the address that it was sent to.
-pub(super) fn bind(port: u16) -> io::Result<StdSocket> {
+pub(super) fn bind(port: u16) -> io::Result<OwnedFd> {
     let socket = bind_ipv6(SockType::Datagram, port)?;
     setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?;
-    Ok(socket.into())
+    Ok(socket)
 }
 
 /// Client, and the address of this host that it sends to. Answers have to come from there, and the host may have several.
@@ -90,14 +92,15 @@ async fn send(socket: &UdpSocket, packet: &[u8], client: Client) -> io::Result<(
     socket.async_io(Interest::WRITABLE, send).await
 }
 
-/// Passes packets on to `to`, and the answers back.
-pub(super) async fn serve(host: Arc<HostThread>, socket: UdpSocket, to: SocketAddrV4) {
+/// Passes packets on until `finishing` ends, and the answers back.
+pub(super) async fn serve(socket: UdpSocket, target: Target, mut finishing: oneshot::Receiver<()>) {
     let socket = Arc::new(socket);
     let mut clients: HashMap<Client, Arc<UdpSocket>> = HashMap::new();
     let mut answering = JoinSet::new();
     let mut buffer = vec![0; usize::from(u16::MAX)];
     loop {
         tokio::select! {
+            _ = &mut finishing => break,
             Some(done) = answering.join_next(), if !answering.is_empty() => {
                 if let Ok(client) = done {
                     clients.remove(&client);
@@ -112,7 +115,7 @@ pub(super) async fn serve(host: Arc<HostThread>, socket: UdpSocket, to: SocketAd
                     Some(server) => server.clone(),
                     None if clients.len() >= CLIENTS_MAX => continue,
                     None => {
-                        let Ok(server) = connect(&host, to).await else { continue };
+                        let Ok(server) = connect(target) else { continue };
                         let server = Arc::new(server);
                         clients.insert(from, server.clone());
                         answering.spawn(answer(socket.clone(), server.clone(), from));
@@ -124,17 +127,16 @@ pub(super) async fn serve(host: Arc<HostThread>, socket: UdpSocket, to: SocketAd
             }
         }
     }
+    if !answering.is_empty() {
+        sleep(HANDOVER).await;
+    }
 }
 
-async fn connect(host: &HostThread, to: SocketAddrV4) -> io::Result<UdpSocket> {
-    let open = move || {
-        let socket = StdSocket::bind((source(*to.ip()), 0))?;
-        socket.connect(to)?;
-        socket.set_nonblocking(true)?;
-        Ok(socket)
-    };
-    let socket: io::Result<StdSocket> = host.run(open).await.map_err(io::Error::other)?;
-    UdpSocket::from_std(socket?)
+fn connect(target: Target) -> io::Result<UdpSocket> {
+    let socket = StdSocket::bind((target.source(), 0))?;
+    socket.connect(target.to)?;
+    socket.set_nonblocking(true)?;
+    UdpSocket::from_std(socket)
 }
 
 /// Sends the answers of `server` to a client until there are none for a while. Returns the client.

@@ -1,6 +1,9 @@
 //! Initial settings of a container's namespace.
 
-use super::{loopback::loopback_up, sysctl::set_sysctl};
+use super::{
+    loopback::loopback_up,
+    sysctl::{keep_half_closed_connections, set_sysctl},
+};
 use crate::{Error, Result};
 
 /// Sets the kernel parameters of a new namespace. Call it on a thread inside the namespace.
@@ -13,5 +16,6 @@ pub(crate) fn configure_container_netns() -> Result<()> {
     // Any user in a container may bind any port and ping, as in Docker.
     set_sysctl("ipv4/ip_unprivileged_port_start", "0");
     set_sysctl("ipv4/ping_group_range", "0 2147483647");
+    keep_half_closed_connections();
     loopback_up().map_err(Error::io("bringing up the loopback"))
 }

@@ -4,8 +4,8 @@ use super::{netns::Ns, nftables::TABLE};
 use crate::{
     Error, Result,
     plan::{
-        Filter, ForeignChain, INGRESS_TABLE, LOCAL_TABLE, dropping_chain, dropping_filter,
-        examine_filter, link_patterns, removal_changes,
+        FORWARDING_TABLE, Filter, ForeignChain, INGRESS_TABLE, LOCAL_TABLE, dropping_chain,
+        dropping_filter, examine_filter, link_patterns, removal_changes,
     },
 };
 use serde_json::Value;
@@ -104,7 +104,7 @@ fn forward_chains() -> Vec<(ForeignChain, bool)> {
     let found = chains.filter_map(|chain| {
         let text = |key| chain.get(key).and_then(Value::as_str);
         let (family, table) = (text("family")?, text("table")?);
-        let is_own = [TABLE, INGRESS_TABLE, LOCAL_TABLE].contains(&table);
+        let is_own = [TABLE, INGRESS_TABLE, LOCAL_TABLE, FORWARDING_TABLE].contains(&table);
         let is_seen = text("hook") == Some("forward") && ["ip", "inet"].contains(&family);
         (is_seen && !is_own).then(|| {
             let name = text("name").unwrap_or_default().to_owned();

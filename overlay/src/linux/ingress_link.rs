@@ -1,7 +1,7 @@
 //! The host's VXLAN link to the other nodes, for connections to published ports, and the routes to each of them.
 
 use super::{
-    link::{delete_link, find, index, is_errno, set_addr, set_fdb, set_neigh, vxlan_link},
+    link::{delete_link, find, index, is_errno, set_addr, set_fdb, set_mtu, set_neigh, vxlan_link},
     read::{links, read_neigh},
     rtnl::Rtnl,
 };
@@ -13,7 +13,7 @@ use futures_util::TryStreamExt;
 use ipnet::Ipv4Net;
 use netlink_packet_route::{
     AddressFamily,
-    route::{RouteMessage, RouteScope},
+    route::{RouteMessage, RouteProtocol, RouteScope},
     rule::{RuleAction, RuleAttribute, RuleMessage},
 };
 use rtnetlink::{IpVersion, RouteMessageBuilder};
@@ -24,20 +24,35 @@ use std::{
 
 /// Priority of the routing rules, by which they are recognised as the overlay's own.
 const RULE_PRIORITY: u32 = 4789;
+/// Marks a rule as the kernel's own. systemd-networkd deletes all others that it hasn't made.
+const PROTECTED: RuleAttribute = RuleAttribute::Protocol(RouteProtocol::Kernel);
 
-/// Creates the link with this node's address, unless it exists with the same settings.
+/// Creates the link for the node with the advertise address `node`, unless it exists with the same settings.
 ///
 /// # Errors
 /// The kernel's refusal, for example because another program uses the VNI.
-pub async fn create_ingress_link(rtnl: &Rtnl, vxlan: &Vxlan) -> Result<()> {
+pub async fn create_ingress_link(rtnl: &Rtnl, vxlan: &Vxlan, node: Ipv4Addr) -> Result<()> {
+    let own = ingress_addr(node);
     let mut links = links(rtnl).await?.into_iter();
     let existing = links.find(|link| link.name == INGRESS_IF);
-    if existing.as_ref().map(|link| link.as_vxlan()) != Some(*vxlan) {
+    let mtu = vxlan.mtu;
+    let usable = existing.as_ref().filter(|link| {
+        Vxlan {
+            mtu,
+            ..link.as_vxlan()
+        } == *vxlan
+            && link.mac == Some(mac_of(own))
+    });
+    if let Some(link) = usable {
+        if link.mtu != mtu {
+            set_mtu(rtnl, INGRESS_IF, mtu).await?;
+        }
+    } else {
         if existing.is_some() {
             delete_link(rtnl, INGRESS_IF).await?;
         }
         let message = vxlan_link(INGRESS_IF, vxlan)
-            .address(mac_of(ingress_addr(vxlan.local)).to_vec())
+            .address(mac_of(own).to_vec())
             .up()
             .build();
         rtnl.link()
@@ -49,7 +64,6 @@ pub async fn create_ingress_link(rtnl: &Rtnl, vxlan: &Vxlan) -> Result<()> {
                 vxlan.vni
             )))?;
     }
-    let own = ingress_addr(vxlan.local);
     set_addr(rtnl, INGRESS_IF, Ipv4Net::from(own)).await
 }
 
@@ -66,20 +80,27 @@ pub async fn set_ingress_nodes(rtnl: &Rtnl, nodes: &BTreeSet<Ipv4Addr>) -> Resul
     });
     let neighbours: BTreeMap<Ipv4Addr, Mac> = neighbours.collect();
     let rules = rules(rtnl).await?;
+    let protected = rules
+        .iter()
+        .filter(|(_, rule)| rule.attributes.contains(&PROTECTED));
+    let protected: BTreeSet<u32> = protected.map(|(mark, _)| *mark).collect();
     let wanted: BTreeSet<u32> = nodes.iter().map(|node| ingress_mark(*node)).collect();
     for node in nodes {
         let (addr, mark) = (ingress_addr(*node), ingress_mark(*node));
-        if neighbours.get(&addr) == Some(&mac_of(addr)) && rules.contains_key(&mark) {
-            continue;
+        if neighbours.get(&addr) != Some(&mac_of(addr)) {
+            set_fdb(rtnl, INGRESS_IF, mac_of(addr), *node, true).await?;
+            set_neigh(rtnl, INGRESS_IF, addr.into(), Some(mac_of(addr))).await?;
         }
-        set_fdb(rtnl, INGRESS_IF, mac_of(addr), *node, true).await?;
-        set_neigh(rtnl, INGRESS_IF, addr.into(), Some(mac_of(addr))).await?;
         for route in [route_to(link, addr), route_through(link, addr, mark)] {
             let done = rtnl.route().add(route).replace().execute().await;
             done.map_err(Error::netlink(format!("routing to node {node}")))?;
         }
+        if protected.contains(&mark) {
+            continue;
+        }
         let rule = rtnl.rule().add().v4().priority(RULE_PRIORITY).fw_mark(mark);
-        let rule = rule.table_id(mark).action(RuleAction::ToTable);
+        let mut rule = rule.table_id(mark).action(RuleAction::ToTable);
+        rule.message_mut().attributes.push(PROTECTED);
         match rule.execute().await {
             Err(e) if !is_errno(&e, libc::EEXIST) => {
                 return Err(Error::netlink(format!("adding a rule for node {node}"))(e));
@@ -88,7 +109,8 @@ pub async fn set_ingress_nodes(rtnl: &Rtnl, nodes: &BTreeSet<Ipv4Addr>) -> Resul
         }
     }
     for (mark, rule) in rules {
-        if !wanted.contains(&mark) {
+        // A rule of an earlier release precedes its replacement, so the kernel finds it first.
+        if !wanted.contains(&mark) || !rule.attributes.contains(&PROTECTED) {
             delete_rule(rtnl, rule).await?;
         }
     }
@@ -112,7 +134,7 @@ pub async fn set_ingress_nodes(rtnl: &Rtnl, nodes: &BTreeSet<Ipv4Addr>) -> Resul
 /// # Errors
 /// The kernel's refusal.
 pub async fn delete_ingress_link(rtnl: &Rtnl) -> Result<()> {
-    for rule in rules(rtnl).await?.into_values() {
+    for (_, rule) in rules(rtnl).await? {
         delete_rule(rtnl, rule).await?;
     }
     match find(rtnl, INGRESS_IF).await? {
@@ -141,9 +163,9 @@ fn route_through(link: u32, addr: Ipv4Addr, table: u32) -> RouteMessage {
         .build()
 }
 
-/// Returns the overlay's own routing rules by mark.
-async fn rules(rtnl: &Rtnl) -> Result<BTreeMap<u32, RuleMessage>> {
-    let mut found = BTreeMap::new();
+/// Returns the overlay's own routing rules with their marks.
+async fn rules(rtnl: &Rtnl) -> Result<Vec<(u32, RuleMessage)>> {
+    let mut found = Vec::new();
     let mut stream = std::pin::pin!(rtnl.rule().get(IpVersion::V4).execute());
     while let Some(rule) = stream
         .try_next()
@@ -158,7 +180,7 @@ async fn rules(rtnl: &Rtnl) -> Result<BTreeMap<u32, RuleMessage>> {
             _ => None,
         });
         if let (true, Some(mark)) = (is_own, mark) {
-            found.insert(mark, rule);
+            found.push((mark, rule));
         }
     }
     Ok(found)

@@ -12,7 +12,7 @@ use netlink_packet_route::{
     address::AddressAttribute,
     link::{InfoData, InfoKind, InfoVeth, LinkMessage},
     neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage},
-    route::RouteScope,
+    route::{RouteProtocol, RouteScope},
 };
 use rtnetlink::{
     LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth, LinkVxlan, RouteMessageBuilder,
@@ -161,6 +161,31 @@ pub async fn route_veth(rtnl: &Rtnl, name: &str, own: Ipv4Addr, task: Ipv4Addr) 
         .execute()
         .await
         .map_err(Error::netlink(format!("routing {task} to {name}")))
+}
+
+/// Adds the route that [`route_veth`] gets with the address, after another program has deleted it.
+///
+/// # Errors
+/// The kernel's refusal.
+pub async fn restore_route(rtnl: &Rtnl, name: &str, own: Ipv4Addr, task: Ipv4Addr) -> Result<()> {
+    let route = RouteMessageBuilder::<Ipv4Addr>::new()
+        .destination_prefix(task, 32)
+        .output_interface(index(rtnl, name).await?)
+        .pref_source(own)
+        .scope(RouteScope::Link)
+        .protocol(RouteProtocol::Kernel)
+        .build();
+    let done = rtnl.route().add(route).replace().execute().await;
+    done.map_err(Error::netlink(format!("routing {task} to {name}")))
+}
+
+/// Sets the MTU of a link in bytes.
+///
+/// # Errors
+/// The kernel's refusal.
+pub async fn set_mtu(rtnl: &Rtnl, name: &str, mtu: u32) -> Result<()> {
+    let message = LinkUnspec::new_with_index(index(rtnl, name).await?).mtu(mtu);
+    set(rtnl, &format!("setting the MTU of {name}"), message.build()).await
 }
 
 /// Creates or completes the host's gateway bridge and sets its address.

@@ -1,7 +1,9 @@
 //! Reads and changes the kernel's network state.
 
+mod async_fd;
 mod blocking;
 mod container_netns;
+mod deletions;
 mod firewall;
 mod host_thread;
 mod ingress_link;
@@ -20,22 +22,29 @@ mod sysctl;
 mod tunnel;
 mod uplink;
 
+pub(crate) use async_fd::register;
 pub(crate) use blocking::blocking;
 pub(crate) use container_netns::configure_container_netns;
+pub(crate) use deletions::{Deleted, Deletions};
 pub use firewall::{open_firewalls, restore_firewalls};
 pub use host_thread::HostThread;
 pub use ingress_link::{create_ingress_link, delete_ingress_link, set_ingress_nodes};
 pub use link::{
     create_bridge, create_gateway, create_link, create_vxlan, delete_link, join_bridge,
-    link_exists, route_veth, set_addr, set_fdb, set_gateway_route, set_neigh,
+    link_exists, restore_route, route_veth, set_addr, set_fdb, set_gateway_route, set_mtu,
+    set_neigh,
 };
 pub use local_bridge::{create_local_bridge, enable_hairpin, local_link_names};
 pub use loopback::loopback_up;
 pub use netns::{Ns, mounted_ids};
-pub use nftables::{HostTable, IngressTable, NftSocket, TABLE, has_local_rules, set_local_rules};
+pub use nftables::{
+    HostTable, IngressTable, IpForwarding, NftSocket, TABLE, has_local_rules, set_local_rules,
+};
 pub use port_reservation::{PortReservation, UNKNOWN_HOLDER};
-pub use probe::probe;
-pub use read::{address_of, host_routes, read_host_links, read_network, read_task};
+pub use probe::{has_vxlan, probe};
+pub use read::{
+    address_of, default_route_mtu, host_routes, read_host_links, read_network, read_task,
+};
 pub(crate) use receive_offload::merge_segments;
 pub use resolver_sockets::{RESOLVER, ResolverSockets};
 pub use rtnl::Rtnl;

@@ -34,7 +34,7 @@ pub async fn probe(config: &Config, host: &Rtnl, thread: &HostThread) -> Result<
             reason: format!("{pool} is too small; a /29 or larger is needed"),
         });
     }
-    let underlay = underlay(host, config.vtep).await?;
+    let underlay = underlay(host, config.local_addr).await?;
     if underlay.mtu < UNDERLAY_MTU_MIN {
         return Err(Error::BadConfig {
             name: "vtep",
@@ -64,7 +64,7 @@ pub async fn probe(config: &Config, host: &Rtnl, thread: &HostThread) -> Result<
     Ok(underlay.mtu)
 }
 
-/// Returns the link that has the advertise address.
+/// Returns the link that has the address `vtep`.
 async fn underlay(host: &Rtnl, vtep: Ipv4Addr) -> Result<read::Link> {
     let addresses = read::addresses(host).await?;
     let links = read::links(host).await?;
@@ -90,6 +90,29 @@ async fn underlay(host: &Rtnl, vtep: Ipv4Addr) -> Result<read::Link> {
                 },
             }
         })
+}
+
+/// Returns false if the kernel can't create VXLAN links. Blocks. `/sys/module` doesn't tell: it may be hidden, and it lacks
+/// some drivers that are built in.
+#[must_use]
+pub fn has_vxlan() -> bool {
+    let probed = Ns::anonymous().and_then(|trial| {
+        trial.run(|| {
+            let rt = tokio::runtime::Builder::new_current_thread()
+                .enable_io()
+                .build();
+            let rt = rt.map_err(Error::io("starting a runtime"))?;
+            let rtnl = Rtnl::open_here(rt.handle())?;
+            rt.block_on(kernel_has_vxlan(&rtnl))
+        })
+    });
+    !matches!(
+        probed,
+        Err(Error::Kernel {
+            feature: "vxlan",
+            ..
+        })
+    )
 }
 
 /// Creates a VXLAN port in a temporary namespace to test the kernel.

@@ -203,6 +203,22 @@ pub async fn host_routes(rtnl: &Rtnl) -> Result<Vec<Ipv4Net>> {
         .collect())
 }
 
+/// Returns the smallest MTU in bytes of the links with a default route, or with one of the halves that VPNs replace it
+/// with.
+///
+/// # Errors
+/// If netlink fails.
+pub async fn default_route_mtu(rtnl: &Rtnl) -> Result<Option<u32>> {
+    let routes = routes(rtnl).await?.into_iter();
+    let uplinks: Vec<u32> = routes
+        .filter_map(|route| route.out.filter(|_| route.to.prefix_len() <= 1))
+        .collect();
+    let links = links(rtnl).await?.into_iter();
+    Ok(links
+        .filter_map(|link| uplinks.contains(&link.index).then_some(link.mtu))
+        .min())
+}
+
 /// Reads the overlay's links in the host's namespace. Doesn't read published ports.
 ///
 /// # Errors
@@ -352,7 +368,7 @@ pub async fn read_task(rtnl: &Rtnl, desired: &TaskNetState) -> Result<TaskNetSta
             link.name.clone(),
             LinkState {
                 mac,
-                mtu: expected.mtu,
+                mtu: expected.mtu.max(link.mtu),
                 addr: addr.map(|(_, addr)| *addr),
                 ..expected.clone()
             },

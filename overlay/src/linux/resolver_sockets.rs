@@ -1,5 +1,5 @@
 //! Sockets of a task's resolver. They are opened in the task's namespace and served by the daemon. The container's
-//! shim keeps duplicates while the daemon is down.
+//! shim keeps duplicates, and so does the companion, which serves them while the daemon is down.
 
 use crate::{Error, Result};
 use nix::sys::socket::{

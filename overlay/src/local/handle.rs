@@ -2,14 +2,15 @@
 
 use super::{
     host::Host,
-    ports::{self, HeldPort},
+    keys, ports,
     registry::{Guest, Registry},
     sandbox::Sandbox,
 };
 use crate::{
     ContainerLink, ContainerNet, Error, NetworkId, Result, TaskId, View,
-    dns::upstream::Upstream,
-    linux::{Ns, Rtnl, address_of, blocking, host_routes, mounted_ids},
+    dns::{upstream::Upstream, zone},
+    linux::{Deletions, Ns, PortReservation, Rtnl, address_of, blocking, host_routes, mounted_ids},
+    network_companion::{NetworkCompanion, Resolver, ResolverOf, saved_names},
     plan::{GATEWAY_BRIDGE, local_bridge},
 };
 use ipnet::Ipv4Net;
@@ -26,6 +27,7 @@ use tokio::sync::{Mutex, watch};
 
 /// Prefix of the mount points of containers' namespaces; the id follows.
 const PREFIX: &str = "c-";
+const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// Maximum wait for the overlay to link a container to its networks.
 const OVERLAY_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -38,6 +40,7 @@ pub struct LocalNetworks {
     /// Folder with the namespace and the settings of each container.
     dir: PathBuf,
     host: Host,
+    pub(crate) companion: Arc<NetworkCompanion>,
     pub(crate) registry: Registry,
     sandboxes: Mutex<BTreeMap<TaskId, Sandbox>>,
     /// Held from the check of a container's ports until they are in the registry.
@@ -49,14 +52,16 @@ impl LocalNetworks {
     ///
     /// # Errors
     /// If the process lacks the privileges.
-    pub fn open(run_dir: &Path) -> Result<Self> {
-        let host = Host::open()?;
+    pub async fn open(run_dir: &Path) -> Result<Self> {
+        let host = Host::open(run_dir)?;
+        let registry = Registry::new(Upstream::new(RESOLV_CONF.into(), host.thread.clone()));
+        // Containers on overlay networks keep the cluster's names until the overlay has a view.
+        let zones = zone::zones(&saved_names::load(run_dir), None);
+        registry.set_overlay(Arc::new(zones), BTreeMap::new());
         Ok(Self {
             dir: run_dir.join("sandboxes"),
-            registry: Registry::new(Upstream::new(
-                "/etc/resolv.conf".into(),
-                host.thread.clone(),
-            )),
+            companion: Arc::new(NetworkCompanion::open(host.ns.clone(), run_dir).await),
+            registry,
             host,
             sandboxes: Mutex::default(),
             reserving: Mutex::default(),
@@ -105,9 +110,12 @@ impl LocalNetworks {
     /// # Errors
     /// A port in use, or a refusal by the kernel. The caller has to [`detach`](Self::detach) then.
     pub async fn attach(&self, net: &mut ContainerNet) -> Result<Vec<OwnedFd>> {
-        let ports = self.reserve_ports(net).await?;
         fs::create_dir_all(&self.dir)
             .map_err(Error::io(format!("creating {}", self.dir.display())))?;
+        if self.host.mtu() == 0 || self.registry.containers().is_empty() {
+            self.host.read_mtu().await?;
+        }
+        let ports = self.reserve_ports(net).await?;
         let path = self.netns(&net.id);
         let (mut sandbox, rtnl) = blocking(move || Sandbox::create(&path)).await?;
         sandbox.ports = ports;
@@ -141,6 +149,8 @@ impl LocalNetworks {
     /// Everything that couldn't be removed.
     pub async fn detach(&self, id: &TaskId) -> Result<()> {
         let net = self.registry.set(id, None);
+        self.companion
+            .retain(|key| keys::container(key) != Some(id.as_str()));
         self.registry
             .guests
             .send_if_modified(|guests| guests.remove(id).is_some());
@@ -168,9 +178,13 @@ impl LocalNetworks {
         let read = || io::Result::Ok(serde_json::from_slice(&fs::read(&path)?)?);
         let mut net: ContainerNet =
             read().map_err(Error::io(format!("reading {}", path.display())))?;
+        let dns_fds = match dns_fds.is_empty() {
+            true => self.companion.sockets(&keys::resolver(id)),
+            false => dns_fds,
+        };
         let mut sandbox = Sandbox::open(&self.netns(id), dns_fds)?;
         for port in &mut net.ports {
-            match ports::hold(&self.host.thread, port).await {
+            match ports::hold(&self.host.thread, &self.companion, id, port).await {
                 Ok(held) => sandbox.ports.push(held),
                 // The host's rules lead the port to the container, even if another program has bound it.
                 Err(error) => tracing::warn!(%error, "can't reserve an adopted container's port"),
@@ -192,9 +206,12 @@ impl LocalNetworks {
         let containers = self.registry.containers();
         for net in &containers {
             if let Some(sandbox) = self.sandboxes.lock().await.get_mut(&net.id) {
-                errors.extend(sandbox.start_resolver(net, &self.registry.dns).await.err());
+                errors.extend(self.start_resolver(sandbox, net).await.err());
             }
         }
+        let is_adopted = |id: &str| containers.iter().any(|net| net.id.as_str() == id);
+        self.companion
+            .retain(|key| keys::container(key).is_none_or(is_adopted));
         // The folder is missing before the first container.
         for name in mounted_ids(&self.dir, PREFIX).unwrap_or_default() {
             if let Ok(id) = TaskId::new(name)
@@ -204,10 +221,34 @@ impl LocalNetworks {
             }
         }
         errors.extend(self.remove_unused().await.err());
+        errors.extend(self.follow_mtu().await.err());
         Error::all(errors)
     }
 
-    /// Repairs the host's rules, and removes links that have outlived their containers. Call it periodically.
+    /// Calls [`resync`](Self::resync) at this interval, and whenever rules of the host are deleted. Never returns.
+    pub async fn keep_repaired(&self, interval: Duration) {
+        let mut deletions = Deletions::watch(&self.host.ns)
+            .inspect_err(
+                |error| tracing::warn!(%error, "deleted rules are only repaired periodically"),
+            )
+            .ok();
+        loop {
+            let rules_deleted = async {
+                let deletions = deletions.as_mut()?;
+                while !deletions.next().await.rules {}
+                Some(())
+            };
+            tokio::select! {
+                Some(()) = rules_deleted => {}
+                () = tokio::time::sleep(interval) => {}
+            }
+            if let Err(error) = self.resync().await {
+                tracing::warn!(%error, "can't repair the local networks; retrying");
+            }
+        }
+    }
+
+    /// Repairs the host's rules, follows its MTU, and removes links that have outlived their containers.
     ///
     /// # Errors
     /// The kernel's refusal.
@@ -215,6 +256,28 @@ impl LocalNetworks {
         if self.host.has_bridges().await || !self.registry.containers().is_empty() {
             self.host.sweep(&self.registry, |_| true).await?;
             self.host.open_firewalls().await?;
+            self.follow_mtu().await?;
+        }
+        Ok(())
+    }
+
+    /// Changes the MTU of running containers with that of the host, because a bridge drops frames between different ones.
+    async fn follow_mtu(&self) -> Result<()> {
+        let mut errors = Vec::new();
+        if self.host.read_mtu().await? {
+            for net in self.registry.containers() {
+                if let Some(sandbox) = self.sandboxes.lock().await.get(&net.id) {
+                    errors.extend(sandbox.follow_mtu(&self.host, &net).await.err());
+                }
+            }
+        }
+        Error::all(errors)
+    }
+
+    /// Sets the advertise address of a node behind 1:1 NAT.
+    pub(crate) async fn set_nat_addr(&self, addr: Option<Ipv4Addr>) -> Result<()> {
+        if self.registry.nat_addr.send_replace(addr) != addr && self.host.has_bridges().await {
+            self.host.sync(&self.registry).await?;
         }
         Ok(())
     }
@@ -233,7 +296,7 @@ impl LocalNetworks {
         Ok(self.host.has_bridges().await)
     }
 
-    async fn reserve_ports(&self, net: &mut ContainerNet) -> Result<Vec<HeldPort>> {
+    async fn reserve_ports(&self, net: &mut ContainerNet) -> Result<Vec<PortReservation>> {
         let mut held = Vec::new();
         let wanted = std::mem::take(&mut net.ports);
         if wanted.is_empty() {
@@ -255,7 +318,7 @@ impl LocalNetworks {
                     holder,
                 });
             }
-            held.push(ports::hold(&self.host.thread, &mut port).await?);
+            held.push(ports::hold(&self.host.thread, &self.companion, &net.id, &mut port).await?);
             net.ports.push(port);
         }
         self.registry.set(&net.id, Some(Arc::new(net.clone())));
@@ -274,7 +337,7 @@ impl LocalNetworks {
         self.host.sync(&self.registry).await?;
         self.set_guest(&net, &sandbox.ns);
         sandbox.set_links(&self.host, rtnl, old, &net).await?;
-        sandbox.start_resolver(&net, &self.registry.dns).await?;
+        self.start_resolver(sandbox, &net).await?;
         if net
             .overlay_links()
             .any(|link| old.iter().all(|known| known.network.id != link.network.id))
@@ -288,6 +351,17 @@ impl LocalNetworks {
             fs::rename(&draft, &path)
         };
         save().map_err(Error::io(format!("writing {}", path.display())))
+    }
+
+    async fn start_resolver(&self, sandbox: &mut Sandbox, net: &Arc<ContainerNet>) -> Result<()> {
+        sandbox.start_resolver(net, &self.registry.dns).await?;
+        let resolver = Resolver {
+            of: ResolverOf::Container(net.clone()),
+            netns: self.netns(&net.id),
+            resolv_conf: RESOLV_CONF.into(),
+        };
+        self.companion
+            .put_resolver(keys::resolver(&net.id), resolver, &sandbox.sockets)
     }
 
     /// A container stays a guest after its last overlay network, so that the overlay removes its virtual addresses.

@@ -4,17 +4,31 @@ use super::registry::Registry;
 use crate::{
     NetworkId, Result, Segment,
     linux::{
-        HostThread, Ns, Rtnl, blocking, create_local_bridge, delete_link, has_local_rules,
-        local_link_names, open_firewalls, set_local_rules, set_sysctl,
+        HostThread, IpForwarding, Ns, Rtnl, blocking, create_local_bridge, default_route_mtu,
+        delete_link, has_local_rules, link_exists, local_link_names, open_firewalls,
+        set_local_rules, set_sysctl,
     },
-    plan::{LocalRules, local_bridge, local_veth},
+    plan::{GATEWAY_BRIDGE, LocalRules, local_bridge, local_veth},
 };
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+};
 use tokio::sync::Mutex;
+
+/// Largest MTU of a network that sets none, in bytes.
+const MTU_MAX: u32 = 1500;
 
 #[derive(Debug)]
 pub(super) struct Host {
-    ns: Ns,
+    pub ns: Ns,
+    forwarding: IpForwarding,
+    /// MTU of the networks that set none, in bytes; 0 before it is read.
+    mtu: AtomicU32,
     pub rtnl: Rtnl,
     pub thread: Arc<HostThread>,
     /// Rules in effect; absent if unknown. Callers that wait for the lock share the next transaction.
@@ -23,14 +37,28 @@ pub(super) struct Host {
 
 impl Host {
     /// Connects to the calling thread's namespace.
-    pub fn open() -> Result<Self> {
+    pub fn open(run_dir: &Path) -> Result<Self> {
         let ns = Ns::current()?;
         Ok(Self {
             rtnl: Rtnl::open(&ns)?,
             thread: Arc::new(HostThread::start(ns.clone())?),
             applied: Mutex::default(),
+            forwarding: IpForwarding::new(ns.clone(), run_dir),
+            mtu: AtomicU32::default(),
             ns,
         })
+    }
+
+    /// Returns the MTU in bytes of the networks that set none.
+    pub fn mtu(&self) -> u32 {
+        self.mtu.load(Ordering::Relaxed)
+    }
+
+    /// Reads the MTU of the host's way to the outside. Returns true if it has changed.
+    pub async fn read_mtu(&self) -> Result<bool> {
+        let mtu = default_route_mtu(&self.rtnl).await?;
+        let mtu = mtu.map_or(MTU_MAX, |mtu| mtu.min(MTU_MAX));
+        Ok(self.mtu.swap(mtu, Ordering::Relaxed) != mtu)
     }
 
     /// Applies the bridges and ports of all containers. Unused bridges stay, so that the next container starts sooner.
@@ -50,9 +78,11 @@ impl Host {
         if existing.is_empty() && applied.is_none() && registry.containers().is_empty() {
             return Ok(());
         }
-        let ns = self.ns.clone();
-        if !blocking(move || has_local_rules(&ns)).await? {
-            *applied = None;
+        if let Some(rules) = applied.clone() {
+            let ns = self.ns.clone();
+            if !blocking(move || has_local_rules(&ns, &rules)).await? {
+                *applied = None;
+            }
         }
         self.apply(&mut applied, registry, keep).await?;
         let networks = applied.iter().flat_map(|rules| &rules.networks);
@@ -62,6 +92,12 @@ impl Host {
         }
         for name in existing.iter().filter(|name| !wanted.contains(*name)) {
             delete_link(&self.rtnl, name).await?;
+        }
+        let forwarding = self.forwarding.clone();
+        if !wanted.is_empty() {
+            blocking(move || forwarding.enable()).await?;
+        } else if !link_exists(&self.rtnl, GATEWAY_BRIDGE).await? {
+            blocking(move || forwarding.restore()).await?;
         }
         Ok(())
     }
@@ -100,7 +136,10 @@ impl Host {
             .as_ref()
             .map(|rules| rules.networks.clone())
             .unwrap_or_default();
-        let mut rules = LocalRules::default();
+        let mut rules = LocalRules {
+            nat_addr: *registry.nat_addr.borrow(),
+            ..LocalRules::default()
+        };
         rules
             .networks
             .extend(known.iter().filter(|network| keep(&network.id)).cloned());
@@ -114,9 +153,8 @@ impl Host {
             self.create_bridge(network).await?;
         }
         if known.is_empty() && !rules.networks.is_empty() {
-            self.thread
-                .run(|| set_sysctl("ipv4/ip_forward", "1"))
-                .await?;
+            let forwarding = self.forwarding.clone();
+            blocking(move || forwarding.enable()).await?;
             for problem in self.open_firewalls().await? {
                 tracing::warn!("{problem}");
             }

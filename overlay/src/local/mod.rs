@@ -8,11 +8,13 @@
 //! | `handle` | [`LocalNetworks`], the public calls |
 //! | `host` | bridges and rules in the host's namespace |
 //! | `sandbox` | a container's namespace, links and resolver |
+//! | `keys` | keys of a container's entries in the companion |
 //! | `ports` | reservations of published ports |
 //! | `registry` | the attached containers and their names, shared with the overlay |
 
 mod handle;
 mod host;
+mod keys;
 mod ports;
 mod registry;
 mod sandbox;

@@ -1,26 +1,29 @@
 //! Reserves the published ports of containers.
 
+use super::keys;
 use crate::{
-    Error, PortBinding, Result,
-    ipv6_ports::Ipv6Port,
+    Error, PortBinding, Result, TaskId,
+    ipv6_ports::Target,
     linux::{HostThread, PortReservation, UNKNOWN_HOLDER},
+    network_companion::NetworkCompanion,
 };
-use std::{net::Ipv4Addr, sync::Arc, time::Duration};
+use std::{
+    net::{Ipv4Addr, SocketAddrV4},
+    time::Duration,
+};
 
 /// Number of repetitions if no listener has a taken port. A child process holds the reservation of a stopped container
 /// between fork and exec.
 const RETRIES: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(30);
 
-/// A port that is reserved, and open over IPv6, until this is dropped.
-#[derive(Debug)]
-pub(super) struct HeldPort {
-    _reservation: PortReservation,
-    _ipv6: Option<Ipv6Port>,
-}
-
-/// Reserves a port. Replaces the number 0 with a free one.
-pub(super) async fn hold(thread: &Arc<HostThread>, port: &mut PortBinding) -> Result<HeldPort> {
+/// Reserves a port of the container `id`, and has the companion open it over IPv6. Replaces the number 0 with a free one.
+pub(super) async fn hold(
+    thread: &HostThread,
+    companion: &NetworkCompanion,
+    id: &TaskId,
+    port: &mut PortBinding,
+) -> Result<PortReservation> {
     let mut retries = 0..RETRIES;
     let reservation = loop {
         match PortReservation::bind(thread, *port).await {
@@ -33,20 +36,16 @@ pub(super) async fn hold(thread: &Arc<HostThread>, port: &mut PortBinding) -> Re
         }
     };
     port.host_port = reservation.port();
-    let ipv6 = match port.host_addr {
+    if port.host_addr.is_none() {
+        let target = Target {
+            protocol: port.protocol,
+            to: SocketAddrV4::new(Ipv4Addr::LOCALHOST, port.host_port),
+            source: None,
+        };
         // Fails on a host without IPv6.
-        None => Ipv6Port::open(
-            thread.clone(),
-            port.protocol,
-            port.host_port,
-            Ipv4Addr::LOCALHOST,
-        )
-        .await?
-        .ok(),
-        Some(_) => None,
-    };
-    Ok(HeldPort {
-        _reservation: reservation,
-        _ipv6: ipv6,
-    })
+        let _ = companion
+            .open_port(keys::port(id, port), target, thread)
+            .await;
+    }
+    Ok(reservation)
 }

@@ -35,6 +35,8 @@ pub(crate) struct Registry {
     pub guest_results: watch::Sender<GuestResults>,
     /// This node's advertise address and the overlay's view. Absent outside a cluster.
     pub view: watch::Sender<Option<(Ipv4Addr, Arc<View>)>>,
+    /// This node's advertise address, if it is behind 1:1 NAT.
+    pub nat_addr: watch::Sender<Option<Ipv4Addr>>,
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +59,7 @@ impl Registry {
             guests: watch::Sender::default(),
             guest_results: watch::Sender::default(),
             view: watch::Sender::default(),
+            nat_addr: watch::Sender::default(),
         }
     }
 

@@ -1,16 +1,16 @@
 //! Namespace of one container, with its local links and its resolver.
 
-use super::{host::Host, ports::HeldPort};
+use super::host::Host;
 use crate::{
     ContainerLink, ContainerNet, Result, SegmentKind,
     dns::{
         server::{Server, Shared},
-        upstream::{Forwarding, OwnServers},
+        upstream::Forwarding,
         zone::Client,
     },
     linux::{
-        Ns, ResolverSockets, Rtnl, configure_container_netns, create_link, delete_link,
-        enable_hairpin, route_veth, set_gateway_route,
+        Ns, PortReservation, ResolverSockets, Rtnl, configure_container_netns, create_link,
+        delete_link, enable_hairpin, route_veth, set_gateway_route, set_mtu,
     },
     plan::{LinkState, PeerNs, local_bridge, local_veth, mac_of},
 };
@@ -18,14 +18,11 @@ use ipnet::Ipv4Net;
 use std::{os::fd::OwnedFd, path::Path, sync::Arc};
 use tokio::runtime::Handle;
 
-/// MTU of a network that sets none, in bytes.
-const MTU: u32 = 1500;
-
 #[derive(Debug)]
 pub(super) struct Sandbox {
     pub ns: Ns,
     pub sockets: ResolverSockets,
-    pub ports: Vec<HeldPort>,
+    pub ports: Vec<PortReservation>,
     server: Option<Server>,
 }
 
@@ -97,6 +94,16 @@ impl Sandbox {
         set_gateway_route(rtnl, &uplink.interface, uplink.network.gateway.addr()).await
     }
 
+    /// Gives the host's MTU to the links of networks that set none.
+    pub async fn follow_mtu(&self, host: &Host, net: &ContainerNet) -> Result<()> {
+        let rtnl = Rtnl::open(&self.ns)?;
+        for link in net.local_links().filter(|link| link.network.mtu.is_none()) {
+            set_mtu(&host.rtnl, &local_veth(link.addr), host.mtu()).await?;
+            set_mtu(&rtnl, &link.interface, host.mtu()).await?;
+        }
+        Ok(())
+    }
+
     async fn connect(&self, host: &Host, rtnl: &Rtnl, link: &ContainerLink) -> Result<()> {
         let network = &link.network;
         let (bridge, prefix_len) = match network.kind {
@@ -110,7 +117,7 @@ impl Sandbox {
             peer_ns: PeerNs::Host,
             peer: local_veth(link.addr),
             mac: mac_of(link.addr),
-            mtu: network.mtu.unwrap_or(MTU),
+            mtu: network.mtu.unwrap_or_else(|| host.mtu()),
             addr: Ipv4Net::new(link.addr, prefix_len).ok(),
             addr6: None,
         };
@@ -133,11 +140,7 @@ impl Sandbox {
     /// Starts the resolver for these settings, in place of the running one.
     pub async fn start_resolver(&mut self, net: &ContainerNet, dns: &Arc<Shared>) -> Result<()> {
         self.stop_resolver().await;
-        let forwarding = match OwnServers::new(&net.dns_servers, self.ns.clone()) {
-            Some(own) => Forwarding::Task(own),
-            None if net.links.iter().all(|link| link.network.internal) => Forwarding::Nowhere,
-            None => Forwarding::Node,
-        };
+        let forwarding = Forwarding::of_container(net, self.ns.clone());
         self.server = Some(Server::start(
             &self.sockets,
             Client::of_container(net),

@@ -28,6 +28,8 @@ pub fn apply(op: &Op, state: &mut NodeState) {
             rules.ports.extend(&add.ports);
             rules.internal.retain(|veth| !del.internal.contains(veth));
             rules.internal.extend(add.internal.iter().cloned());
+            rules.vxlan_ports = &(&rules.vxlan_ports - &del.vxlan_ports) | &add.vxlan_ports;
+            rules.members = &(&rules.members - &del.members) | &add.members;
         }
         Op::CreateNetwork(vni) => {
             state.networks.insert(*vni, NetworkState::default());
@@ -106,6 +108,11 @@ fn apply_task(id: &TaskId, op: &TaskOp, state: &mut NodeState) {
         TaskOp::SetAddr(name, addr) => {
             if let Some(link) = task.links.get_mut(name) {
                 link.addr = Some(*addr);
+            }
+        }
+        TaskOp::SetMtu(name, wanted) => {
+            if let Some(link) = task.links.get_mut(name) {
+                link.mtu = wanted.mtu;
             }
         }
         TaskOp::SetGateway(via) => task.gateway = Some(*via),

@@ -21,15 +21,23 @@ use std::{
 const VXLAN_OVERHEAD: u32 = 50;
 /// Size of WireGuard's headers over IPv4 in bytes.
 const WIREGUARD_OVERHEAD: u32 = 60;
+/// Size of the IPv4 and TCP headers in bytes.
+const TCP_OVERHEAD: u32 = 40;
+/// MTU of Ethernet in bytes, which clients of published ports assume.
+const ETHERNET_MTU: u32 = 1500;
 
 /// Settings of the node that the desired state depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeParams {
-    /// Source address of this node's VXLAN packets.
+    /// Advertise address of this node.
     pub vtep: Ipv4Addr,
+    /// Source address of this node's VXLAN packets. Differs from `vtep` behind 1:1 NAT.
+    pub local_addr: Ipv4Addr,
     /// UDP port of VXLAN.
     pub vxlan_port: u16,
-    /// MTU of the underlay link, bytes.
+    /// MTU of this node's link to the others, bytes.
+    pub uplink_mtu: u32,
+    /// Smallest MTU of all nodes' links, bytes.
     pub underlay_mtu: u32,
     /// Subnet of the gateway bridge.
     pub pool: Ipv4Net,
@@ -42,6 +50,31 @@ impl NodeParams {
     #[must_use]
     pub fn overlay_mtu(&self) -> u32 {
         self.underlay_mtu.saturating_sub(VXLAN_OVERHEAD)
+    }
+
+    /// Returns the MTU in bytes of the link for published ports. It carries whatever a client or a task sends, if need be
+    /// in two fragments: a UDP sender would lose its datagram otherwise, and often never learn why.
+    ///
+    /// The fragments of a node with a larger MTU than others might not reach them, so such a node asks the sender for
+    /// smaller packets instead.
+    #[must_use]
+    pub fn ingress_mtu(&self) -> u32 {
+        match self.uplink_mtu > self.underlay_mtu {
+            true => self.overlay_mtu(),
+            false => self.overlay_mtu().max(ETHERNET_MTU),
+        }
+    }
+
+    /// Returns the largest TCP segment in bytes that reaches another node without fragments.
+    #[must_use]
+    pub fn segment_max(&self) -> u32 {
+        self.overlay_mtu().saturating_sub(TCP_OVERHEAD)
+    }
+
+    /// Returns the advertise address if it is on no link of this node.
+    #[must_use]
+    pub fn nat_addr(&self) -> Option<Ipv4Addr> {
+        (self.vtep != self.local_addr).then_some(self.vtep)
     }
 
     /// Returns the MTU of the encrypted link between the nodes in bytes.
@@ -65,19 +98,42 @@ impl NodeParams {
         vxlan.port == self.encrypted_port()
     }
 
-    /// Returns the IPv6 subnet of a network, unless its packets are too small for IPv6.
+    /// Returns the IPv6 subnet of a network, unless its requested MTU is too small for IPv6.
     #[must_use]
     pub fn ipv6_subnet(&self, network: &Network) -> Option<Ipv6Net> {
-        let is_possible = self.has_ipv6 && self.network_mtu(network) >= MTU_MIN;
+        let is_possible = self.has_ipv6 && network.mtu.is_none_or(|mtu| mtu >= MTU_MIN);
         network.subnet6.filter(|_| is_possible)
     }
 
-    /// Returns the MTU of a network in bytes: the requested one, as far as the underlay allows it.
-    fn network_mtu(&self, network: &Network) -> u32 {
-        let allowed = match network.encrypted {
+    /// Returns a warning if the largest packets of a network travel in fragments.
+    #[must_use]
+    pub fn fragments_warning(&self, network: &Network) -> Option<String> {
+        let excess = self
+            .network_mtu(network)
+            .checked_sub(self.unfragmented_mtu(network));
+        excess.filter(|excess| *excess > 0).map(|excess| {
+            format!(
+                "network {} has IPv6, which needs an MTU of {MTU_MIN}, so its largest packets go between nodes in fragments, \
+                 which is slower; raise the smallest MTU of the nodes' links from {} to {}, or turn IPv6 off",
+                network.name,
+                self.underlay_mtu,
+                self.underlay_mtu + excess
+            )
+        })
+    }
+
+    /// Returns the size in bytes of the largest packet of a network that fits into one packet between the nodes.
+    fn unfragmented_mtu(&self, network: &Network) -> u32 {
+        match network.encrypted {
             true => self.tunnel_mtu().saturating_sub(VXLAN_OVERHEAD),
             false => self.overlay_mtu(),
-        };
+        }
+    }
+
+    /// Returns the MTU of a network in bytes: the requested one, as far as the underlay allows it, but enough for IPv6.
+    fn network_mtu(&self, network: &Network) -> u32 {
+        let needed = network.subnet6.map_or(0, |_| MTU_MIN);
+        let allowed = self.unfragmented_mtu(network).max(needed);
         network.mtu.map_or(allowed, |mtu| mtu.min(allowed))
     }
 }
@@ -121,10 +177,20 @@ pub fn desired<'a>(
     view: &View,
     locals: impl IntoIterator<Item = &'a LocalTask>,
 ) -> NodeState {
+    let members = view.data_path.members.clone();
+    let rules = HostRules {
+        vxlan_ports: members
+            .first()
+            .map(|_| params.vxlan_port)
+            .into_iter()
+            .collect(),
+        members,
+        ..HostRules::default()
+    };
     let mut state = NodeState {
         host: HostState {
             gateway: Ipv4Net::new(gateway_of(params.pool), params.pool.prefix_len()).ok(),
-            rules: Some(HostRules::default()),
+            rules: Some(rules),
             ..HostState::default()
         },
         ..NodeState::default()
@@ -192,7 +258,10 @@ fn network_state(params: &NodeParams, network: &Network) -> NetworkState {
         vxlan: Some((
             Vxlan {
                 vni: network.vni,
-                local: params.vtep,
+                local: match network.encrypted {
+                    true => params.vtep,
+                    false => params.local_addr,
+                },
                 port: match network.encrypted {
                     true => params.encrypted_port(),
                     false => params.vxlan_port,
@@ -248,7 +317,7 @@ fn task_state(
             peer_ns: PeerNs::Host,
             peer: host_veth(&task.id),
             mac: mac_of(local.gateway_addr),
-            mtu: params.underlay_mtu,
+            mtu: params.uplink_mtu,
             // A host address (/32): the task reaches everything else, other tasks included, through the host.
             addr: Ipv4Net::new(local.gateway_addr, 32).ok(),
             addr6: None,

@@ -78,6 +78,8 @@ pub enum TaskOp {
     CreateLink(String, LinkState),
     /// Bring a link up and set its address.
     SetAddr(String, Ipv4Net),
+    /// Set the MTU of both ends of a link.
+    SetMtu(String, LinkState),
     /// Set the default route.
     SetGateway(Ipv4Addr),
     /// Change the virtual addresses.
@@ -251,6 +253,9 @@ fn diff_links(desired: &TaskNetState, actual: &TaskNetState, peers: &NodeState) 
                 }
             }
             Some(have) => {
+                if have.mtu != want.mtu {
+                    ops.push(TaskOp::SetMtu(name.clone(), want.clone()));
+                }
                 if let Some(addr) = want.addr
                     && have.addr != want.addr
                 {

@@ -10,6 +10,8 @@ use std::sync::Arc;
 const PARAMS: fn() -> NodeParams = || NodeParams {
     vtep: Ipv4Addr::new(192, 168, 0, 1),
     vxlan_port: 4789,
+    local_addr: Ipv4Addr::new(192, 168, 0, 1),
+    uplink_mtu: 1500,
     underlay_mtu: 1500,
     pool: "172.30.0.0/16".parse().unwrap(),
     has_ipv6: true,

@@ -7,6 +7,8 @@ use super::{ingress::INGRESS_IF, names::HOST_VETH_PREFIX};
 const CHAIN: &str = "CLUSTERD-FORWARD";
 /// Chain that Docker reserves for rules of others.
 const DOCKER_CHAIN: &str = "DOCKER-USER";
+/// Chains of iptables in which the overlay may have rules.
+pub const FIREWALL_CHAINS: [&str; 3] = [CHAIN, DOCKER_CHAIN, "FORWARD"];
 /// Chain by which the firewall of ufw is recognised.
 const UFW_CHAIN: &str = "ufw-before-forward";
 /// Targets after which, without a condition, no packet reaches the following rules, or it is logged as blocked.

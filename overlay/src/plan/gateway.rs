@@ -4,13 +4,25 @@ use crate::Error;
 use ipnet::Ipv4Net;
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// Returns the first candidate subnet that overlaps none of the host's routes.
+/// Checks a pool that the administrator has chosen. It may be a part of a wider route, such as that of a VPN, but must not
+/// contain a route or the node's address `own`.
+///
+/// # Errors
+/// [`Error::NoGatewayPool`] if it does.
+pub fn check_pool(pool: Ipv4Net, routes: &[Ipv4Net], own: Ipv4Addr) -> Result<Ipv4Net, Error> {
+    let inside = routes.iter().copied().chain([own.into()]);
+    let inside: Vec<_> = inside.filter(|route| pool.contains(route)).collect();
+    choose_pool(&[pool], &inside)
+}
+
+/// Returns the first candidate subnet that overlaps none of the host's routes. Ignores the default route, and the two
+/// halves that VPNs replace it with.
 ///
 /// # Errors
 /// [`Error::NoGatewayPool`] if all overlap.
 pub fn choose_pool(candidates: &[Ipv4Net], routes: &[Ipv4Net]) -> Result<Ipv4Net, Error> {
     let overlaps = |a: &Ipv4Net, b: &Ipv4Net| {
-        b.prefix_len() > 0 && (a.contains(&b.network()) || b.contains(&a.network()))
+        b.prefix_len() > 1 && (a.contains(&b.network()) || b.contains(&a.network()))
     };
     candidates
         .iter()
@@ -96,6 +108,8 @@ mod tests {
             choose_pool(&pools, &[default, net("172.30.5.0/24")]).unwrap(),
             pools[1]
         );
+        let halves = [net("0.0.0.0/1"), net("128.0.0.0/1")];
+        assert_eq!(choose_pool(&pools, &halves).unwrap(), pools[0]);
         let error = choose_pool(&pools, &[net("172.16.0.0/12")]).unwrap_err();
         assert!(error.to_string().contains("172.16.0.0/12"), "{error}");
     }

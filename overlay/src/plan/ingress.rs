@@ -42,6 +42,23 @@ pub fn ingress_mark(node: Ipv4Addr) -> u32 {
     u32::from(ingress_addr(node))
 }
 
+/// Returns true for the name of a chain that belongs to one port. Such chains are rewritten whenever tasks change.
+#[must_use]
+pub fn is_port_chain(name: &str) -> bool {
+    name.starts_with("clients-") || name.starts_with("nodes-")
+}
+
+/// Settings of the node that its rules depend on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct IngressNode {
+    /// Advertise address.
+    pub addr: Ipv4Addr,
+    /// Address of the node's link. Differs from `addr` behind 1:1 NAT.
+    pub local_addr: Ipv4Addr,
+    /// Largest TCP segment to another node, bytes.
+    pub segment_max: u32,
+}
+
 /// Origin of a connection to a published port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Origin {
@@ -74,18 +91,18 @@ struct Chain {
 /// Contents of the table for published ports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IngressRules {
-    own: Ipv4Addr,
+    own: IngressNode,
     /// Advertise addresses of the other nodes.
     nodes: BTreeSet<Ipv4Addr>,
     chains: BTreeMap<ChainKey, Chain>,
 }
 
 impl IngressRules {
-    /// Returns the rules of a node. `own` is its advertise address, `locals` the gateway addresses of its tasks, and
+    /// Returns the rules of the node `own`. `locals` are the gateway addresses of its tasks, and
     /// `closed` the ports that another program of the node uses: these are left to it.
     #[must_use]
     pub fn new(
-        own: Ipv4Addr,
+        own: IngressNode,
         ingress: &Ingress,
         locals: &BTreeMap<TaskId, Ipv4Addr>,
         closed: &BTreeSet<(Protocol, u16)>,
@@ -95,7 +112,7 @@ impl IngressRules {
             let (mut local, mut nodes) = (BTreeMap::new(), BTreeMap::new());
             let local_target = |addr: &Ipv4Addr| (SocketAddrV4::new(*addr, published.target), 1);
             for (task, node) in &published.tasks {
-                if *node == own {
+                if *node == own.addr {
                     local.extend(locals.get(task).map(local_target));
                 } else {
                     *nodes.entry(*node).or_insert(0) += 1;
@@ -124,7 +141,7 @@ impl IngressRules {
             chains.insert((Origin::Nodes, protocol, port), chain);
         }
         let mut nodes = ingress.nodes.clone();
-        nodes.remove(&own);
+        nodes.remove(&own.addr);
         Self { own, nodes, chains }
     }
 
@@ -152,7 +169,14 @@ impl IngressRules {
             let _ = writeln!(own_targets, "\t\t\t{target},");
         }
         let [(_, from_clients), (_, from_nodes)] = maps;
-        render(&chains, &from_clients, &from_nodes, &nodes, &own_targets)
+        render(
+            self.own,
+            &chains,
+            &from_clients,
+            &from_nodes,
+            &nodes,
+            &own_targets,
+        )
     }
 
     /// Returns the commands that change the table from `old` to these rules; empty if they are equal. The cost depends on
@@ -160,6 +184,9 @@ impl IngressRules {
     #[must_use]
     pub fn change_from(&self, old: &Self) -> String {
         const T: &str = INGRESS_TABLE;
+        if self.own != old.own {
+            return self.replace();
+        }
         let mut text = String::new();
         for (key, chain) in &self.chains {
             let before = old.chains.get(key);
@@ -205,13 +232,14 @@ impl IngressRules {
     /// Returns the chains that differ from `old` with their rules, or `None` if the ports or nodes differ too.
     #[must_use]
     pub fn changed_chains(&self, old: &Self) -> Option<Vec<(String, Vec<PortRule>)>> {
-        (self.nodes == old.nodes && self.chains.keys().eq(old.chains.keys())).then(|| {
-            let pairs = self.chains.iter().zip(old.chains.values());
-            let changed = pairs.filter(|((_, new), old)| new != old);
-            changed
-                .map(|((key, chain), _)| (name(key), chain.rules(key.1)))
-                .collect()
-        })
+        (self.own == old.own && self.nodes == old.nodes && self.chains.keys().eq(old.chains.keys()))
+            .then(|| {
+                let pairs = self.chains.iter().zip(old.chains.values());
+                let changed = pairs.filter(|((_, new), old)| new != old);
+                changed
+                    .map(|((key, chain), _)| (name(key), chain.rules(key.1)))
+                    .collect()
+            })
     }
 
     /// Returns true if the UDP ports lead elsewhere than those of `old`.
@@ -224,7 +252,7 @@ impl IngressRules {
     /// Returns true if a UDP flow to one of the ports leads elsewhere than the rules. `own` are the addresses of this host.
     #[must_use]
     pub fn is_stale(&self, flow: Flow, own: &BTreeSet<IpAddr>) -> bool {
-        let origin = match flow.to.ip() == ingress_addr(self.own) {
+        let origin = match flow.to.ip() == ingress_addr(self.own.addr) {
             true => Origin::Nodes,
             false => Origin::Clients,
         };
@@ -310,8 +338,9 @@ fn elements(entries: &str) -> String {
 }
 
 /// A node that connects to its own task through this node gets this node's address as its source: it would drop packets
-/// from its own address as forged.
+/// from its own address as forged. Only replies return through the entry node: an ICMP error about a reply goes to the task.
 fn render(
+    own: IngressNode,
     chains: &str,
     from_clients: &str,
     from_nodes: &str,
@@ -321,6 +350,14 @@ fn render(
     let tasks = format!("{HOST_VETH_PREFIX}*");
     let (from_clients, from_nodes) = (elements(from_clients), elements(from_nodes));
     let (nodes, own_targets) = (elements(nodes), elements(own_targets));
+    let segment_max = own.segment_max;
+    let behind_nat = match own.addr == own.local_addr {
+        true => String::new(),
+        false => format!(
+            "\t\tip daddr {} meta l4proto . th dport vmap @from_clients\n",
+            own.addr
+        ),
+    };
     format!(
         r#"table ip {INGRESS_TABLE}
 delete table ip {INGRESS_TABLE}
@@ -346,7 +383,13 @@ table ip {INGRESS_TABLE} {{
 	}}
 	chain mark_out {{
 		type route hook output priority -150; policy accept;
-		ct mark & {MARK_BITS:#x} == {MARK_BITS:#x} meta mark set ct mark
+		ct direction reply ct mark & {MARK_BITS:#x} == {MARK_BITS:#x} meta mark set ct mark
+	}}
+	chain through {{
+		type filter hook forward priority 0; policy accept;
+		ct status dnat accept
+		iifname "{INGRESS_IF}" drop
+		oifname "{INGRESS_IF}" drop
 	}}
 	chain to_host {{
 		type filter hook input priority 0; policy accept;
@@ -357,15 +400,15 @@ table ip {INGRESS_TABLE} {{
 		type nat hook prerouting priority -100; policy accept;
 		iifname "{INGRESS_IF}" meta l4proto . th dport vmap @from_nodes
 		iifname "{INGRESS_IF}" accept
-		fib daddr type local meta l4proto . th dport vmap @from_clients
-	}}
+		ip daddr != 127.0.0.0/8 fib daddr type local meta l4proto . th dport vmap @from_clients
+{behind_nat}	}}
 	chain dnat_out {{
 		type nat hook output priority -100; policy accept;
 		fib daddr type local meta l4proto . th dport vmap @from_clients
-	}}
+{behind_nat}	}}
 	chain out {{
 		type filter hook postrouting priority -150; policy accept;
-		oifname "{INGRESS_IF}" tcp flags syn tcp option maxseg size set rt mtu
+		oifname "{INGRESS_IF}" tcp flags syn tcp option maxseg size set {segment_max}
 		oifname "{INGRESS_IF}" meta mark set 0
 	}}
 	chain nat_post {{
@@ -382,6 +425,14 @@ table ip {INGRESS_TABLE} {{
 mod tests {
     use super::*;
     use crate::IngressPort;
+
+    fn at(addr: Ipv4Addr) -> IngressNode {
+        IngressNode {
+            addr,
+            local_addr: addr,
+            segment_max: 1410,
+        }
+    }
 
     #[test]
     fn a_connection_goes_to_local_tasks_and_to_the_nodes_of_the_others() {
@@ -402,7 +453,7 @@ mod tests {
             ports: BTreeMap::from([((Protocol::Tcp, 8080), port)]),
         };
         let locals = BTreeMap::from([(task("a"), Ipv4Addr::new(172, 30, 0, 5))]);
-        let rules = |locals, closed| IngressRules::new(node(1), &ingress, &locals, &closed);
+        let rules = |locals, closed| IngressRules::new(at(node(1)), &ingress, &locals, &closed);
         let open = rules(locals.clone(), BTreeSet::new());
         let text = open.replace();
         for line in [
@@ -448,7 +499,7 @@ mod tests {
             ports: BTreeMap::from([((Protocol::Udp, 5353), port)]),
         };
         let locals = BTreeMap::from([(task("a"), Ipv4Addr::new(172, 30, 0, 5))]);
-        let rules = IngressRules::new(own, &ingress, &locals, &BTreeSet::new());
+        let rules = IngressRules::new(at(own), &ingress, &locals, &BTreeSet::new());
         let addresses = BTreeSet::from([own, ingress_addr(own)].map(IpAddr::V4));
         let flow = |to: (Ipv4Addr, u16), reaches: &str| Flow {
             to: to.into(),

@@ -1,6 +1,6 @@
 //! Link names and nftables rules of the networks that belong to one node.
 
-use super::flows::Flow;
+use super::{flows::Flow, ingress::rule_counts};
 use crate::{ContainerNet, NetworkId, PortBinding, Protocol, Segment};
 use std::{
     collections::BTreeSet,
@@ -34,6 +34,8 @@ pub struct LocalRules {
     pub networks: BTreeSet<Segment>,
     /// Published ports with the address of their container.
     pub ports: BTreeSet<(PortBinding, Ipv4Addr)>,
+    /// Advertise address of a node behind 1:1 NAT. Its own programs and containers reach published ports there too.
+    pub nat_addr: Option<Ipv4Addr>,
 }
 
 impl LocalRules {
@@ -50,13 +52,21 @@ impl LocalRules {
     /// Returns the `nft` commands that lead from `old` to these rules. `None` replaces the table.
     #[must_use]
     pub fn script(&self, old: Option<&Self>) -> String {
-        match old.filter(|old| old.networks == self.networks) {
+        match old.filter(|old| old.networks == self.networks && old.nat_addr == self.nat_addr) {
             Some(old) => {
                 elements("delete", old.ports.difference(&self.ports))
                     + &elements("add", self.ports.difference(&old.ports))
             }
             None => self.table() + &elements("add", self.ports.iter()),
         }
+    }
+
+    /// Returns the number of rules in the table.
+    #[must_use]
+    pub fn rule_count(&self) -> usize {
+        let table = self.table();
+        let added = table.lines().filter(|line| line.starts_with("add rule "));
+        rule_counts(&table).values().sum::<usize>() + added.count()
     }
 
     /// Returns true if a UDP flow to a published port leads elsewhere than the rules. `own` are the host's addresses.
@@ -122,7 +132,15 @@ impl LocalRules {
 }}
 "#
         );
-        for rule in self.networks.iter().flat_map(network_rules) {
+        let behind_nat = self.nat_addr.iter().flat_map(|addr| {
+            ["dnat_in", "dnat_out"].map(|chain| format!("{chain} ip daddr {addr} jump published"))
+        });
+        for rule in self
+            .networks
+            .iter()
+            .flat_map(network_rules)
+            .chain(behind_nat)
+        {
             let _ = writeln!(text, "add rule ip {LOCAL_TABLE} {rule}");
         }
         text

@@ -8,6 +8,7 @@ mod desired;
 mod diff;
 mod firewall;
 mod flows;
+mod forwarding;
 mod gateway;
 mod ingress;
 mod ipv6;
@@ -24,13 +25,15 @@ pub use apply::apply;
 pub use desired::{LocalTask, NodeParams, add_guest, desired, is_internal, keep_inherited};
 pub use diff::{NetworkOp, Op, TaskOp, diff, diff_network, diff_task};
 pub use firewall::{
-    Filter, ForeignChain, dropping_chain, dropping_filter, examine_filter, link_patterns,
-    removal_changes,
+    FIREWALL_CHAINS, Filter, ForeignChain, dropping_chain, dropping_filter, examine_filter,
+    link_patterns, removal_changes,
 };
 pub use flows::Flow;
-pub use gateway::{choose_pool, gateway_of, next_address, private_routes};
+pub use forwarding::{FORWARDING_TABLE, forwarding_table, is_link_of_others};
+pub use gateway::{check_pool, choose_pool, gateway_of, next_address, private_routes};
 pub use ingress::{
-    INGRESS_IF, INGRESS_TABLE, INGRESS_VNI, IngressRules, ingress_addr, ingress_mark, rule_counts,
+    INGRESS_IF, INGRESS_TABLE, INGRESS_VNI, IngressNode, IngressRules, ingress_addr, ingress_mark,
+    is_port_chain, rule_counts,
 };
 pub use ipv6::ipv6_of;
 pub use local_rules::{LOCAL_PREFIX, LOCAL_TABLE, LocalRules, local_bridge, local_veth};

@@ -22,6 +22,10 @@ pub struct HostRules {
     pub ports: PublishedPorts,
     /// Host's ends of the gateway links of tasks that have only internal networks, and so no way out.
     pub internal: BTreeSet<String>,
+    /// UDP port on which only `members` may send VXLAN packets. Empty until the members are known.
+    pub vxlan_ports: BTreeSet<u16>,
+    /// Addresses of the cluster's nodes.
+    pub members: BTreeSet<Ipv4Addr>,
 }
 
 impl HostRules {
@@ -33,6 +37,8 @@ impl HostRules {
         Self {
             ports: ports.map(|(key, to)| (*key, *to)).collect(),
             internal: self.internal.difference(&other.internal).cloned().collect(),
+            vxlan_ports: &self.vxlan_ports - &other.vxlan_ports,
+            members: &self.members - &other.members,
         }
     }
 }
@@ -106,7 +112,7 @@ pub struct LinkState {
     pub peer: String,
     /// Link-layer address.
     pub mac: Mac,
-    /// MTU in bytes. Set only when the link is created, because a container may lower it.
+    /// MTU in bytes. A lower one that the container has set is left as it is.
     pub mtu: u32,
     /// Address with prefix. `None` if the link is down or lacks the desired address.
     pub addr: Option<Ipv4Net>,

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 /// Returns the view `latest`, with these corrections:
 /// - Networks that local tasks use, `used`, and that it lacks, keep their last state.
 /// - An encrypted network stays encrypted, and the nodes' keys stay. A leader of an earlier release knows neither.
+/// - The data path keeps the settings that `latest` lacks. Without a list of members, they are the nodes that it names.
 #[must_use]
 pub fn successor(old: &View, latest: &View, used: &BTreeSet<&NetworkId>) -> View {
     let mut view = latest.clone();
@@ -31,6 +32,19 @@ pub fn successor(old: &View, latest: &View, used: &BTreeSet<&NetworkId>) -> View
             view.networks.insert((*id).clone(), known.clone());
         }
     }
+    if view.data_path.members.is_empty() {
+        let endpoints = view
+            .networks
+            .values()
+            .flat_map(|network| network.endpoints.values());
+        let mut named = view.ingress.nodes.clone();
+        named.extend(endpoints.map(|endpoint| endpoint.node));
+        view.data_path.members = match named.is_empty() {
+            true => old.data_path.members.clone(),
+            false => named,
+        };
+    }
+    view.data_path.mtu = latest.data_path.mtu.or(old.data_path.mtu);
     view
 }
 

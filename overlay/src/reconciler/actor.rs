@@ -2,14 +2,16 @@
 
 use super::{
     command::Command,
+    companion::PREFIX,
     state::{JobResult, PendingReply, State},
 };
 use crate::{
     Config, Error, LocalNetworks, Report, Result, View,
-    linux::{blocking, delete_link, restore_firewalls},
+    linux::{Deletions, blocking, delete_link, restore_firewalls},
     plan::{GATEWAY_BRIDGE, NodeState, successor},
 };
-use std::{collections::VecDeque, fs, io, path::Path, sync::Arc};
+use futures_util::future::join_all;
+use std::{collections::VecDeque, fs, io, path::Path, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinError,
@@ -18,9 +20,12 @@ use tokio::{
 
 /// Maximum number of jobs at once. Above it, commands wait.
 const JOBS_MAX: usize = 64;
+/// Time that resolvers get for the questions they have received, when the actor stops.
+const HANDOVER: Duration = Duration::from_secs(1);
 
 pub(super) struct Actor {
     state: State,
+    deletions: Deletions,
     commands: mpsc::Receiver<Command>,
     views: watch::Receiver<Arc<View>>,
     /// The last view that was received.
@@ -38,10 +43,13 @@ impl Actor {
         applied: watch::Sender<u64>,
         report: watch::Sender<Report>,
     ) -> Result<Self> {
+        let state = State::start(config, local, report).await?;
+        let received = views.borrow().clone();
         Ok(Self {
-            state: State::start(config, local, report).await?,
+            deletions: Deletions::watch(&state.context.host)?,
+            state,
             commands,
-            received: Arc::default(),
+            received,
             views,
             applied,
         })
@@ -78,6 +86,11 @@ impl Actor {
                     Some(command) => self.on_command(command).await,
                 },
                 Some(()) = async { guests.as_mut()?.changed().await.ok() } => {}
+                deleted = self.deletions.next() => {
+                    if !state.resync_deleted(&deleted).await {
+                        continue;
+                    }
+                }
                 () = sleep_until(state.next_resync), if resync.is_empty() => {
                     resync = state.begin_resync();
                     continue;
@@ -102,6 +115,7 @@ impl Actor {
                 is_new
             });
         }
+        self.state.saved_names.finish().await;
         self.state.stop_tasks().await;
     }
 
@@ -155,7 +169,7 @@ impl State {
         }
     }
 
-    /// Waits for all jobs and stops all resolvers. Leaves the kernel's state as it is.
+    /// Waits for all jobs and leaves all resolvers to the companion. Leaves the kernel's state as it is.
     async fn stop_tasks(&mut self) {
         while let Some(done) = self.jobs.join_next().await {
             self.on_job_result(done);
@@ -163,16 +177,21 @@ impl State {
         for pending in std::mem::take(&mut self.pending) {
             pending.refuse();
         }
-        for (_, mut entry) in std::mem::take(&mut self.tasks) {
-            if let Some(server) = entry.server.take() {
-                server.stop().await;
-            }
-        }
+        self.companion.release(PREFIX);
+        self.companion.settle().await;
+        let servers = std::mem::take(&mut self.tasks)
+            .into_values()
+            .filter_map(|entry| entry.server);
+        join_all(servers.map(|server| server.finish(HANDOVER))).await;
     }
 
     /// Removes all of the overlay's state from the node. Continues past errors and returns all of them.
     async fn purge(&mut self) -> Result<()> {
         self.stop_tasks().await;
+        self.companion.retain(|key| !key.starts_with(PREFIX));
+        self.companion.settle().await;
+        self.saved_names.set(&View::default());
+        self.saved_names.finish().await;
         self.adoption_finished = true;
         self.inherited = NodeState::default();
         self.resync().await;
@@ -196,11 +215,18 @@ impl State {
         if let Some(running) = self.firewalls.take() {
             let _ = running.await;
         }
-        let host = self.context.host.clone();
+        let context = self.context.clone();
+        let restore = move || {
+            let errors = [
+                restore_firewalls(&context.host),
+                context.forwarding.restore(),
+            ];
+            Error::all(errors.into_iter().filter_map(Result::err).collect())
+        };
         match self.dismiss_guests().await {
             // The node's own containers need the same rules.
             Ok(true) => {}
-            Ok(false) => errors.extend(blocking(move || restore_firewalls(&host)).await.err()),
+            Ok(false) => errors.extend(blocking(restore).await.err()),
             Err(e) => errors.push(e),
         }
         if let Err(e) = remove_dir(&self.context.netns_dir) {

@@ -3,16 +3,13 @@
 
 use super::{
     command::Reply,
+    companion::resolver_key,
     state::{JobResult, PendingReply, Phase, State, TaskEntry},
     task_netns::{TaskNetns, TaskNetnsRequest, set_up_task_netns},
 };
 use crate::{
     Attached, Error, Protocol, Result, TaskId, TaskNet,
-    dns::{
-        server::Server,
-        upstream::{Forwarding, OwnServers},
-        zone::Client,
-    },
+    dns::{server::Server, upstream::Forwarding, zone::Client},
     linux::{Ns, PortReservation, Rtnl, address_of},
     plan::{self, GATEWAY_IF, LocalTask, PeerNs},
 };
@@ -76,6 +73,7 @@ impl State {
         adopting: bool,
     ) -> Result<(Ipv4Addr, Vec<PortReservation>)> {
         plan::validate_task(&self.view, task)?;
+        self.follow_mtu().await?;
         for port in &task.ports {
             if let Some(other) = self.publisher(port.protocol, port.published) {
                 return Err(Error::PortTaken {
@@ -167,6 +165,9 @@ impl State {
                 PeerNs::Host => None,
             })
             .collect();
+        // No new sockets can be bound while the companion holds those of an earlier daemon.
+        let adopted = adopted.filter(|fds| !fds.is_empty());
+        let adopted = adopted.or_else(|| Some(self.companion.sockets(&resolver_key(&id))));
         let request = TaskNetnsRequest {
             id: id.clone(),
             desired,
@@ -188,18 +189,16 @@ impl State {
         let Phase::Attaching(replies) = std::mem::replace(&mut entry.phase, Phase::Attached) else {
             return;
         };
+        // The resolver answers at once, also before the next reconciliation.
+        self.update_zones();
         let client = Client::new(&entry.local.net, &self.view);
         let task = &entry.local.net;
         let served = built.and_then(|built| {
             if task.isolated {
                 return Ok((built, None));
             }
-            let own = OwnServers::new(&task.dns_servers, built.ns.clone());
-            let forwarding = match own {
-                Some(own) => Forwarding::Task(own),
-                None if plan::is_internal(&self.view, task) => Forwarding::Nowhere,
-                None => Forwarding::Node,
-            };
+            self.put_resolver(task, &built.sockets)?;
+            let forwarding = Forwarding::of_task(task, &self.view, built.ns.clone());
             let server = Server::start(&built.sockets, client, self.dns.clone(), forwarding)?;
             Ok((built, Some(server)))
         });

@@ -10,7 +10,7 @@ use crate::{
     Error, Result, TaskId,
     linux::{
         NftSocket, Ns, Rtnl, blocking, create_bridge, create_gateway, create_vxlan, delete_link,
-        join_bridge, merge_segments, read_network, set_fdb, set_neigh, set_sysctl,
+        join_bridge, merge_segments, read_network, restore_route, set_fdb, set_neigh, set_sysctl,
     },
     plan::{
         self, BRIDGE, GATEWAY_BRIDGE, NetworkOp, NodeState, Op, TaskNetState, TaskOp, VXLAN,
@@ -103,10 +103,13 @@ impl State {
         match op {
             Op::CreateGateway(addr) => {
                 create_gateway(&context.rtnl, GATEWAY_BRIDGE, *addr).await?;
-                let forward = || set_sysctl("ipv4/ip_forward", "1");
-                context.thread.run(forward).await
+                blocking(move || context.forwarding.enable()).await
             }
-            Op::RouteVeth(name, addr) => route_host_end(&context, name, *addr).await,
+            Op::RouteVeth(name, addr) => {
+                route_host_end(&context, name, *addr).await?;
+                let own = plan::gateway_of(context.params.pool);
+                restore_route(&context.rtnl, name, own, *addr).await
+            }
             Op::DeleteVeth(name) => delete_link(&context.rtnl, name).await,
             Op::ResetTable(rules) => {
                 let rules = rules.clone();
@@ -250,6 +253,7 @@ impl State {
     pub async fn remove_task(&mut self, id: &TaskId) -> Result<()> {
         let path = self.context.task_path(id);
         let mut errors = Vec::new();
+        self.remove_resolver(id);
         let no_links = TaskNetState::default();
         if let Err(e) = remove_task_netns(&self.context, &path, &no_links, &self.networks).await {
             errors.push(e);

@@ -1,8 +1,8 @@
-//! The node's fixed settings and its open connections to the host's namespace.
+//! The node's settings and its open connections to the host's namespace.
 
 use crate::{
     Config, TaskId,
-    linux::{HostTable, HostThread, Ns, Rtnl},
+    linux::{HostTable, HostThread, IpForwarding, Ns, Rtnl},
     plan::NodeParams,
 };
 use std::{
@@ -15,15 +15,16 @@ pub(super) const NETWORK_PREFIX: &str = "n-";
 /// Prefix of the mount points of tasks' namespaces; the task id follows.
 pub(super) const TASK_PREFIX: &str = "t-";
 
-/// Settings and connections shared by the actor and its jobs.
-#[derive(Debug)]
+/// Settings and connections shared by the actor and its jobs. Replaced as a whole when `params` change.
+#[derive(Debug, Clone)]
 pub(super) struct Context {
     pub config: Config,
     /// Folder of the namespaces' mount points.
     pub netns_dir: PathBuf,
     /// The host's namespace.
     pub host: Ns,
-    pub rtnl: Rtnl,
+    pub rtnl: Arc<Rtnl>,
+    pub forwarding: IpForwarding,
     pub thread: Arc<HostThread>,
     pub table: Arc<Mutex<HostTable>>,
     pub params: NodeParams,

@@ -42,6 +42,7 @@ impl State {
     }
 
     fn start_detach_job(&mut self, id: &TaskId) {
+        self.remove_resolver(id);
         let state = self.actual.tasks.remove(id).unwrap_or_default();
         let Some(entry) = self.tasks.get_mut(id) else {
             return;

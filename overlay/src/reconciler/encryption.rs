@@ -67,6 +67,14 @@ impl EncryptionState {
             .ok_or_else(|| Error::not_found("the encrypted link"))
     }
 
+    /// Sets the MTU of the link in bytes, if it is open.
+    pub async fn set_mtu(&self, mtu: u32) -> Result<()> {
+        match &self.tunnel {
+            Some(tunnel) => tunnel.set_mtu(mtu).await,
+            None => Ok(()),
+        }
+    }
+
     /// Changes to the next key if the managers have published it.
     fn change_key(&mut self, published: Option<&PublicKey>) -> Result<()> {
         if self.next.as_ref().map(|next| &next.public) == published

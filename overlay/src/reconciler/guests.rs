@@ -114,9 +114,11 @@ impl State {
                     .map(|port| ((port.protocol, port.published), format!("task {name}"))),
             );
         }
-        local
-            .registry
-            .set_overlay(self.dns.zones.load_full(), ports);
+        if self.has_names() {
+            local
+                .registry
+                .set_overlay(self.dns.zones.load_full(), ports);
+        }
         local.registry.guest_results.send_replace(results);
         local
             .registry
@@ -135,6 +137,7 @@ impl State {
         self.reconcile_guests(guests).await;
         local.registry.set_overlay(Arc::default(), BTreeMap::new());
         local.registry.view.send_replace(None);
+        local.set_nat_addr(None).await?;
         local.remove_unused().await
     }
 }

@@ -150,7 +150,7 @@ impl Overlay {
         purged
     }
 
-    /// Stops the actor. Running tasks keep their networks; only name resolution pauses until the next start.
+    /// Stops the actor. Running tasks keep their networks, and the companion answers their names as they are now.
     pub async fn shutdown(&self) {
         // Sending fails if the actor has stopped already.
         let _ = self.commands.send(Command::Shutdown).await;

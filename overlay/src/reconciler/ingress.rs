@@ -4,12 +4,11 @@
 use super::state::State;
 use crate::{
     Error, Protocol, PublishedPort, Result, TakenPort, TaskId,
-    ipv6_ports::Ipv6Port,
     linux::{
         IngressTable, PortReservation, blocking, create_ingress_link, delete_ingress_link,
         set_ingress_nodes, set_sysctl,
     },
-    plan::{INGRESS_IF, INGRESS_VNI, IngressRules, Vxlan},
+    plan::{INGRESS_IF, INGRESS_VNI, IngressNode, IngressRules, Vxlan},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,14 +34,32 @@ impl IngressState {
         }
     }
 
+    /// Returns true if this node accepts a port.
+    pub fn is_open(&self, port: &(Protocol, u16)) -> bool {
+        self.ports.get(port).is_some_and(Result::is_ok)
+    }
+
+    /// Has the next reconciliation check the link, its routes and the routing rules.
+    pub fn check_link(&mut self) {
+        if !self.ports.is_empty() {
+            self.nodes = None;
+        }
+    }
+
+    /// Has the next reconciliation replace the table if another program has changed it.
+    pub async fn check_table(&self) -> Result<()> {
+        match self.ports.is_empty() {
+            true => Ok(()),
+            false => self.with_table(IngressTable::resync).await,
+        }
+    }
+
     /// Looks at the kernel's state again with the next reconciliation, and tries refused ports again.
     pub async fn resync(&mut self) -> Result<()> {
-        if self.ports.is_empty() {
-            return Ok(());
-        }
+        self.check_link();
+        let checked = self.check_table().await;
         self.ports.retain(|_, reservation| reservation.is_ok());
-        self.nodes = None;
-        self.with_table(IngressTable::resync).await
+        checked
     }
 
     /// Runs `f` on the table, on a thread where it may block.
@@ -74,7 +91,7 @@ impl State {
         let mut others = ingress.nodes.clone();
         others.remove(&own);
         if self.ingress.nodes.as_ref() != Some(&others) {
-            create_ingress_link(&self.context.rtnl, &self.ingress_vxlan()).await?;
+            create_ingress_link(&self.context.rtnl, &self.ingress_vxlan(), own).await?;
             let loose = || {
                 // The senders are clients, whose addresses are routed elsewhere.
                 set_sysctl(&format!("ipv4/conf/{INGRESS_IF}/rp_filter"), "2");
@@ -91,47 +108,23 @@ impl State {
             .collect();
         let closed = self.ingress.ports.iter();
         let closed = closed.filter_map(|(port, held)| held.is_err().then_some(*port));
-        let rules = IngressRules::new(own, &ingress, &locals, &closed.collect());
+        let node = IngressNode {
+            addr: own,
+            local_addr: self.context.params.local_addr,
+            segment_max: self.context.params.segment_max(),
+        };
+        let rules = IngressRules::new(node, &ingress, &locals, &closed.collect());
         let set = |table: &mut IngressTable| table.set(rules);
         self.ingress.with_table(set).await
-    }
-
-    /// Opens the published ports on the node's IPv6 addresses, and closes those that are no longer published.
-    pub async fn reconcile_ipv6_ports(&mut self) -> Result<()> {
-        let of_cluster = self.view.ingress.ports.iter();
-        let of_cluster = of_cluster.filter(|(key, port)| {
-            let is_open = self.ingress.ports.get(*key).is_some_and(Result::is_ok);
-            port.addr.is_none() && is_open
-        });
-        let mut wanted: BTreeSet<(Protocol, u16)> = of_cluster.map(|(key, _)| *key).collect();
-        let rules = self.actual.host.rules.as_ref();
-        wanted.extend(
-            rules
-                .into_iter()
-                .flat_map(|rules| rules.ports.keys().copied()),
-        );
-        self.ipv6_ports.retain(|key, _| wanted.contains(key));
-        for (protocol, port) in wanted {
-            if self.ipv6_ports.contains_key(&(protocol, port)) {
-                continue;
-            }
-            let (host, own) = (self.context.thread.clone(), self.context.params.vtep);
-            let opened = Ipv6Port::open(host, protocol, port, own).await?;
-            if let Err(error) = &opened {
-                tracing::debug!(port, %protocol, %error, "a published port isn't open over IPv6");
-            }
-            self.ipv6_ports.insert((protocol, port), opened.ok());
-        }
-        Ok(())
     }
 
     fn ingress_vxlan(&self) -> Vxlan {
         let params = &self.context.params;
         Vxlan {
             vni: INGRESS_VNI,
-            local: params.vtep,
+            local: params.local_addr,
             port: params.vxlan_port,
-            mtu: params.overlay_mtu(),
+            mtu: params.ingress_mtu(),
         }
     }
 

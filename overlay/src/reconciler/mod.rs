@@ -18,24 +18,29 @@
 //! | `reconcile` | one reconciliation, and the replies that wait for it |
 //! | `attach`, `detach` | a task's way in and out |
 //! | `guests` | links of the node's own containers to overlay networks |
+//! | `companion` | resolvers, names and IPv6 ports in the process that outlives the daemon |
 //! | `ingress` | published ports that every node accepts |
+//! | `mtu` | the MTUs of this node and of the cluster |
 //! | `encryption` | the encrypted link to the other nodes |
 //! | `resync` | reads the actual state from the kernel |
 //! | `changes` | makes the changes that a diff lists |
-//! | `state`, `command` | the data they share |
-//! | `task_netns`, `network_netns`, `context` | namespaces, and the node's fixed settings |
+//! | `state`, `command`, `problems` | the data they share |
+//! | `task_netns`, `network_netns`, `context` | namespaces, and the node's settings |
 
 mod actor;
 mod attach;
 mod changes;
 mod command;
+mod companion;
 mod context;
 mod detach;
 mod encryption;
 mod guests;
 mod handle;
 mod ingress;
+mod mtu;
 mod network_netns;
+mod problems;
 mod reconcile;
 mod resync;
 mod start;

@@ -11,11 +11,13 @@ const RETRY: Duration = Duration::from_secs(1);
 impl State {
     /// Brings the node to the desired state. Failures are logged and tried again by an early resync.
     pub async fn reconcile(&mut self) {
+        let followed = self.follow_mtu().await;
         let mut desired = plan::desired(&self.context.params, &self.view, self.locals());
         let guests = self.plan_guests(&mut desired);
         plan::keep_inherited(&mut desired, &self.inherited);
         let tunnel = self.reconcile_tunnel(&desired).await;
         let mut errors = self.apply_diff(&desired).await;
+        errors.extend(followed.err());
         errors.extend(tunnel.err());
         let guests = self.reconcile_guests(guests).await;
         errors.extend(
@@ -24,7 +26,7 @@ impl State {
                 .filter_map(|(_, result)| result.clone().err().map(Error::CantJoin)),
         );
         errors.extend(self.reconcile_ingress().await.err());
-        errors.extend(self.reconcile_ipv6_ports().await.err());
+        self.reconcile_companion().await;
         for error in &errors {
             tracing::warn!(%error, "can't bring the network to its desired state; retrying");
         }
@@ -32,6 +34,9 @@ impl State {
             self.next_resync = self.next_resync.min(Instant::now() + RETRY);
         }
         self.update_zones();
+        if self.has_names() {
+            self.saved_names.set(&self.view);
+        }
         self.publish_to_guests(guests);
         for pending in std::mem::take(&mut self.pending) {
             self.send_pending(pending, &mut errors);
@@ -39,7 +44,7 @@ impl State {
     }
 
     /// Replaces the DNS zones if the view has changed.
-    fn update_zones(&mut self) {
+    pub fn update_zones(&mut self) {
         if Arc::ptr_eq(&self.zones_view, &self.view) {
             return;
         }

@@ -2,14 +2,16 @@
 
 use super::{
     context::{NETWORK_PREFIX, TASK_PREFIX},
+    problems::Topic,
     state::{Phase, State, TaskEntry},
 };
 use crate::{
     Result, TaskId,
     linux::{
-        Rtnl, host_routes, mounted_ids, open_firewalls, read_host_links, read_network, read_task,
+        Deleted, Rtnl, blocking, host_routes, mounted_ids, open_firewalls, read_host_links,
+        read_network, read_task,
     },
-    plan::{HostState, TaskNetState, desired, private_routes},
+    plan::{HostState, TaskNetState, desired, host_veth, private_routes},
 };
 use std::collections::VecDeque;
 use tokio::time::Instant;
@@ -64,7 +66,7 @@ impl State {
             Step::Leftovers => {
                 self.renew_key();
                 // Tries ports again that another program had.
-                self.ipv6_ports.retain(|_, port| port.is_some());
+                self.ipv6_ports.retain(|_, is_open| *is_open);
                 self.guests.retain(|_, guest| guest.nft.is_unchanged());
                 (self.find_leftovers(), "the list of namespaces".into())
             }
@@ -74,11 +76,36 @@ impl State {
         }
     }
 
+    /// Reads what another program may have deleted. Returns false if nothing of the overlay is affected.
+    pub async fn resync_deleted(&mut self, deleted: &Deleted) -> bool {
+        if deleted.rules {
+            self.resync_step(Step::Host).await;
+            if let Err(error) = self.ingress.check_table().await {
+                tracing::warn!(%error, "can't read the rules for published ports");
+            }
+            self.open_firewalls();
+        }
+        if deleted.ingress_routes {
+            self.ingress.check_link();
+        }
+        let mut is_affected = deleted.rules || deleted.ingress_routes;
+        for local in self.tasks.values().map(|entry| &entry.local) {
+            if local.attached
+                && deleted.host_routes.contains(&local.gateway_addr)
+                && let Some(route) = self.actual.host.veths.get_mut(&host_veth(&local.net.id))
+            {
+                (*route, is_affected) = (None, true);
+            }
+        }
+        is_affected
+    }
+
     async fn read_host(&mut self) -> Result<()> {
         let links = read_host_links(&self.context.rtnl).await?;
         let rules = self.with_table(|table| table.rules_if_intact()).await?;
         self.actual.host = HostState { rules, ..links };
-        Ok(())
+        let forwarding = self.context.forwarding.clone();
+        blocking(move || forwarding.enable()).await
     }
 
     /// Reads the host's routes for the report.
@@ -90,7 +117,7 @@ impl State {
             is_new
         });
         self.open_firewalls();
-        Ok(())
+        self.read_uplink().await
     }
 
     /// Has the host's firewalls accept containers' packets. Their programs may take long, so nothing waits for them.
@@ -102,17 +129,12 @@ impl State {
         {
             return;
         }
-        let (host, report) = (self.context.host.clone(), self.report.clone());
+        let (host, problems) = (self.context.host.clone(), self.problems.clone());
         self.firewalls = Some(tokio::task::spawn_blocking(move || {
-            let problems = match open_firewalls(&host) {
-                Ok(problems) => problems,
-                Err(error) => return tracing::warn!(%error, "can't look at the host's firewalls"),
-            };
-            report.send_if_modified(|report| {
-                let is_new = report.problems != problems;
-                report.problems = problems;
-                is_new
-            });
+            match open_firewalls(&host) {
+                Ok(warnings) => problems.set(Topic::Firewalls, warnings),
+                Err(error) => tracing::warn!(%error, "can't look at the host's firewalls"),
+            }
         }));
     }
 

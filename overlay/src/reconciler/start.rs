@@ -5,15 +5,17 @@ use super::{
     encryption::EncryptionState,
     ingress::IngressState,
     network_netns::NetworkNamespaces,
+    problems::Problems,
     state::State,
 };
 use crate::{
     Config, Error, LocalNetworks, Report, Result, View,
     dns::{server::Shared, upstream::Upstream, zone::Zones},
     linux::{
-        HostTable, HostThread, IngressTable, Ns, Rtnl, address_of, blocking, host_routes,
-        mounted_ids, probe, read_host_links,
+        HostTable, HostThread, IngressTable, IpForwarding, Ns, Rtnl, address_of, blocking,
+        host_routes, mounted_ids, probe, read_host_links,
     },
+    network_companion::{NetworkCompanion, saved_names},
     plan::{self, GATEWAY_BRIDGE, GATEWAY_IF, NodeParams, NodeState},
 };
 use arc_swap::ArcSwap;
@@ -52,22 +54,35 @@ impl State {
         };
         let encryption = EncryptionState::start(&config, &rtnl, &mut known).await?;
         report.send_replace(known);
+        let params = NodeParams {
+            vtep: config.vtep,
+            local_addr: config.local_addr,
+            vxlan_port: config.vxlan_port,
+            uplink_mtu: underlay_mtu,
+            underlay_mtu,
+            pool,
+            has_ipv6: Path::new("/proc/sys/net/ipv6").exists(),
+        };
+        if let Some(local) = &local {
+            local.set_nat_addr(params.nat_addr()).await?;
+        }
         let context = Arc::new(Context {
-            params: NodeParams {
-                vtep: config.vtep,
-                vxlan_port: config.vxlan_port,
-                underlay_mtu,
-                pool,
-                has_ipv6: Path::new("/proc/sys/net/ipv6").exists(),
-            },
-            table: Arc::new(Mutex::new(HostTable::new(host.clone(), pool))),
+            params,
+            table: Arc::new(Mutex::new(HostTable::new(host.clone(), params))),
+            forwarding: IpForwarding::new(host.clone(), &config.run_dir),
             netns_dir,
             host: host.clone(),
-            rtnl,
+            rtnl: Arc::new(rtnl),
             thread,
             config,
         });
+        let run_dir = &context.config.run_dir;
         let mut state = Self {
+            companion: match &local {
+                Some(local) => local.companion.clone(),
+                None => Arc::new(NetworkCompanion::open(host.clone(), run_dir).await),
+            },
+            saved_names: saved_names::Writer::start(run_dir),
             unclaimed_addrs: unclaimed_addrs(&context).await?,
             last_gateway_addr: plan::gateway_of(pool),
             tasks: BTreeMap::new(),
@@ -86,6 +101,7 @@ impl State {
             pending: Vec::new(),
             adoption_finished: false,
             firewalls: None,
+            problems: Problems::new(report.clone()),
             report,
             next_resync: Instant::now() + context.config.resync_every,
             context,
@@ -107,6 +123,9 @@ impl State {
             move |table| table.reset(&rules)
         })
         .await?;
+        // The same nodes may send until a view names others.
+        let data_path = &mut Arc::make_mut(&mut self.view).data_path;
+        data_path.members.clone_from(&rules.members);
         self.actual.host.rules = Some(rules);
         self.inherited.host = self.actual.host.clone();
         let mut desired = plan::desired(&self.context.params, &self.view, []);
@@ -124,7 +143,10 @@ async fn gateway_pool(config: &Config, rtnl: &Rtnl) -> Result<Ipv4Net> {
         return Ok(addr.trunc());
     }
     let routes = host_routes(rtnl).await?;
-    plan::choose_pool(&config.gateway_pools, &routes)
+    match config.gateway_pools[..] {
+        [chosen] => plan::check_pool(chosen, &routes, config.local_addr),
+        _ => plan::choose_pool(&config.gateway_pools, &routes),
+    }
 }
 
 /// Returns the gateway addresses of tasks' namespaces that an earlier daemon left.

@@ -2,14 +2,14 @@
 
 use super::{
     command::Reply, context::Context, encryption::EncryptionState, ingress::IngressState,
-    network_netns::NetworkNamespaces, task_netns::TaskNetns,
+    network_netns::NetworkNamespaces, problems::Problems, task_netns::TaskNetns,
 };
 use crate::{
     Attached, ContainerNet, Error, LocalNetworks, Protocol, PublishedPort, Report, Result, TaskId,
     View,
     dns::{server::Server, server::Shared},
-    ipv6_ports::Ipv6Port,
     linux::{HostTable, NftSocket, Ns, PortReservation, ResolverSockets, blocking},
+    network_companion::{NetworkCompanion, saved_names},
     plan::{self, LocalTask, NodeState, TaskNetState},
 };
 use std::{
@@ -118,8 +118,10 @@ pub(super) struct State {
     pub dns: Arc<Shared>,
     pub ingress: IngressState,
     pub encryption: EncryptionState,
-    /// Published ports with the task that serves them over IPv6. `None` where that isn't possible.
-    pub ipv6_ports: BTreeMap<(Protocol, u16), Option<Ipv6Port>>,
+    pub companion: Arc<NetworkCompanion>,
+    pub saved_names: saved_names::Writer,
+    /// Published ports, each with true if it is open over IPv6.
+    pub ipv6_ports: BTreeMap<(Protocol, u16), bool>,
     pub jobs: JoinSet<JobResult>,
     pub pending: Vec<PendingReply>,
     /// Gateway addresses of tasks that may still be adopted.
@@ -131,12 +133,18 @@ pub(super) struct State {
     pub firewalls: Option<JoinHandle<()>>,
     /// Findings for the managers.
     pub report: watch::Sender<Report>,
+    pub problems: Problems,
     pub next_resync: Instant,
 }
 
 impl State {
     pub fn locals(&self) -> impl Iterator<Item = &LocalTask> {
         self.tasks.values().map(|entry| &entry.local)
+    }
+
+    /// Returns false while the names of an earlier daemon are better than the view's, which may be empty after a loss.
+    pub fn has_names(&self) -> bool {
+        self.adoption_finished || !self.view.networks.is_empty()
     }
 
     /// Reserves a port of the host, unless one of the node's own containers publishes it.

@@ -1,11 +1,15 @@
 //! Sets up, changes and removes the namespace of one task. Jobs of different tasks run in parallel.
 
-use super::{context::Context, network_netns::NetworkNamespaces};
+use super::{
+    context::Context,
+    network_netns::{NetworkNamespaces, NetworkNs},
+};
 use crate::{
     Error, Result, TaskId,
     linux::{
         NftSocket, Ns, ResolverSockets, Rtnl, blocking, configure_container_netns, create_link,
-        delete_link, link_exists, read_task, route_veth, set_addr, set_gateway_route, set_sysctl,
+        delete_link, link_exists, read_task, route_veth, set_addr, set_gateway_route, set_mtu,
+        set_sysctl,
     },
     plan::{
         BRIDGE, GATEWAY_IF, LinkState, NodeState, PeerNs, TaskNetState, TaskOp, diff_task,
@@ -16,6 +20,7 @@ use std::{
     net::Ipv4Addr,
     os::fd::OwnedFd,
     path::Path,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -190,9 +195,22 @@ pub(super) async fn change_task(
     match op {
         TaskOp::CreateLink(name, link) => connect(context, networks, rtnl, ns, name, link).await,
         TaskOp::SetAddr(name, addr) => set_addr(rtnl, name, *addr).await,
+        TaskOp::SetMtu(name, link) => {
+            let peer: &Rtnl = match link.peer_ns {
+                PeerNs::Host => &context.rtnl,
+                PeerNs::Network(vni) => &network(networks, vni)?.rtnl,
+            };
+            set_mtu(peer, &link.peer, link.mtu).await?;
+            set_mtu(rtnl, name, link.mtu).await
+        }
         TaskOp::SetGateway(via) => set_gateway_route(rtnl, GATEWAY_IF, *via).await,
         TaskOp::Vips(_) => Ok(()),
     }
+}
+
+fn network(networks: &NetworkNamespaces, vni: u32) -> Result<&Arc<NetworkNs>> {
+    let found = networks.get(&vni);
+    found.ok_or_else(|| Error::not_found(format!("the namespace of vni {vni}")))
 }
 
 /// Links a task's namespace to the host or to a network.
@@ -211,9 +229,7 @@ async fn connect(
             route_host_end(context, &link.peer, addr).await
         }
         PeerNs::Network(vni) => {
-            let network = networks
-                .get(&vni)
-                .ok_or_else(|| Error::not_found(format!("the namespace of vni {vni}")))?;
+            let network = network(networks, vni)?;
             create_link(&network.rtnl, Some(BRIDGE), rtnl, ns, name, link).await
         }
     }

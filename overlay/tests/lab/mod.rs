@@ -6,7 +6,10 @@ pub mod dns;
 
 pub use cluster::Cluster;
 
-use overlay::{Attached, Config, Overlay, Protocol, PublishedPort, TaskNet, View, linux::Ns};
+use overlay::{
+    Attached, Config, ContainerLink, ContainerNet, LocalNetworks, NetworkId, Overlay, Protocol,
+    PublishedPort, Segment, SegmentKind, TaskId, TaskNet, View, linux::Ns,
+};
 use std::{
     fmt::Write as _,
     future::Future,
@@ -61,7 +64,27 @@ pub fn inside<T: Send>(ns: &Ns, f: impl FnOnce() -> T + Send) -> T {
     ns.run(|| Ok(f())).unwrap()
 }
 
-fn path_of(ns: &Ns) -> String {
+/// Connects a new namespace to `ns` by a link named `name` at both ends. `ns` gets the address `near`, and the new one
+/// `far`, in one /24, with a default route through `ns`.
+pub fn machine_behind(ns: &Ns, name: &str, near: &str, far: &str) -> Ns {
+    let machine = Ns::anonymous().unwrap();
+    let peer = path_of(&machine);
+    run_in(
+        ns,
+        &format!(
+            "ip link add {name} up type veth peer name {name} netns {peer} && ip addr add {near}/24 dev {name}"
+        ),
+    );
+    run_in(
+        &machine,
+        &format!(
+            "ip link set lo up && ip link set {name} up && ip addr add {far}/24 dev {name} && ip route add default via {near}"
+        ),
+    );
+    machine
+}
+
+pub fn path_of(ns: &Ns) -> String {
     format!("/proc/{}/fd/{}", std::process::id(), ns.as_fd().as_raw_fd())
 }
 
@@ -110,6 +133,24 @@ impl Lab {
         Self { underlay, nodes }
     }
 
+    /// Creates nodes whose links have these MTUs, and starts their overlays.
+    pub fn with_mtus(mtus: &[u32]) -> Self {
+        let mut lab = Self::bare(mtus.len().try_into().unwrap());
+        for (node, mtu) in lab.nodes.iter_mut().zip(mtus) {
+            run_in(&node.ns, &format!("ip link set und0 mtu {mtu}"));
+            node.start();
+        }
+        lab
+    }
+
+    /// Sets the view, and waits until it is in effect and published ports are open.
+    pub fn apply(&self, view: &View) {
+        self.set_view(view);
+        for node in &self.nodes {
+            node.finish_adoption();
+        }
+    }
+
     pub fn set_view(&self, view: &View) {
         for node in &self.nodes {
             node.overlay().set_view(view.clone());
@@ -131,7 +172,7 @@ impl Node {
         run_in(
             &ns,
             &format!(
-                "ip link set lo up && ip addr add {addr}/24 dev und0 && ip link set und0 up && ip route add default via {OUTSIDE}"
+                "echo 0 > /proc/sys/net/ipv4/ip_forward && ip link set lo up && ip addr add {addr}/24 dev und0 && ip link set und0 up && ip route add default via {OUTSIDE}"
             ),
         );
         let (jobs, mut queue) = tokio::sync::mpsc::unbounded_channel::<Job>();
@@ -190,6 +231,45 @@ impl Node {
         self.overlay = Some(Arc::new(overlay));
     }
 
+    /// Opens the networks of the node's own containers.
+    pub fn local_networks(&self) -> Arc<LocalNetworks> {
+        // Its companion is not that of the node's overlay.
+        let run_dir = self.dir.path().join("local");
+        Arc::new(
+            self.run(async move { LocalNetworks::open(&run_dir).await })
+                .unwrap(),
+        )
+    }
+
+    /// Attaches a container with this address to the bridge 172.17.0.0/16, and returns its namespace.
+    pub fn container(&self, local: &Arc<LocalNetworks>, addr: &str, ports: &[PublishedPort]) -> Ns {
+        let name = format!("c{}", ip(addr).octets()[3]);
+        let mut net = ContainerNet {
+            id: TaskId::new(name.clone()).unwrap(),
+            hostname: name.clone(),
+            links: vec![ContainerLink {
+                interface: "eth0".into(),
+                network: Segment {
+                    id: NetworkId::new("bridge").unwrap(),
+                    name: "bridge".into(),
+                    kind: SegmentKind::Bridged,
+                    gateway: "172.17.0.1/16".parse().unwrap(),
+                    internal: false,
+                    mtu: None,
+                },
+                addr: ip(addr),
+                names: vec![name.clone()],
+            }],
+            name,
+            ports: ports.iter().map(|port| (*port).into()).collect(),
+            dns_servers: Vec::new(),
+        };
+        let (path, local) = (local.netns(&net.id), local.clone());
+        self.run(async move { local.attach(&mut net).await })
+            .unwrap();
+        Ns::open(&path).unwrap()
+    }
+
     pub fn overlay(&self) -> Arc<Overlay> {
         self.overlay.clone().unwrap()
     }
@@ -234,11 +314,12 @@ impl Node {
         self.run(async move { overlay.purge().await })
     }
 
-    /// Lists all network state that the overlay could leave behind on the node.
+    /// Lists all network state that the overlay could leave behind on the node, except for the list of members.
     pub fn listing(&self) -> String {
         let mut text = run_in(
             &self.ns,
-            "ip -o link | cut -d: -f2; ip -4 addr show | grep inet; ip route | sed 's/ linkdown//'; nft list ruleset",
+            r"ip -o link | cut -d: -f2; ip -4 addr show | grep inet; ip route | sed 's/ linkdown//'
+            nft list tables | sort | xargs -rL1 nft list | sed -E '/set (members|vxlan_ports)/,/^\t}/d'",
         );
         if let Ok(folder) = std::fs::read_dir(self.netns_dir()) {
             let mut names: Vec<_> = folder.map(|e| e.unwrap().file_name()).collect();
@@ -259,9 +340,9 @@ impl Drop for Node {
         }
         self.jobs = None;
         let _ = self.thread.take().unwrap().join();
-        // Removes mounts that a failed test left.
-        if let Ok(folder) = std::fs::read_dir(self.netns_dir()) {
-            for entry in folder.flatten() {
+        // Removes the mounts of containers, and those that a failed test left.
+        for folder in [self.netns_dir(), self.dir.path().join("local/sandboxes")] {
+            for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
                 let _ = Ns::unmount(&entry.path());
             }
         }
@@ -305,7 +386,7 @@ impl Task {
         });
         let word = word.to_owned();
         thread::spawn(move || {
-            let mut buffer = [0; 2000];
+            let mut buffer = [0; 10_000];
             while let Ok((n, from)) = socket.recv_from(&mut buffer) {
                 let mut answer = word.clone().into_bytes();
                 answer.extend_from_slice(&buffer[..n]);

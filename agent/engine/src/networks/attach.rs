@@ -98,14 +98,7 @@ impl Networks {
         let inner = self.0.clone();
         tokio::spawn(async move { inner.cluster.reconcile(inner.local.watch_view()).await });
         let local = self.local();
-        tokio::spawn(async move {
-            loop {
-                tokio::time::sleep(RESYNC_INTERVAL).await;
-                if let Err(error) = local.resync().await {
-                    tracing::warn!(%error, "can't repair the local networks; retrying");
-                }
-            }
-        });
+        tokio::spawn(async move { local.keep_repaired(RESYNC_INTERVAL).await });
     }
 
     /// Gives `net` the requested links, and holds their addresses. Networks that it has already need no manager.

@@ -52,7 +52,7 @@ impl Networks {
             table: Mutex::new(table),
             changing: tokio::sync::Mutex::default(),
             placed: OnceCell::new(),
-            local: Arc::new(LocalNetworks::open(run_dir)?),
+            local: Arc::new(LocalNetworks::open(run_dir).await?),
             cluster: Cluster::new(daemon),
             events,
         }));

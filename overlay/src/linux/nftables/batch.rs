@@ -217,7 +217,7 @@ fn word(bytes: &[u8]) -> Option<u32> {
 }
 
 /// Returns the types and values of encoded attributes. Stops at the first malformed one.
-pub(super) fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
+pub(in crate::linux) fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
     std::iter::from_fn(move || {
         let &[a, b, c, d, ..] = bytes else {
             return None;
@@ -230,7 +230,7 @@ pub(super) fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])>
 }
 
 /// Returns the length and the type of the first message.
-pub(super) fn header(bytes: &[u8]) -> Option<(usize, u16)> {
+pub(in crate::linux) fn header(bytes: &[u8]) -> Option<(usize, u16)> {
     let len = usize::try_from(word(bytes)?).ok()?;
     let kind = u16::from_ne_bytes(bytes.get(4..6)?.try_into().ok()?);
     (len >= HEADER).then_some((len, kind))

@@ -5,9 +5,11 @@ use super::{conntrack::forget_host_flows, program, vips::TABLE};
 use crate::{
     Protocol, Result,
     linux::netns::Ns,
-    plan::{HOST_VETH_PREFIX, HostRules, LOCAL_PREFIX, PublishedPorts, gateway_of},
+    plan::{
+        GATEWAY_BRIDGE, HOST_VETH_PREFIX, HostRules, INGRESS_VNI, LOCAL_PREFIX, NodeParams,
+        PublishedPorts, gateway_of,
+    },
 };
-use ipnet::Ipv4Net;
 use serde_json::Value;
 use std::{
     fmt::Write as _,
@@ -18,18 +20,18 @@ use std::{
 #[derive(Debug)]
 pub struct HostTable {
     host: Ns,
-    pool: Ipv4Net,
+    params: NodeParams,
     /// Listing of the table's fixed part, taken right after the table was created. `None` before that.
     original: Option<Vec<Value>>,
 }
 
 impl HostTable {
-    /// Returns a handle for the host's namespace and the gateway pool. Changes nothing yet.
+    /// Returns a handle for the host's namespace. Changes nothing yet.
     #[must_use]
-    pub fn new(host: Ns, pool: Ipv4Net) -> Self {
+    pub fn new(host: Ns, params: NodeParams) -> Self {
         Self {
             host,
-            pool,
+            params,
             original: None,
         }
     }
@@ -60,7 +62,7 @@ impl HostTable {
     /// If nft refuses the rules. Nothing is changed then.
     pub fn reset(&mut self, rules: &HostRules) -> Result<()> {
         self.original = None;
-        self.apply(&render(self.pool, rules))?;
+        self.apply(&render(&self.params, rules))?;
         self.original = self.list()?.map(|listing| fixed_part(&listing));
         Ok(())
     }
@@ -99,6 +101,10 @@ impl HostTable {
 
 /// Set of the links of tasks without a way out.
 const INTERNAL: &str = "internal";
+/// Set of the nodes that may send VXLAN packets.
+const MEMBERS: &str = "members";
+/// Set with the UDP port of VXLAN.
+const VXLAN_PORTS: &str = "vxlan_ports";
 
 fn map_name(protocol: Protocol) -> String {
     format!("published_{protocol}")
@@ -119,12 +125,30 @@ fn elements(action: &str, rules: &HostRules) -> String {
     for veth in &rules.internal {
         let _ = writeln!(text, "{action} element ip clusterd {INTERNAL} {{ {veth} }}");
     }
+    for addr in &rules.members {
+        let _ = writeln!(text, "{action} element ip clusterd {MEMBERS} {{ {addr} }}");
+    }
+    for port in &rules.vxlan_ports {
+        let _ = writeln!(
+            text,
+            "{action} element ip clusterd {VXLAN_PORTS} {{ {port} }}"
+        );
+    }
     text
 }
 
 /// Returns the rules of the whole table. Connections from a task to a port published on its own node get the
 /// gateway's address as their source, because the target task would drop packets from its own address as forged.
-fn render(pool: Ipv4Net, rules: &HostRules) -> String {
+///
+/// VXLAN has no authentication, so only members may send it. Containers may not, even to other machines, because
+/// masquerading gives them a member's address. Lower VNIs than the cluster's belong to other programs.
+///
+/// The address of a task that is gone is routed to the gateway bridge. Packets of TCP that arrive for it get a reset instead of a timeout.
+fn render(params: &NodeParams, rules: &HostRules) -> String {
+    let pool = params.pool;
+    let vxlan = format!("udp dport @{VXLAN_PORTS} @th,96,24 >= {INGRESS_VNI}");
+    let to_gone_task =
+        format!(r#"oifname "{GATEWAY_BRIDGE}" meta l4proto tcp reject with tcp reset"#);
     let tasks = format!("{HOST_VETH_PREFIX}*");
     let gateway = gateway_of(pool);
     let mut text = format!(
@@ -144,6 +168,12 @@ table ip clusterd {{
 	set {INTERNAL} {{
 		type ifname
 	}}
+	set {MEMBERS} {{
+		type ipv4_addr
+	}}
+	set {VXLAN_PORTS} {{
+		type inet_service
+	}}
 	chain published {{
 		dnat ip to tcp dport map @published_tcp
 		dnat ip to udp dport map @published_udp
@@ -152,10 +182,11 @@ table ip clusterd {{
 	chain raw_in {{
 		type filter hook prerouting priority -300; policy accept;
 		iifname "{tasks}" ip daddr 127.0.0.0/8 drop
+		iifname "{tasks}" ip saddr 127.0.0.0/8 drop
 	}}
 	chain dnat_in {{
 		type nat hook prerouting priority -100; policy accept;
-		fib daddr type local jump published
+		ip daddr != 127.0.0.0/8 fib daddr type local jump published
 	}}
 	chain dnat_out {{
 		type nat hook output priority -100; policy accept;
@@ -169,10 +200,14 @@ table ip clusterd {{
 	}}
 	chain to_host {{
 		type filter hook input priority 0; policy accept;
+		{vxlan} iifname "{tasks}" drop
+		{vxlan} iifname != "lo" ip saddr != @{MEMBERS} drop
 		iifname @{INTERNAL} ct state new,invalid,untracked reject with icmp type net-unreachable
 	}}
 	chain through {{
 		type filter hook forward priority 0; policy accept;
+		{vxlan} iifname "{tasks}" oifname != "{tasks}" drop
+		{to_gone_task}
 		ct state established,related accept
 		iifname @{INTERNAL} ct state new,invalid,untracked reject with icmp type net-unreachable
 		oifname "{LOCAL_PREFIX}*" accept
@@ -183,7 +218,26 @@ table ip clusterd {{
 }}
 "#
     );
+    if let Some(addr) = params.nat_addr() {
+        text.push_str(&hairpin(addr, params.local_addr));
+    }
     text.push_str(&elements("add", rules));
+    text
+}
+
+/// Returns the rules by which a node behind 1:1 NAT reaches its own advertise address `addr`, which many routers don't
+/// send back. They come after the published ports of all tables.
+fn hairpin(addr: Ipv4Addr, local_addr: Ipv4Addr) -> String {
+    let mut text = String::new();
+    for (chain, hook) in [("in", "prerouting"), ("out", "output")] {
+        let _ = write!(
+            text,
+            "add rule ip clusterd dnat_{chain} ip daddr {addr} jump published
+add chain ip clusterd hairpin_{chain} {{ type nat hook {hook} priority -90; policy accept; }}
+add rule ip clusterd hairpin_{chain} ip daddr {addr} dnat to {local_addr}
+"
+        );
+    }
     text
 }
 
@@ -209,14 +263,22 @@ fn fixed_part(listing: &[Value]) -> Vec<Value> {
 }
 
 fn rules_of(listing: &[Value]) -> HostRules {
-    let sets = listing.iter().filter_map(|object| object.get("set"));
-    let internal = sets.filter(|set| set.get("name").and_then(Value::as_str) == Some(INTERNAL));
-    let internal = internal.filter_map(|set| set.get("elem")?.as_array());
+    let elements = |name: &'static str| {
+        let sets = listing.iter().filter_map(|object| object.get("set"));
+        sets.filter(move |set| set.get("name").and_then(Value::as_str) == Some(name))
+            .filter_map(|set| set.get("elem")?.as_array())
+            .flatten()
+    };
     HostRules {
         ports: ports_of(listing),
-        internal: internal
-            .flatten()
+        internal: elements(INTERNAL)
             .filter_map(|name| Some(name.as_str()?.to_owned()))
+            .collect(),
+        vxlan_ports: elements(VXLAN_PORTS)
+            .filter_map(|port| port.as_u64()?.try_into().ok())
+            .collect(),
+        members: elements(MEMBERS)
+            .filter_map(|addr| addr.as_str()?.parse().ok())
             .collect(),
     }
 }
@@ -260,7 +322,9 @@ mod tests {
         )
         .unwrap();
         let listing = listing.as_array().unwrap();
-        let HostRules { ports, internal } = rules_of(listing);
+        let HostRules {
+            ports, internal, ..
+        } = rules_of(listing);
         assert_eq!(internal, ["clg0".to_owned()].into());
         assert_eq!(
             ports.get(&(Protocol::Tcp, 8080)),

@@ -155,7 +155,12 @@ mod tests {
                     .flat_map(|p| [((p, 80), port(None)), ((p, 81), port(Some(node(1))))])
                     .collect(),
             };
-            IngressRules::new(node(1), &ingress, &BTreeMap::new(), &BTreeSet::new())
+            let own = crate::plan::IngressNode {
+                addr: node(1),
+                local_addr: node(1),
+                segment_max: 1410,
+            };
+            IngressRules::new(own, &ingress, &BTreeMap::new(), &BTreeSet::new())
         };
         let listing_after = |steps: &[u8]| {
             let mut table = IngressTable::new(Ns::anonymous().unwrap());

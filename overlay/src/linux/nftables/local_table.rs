@@ -23,11 +23,10 @@ pub fn set_local_rules(host: &Ns, old: Option<&LocalRules>, new: &LocalRules) ->
     Ok(())
 }
 
-/// Returns false if the table is missing or flushed, as after the reload of a firewall.
+/// Returns false if the table is missing or has lost some of these rules, as after the reload of a firewall.
 ///
 /// # Errors
 /// If nft can't be run.
-pub fn has_local_rules(host: &Ns) -> Result<bool> {
-    let listing = program::list_table(host, LOCAL_TABLE)?.unwrap_or_default();
-    Ok(listing.iter().any(|object| object.get("rule").is_some()))
+pub fn has_local_rules(host: &Ns, rules: &LocalRules) -> Result<bool> {
+    Ok(program::count_rules(host, LOCAL_TABLE)? == rules.rule_count())
 }

@@ -8,9 +8,10 @@
 //!   starts or ends. A process per change would cost more than all the rest, so a netlink socket opened in the
 //!   namespace stays open and carries the messages. It also removes flows that lead to a task which has ended.
 
-mod batch;
+pub(super) mod batch;
 mod conntrack;
 mod expressions;
+mod forwarding;
 mod host_table;
 mod ingress_table;
 mod local_table;
@@ -19,6 +20,7 @@ mod program;
 mod socket;
 mod vips;
 
+pub use forwarding::IpForwarding;
 pub use host_table::HostTable;
 pub use ingress_table::IngressTable;
 pub use local_table::{has_local_rules, set_local_rules};

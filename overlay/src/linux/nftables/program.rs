@@ -50,3 +50,12 @@ pub(super) fn list_table(ns: &Ns, table: &str) -> Result<Option<Vec<Value>>> {
         Ok(listing.get("nftables").and_then(Value::as_array).cloned())
     })
 }
+
+/// Returns the number of rules in a table of the `ip` family; 0 if there is no such table.
+pub(super) fn count_rules(ns: &Ns, table: &str) -> Result<usize> {
+    let listing = list_table(ns, table)?.unwrap_or_default();
+    Ok(listing
+        .iter()
+        .filter(|object| object.get("rule").is_some())
+        .count())
+}

@@ -144,6 +144,14 @@ impl Tunnel {
         })
     }
 
+    /// Sets the MTU in bytes.
+    ///
+    /// # Errors
+    /// The kernel's refusal.
+    pub async fn set_mtu(&self, mtu: u32) -> Result<()> {
+        super::link::set_mtu(&self.rtnl, DEVICE, mtu).await
+    }
+
     /// Changes keys and nodes.
     ///
     /// # Errors

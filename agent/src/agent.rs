@@ -2,6 +2,7 @@
 
 use crate::agent_service::AgentService;
 use crate::data_collector;
+use crate::data_path::{self, DataPathEnd};
 use crate::data_service::DataService;
 use crate::known_managers::KnownManagers;
 use crate::lease::LeaseHolder;
@@ -41,6 +42,8 @@ pub struct Config {
     pub images: distribution::Fetcher,
     /// Networks of this node.
     pub overlay: Overlay,
+    /// Addresses and port at which this node exchanges the packets of containers.
+    pub data_path: DataPathEnd,
     /// Host name of this node, shown with its logs.
     pub hostname: String,
     /// Volumes of this node.
@@ -177,10 +180,17 @@ impl Agent {
             stop.clone()
                 .run_until_cancelled_owned(data_collector::run(node.clone())),
         );
+        let (findings_tx, findings) = watch::channel(Default::default());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(data_path::run(
+            config.data_path,
+            reconciler.watch_members(),
+            findings_tx,
+        )));
         tokio::spawn(node_report::run(
             volumes,
             config.state_dir,
             network,
+            findings,
             report_tx,
             stop.clone(),
         ));

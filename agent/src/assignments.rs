@@ -3,6 +3,7 @@
 //! A full message replaces the state; other messages change it. Applying a message twice has the same result as applying
 //! it once.
 
+use crate::members::Members;
 use crate::payloads::PayloadMap;
 use api::convert;
 use api::proto::{
@@ -30,6 +31,8 @@ pub struct Desired {
     pub ingress: Ingress,
     /// Public keys of the nodes' encrypted links.
     pub keys: NodeKeys,
+    /// Nodes of the cluster.
+    pub members: Members,
     /// Content of the secrets and configs that the tasks use. Never saved to disk.
     pub payloads: PayloadMap,
 }
@@ -39,7 +42,7 @@ pub struct Desired {
 pub struct Changes {
     /// Tasks were added, removed or changed.
     pub tasks: bool,
-    /// Networks, endpoints, services or published ports were.
+    /// Networks, endpoints, services, published ports or nodes were.
     pub networks: bool,
     /// Contents of secrets or configs were.
     pub payloads: bool,
@@ -104,6 +107,9 @@ impl Desired {
             self.keys = keys;
             changes.networks = true;
         }
+        if let Some(members) = &message.members {
+            changes.networks |= self.members.apply(members);
+        }
         for id in message.payloads_removed {
             if let Ok(id) = convert::payload_id(&id) {
                 self.payloads.remove(&id);
@@ -130,6 +136,7 @@ impl Desired {
             services: self.services.values().cloned().collect(),
             ingress: Some(self.ingress.clone()),
             keys: Some(self.keys.clone()),
+            members: Some(self.members.to_message()),
             ..Assignments::default()
         }
     }

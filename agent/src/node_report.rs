@@ -1,5 +1,6 @@
 //! Volumes, free disk space and network of this node, which the managers receive with its description.
 
+use crate::data_path::Findings;
 use crate::overlay_view;
 use crate::volumes::{SlotDir, Volumes, path_kinds};
 use api::convert::id_bytes;
@@ -35,6 +36,7 @@ pub struct NodeReport {
     paths: BTreeMap<String, PathKind>,
     low_disk_bytes: Option<u64>,
     network: overlay::Report,
+    data_path: Findings,
 }
 
 impl NodeReport {
@@ -78,6 +80,7 @@ impl NodeReport {
                 .collect(),
             low_disk_bytes,
             network,
+            data_path: Findings::default(),
         }
     }
 
@@ -107,6 +110,8 @@ impl NodeReport {
         });
         description.taken_ports = taken.collect();
         description.network_problems.clone_from(&network.problems);
+        description.mtu = network.uplink_mtu;
+        self.data_path.add_to(description);
         description
             .encryption_key
             .clone_from(&network.encryption_key);
@@ -127,6 +132,7 @@ pub(crate) async fn run(
     volumes: Volumes,
     state_dir: PathBuf,
     mut network: watch::Receiver<overlay::Report>,
+    mut findings: watch::Receiver<Findings>,
     report: watch::Sender<NodeReport>,
     stop: CancellationToken,
 ) {
@@ -143,14 +149,16 @@ pub(crate) async fn run(
             () = stop.cancelled() => return,
             () = volumes.changed() => {}
             Ok(()) = network.changed() => {}
+            Ok(()) = findings.changed() => {}
             () = tokio::time::sleep(interval) => {}
         }
         let (volumes, state_dir) = (volumes.clone(), state_dir.clone());
         let network = network.borrow_and_update().clone();
         let read = move || NodeReport::read(&volumes, &state_dir, network);
-        let Ok(now) = tokio::task::spawn_blocking(read).await else {
+        let Ok(mut now) = tokio::task::spawn_blocking(read).await else {
             continue;
         };
+        now.data_path = findings.borrow_and_update().clone();
         report.send_if_modified(|known| {
             let is_new = *known != now;
             *known = now;

@@ -86,6 +86,10 @@ pub fn from_assignments(desired: &Desired) -> (overlay::View, Vec<ViewError>) {
         networks,
         ingress,
         keys: keys(&desired.keys, &mut problems),
+        data_path: overlay::DataPath {
+            members: desired.members.all.clone(),
+            mtu: desired.members.mtu,
+        },
     };
     (view, problems)
 }
@@ -102,7 +106,7 @@ pub fn updated(
         + message.networks_removed.len()
         + message.services.len()
         + message.services_removed.len();
-    if message.full || others > 0 || message.keys.is_some() {
+    if message.full || others > 0 || message.keys.is_some() || message.members.is_some() {
         return None;
     }
     let mut view = view.clone();

@@ -1,6 +1,7 @@
 //! Applies the managers' assignments to this node: networks, secrets and tasks.
 
 use crate::assignments::Desired;
+use crate::members::Members;
 use crate::node_context::NodeContext;
 use crate::overlay_view;
 use crate::supervisor::{OFFLINE_AFTER, Supervisor};
@@ -25,6 +26,8 @@ pub(crate) struct Reconciler {
     desired: Desired,
     /// Networks of `desired`.
     view: overlay::View,
+    /// Publishes the members of `desired`, once a manager has sent them.
+    members: watch::Sender<Members>,
     supervisor: Supervisor,
     /// True if the saved assignments are older than `desired`.
     needs_save: bool,
@@ -52,12 +55,18 @@ impl Reconciler {
             node,
             desired: saved,
             view,
+            members: watch::Sender::default(),
             supervisor,
             needs_save: false,
             connected_manager,
             removal,
             offline_since: None,
         }
+    }
+
+    /// Subscribes to the nodes of the cluster.
+    pub fn watch_members(&self) -> watch::Receiver<Members> {
+        self.members.subscribe()
     }
 
     /// Runs until `stop` is cancelled or all tasks were removed. `assignments` carries each message with the number of its
@@ -103,7 +112,11 @@ impl Reconciler {
         let is_full = message.full;
         let is_first = is_full && !self.supervisor.has_full_assignments();
         let updated = overlay_view::updated(&self.view, &self.desired, &message);
+        let has_members = is_full || message.members.is_some();
         let changes = self.desired.apply(message);
+        if has_members {
+            self.members.send_replace(self.desired.members.clone());
+        }
         // Secrets and networks come before the tasks that use them.
         if changes.payloads {
             self.node.payloads.set(self.desired.payloads.clone());

@@ -11,7 +11,8 @@
 //!
 //! So an address that a user gave is never replaced while the machine has it, and then only by another one of the same
 //! interface. Link-local addresses don't count: a machine assigns them to itself when no server assigns one. A new
-//! address is used only after it has been there for a while, since a machine may boot faster than its network.
+//! address is used only after it has been there for a while, since a machine may boot faster than its network. Behind
+//! 1:1 NAT, all this concerns the inner address.
 
 use crate::address::{self, Candidate, Origin, decide, listed};
 use anyhow::Result;
@@ -122,6 +123,7 @@ mod tests {
         Origin {
             interface: Some(interface.into()).filter(|name: &String| !name.is_empty()),
             given,
+            local: None,
         }
     }
 

@@ -71,11 +71,13 @@ async fn start_agent(
         // The other managers may have moved, or there are none.
         who.managers.push(own);
     }
-    let overlay = overlay::Overlay::start_with(
-        overlay::Config::new(local.paths.run.clone(), who.addr),
-        local.engine.networks().local(),
-    )
-    .await?;
+    let mut network = overlay::Config::new(local.paths.run.clone(), who.addr);
+    network.local_addr = who.local_addr();
+    network.vxlan_port = who.data_path.port;
+    if let Some(pool) = who.data_path.gateway_pool {
+        network.gateway_pools = vec![pool];
+    }
+    let overlay = overlay::Overlay::start_with(network, local.engine.networks().local()).await?;
     let connect = {
         let dialer = dialer.clone();
         Arc::new(move |addr: String| {
@@ -91,9 +93,11 @@ async fn start_agent(
     let shared_identity = shared_identity.clone();
     let hello = Arc::new(move || {
         let identity = shared_identity.load();
+        let mut description = describe(&hostname);
+        description.data_path_port = identity.who.data_path.port;
         Hello {
             instance: boot_id.clone(),
-            description: Some((&describe(&hostname)).into()),
+            description: Some((&description).into()),
             addr: u32::from(identity.who.addr),
             port: u32::from(identity.who.port),
             cert_pem: identity.cert_pem.clone(),
@@ -106,6 +110,11 @@ async fn start_agent(
         observer: local.engine.task_observer(),
         images: local.images.clone(),
         overlay,
+        data_path: agent::DataPathEnd {
+            addr: who.addr,
+            local: who.local_addr(),
+            port: who.data_path.port,
+        },
         hostname: local.hostname.clone(),
         connect,
         hello,

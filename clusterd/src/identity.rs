@@ -4,11 +4,10 @@
 //! rename. A manager's `node.key` is encrypted with the key of its state, because its holder can join the managers and
 //! receive the whole state.
 
-use crate::address::Origin;
-use crate::address::Place;
+use crate::address::{Candidate, Origin, Place};
 use crate::key_store::KeyStore;
 use anyhow::{Context, Result, bail};
-use api::model::{ClusterId, NodeId, Role};
+use api::model::{ClusterId, DataPath, NodeId, Role};
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 use rpc::identity::Material;
 use serde::{Deserialize, Serialize};
@@ -33,9 +32,34 @@ pub struct Who {
     pub port: u16,
     /// Managers known when it joined, `host:port`.
     pub managers: Vec<String>,
+    /// Settings of the data path, as they were when it joined.
+    #[serde(default)]
+    pub data_path: DataPath,
 }
 
 impl Who {
+    /// Returns the address of its interface, which differs from `addr` behind 1:1 NAT.
+    #[must_use]
+    pub fn local_addr(&self) -> Ipv4Addr {
+        self.addr_origin.local.unwrap_or(self.addr)
+    }
+
+    /// Returns the address of its interface behind 1:1 NAT, and otherwise an empty text.
+    #[must_use]
+    pub fn inner_addr_text(&self) -> String {
+        let inner = self.addr_origin.local;
+        inner.map(|addr| addr.to_string()).unwrap_or_default()
+    }
+
+    /// Returns its place after the address of its interface has changed. The outer address of 1:1 NAT stays.
+    #[must_use]
+    pub fn place_at(&self, at: Candidate) -> Place {
+        match self.addr_origin.local {
+            Some(_) => Place::behind_nat(self.addr, at),
+            None => Place::new(at, self.addr_origin.given),
+        }
+    }
+
     /// Returns the address and port at which other nodes reach it.
     #[must_use]
     pub fn endpoint(&self) -> String {
@@ -287,7 +311,6 @@ fn sync_parent(path: &Path) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::address::Candidate;
     use std::os::unix::fs::MetadataExt;
 
     fn identity() -> Identity {
@@ -299,6 +322,7 @@ mod tests {
             addr_origin: Origin::default(),
             port: 2377,
             managers: vec!["10.0.0.2:2377".into()],
+            data_path: DataPath::default(),
         };
         Identity {
             who,
@@ -412,5 +436,17 @@ mod tests {
         again.keys().unwrap();
         let error = format!("{:#}", read(&again).unwrap_err());
         assert!(error.contains("another key"), "{error}");
+    }
+
+    #[test]
+    fn behind_nat_a_new_inner_address_keeps_the_outer_one() {
+        let at = |last| Candidate {
+            interface: "eth0".into(),
+            addr: Ipv4Addr::new(172, 31, 0, last),
+        };
+        let outer = Ipv4Addr::new(203, 0, 113, 1);
+        let before = identity().moved(Place::behind_nat(outer, at(1)));
+        let who = before.moved(before.who.place_at(at(2))).who;
+        assert_eq!((who.addr, who.local_addr()), (outer, at(2).addr));
     }
 }

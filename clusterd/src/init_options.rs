@@ -4,11 +4,16 @@ use anyhow::{Context, Result, bail};
 use api::model::{ClusterCa, ClusterSpec};
 use api::proto::InitRequest;
 use ipnet::Ipv4Net;
+use std::ops::RangeInclusive;
 
 /// Minimum validity of certificates, milliseconds. Shorter ones could expire before a busy network has renewed them.
 const EXPIRY_MIN_MS: u64 = 10_000;
 /// Maximum validity, milliseconds: 10 years. Longer ones would outlive the CA.
 const EXPIRY_MAX_MS: u64 = 10 * 365 * 24 * 3_600 * 1_000;
+/// Valid ports of the data path, as in Swarm. The ports above them are the source ports of VXLAN.
+const DATA_PATH_PORTS: RangeInclusive<u16> = 1_024..=49_151;
+/// Valid prefix lengths of a gateway pool. The longest leaves room for five tasks.
+const GATEWAY_PREFIXES: RangeInclusive<u8> = 8..=29;
 
 /// Returns the settings of the new cluster.
 ///
@@ -53,7 +58,45 @@ pub fn cluster_spec(request: &InitRequest) -> Result<ClusterSpec> {
         );
     }
     expiry(request, &mut spec)?;
+    spec.data_path_port = api::model::data_path_port(request.data_path_port)
+        .filter(|port| DATA_PATH_PORTS.contains(port))
+        .with_context(|| {
+            format!(
+                "the data path can't use port {}: give --data-path-port from {} to {}",
+                request.data_path_port,
+                DATA_PATH_PORTS.start(),
+                DATA_PATH_PORTS.end()
+            )
+        })?;
+    spec.gateway_pool = gateway_pool(&request.gateway_pool)?;
+    if let Some(pool) = spec.gateway_pool.filter(|p| p.contains(&spec.address_pool)) {
+        bail!(
+            "the gateway pool {pool} leaves nothing of the address pool {}: give another --gateway-pool or --address-pool",
+            spec.address_pool
+        );
+    }
     Ok(spec)
+}
+
+/// Reads the value of `--gateway-pool`, which is empty without the option.
+///
+/// # Errors
+/// If it is no subnet that tasks can have addresses in.
+pub fn gateway_pool(text: &str) -> Result<Option<Ipv4Net>> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let is_usable = |pool: &Ipv4Net| {
+        GATEWAY_PREFIXES.contains(&pool.prefix_len()) && crate::address::is_unicast(pool.network())
+    };
+    let pool = text.parse().ok().map(|pool: Ipv4Net| pool.trunc());
+    pool.filter(is_usable).map(Some).with_context(|| {
+        format!(
+            "{text:?} can't be the gateway pool: give --gateway-pool a private subnet from /{} to /{}, such as 172.20.0.0/16",
+            GATEWAY_PREFIXES.start(),
+            GATEWAY_PREFIXES.end()
+        )
+    })
 }
 
 /// Sets the validity of node certificates.
@@ -109,6 +152,37 @@ mod tests {
         expiry(&request(60_000), &mut spec).unwrap();
         expiry(&request(0), &mut spec).unwrap();
         assert_eq!(spec.cert_expiry_ms, 60_000);
+    }
+
+    #[test]
+    fn the_settings_of_the_data_path_are_checked() {
+        let read = |data_path_port, pool: &str| {
+            let request = InitRequest {
+                data_path_port,
+                gateway_pool: pool.into(),
+                ..InitRequest::default()
+            };
+            cluster_spec(&request).map(|spec| spec.data_path())
+        };
+        assert_eq!(read(0, "").unwrap(), Default::default());
+        let set = read(7_789, "172.20.1.1/16").unwrap();
+        assert_eq!(set.port, 7_789);
+        assert_eq!(set.gateway_pool, "172.20.0.0/16".parse().ok());
+        for port in [1_023, 49_152, 65_536 + 4_789] {
+            let text = read(port, "").unwrap_err().to_string();
+            assert!(text.contains("--data-path-port from 1024"), "{text}");
+        }
+        for pool in [
+            "ten",
+            "172.20.0.0/30",
+            "0.0.0.0/0",
+            "127.0.0.0/16",
+            "240.0.0.0/16",
+            "10.0.0.0/8",
+        ] {
+            let text = read(0, pool).unwrap_err().to_string();
+            assert!(text.contains("--gateway-pool"), "{text}");
+        }
     }
 
     #[test]

@@ -3,16 +3,18 @@
 //! First it fetches the root certificate from the given address, without sending anything secret. Only if the root's
 //! digest matches the token does it send the token's secret, over TLS that only a manager of that cluster can answer.
 
-use crate::address::Place;
+use crate::address::{self, Place};
 use crate::identity::{Identity, Who};
 use anyhow::{Context, Result, anyhow, bail};
 use api::convert;
-use api::model::{JoinToken, Role, ca_digest};
+use api::model::{DataPath, JoinToken, LEVEL, Role, ca_digest, data_path_port};
 use api::proto::ca_client::CaClient;
 use api::proto::{GetRootRequest, IssueRequest, Root};
+use ipnet::Ipv4Net;
 use rpc::dialer::{root_cause, without_certificate};
 use rpc::identity::KeyRequest;
 use rpc::tls;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -42,6 +44,15 @@ pub fn with_port(text: &str) -> Result<String> {
     Ok(format!("{host}:{port}"))
 }
 
+/// Returns the source address of this machine's route to a manager, `host:port`. Without one, [`ask`] reports the reason.
+pub async fn route_source(manager: &str) -> Option<Ipv4Addr> {
+    let found = tokio::time::timeout(BOUND, tokio::net::lookup_host(manager)).await;
+    found.ok()?.ok()?.find_map(|addr| match addr {
+        SocketAddr::V4(addr) => address::route_source(addr),
+        SocketAddr::V6(_) => None,
+    })
+}
+
 /// Description of the joining machine.
 pub struct Joiner {
     pub hostname: String,
@@ -49,6 +60,8 @@ pub struct Joiner {
     pub place: Place,
     /// Port on which it listens.
     pub port: u16,
+    /// Gateway pool to use instead of the cluster's.
+    pub gateway_pool: Option<Ipv4Net>,
 }
 
 /// Requests an identity from a manager. Nothing is written to disk.
@@ -78,6 +91,7 @@ pub async fn ask(manager: &str, token: &JoinToken, joiner: &Joiner) -> Result<Id
         hostname: joiner.hostname.clone(),
         addr: u32::from(joiner.place.addr),
         port: u32::from(joiner.port),
+        level: LEVEL,
     };
     let issued = within(manager, CaClient::new(channel).issue(issue)).await?;
     let who = Who {
@@ -94,6 +108,13 @@ pub async fn ask(manager: &str, token: &JoinToken, joiner: &Joiner) -> Result<Id
         addr_origin: joiner.place.origin.clone(),
         port: joiner.port,
         managers: issued.managers,
+        data_path: DataPath {
+            port: data_path_port(issued.data_path_port)
+                .with_context(|| format!("{manager} sent an invalid port for the data path"))?,
+            gateway_pool: joiner
+                .gateway_pool
+                .or(crate::init_options::gateway_pool(&issued.gateway_pool)?),
+        },
     };
     Ok(Identity {
         who,

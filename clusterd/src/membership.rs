@@ -78,7 +78,7 @@ pub async fn init(
         false => Autolock::default(),
     };
     let unlock_key = lock.key.clone();
-    let addr = place.addr;
+    let (addr, data_path) = (place.addr, spec.data_path());
     let founding = Founding::new(
         spec,
         ca,
@@ -97,6 +97,7 @@ pub async fn init(
             addr_origin: place.origin,
             port,
             managers: vec![format!("{addr}:{port}")],
+            data_path,
         },
         key_pem: founding.material.key_pem.clone(),
         cert_pem: founding.material.cert_pem.clone(),

@@ -4,6 +4,7 @@ mod address;
 mod lock;
 mod recover;
 
+use crate::address::Machine;
 use crate::checks::Problem;
 use crate::cli::Cli;
 use crate::control::Control;
@@ -222,8 +223,11 @@ impl Node {
         self.refuse_locked()?;
         Self::refuse_member(slot.as_ref())?;
         self.check_machine()?;
-        let place = self.wished_address(&request.advertise_addr)?;
+        let place = self.wished_address(&request.advertise_addr, None)?;
         let spec = init_options::cluster_spec(&request)?;
+        if let Some(pool) = spec.gateway_pool {
+            Machine::read()?.check_gateway_pool(pool)?;
+        }
         let ca = init_options::own_ca(&request, &spec)?;
         let listener = listen::bind_tcp(self.cli.listen_addr).await?;
         let is_fresh = !self.local.paths.raft().exists();
@@ -282,6 +286,7 @@ impl Node {
             worker_token: made.worker_token.to_string(),
             manager_token: made.manager_token.to_string(),
             addr: format!("{}:{}", who.addr, who.port),
+            local_addr: who.inner_addr_text(),
             unlock_key: made
                 .unlock_key
                 .map_or_else(String::new, |key| key.text().to_string()),
@@ -342,13 +347,19 @@ impl Node {
         }
         let token: JoinToken = request.token.parse()?;
         let manager = join::with_port(&request.manager)?;
-        let place = self.wished_address(&request.advertise_addr)?;
+        let gateway_pool = init_options::gateway_pool(&request.gateway_pool)?;
+        if let Some(pool) = gateway_pool {
+            Machine::read()?.check_gateway_pool(pool)?;
+        }
+        let toward = join::route_source(&manager).await;
+        let place = self.wished_address(&request.advertise_addr, toward)?;
         let listener = listen::bind_tcp(self.cli.listen_addr).await?;
         say(steps, &format!("asking {manager} for a certificate")).await;
         let joiner = Joiner {
             hostname: self.local.hostname.clone(),
             place,
             port: self.cli.listen_addr.port(),
+            gateway_pool,
         };
         let identity = join::ask(&manager, &token, &joiner).await?;
         let who = identity.who.clone();
@@ -394,6 +405,8 @@ impl Node {
             cluster_id: convert::id_bytes(who.cluster.0),
             node_id: convert::id_bytes(who.node.0),
             role: who.role.as_str().into(),
+            addr: who.addr.to_string(),
+            local_addr: who.inner_addr_text(),
         };
         Ok((done, message))
     }

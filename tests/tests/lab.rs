@@ -177,6 +177,32 @@ fn a_disconnected_node_is_unreachable_until_reconnected() {
 }
 
 #[test]
+fn nat_second_interfaces_and_mtus_survive_cuts_and_reboots() -> Result<()> {
+    let options = Lab::builder().start(false).second_interface().neighbour();
+    let lab = options.nat(1).mtu(2, 1_280).up()?;
+    let (first, second) = (lab.node(1), lab.node(2));
+    let private = first.cluster_address().to_string();
+    let wait_until_connected = || {
+        wait_for("node1 is reachable", Duration::from_secs(20), || {
+            Ok(reaches(&lab, 2, "node1") && reaches(&lab, 2, &private))
+        })
+    };
+    for node in [first, second] {
+        node.reboot()?;
+    }
+    wait_until_connected()?;
+    let own = first.run_ok(["ip", "-4", "-o", "addr"])?;
+    ensure!(!own.contains(&first.address().to_string()), "{own}");
+    ensure!(reaches(&lab, 1, lab.neighbour()?.name()));
+    let mtus = second.run_ok(["sh", "-c", "cat /sys/class/net/eth?/mtu"])?;
+    ensure!(mtus == "1280\n1280\n", "{mtus}");
+    first.cut(Cut::Silent)?;
+    ensure!(!reaches(&lab, 2, "node1") && !reaches(&lab, 2, &private));
+    first.heal()?;
+    wait_until_connected()
+}
+
+#[test]
 fn down_removes_everything_after_a_crash_but_no_other_lab() {
     let (lab, other) = (bare(2), bare(1));
     // Processes like containers: with their own mounts and networks, and without a parent in the lab.

@@ -156,6 +156,18 @@ pub struct NodeDescription {
     /// Names of the volumes that mount a network file system.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares: Vec<String>,
+    /// MTU in bytes of the interface that leads to the other nodes; 0 if the node's release doesn't report it.
+    #[serde(default)]
+    pub mtu: u32,
+    /// UDP port that the node uses for VXLAN; 0 stands for the default.
+    #[serde(skip)]
+    pub data_path_port: u16,
+    /// Addresses of nodes whose probes don't arrive on that port. Up to a limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub packets_lost_from: Vec<Ipv4Addr>,
+    /// Addresses of nodes whose small probes arrive, and whose full-size ones don't. Up to a limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub large_packets_lost_from: Vec<Ipv4Addr>,
 }
 
 /// A published port of the cluster that a program of a node uses.

@@ -15,13 +15,14 @@ use std::time::Duration;
 Examples:
   clusterctl init
   clusterctl init --advertise-addr 192.168.205.10
+  clusterctl init --advertise-addr eth1 --data-path-port 7789
   clusterctl init --address-pool 10.64.0.0/12 --subnet-prefix 22
   clusterctl init --autolock
   clusterctl init --cert-expiry 720h --ca-cert ca.crt --ca-key ca.key
   clusterctl init --force-new-cluster   # if the other managers are lost for good")]
 pub struct Args {
-    /// Address at which other nodes reach this machine; required if it has several
-    #[arg(long, value_name = "IP")]
+    /// Address or interface at which other nodes reach this machine; behind 1:1 NAT, the outer address [default: the default route's]
+    #[arg(long, value_name = "IP|INTERFACE")]
     advertise_addr: Option<String>,
     /// Address range for networks; must not overlap with other networks that your machines reach
     #[arg(long, value_name = "CIDR", default_value = "10.0.0.0/8")]
@@ -29,8 +30,8 @@ pub struct Args {
     /// Prefix length of each network's subnet
     #[arg(long, value_name = "BITS", default_value_t = 20)]
     subnet_prefix: u32,
-    /// UDP port on which nodes exchange the packets of containers
-    #[arg(long, value_name = "PORT", default_value_t = api::model::DATA_PATH_PORT)]
+    /// UDP port on which nodes exchange the packets of containers; encrypted networks use the next one
+    #[arg(long, value_name = "PORT", default_value_t = api::model::DATA_PATH_PORT, value_parser = clap::value_parser!(u16).range(1..))]
     data_path_port: u16,
     /// Subnet for the link between each node and its tasks [default: one that the node has no route to]
     #[arg(long, value_name = "CIDR")]
@@ -98,6 +99,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
          clusterctl join --token {} {}\n\nTo add a manager, run `clusterctl join-token manager` here and follow the instructions.",
         made.worker_token, made.addr
     ))?;
+    if !made.local_addr.is_empty() {
+        output::line(format!("\n{}", super::join::nat_notice(&made.local_addr)))?;
+    }
     if args.workers == Workers::Open {
         output::line(
             "\nWorkers may read all services and enter other nodes' unprivileged tasks; \

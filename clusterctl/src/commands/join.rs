@@ -24,9 +24,12 @@ pub struct Args {
         hide_env_values = true
     )]
     token: String,
-    /// Address at which other nodes reach this machine; required if it has several
-    #[arg(long, value_name = "IP")]
+    /// Address or interface at which other nodes reach this machine; behind 1:1 NAT, the outer address [default: that of the route to the manager]
+    #[arg(long, value_name = "IP|INTERFACE")]
     advertise_addr: Option<String>,
+    /// Subnet for the link between this node and its tasks [default: the cluster's, or one that the node has no route to]
+    #[arg(long, value_name = "CIDR")]
+    gateway_pool: Option<String>,
     /// Address of a manager: HOST or HOST:PORT (default port: 2377)
     #[arg(value_name = "HOST")]
     manager: String,
@@ -38,6 +41,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         token: token.to_string(),
         manager: args.manager,
         advertise_addr: args.advertise_addr.unwrap_or_default(),
+        gateway_pool: args.gateway_pool.unwrap_or_default(),
     };
     let mut progress = Progress::start();
     let mut stream = client.daemon().join(request).await?.into_inner();
@@ -48,10 +52,18 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             if !step.message.is_empty() {
                 progress.print(&step.message);
             }
-            return output::line(format!(
+            output::line(format!(
                 "This machine joined the cluster as a {} (node {node}).",
                 done.role
-            ));
+            ))?;
+            // A clusterd of an earlier release sends no address.
+            if !done.addr.is_empty() {
+                output::line(format!("Other nodes reach it at {}.", done.addr))?;
+            }
+            if !done.local_addr.is_empty() {
+                output::line(nat_notice(&done.local_addr))?;
+            }
+            return Ok(());
         }
         progress.show(&step.message);
     }
@@ -59,4 +71,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         "clusterd ended the call before the join was complete; see its log"
     ))
     .context("can't join")
+}
+
+/// Returns the notice for a machine that advertises an address which it doesn't have.
+pub fn nat_notice(local_addr: &str) -> String {
+    format!(
+        "No interface of this machine has the advertise address: 1:1 NAT has to translate it to {local_addr}."
+    )
 }

@@ -4,7 +4,7 @@
 //! adopted, and the managers learn the new address from the next session.
 
 use super::{Node, Shown};
-use crate::address::{self, Place};
+use crate::address::{self, Machine, Place};
 use crate::address_tracker::{Patience, Verdict, follow_now};
 use crate::disconnected_agent::DisconnectedAgent;
 use crate::identity::{Identity, SharedIdentity, Who};
@@ -17,7 +17,7 @@ use api::proto::ListNodesRequest;
 use api::proto::control_client::ControlClient;
 use rpc::auth::Origin;
 use rpc::proxy::control;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -83,11 +83,10 @@ impl Node {
             return Ok(Some(self.note_interface(identity)));
         }
         if let Some(to) = patience.over(&verdict, Instant::now()) {
-            let given = identity.who.addr_origin.given;
-            let next = self.moved(&identity, Place::new(to, given))?;
+            let next = self.moved(&identity, identity.who.place_at(to))?;
             return Ok(Some(next));
         }
-        let known = identity.who.addr;
+        let known = identity.who.local_addr();
         let why = match verdict {
             Verdict::Unclear(why) => why,
             _ => format!("waiting for this machine's address {known} to come up"),
@@ -111,10 +110,10 @@ impl Node {
     /// Records the interface of the address if that is missing. A failure is ignored: the next start tries again.
     fn note_interface(&self, identity: Identity) -> Identity {
         let who = &identity.who;
-        let Ok(at) = address::choose(Some(who.addr)) else {
+        let Ok(at) = address::choose(Some(who.local_addr())) else {
             return identity;
         };
-        let place = Place::new(at, who.addr_origin.given);
+        let place = who.place_at(at);
         if place.origin == who.addr_origin {
             return identity;
         }
@@ -129,7 +128,7 @@ impl Node {
     }
 
     pub(super) fn look(&self, who: &Who) -> Verdict {
-        match follow_now(who.addr, &who.addr_origin, self.cli.advertise_addr) {
+        match follow_now(who.local_addr(), &who.addr_origin, self.cli.advertise_addr) {
             Ok(verdict) => verdict,
             // The caller that needs the address reports the problem.
             Err(error) => {
@@ -201,23 +200,35 @@ impl Node {
         Ok(member)
     }
 
-    /// Returns the address that a user gave, or the one that clusterd chooses.
-    pub(super) fn wished_address(&self, text: &str) -> Result<Place> {
-        let wished = match text {
-            "" => self.cli.advertise_addr,
-            text => Some(text.parse().with_context(|| {
-                format!("the advertise address {text:?} is not an IPv4 address")
-            })?),
+    /// Returns the address that a user gave, or the one that clusterd chooses. `toward` is the source address of the route
+    /// to the manager at which this machine joins.
+    pub(super) fn wished_address(&self, text: &str, toward: Option<Ipv4Addr>) -> Result<Place> {
+        let machine = Machine::read()?;
+        let addr = match (text, self.cli.advertise_addr) {
+            ("", None) => return machine.chosen(toward),
+            ("", Some(flag)) => flag,
+            (text, _) => machine.resolve(text)?,
         };
-        Ok(Place::new(address::choose(wished)?, wished.is_some()))
+        // Behind NAT, the outer addresses of other nodes are in the direction of this machine's own.
+        let outward = address::route_source(SocketAddrV4::new(addr, crate::join::PORT));
+        machine.given(addr, &[Some(*self.cli.listen_addr.ip()), outward, toward])
+    }
+
+    /// Changes to an address that a user gave. Only a machine that is behind NAT already takes one that it doesn't have: a
+    /// typing error would otherwise disconnect a running node.
+    async fn set_address(&self, addr: Ipv4Addr) -> Result<()> {
+        let who = Identity::who(&self.local.paths.identity())?;
+        let inner = who.and_then(|who| who.addr_origin.local);
+        self.readdress(Machine::read()?.given(addr, &[inner])?)
+            .await
     }
 
     /// Changes the address at which other nodes reach this machine.
     ///
     /// # Errors
-    /// If the machine doesn't have it, belongs to no cluster, or the membership doesn't start again.
-    pub async fn readdress(&self, addr: Ipv4Addr, given: bool) -> Result<()> {
-        let place = Place::new(address::choose(Some(addr))?, given);
+    /// If the machine belongs to no cluster, or the membership doesn't start again.
+    async fn readdress(&self, place: Place) -> Result<()> {
+        let addr = place.addr;
         let mut slot = self.member.write().await;
         self.refuse_locked()?;
         let load = || {
@@ -258,11 +269,9 @@ impl Node {
     /// If an address is invalid. Nothing has changed then.
     pub async fn update_self(&self, addr: &str, manager: &str) -> Result<Ipv4Addr> {
         if !addr.is_empty() {
-            let to = addr.trim().parse().with_context(|| {
-                format!("{addr:?} is not an IPv4 address; give one that this machine has")
-            })?;
+            let to = Machine::read()?.resolve(addr.trim())?;
             self.refuse_taken(to).await?;
-            self.readdress(to, true).await?;
+            self.set_address(to).await?;
         }
         let manager = match manager {
             "" => None,
@@ -323,7 +332,7 @@ impl Node {
                 () = tokio::time::sleep(LOOK) => {}
                 Some(to) = moves.recv() => {
                     tracing::info!(%to, "the managers set this node's address");
-                    if let Err(error) = self.readdress(to, true).await {
+                    if let Err(error) = self.set_address(to).await {
                         tracing::error!("{error:#}");
                     }
                     continue;
@@ -344,7 +353,7 @@ impl Node {
                 Verdict::Moved(..) => {}
             }
             if let Some(to) = patience.over(&verdict, Instant::now())
-                && let Err(error) = self.readdress(to.addr, who.addr_origin.given).await
+                && let Err(error) = self.readdress(who.place_at(to)).await
             {
                 tracing::error!("{error:#}");
             }

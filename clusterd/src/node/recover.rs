@@ -182,7 +182,7 @@ impl Node {
         if dir.exists() {
             bail!(manager::StartError::NotEmpty(dir));
         }
-        let place = self.wished_address(&start.advertise_addr)?;
+        let place = self.wished_address(&start.advertise_addr, None)?;
         let addr = place.addr;
         let port = self.cli.listen_addr.port();
         let listener = listen::bind_tcp(self.cli.listen_addr).await?;
@@ -200,6 +200,7 @@ impl Node {
             refuse_living(&restored, port).await?;
         }
         say(steps, "writing the state").await;
+        let cluster = restored.fresh.tables.cluster.as_ref();
         let who = Who {
             cluster: restored.identity.cluster,
             node: restored.identity.node,
@@ -208,6 +209,7 @@ impl Node {
             addr_origin: place.origin,
             port,
             managers: vec![own.clone()],
+            data_path: cluster.map(|c| c.spec.data_path()).unwrap_or_default(),
         };
         let identity = Identity {
             who: who.clone(),
@@ -325,6 +327,7 @@ mod tests {
             addr_origin: Default::default(),
             port: 1,
             managers: vec![],
+            data_path: Default::default(),
         };
         let said = |member: Option<&Who>, expected: &str| {
             refuse_other(member, ClusterId(7), expected)

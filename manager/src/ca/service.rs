@@ -1,7 +1,7 @@
 //! Service for nodes without a certificate. The leader serves `Issue`.
 
 use super::renew::RenewError;
-use super::{CaError, Limiter, Renewal, issue, role_of, root_digest};
+use super::{CaError, Limiter, Renewal, data_path, issue, role_of, root_digest};
 use crate::fence::Fence;
 use crate::refusal::propose_status;
 use api::convert;
@@ -149,6 +149,10 @@ impl ca_server::Ca for CaService {
                 "the join token is not valid: the cluster's tokens were changed, or the text is incomplete; get a new one with `clusterctl join-token worker` or `clusterctl join-token manager` on a manager",
             ));
         };
+        if let Some(refusal) = data_path::refuse_join(&cluster.spec, request.level) {
+            return Err(refusal);
+        }
+        let gateway_pool = cluster.spec.gateway_pool;
         let (id, at) = (NodeId::random(), now());
         let cert_pem =
             issue(&cluster, &request.csr_pem, id, role, at).map_err(|e| ca_status(&e))?;
@@ -183,6 +187,8 @@ impl ca_server::Ca for CaService {
                 .map(|manager| manager.peer.addr)
                 .collect(),
             roots_pem: cluster.roots_pem(),
+            data_path_port: cluster.spec.data_path_port.into(),
+            gateway_pool: gateway_pool.map(|p| p.to_string()).unwrap_or_default(),
         }))
     }
 

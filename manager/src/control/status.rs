@@ -1,5 +1,7 @@
 //! Status of the cluster, and its join tokens.
 
+mod data_path;
+
 use super::{Change, Control, lookup, managers, shortage};
 use crate::ca::{Tokens, new_secret};
 use crate::refusal::Refusal;
@@ -25,7 +27,12 @@ fn count(number: usize) -> u32 {
 
 pub async fn get(control: &Control, _: GetStatusRequest) -> Result<ClusterStatus, Status> {
     let clocks = control.overview.wrong_clocks();
-    let mut status = control.read(|state| summary(state, &clocks)).await?;
+    let sessions = control.overview.session_ages();
+    let read = |state: &State| ClusterStatus {
+        data_path_warnings: data_path::warnings(state, &sessions),
+        ..summary(state, &clocks)
+    };
+    let mut status = control.read(read).await?;
     status.stale = control.stale;
     status.answered_by = convert::id_bytes(control.local.id.0);
     for (manager, health) in managers::ask(control).await {

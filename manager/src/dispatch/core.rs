@@ -12,6 +12,7 @@
 //! its tasks that uses it, and is told to delete it with the last.
 
 use super::batch::Batch;
+use super::members::MemberList;
 use super::retained::RetainedLists;
 use super::view::{self, NetworkTable};
 use super::{encryption, ingress};
@@ -58,6 +59,7 @@ pub struct Core {
     ingress: Ingress,
     /// Keys as all sessions were sent them.
     keys: NodeKeys,
+    members: MemberList,
     retained: RetainedLists,
 }
 
@@ -71,6 +73,7 @@ impl Core {
             self.ingress = ingress.clone();
             self.keys = keys.clone();
         }
+        let members = self.members.open(state, self.sessions.is_empty());
         self.sessions.insert(node, Session::default());
         let tasks: BTreeSet<TaskId> = state.tasks_of_node(node).map(|task| task.id).collect();
         let mut message = self.message(
@@ -83,6 +86,7 @@ impl Core {
         message.full = true;
         message.ingress = Some(ingress);
         message.keys = Some(keys);
+        message.members = Some(members);
         message.retained = self.retained.open(state, node);
         message
     }
@@ -110,12 +114,13 @@ impl Core {
     ) -> Vec<(NodeId, Assignments)> {
         let mut batch = Batch::default();
         let (mut concerns_ingress, mut concerns_keys) = (false, false);
-        let mut concerns_retained = false;
+        let (mut concerns_retained, mut concerns_members) = (false, false);
         for event in events {
             concerns_retained = concerns_retained || self.retained.concerns(event);
             batch.add(event, state);
             concerns_ingress |= ingress::concerns(event, state);
             concerns_keys |= encryption::concerns(event);
+            concerns_members |= MemberList::concerns(event);
         }
         let ingress = concerns_ingress
             .then(|| ingress::table(state))
@@ -123,7 +128,10 @@ impl Core {
         let keys = concerns_keys
             .then(|| encryption::table(state))
             .filter(|table| *table != self.keys);
-        let concerns_all = ingress.is_some() || keys.is_some();
+        let members = concerns_members
+            .then(|| self.members.advance(state))
+            .flatten();
+        let concerns_all = ingress.is_some() || keys.is_some() || members.is_some();
         let mut retained = match concerns_retained {
             true => self.retained.advance(state),
             false => BTreeMap::new(),
@@ -165,6 +173,7 @@ impl Core {
                 let mut message = self.message(state, node, tasks, joined, &differences);
                 message.ingress.clone_from(&ingress);
                 message.keys.clone_from(&keys);
+                message.members.clone_from(&members);
                 message.retained = retained.remove(&node);
                 (node, message)
             })
@@ -432,6 +441,7 @@ fn is_empty(message: &Assignments) -> bool {
         && message.payloads_removed.is_empty()
         && message.ingress.is_none()
         && message.keys.is_none()
+        && message.members.is_none()
         && message.retained.is_none()
 }
 

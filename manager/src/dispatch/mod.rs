@@ -15,6 +15,7 @@ mod heartbeats;
 mod hub;
 mod ingress;
 mod liveness;
+mod members;
 mod node_health;
 mod overview;
 mod parts;
@@ -27,6 +28,7 @@ mod view;
 
 pub use self::core::Core;
 pub use self::liveness::{Liveness, TICK};
+pub(crate) use self::members::smallest_mtu;
 pub use self::node_health::{Bounds, Judgement, When, judge};
 pub(crate) use self::standing::managers;
 pub use self::statuses::news;

@@ -17,8 +17,8 @@ pub(crate) struct Overview(Mutex<Known>);
 #[derive(Debug, Default)]
 struct Known {
     suspect: BTreeSet<NodeId>,
-    /// Boot number of each node with a session.
-    instances: BTreeMap<NodeId, Bytes>,
+    /// Boot number of each node with a session, and the time at which the session opened.
+    instances: BTreeMap<NodeId, (Bytes, Instant)>,
     /// Address and time of the last call from a second machine with the node's identity.
     twins: BTreeMap<NodeId, (Ipv4Addr, Instant)>,
     /// Wrong clocks, with the milliseconds they are ahead.
@@ -43,7 +43,18 @@ impl Overview {
 
     /// Records that a session has opened.
     pub fn has_session(&self, node: NodeId, instance: Bytes) {
-        self.lock().instances.insert(node, instance);
+        let opened = Instant::now();
+        self.lock().instances.insert(node, (instance, opened));
+    }
+
+    /// Returns the age of each session whose node isn't suspect.
+    pub fn session_ages(&self) -> BTreeMap<NodeId, Duration> {
+        let known = self.lock();
+        let sessions = known.instances.iter();
+        let sessions = sessions.filter(|(node, _)| !known.suspect.contains(node));
+        sessions
+            .map(|(node, (_, opened))| (*node, opened.elapsed()))
+            .collect()
     }
 
     /// Returns whether a node has a session.

@@ -4,7 +4,7 @@ use super::heartbeats::Heard;
 use super::hub::{HubHandle, Message, Opening};
 use super::skew::Skew;
 use super::statuses::{Ack, Report};
-use crate::ca::issuer_of;
+use crate::ca::{data_path, issuer_of};
 use api::convert;
 use api::model::{NodeCert, NodeDescription, NodeId, TaskId, TaskStatus, Timestamp};
 use api::proto::agent_message::Message as FromAgent;
@@ -61,6 +61,9 @@ pub async fn open(
             "{addr}:{} can't be a node's address",
             hello.port
         )));
+    }
+    if let Some(refusal) = handle.read(|state| data_path::refuse_session(state, &description)) {
+        return Err(refusal);
     }
     let cert = read_certificate(handle, node, &hello.cert_pem)?;
     let (out, rx) = mpsc::channel(QUEUE);

@@ -365,6 +365,7 @@ pub async fn enrol(
         hostname: hostname.into(),
         addr: HOST.into(),
         port: port.into(),
+        level: api::model::LEVEL,
     };
     let issued = CaClient::new(joiner).issue(request).await?.into_inner();
     let material = Material {

@@ -1,17 +1,21 @@
 //! Allocates subnets of new networks.
 
 use super::{Refusal, vnis};
-use api::model::{ClusterSpec, NetworkSpec};
+use api::model::{ClusterSpec, NetworkSpec, SPARE_GATEWAY_POOL};
 use api::state::State;
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 
 /// Longest prefix of a network: it has room for the gateway and five tasks or services.
 const PREFIX_MAX: u8 = 29;
+/// Prefix length of the private network that a node is assumed to be part of. A cloud's network usually has this size,
+/// and a node reaches its other subnets by the default route.
+const SURROUNDINGS_PREFIX: u8 = 16;
 
-/// Returns the VNI and the subnet of a new network. The subnet is the one that the spec requests, or else the lowest
-/// free one of the cluster's address pool. It overlaps no other network and none of `nodes`, the nodes' addresses. If the
-/// pool has room for it, a chosen subnet overlaps none of `routes` either, which nodes have to other networks.
+/// Returns the VNI and the subnet of a new network. The subnet is the one that the spec requests, or else the highest
+/// free one of the cluster's address pool, because other networks mostly begin at the low end. It overlaps no other
+/// network, not the gateway pool, and none of `nodes`, the nodes' addresses. As far as the pool has room, a chosen subnet
+/// also avoids `routes`, which nodes have to other networks, and the /16 around each address and route.
 ///
 /// # Errors
 /// If the requested subnet is taken or too small, or the pool or the VNIs are used up.
@@ -23,12 +27,28 @@ pub fn network(
 ) -> Result<(u32, Ipv4Net), Refusal> {
     let subnet = match spec.subnet {
         Some(subnet) => check_requested(state, &spec.name, subnet, nodes)?,
-        None => {
-            let all: Vec<Ipv4Net> = nodes.iter().chain(routes).copied().collect();
-            first_free(state, &spec.name, &all).or_else(|_| first_free(state, &spec.name, nodes))?
-        }
+        None => choose(state, &spec.name, nodes, routes)?,
     };
     Ok((vnis::lowest_free(state, &spec.name)?, subnet))
+}
+
+fn choose(
+    state: &State,
+    name: &str,
+    nodes: &[Ipv4Net],
+    routes: &[Ipv4Net],
+) -> Result<Ipv4Net, Refusal> {
+    let all = [nodes, routes].concat();
+    let around = |nets: &[Ipv4Net]| -> Vec<Ipv4Net> {
+        let wide = |net: &Ipv4Net| {
+            Ipv4Net::new_assert(net.addr(), net.prefix_len().min(SURROUNDINGS_PREFIX))
+        };
+        nets.iter().map(wide).chain([SPARE_GATEWAY_POOL]).collect()
+    };
+    last_free(state, name, &around(&all))
+        .or_else(|_| last_free(state, name, &all))
+        .or_else(|_| last_free(state, name, &around(nodes)))
+        .or_else(|_| last_free(state, name, nodes))
 }
 
 fn overlaps(a: &Ipv4Net, b: &Ipv4Net) -> bool {
@@ -65,10 +85,17 @@ fn check_requested(
             node.addr()
         )));
     }
+    let gateways = state.cluster().and_then(|c| c.spec.gateway_pool);
+    if let Some(pool) = gateways.filter(|pool| overlaps(pool, &subnet)) {
+        return Err(Refusal(format!(
+            "network {name}: the subnet {subnet} overlaps the cluster's gateway pool {pool}; choose another, or none \
+             to get a free one"
+        )));
+    }
     Ok(subnet)
 }
 
-fn first_free(state: &State, name: &str, used: &[Ipv4Net]) -> Result<Ipv4Net, Refusal> {
+fn last_free(state: &State, name: &str, used: &[Ipv4Net]) -> Result<Ipv4Net, Refusal> {
     let defaults = ClusterSpec::default();
     let settings = state.cluster().map_or(&defaults, |cluster| &cluster.spec);
     let (pool, prefix) = (settings.address_pool, settings.subnet_prefix);
@@ -85,24 +112,24 @@ fn first_free(state: &State, name: &str, used: &[Ipv4Net]) -> Result<Ipv4Net, Re
         .values()
         .map(|n| n.subnet)
         .chain(used.iter().copied())
-        .map(|net| (number(net.network()), number(net.broadcast())))
+        .chain(settings.gateway_pool)
+        .map(|net| (number(net.broadcast()), number(net.network())))
         .collect();
     taken.sort_unstable();
     let size = 1u64 << (32 - u32::from(prefix));
-    let mut at = number(pool.network());
-    for (first, last) in taken {
-        if first >= at + size {
+    // The first address after the subnet.
+    let mut end = number(pool.broadcast()) + 1;
+    for (last, first) in taken.into_iter().rev() {
+        if last + size < end {
             break;
         }
-        if last >= at {
-            // The next aligned subnet after this one.
-            at = (last + 1).div_ceil(size) * size;
-        }
+        // The next aligned subnet below this one.
+        end = end.min(first / size * size);
     }
-    let fits = at + size <= number(pool.broadcast()) + 1;
-    let subnet = fits
-        .then(|| u32::try_from(at).ok().map(Ipv4Addr::from))
-        .flatten();
+    let subnet = end
+        .checked_sub(size)
+        .filter(|start| *start >= number(pool.network()))
+        .and_then(|start| u32::try_from(start).ok().map(Ipv4Addr::from));
     subnet.and_then(|base| Ipv4Net::new(base, prefix).ok()).ok_or_else(|| {
         Refusal(format!(
             "network {name}: the address pool {pool} has no free /{prefix} left ({} networks); choose a --subnet, or \

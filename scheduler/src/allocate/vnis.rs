@@ -5,7 +5,7 @@ use api::state::State;
 
 /// The lowest VNI that is allocated. Lower ones are left for VXLANs that users set up by hand.
 const FIRST: u32 = 4096;
-const LAST: u32 = (1 << 24) - 1;
+const LAST: u32 = api::model::PROBE_VNI - 1;
 
 /// Returns the lowest VNI that no network holds.
 pub(super) fn lowest_free(state: &State, name: &str) -> Result<u32, Refusal> {

@@ -19,32 +19,56 @@ fn nets(texts: &[&str]) -> Vec<Ipv4Net> {
 }
 
 #[test]
-fn a_network_gets_the_lowest_subnet_that_overlaps_nothing() {
+fn a_network_gets_the_highest_subnet_that_overlaps_nothing() {
     let mut cluster = TestCluster::new();
     let choose = |cluster: &TestCluster, routes: &[&str]| {
         allocate::network(&cluster.state, &spec(None), &nets(routes), &[])
             .map(|(vni, net)| (vni, net.to_string()))
     };
-    assert_eq!(choose(&cluster, &[]), Ok((4096, "10.0.0.0/20".into())));
+    assert_eq!(choose(&cluster, &[]), Ok((4096, "10.255.240.0/20".into())));
     assert_eq!(
-        choose(&cluster, &["10.0.0.0/20"]),
-        Ok((4096, "10.0.16.0/20".into()))
+        choose(&cluster, &["10.240.0.0/12", "10.250.1.0/24"]),
+        Ok((4096, "10.239.240.0/20".into()))
     );
-    // A route overlaps a subnet if they share one address. Routes may contain each other.
+    // A network overlaps a subnet if they share one address.
+    cluster.network(1, "10.255.240.0/24");
+    cluster.network(2, "10.255.208.0/20");
+    assert_eq!(choose(&cluster, &[]), Ok((4096, "10.255.224.0/20".into())));
+    cluster.network(3, "10.255.239.248/29");
+    assert_eq!(choose(&cluster, &[]), Ok((4096, "10.255.192.0/20".into())));
+}
+
+#[test]
+fn the_surroundings_of_nodes_are_avoided_while_the_pool_has_other_subnets() {
+    let mut cluster = TestCluster::new();
+    let choose = |cluster: &TestCluster, node: &str, routes: &[&str]| {
+        let chosen = allocate::network(&cluster.state, &spec(None), &nets(&[node]), &nets(routes));
+        chosen.unwrap().1.to_string()
+    };
+    // 10.254.0.0/16 is left for the nodes' gateways.
+    assert_eq!(choose(&cluster, "10.255.1.5/32", &[]), "10.253.240.0/20");
+    // Behind NAT, only a route tells the node's private network.
     assert_eq!(
-        choose(&cluster, &["10.0.15.255/32", "10.0.16.0/21"]),
-        Ok((4096, "10.0.32.0/20".into()))
+        choose(&cluster, "192.0.2.1/32", &["10.255.1.0/24"]),
+        "10.253.240.0/20"
     );
+    cluster.settings(|s| s.address_pool = "10.255.0.0/16".parse().unwrap());
     assert_eq!(
-        choose(&cluster, &["10.0.0.0/12", "10.0.1.0/24"]),
-        Ok((4096, "10.16.0.0/20".into()))
+        choose(&cluster, "10.255.250.5/32", &["10.255.224.0/24"]),
+        "10.255.208.0/20"
     );
-    cluster.network(1, "10.0.0.0/24");
-    cluster.network(2, "10.0.32.0/20");
-    assert_eq!(choose(&cluster, &[]), Ok((4096, "10.0.16.0/20".into())));
-    assert_eq!(
-        choose(&cluster, &["10.0.16.0/28"]),
-        Ok((4096, "10.0.48.0/20".into()))
+}
+
+#[test]
+fn no_network_overlaps_the_gateway_pool() {
+    let mut cluster = TestCluster::new();
+    cluster.settings(|s| s.gateway_pool = "10.255.128.0/17".parse().ok());
+    let request = |subnet| allocate::network(&cluster.state, &spec(subnet), &[], &[]);
+    assert_eq!(request(None).unwrap().1.to_string(), "10.255.112.0/20");
+    let refused = request(Some("10.255.200.0/24")).unwrap_err().to_string();
+    assert!(
+        refused.contains("gateway pool 10.255.128.0/17"),
+        "{refused}"
     );
 }
 
@@ -136,9 +160,9 @@ fn routes_of_nodes_are_avoided_while_the_pool_has_other_subnets() {
         let chosen = allocate::network(&cluster.state, &spec(None), &node, &nets(routes));
         chosen.unwrap().1.to_string()
     };
-    assert_eq!(choose(&["10.0.0.0/12"]), "10.16.16.0/20");
+    assert_eq!(choose(&["10.128.0.0/9"]), "10.127.240.0/20");
     // A company network may use the whole pool.
-    assert_eq!(choose(&["10.0.0.0/8"]), "10.0.0.0/20");
+    assert_eq!(choose(&["10.0.0.0/8"]), "10.255.240.0/20");
 }
 
 #[test]

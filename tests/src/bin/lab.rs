@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use cluster_tests::{
     lab::{
-        self, Node, Options, daemon, enter, holder,
+        self, Node, Options, Wiring, daemon, enter, holder,
         links::{self, Cut},
         names,
         record::{self, Record},
@@ -71,7 +71,8 @@ enum Cmd {
     /// Create a lab with a cluster
     #[command(
         after_help = "Examples:\n  lab up --nodes 3 --managers 3\n  lab up --no-init       \
-        start clusterd, but create no cluster\n  lab up --no-clusterd   create only the hosts"
+        start clusterd, but create no cluster\n  lab up --no-clusterd   create only the hosts\n  \
+        lab up --second-interface --mtu node2=1280\n  lab up --nat node1 --neighbour"
     )]
     Up(Up),
     /// Run a command on a node and return its exit code
@@ -152,6 +153,18 @@ struct Up {
     /// Addresses of the lab [default: 192.168.205.0/24 for the lab demo, a free subnet for others]
     #[arg(long)]
     subnet: Option<Ipv4Net>,
+    /// Give each node an eth1 in the private network 10.0.1.0/24, and create the cluster on it
+    #[arg(long)]
+    second_interface: bool,
+    /// Set the MTU of a node's interfaces; repeatable
+    #[arg(long, value_name = "NODE=BYTES", value_parser = parse_mtu)]
+    mtu: Vec<(usize, u32)>,
+    /// Put a node's eth0 behind 1:1 NAT; repeatable
+    #[arg(long, value_name = "NODE", value_parser = parse_node)]
+    nat: Vec<usize>,
+    /// Add the host `neighbour`, which runs no clusterd
+    #[arg(long)]
+    neighbour: bool,
     /// Folder of clusterd and clusterctl [default: that of lab]
     #[arg(long)]
     bin_dir: Option<PathBuf>,
@@ -164,6 +177,17 @@ struct Up {
     /// Arguments for every clusterd
     #[arg(last = true)]
     clusterd_args: Vec<String>,
+}
+
+fn parse_node(text: &str) -> Result<usize> {
+    let number = text.strip_prefix("node").unwrap_or(text).parse();
+    number.context("give a node as node1 or 1")
+}
+
+fn parse_mtu(text: &str) -> Result<(usize, u32)> {
+    const FORM: &str = "give a node and its MTU, such as node2=1280";
+    let (node, mtu) = text.split_once('=').context(FORM)?;
+    Ok((parse_node(node)?, mtu.parse().context(FORM)?))
 }
 
 fn main() -> ExitCode {
@@ -246,11 +270,17 @@ fn up(up: Up) -> Result<()> {
     options.nodes = up.nodes;
     options.managers = up.managers;
     options.subnet = up.subnet;
+    options.wiring = Wiring {
+        second_interface: up.second_interface,
+        mtus: up.mtu.into_iter().collect(),
+        nat: up.nat.into_iter().collect(),
+        neighbour: up.neighbour,
+    };
     options.start = !up.no_clusterd;
     options.init = options.start && !up.no_init;
     options.clusterd_args = up.clusterd_args;
     let record = lab::up(&options, &|step| eprintln!("{step}"))?;
-    for node in &record.nodes {
+    for node in record.hosts() {
         eprintln!("{}: {}", node.name, node.address);
     }
     Ok(())

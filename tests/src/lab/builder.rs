@@ -8,7 +8,7 @@ use std::{
 use anyhow::Result;
 
 use super::{
-    Options, down,
+    Options, Wiring, down,
     node::{self, Node},
     record::Record,
     up,
@@ -31,6 +31,7 @@ pub struct Builder {
     bin_dir: Option<PathBuf>,
     clusterd_args: Vec<String>,
     false_clocks: bool,
+    wiring: Wiring,
 }
 
 impl Lab {
@@ -45,6 +46,7 @@ impl Lab {
             bin_dir: None,
             clusterd_args: vec![],
             false_clocks: false,
+            wiring: Wiring::default(),
         }
     }
 
@@ -72,6 +74,11 @@ impl Lab {
             Ok(node) => node,
             Err(e) => panic!("{e}"),
         }
+    }
+
+    /// Returns the host that is no member, in a lab with [`Builder::neighbour`].
+    pub fn neighbour(&self) -> Result<Node<'_>> {
+        Node::find(&self.record, super::names::NEIGHBOUR)
     }
 
     /// Returns all nodes, node1 first.
@@ -144,6 +151,34 @@ impl Builder {
         self
     }
 
+    /// Gives every node an `eth1` in a private network, on which the cluster is created.
+    #[must_use]
+    pub fn second_interface(mut self) -> Self {
+        self.wiring.second_interface = true;
+        self
+    }
+
+    /// Sets the MTU of a node's interfaces in bytes. Nodes are counted from 1.
+    #[must_use]
+    pub fn mtu(mut self, node: usize, mtu: u32) -> Self {
+        self.wiring.mtus.insert(node, mtu);
+        self
+    }
+
+    /// Puts a node's `eth0` behind 1:1 NAT. Nodes are counted from 1.
+    #[must_use]
+    pub fn nat(mut self, node: usize) -> Self {
+        self.wiring.nat.insert(node);
+        self
+    }
+
+    /// Adds a host without clusterd to the lab's subnet; see [`Lab::neighbour`].
+    #[must_use]
+    pub fn neighbour(mut self) -> Self {
+        self.wiring.neighbour = true;
+        self
+    }
+
     /// Sets the folder of the binaries. The default is that of the running test.
     #[must_use]
     pub fn bin_dir(mut self, dir: PathBuf) -> Self {
@@ -165,6 +200,7 @@ impl Builder {
         options.init = self.start && self.init;
         options.clusterd_args = self.clusterd_args;
         options.false_clocks = self.false_clocks;
+        options.wiring = self.wiring;
         options.owner = Some(own);
         Ok(Lab {
             record: up(&options, &|_| ())?,

@@ -70,7 +70,7 @@ fn remove(name: &str, keep_logs: bool) -> Result<Vec<PathBuf>> {
         .flat_map(|r| {
             r.switch
                 .into_iter()
-                .chain(r.nodes.iter().filter_map(|n| n.holder))
+                .chain(r.hosts().filter_map(|n| n.holder))
         })
         .collect();
 

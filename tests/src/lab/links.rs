@@ -6,6 +6,8 @@
 //! ```text
 //! machine: lab-NAME (.1) --veth-- host    switch: br0    node1 --veth-- eth0 (.10) :node1
 //! ```
+//!
+//! Second interfaces are on a bridge of their own: `switch: br1    node1b --veth-- eth1 :node1`.
 
 use std::{net::Ipv4Addr, process::Command, time::Duration};
 
@@ -13,7 +15,11 @@ use anyhow::{Context, Result};
 use ipnet::Ipv4Net;
 use overlay::linux::{Ns, set_sysctl};
 
-use super::{enter::Namespaces, names, record::Record};
+use super::{
+    enter::Namespaces,
+    names, nat,
+    record::{NodeRecord, Record},
+};
 use crate::run;
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -32,51 +38,117 @@ pub fn create(record: &Record) -> Result<()> {
              link set {link} up\n"
         ),
     )?;
+    let has_nat = record.nodes.iter().any(|n| n.inner_subnet.is_some());
     // A real switch costs the nodes nothing, so this one at least skips netfilter.
     Ns::open(format!("/proc/{switch}/ns/net").as_ref())?.run(|| {
         set_sysctl("bridge/bridge-nf-call-iptables", "0");
+        set_sysctl("ipv4/ip_forward", if has_nat { "1" } else { "0" });
         Ok(())
     })?;
     ip(
         Some(&Namespaces::of_switch(record)?),
         "link set lo up\nlink add br0 type bridge\nlink set br0 up\nlink set host master br0\nlink set host up\n",
     )?;
+    if record.nodes.iter().any(|n| n.second_address.is_some()) {
+        let script = "link add br1 type bridge\nlink set br1 up\n";
+        ip(Some(&Namespaces::of_switch(record)?), script)?;
+    }
+    nat::create(record)?;
     record
-        .nodes
-        .iter()
+        .hosts()
         .try_for_each(|node| attach(record, &node.name))
 }
 
-/// Creates a node's link to the bridge, with its address and its default route.
+/// A link between a node and the switch.
+struct Cable {
+    /// Name of the switch's end.
+    port: String,
+    /// Bridge of that end; `None` behind NAT, where the switch routes.
+    bridge: Option<&'static str>,
+}
+
+/// Returns the links of a node's eth0 and eth1.
+fn cables(node: &NodeRecord) -> impl Iterator<Item = Cable> {
+    let first = Cable {
+        port: node.name.clone(),
+        bridge: node.inner_subnet.is_none().then_some("br0"),
+    };
+    let second = node.second_address.map(|_| Cable {
+        port: format!("{}b", node.name),
+        bridge: Some("br1"),
+    });
+    std::iter::once(first).chain(second)
+}
+
+impl Cable {
+    /// Returns the commands that make packets pass.
+    fn connect(&self) -> String {
+        let port = &self.port;
+        match self.bridge {
+            Some(bridge) => format!("link set {port} master {bridge}\nlink set {port} up\n"),
+            None => format!("link set {port} group default up\n"),
+        }
+    }
+
+    fn disconnect(&self, how: Cut) -> String {
+        let port = &self.port;
+        match (how, self.bridge) {
+            (Cut::Unplugged, _) => format!("link set {port} down\n"),
+            (Cut::Silent, Some(_)) => format!("link set {port} nomaster\n"),
+            (Cut::Silent, None) => format!("link set {port} group {}\n", nat::CUT_GROUP),
+        }
+    }
+}
+
+/// Creates a node's links to the switch, with its addresses and its default route.
 pub(super) fn attach(record: &Record, name: &str) -> Result<()> {
-    let address = record.node(name)?.address;
+    let node = record.node(name)?;
     let holder = record
         .holder(name)?
         .with_context(|| format!("{name} has no holder"))?
         .pid;
-    // The MAC address is the same at each boot, so that the neighbours' ARP entries stay valid.
-    let mac = address.octets().map(|byte| format!("{byte:02x}")).join(":");
-    let script = format!(
-        "link add {name} type veth peer name eth0 address 02:1a:{mac} netns {holder}\n\
-         link set {name} master br0\nlink set {name} up\n"
-    );
-    ip(Some(&Namespaces::of_switch(record)?), &script)?;
-    let host = names::host_address(record.subnet)?;
-    let prefix = record.subnet.prefix_len();
-    let script = format!(
-        "link set lo up\naddr add {address}/{prefix} dev eth0\nlink set eth0 up\nroute add default via {host}\n"
-    );
-    ip(Some(&Namespaces::of_node(record, name)?), &script)
+    let (first, subnet) = match node.inner_subnet {
+        Some(inner) => (names::node_address(inner, 1)?, inner),
+        None => (node.address, record.subnet),
+    };
+    let second = node.second_address.map(|addr| (addr, names::SECOND_SUBNET));
+    let addresses = std::iter::once((first, subnet)).chain(second);
+    let mtu = node.mtu.map(|mtu| format!("mtu {mtu}")).unwrap_or_default();
+    let (mut in_switch, mut in_node) = (String::new(), String::from("link set lo up\n"));
+    for (index, (cable, (address, subnet))) in cables(node).zip(addresses).enumerate() {
+        // The MAC address is the same at each boot, so that the neighbours' ARP entries stay valid.
+        let mac = address.octets().map(|byte| format!("{byte:02x}")).join(":");
+        let (port, prefix) = (&cable.port, subnet.prefix_len());
+        in_switch += &format!(
+            "link add {port} {mtu} type veth peer name eth{index} {mtu} address 02:1a:{mac} netns {holder}\n{}",
+            cable.connect()
+        );
+        in_node += &format!("addr add {address}/{prefix} dev eth{index}\nlink set eth{index} up\n");
+    }
+    let gateway = names::host_address(subnet)?;
+    if node.inner_subnet.is_some() {
+        in_switch += &format!(
+            "addr add {gateway}/{} dev {name}\naddr replace {}/{} dev br0\n",
+            subnet.prefix_len(),
+            node.address,
+            record.subnet.prefix_len()
+        );
+    }
+    in_node += &format!("route add default via {gateway}\n");
+    ip(Some(&Namespaces::of_switch(record)?), &in_switch)?;
+    ip(Some(&Namespaces::of_node(record, name)?), &in_node)
 }
 
-/// Removes a node's link to the bridge. Succeeds if the link doesn't exist.
+/// Removes a node's links to the switch. Succeeds if they don't exist.
 pub(super) fn detach(record: &Record, name: &str) -> Result<()> {
     let switch = Namespaces::of_switch(record)?;
-    let link = |verb| ip(Some(&switch), &format!("link {verb} {name}\n"));
-    match link("del") {
-        Err(error) if link("show").is_ok() => Err(error),
-        _ => Ok(()),
-    }
+    cables(record.node(name)?).try_for_each(|cable| {
+        let link = |verb| ip(Some(&switch), &format!("link {verb} {}\n", cable.port));
+        match link("del") {
+            Err(error) if link("show").is_ok() => Err(error),
+            _ => Ok(()),
+        }
+    })
 }
 
 /// Ways to disconnect a node.
@@ -90,18 +162,15 @@ pub enum Cut {
 
 /// Disconnects a node from all others and from the machine.
 pub fn cut(record: &Record, node: &str, how: Cut) -> Result<()> {
-    let name = &record.node(node)?.name;
-    let script = match how {
-        Cut::Unplugged => format!("link set {name} down\n"),
-        Cut::Silent => format!("link set {name} nomaster\n"),
-    };
+    let cables = cables(record.node(node)?);
+    let script: String = cables.map(|cable| cable.disconnect(how)).collect();
     ip(Some(&Namespaces::of_switch(record)?), &script)
 }
 
 /// Reconnects a node after any [`cut`].
 pub fn heal(record: &Record, node: &str) -> Result<()> {
-    let name = &record.node(node)?.name;
-    let script = format!("link set {name} master br0\nlink set {name} up\n");
+    let cables = cables(record.node(node)?);
+    let script: String = cables.map(|cable| cable.connect()).collect();
     ip(Some(&Namespaces::of_switch(record)?), &script)
 }
 

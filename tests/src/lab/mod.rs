@@ -10,15 +10,18 @@ mod folders;
 pub mod holder;
 pub mod links;
 pub mod names;
+mod nat;
 mod node;
 mod partition;
 mod power;
 pub mod record;
 pub mod status;
 mod up;
+mod wiring;
 
 pub use builder::{Builder, Lab};
 pub use down::down;
 pub use find::cgroup_roots;
 pub use node::Node;
 pub use up::{Options, up};
+pub use wiring::Wiring;

@@ -8,6 +8,12 @@ use ipnet::Ipv4Net;
 /// Name of the lab if none is given.
 pub const DEFAULT: &str = "demo";
 
+/// Name of the host that is no node.
+pub const NEIGHBOUR: &str = "neighbour";
+
+/// Subnet of the nodes' second interfaces. It exists only inside a lab, so all labs have the same.
+pub const SECOND_SUBNET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 0, 1, 0), 24);
+
 /// Offset of node1's address in the subnet, as in 192.168.205.10.
 const FIRST_NODE: u32 = 10;
 
@@ -51,6 +57,17 @@ pub fn host_address(subnet: Ipv4Net) -> Result<Ipv4Addr> {
 /// Returns the address of a node by its number, counted from 1.
 pub fn node_address(subnet: Ipv4Net, number: usize) -> Result<Ipv4Addr> {
     nth(subnet, FIRST_NODE - 1 + u32::try_from(number)?)
+}
+
+/// Returns the neighbour's address.
+pub fn neighbour_address(subnet: Ipv4Net) -> Result<Ipv4Addr> {
+    nth(subnet, 2)
+}
+
+/// Returns the subnet between a node and its NAT. The node has the address that node1 would have in it.
+pub fn inner_subnet(number: usize) -> Result<Ipv4Net> {
+    let first = Ipv4Addr::new(172, 31, u8::try_from(number)?, 0);
+    Ok(Ipv4Net::new_assert(first, 24))
 }
 
 fn nth(subnet: Ipv4Net, n: u32) -> Result<Ipv4Addr> {

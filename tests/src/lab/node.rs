@@ -45,10 +45,16 @@ impl<'a> Node<'a> {
         &self.node.name
     }
 
-    /// Returns the address of the node's eth0.
+    /// Returns the node's address in the lab's subnet: that of eth0, or the outer one of its NAT.
     #[must_use]
     pub fn address(&self) -> std::net::Ipv4Addr {
         self.node.address
+    }
+
+    /// Returns the address that the node has in the lab's cluster: that of eth1, if it has one.
+    #[must_use]
+    pub fn cluster_address(&self) -> std::net::Ipv4Addr {
+        self.node.second_address.unwrap_or(self.node.address)
     }
 
     /// Returns a command that runs in the node, for uses that [`Node::run`] doesn't cover.
@@ -173,7 +179,7 @@ pub fn create_cluster(record: &Record, print: &dyn Fn(&str)) -> Result<()> {
         "clusterctl",
         "init",
         "--advertise-addr",
-        &first.address().to_string(),
+        &first.cluster_address().to_string(),
     ])?;
     let token = |role: &str| -> Result<String> {
         Ok(first
@@ -182,7 +188,7 @@ pub fn create_cluster(record: &Record, print: &dyn Fn(&str)) -> Result<()> {
             .to_owned())
     };
     let (manager, worker) = (token("manager")?, token("worker")?);
-    let target = format!("{}:2377", first.address());
+    let target = format!("{}:2377", first.cluster_address());
     for record_of_node in &record.nodes[1..] {
         let node = Node::find(record, &record_of_node.name)?;
         let role = if record_of_node.manager {
@@ -196,7 +202,12 @@ pub fn create_cluster(record: &Record, print: &dyn Fn(&str)) -> Result<()> {
         } else {
             &worker
         };
-        node.run_ok(["clusterctl", "join", "--token", token, &target])?;
+        let mut words = vec!["clusterctl", "join", "--token", token, &target];
+        let address = node.cluster_address().to_string();
+        if record_of_node.inner_subnet.is_some() {
+            words.extend(["--advertise-addr", &address]);
+        }
+        node.run_ok(words)?;
     }
     print("waiting until all nodes are ready");
     wait_ready(record)

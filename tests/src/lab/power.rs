@@ -34,8 +34,6 @@ fn replace_holder(lab: &str, node: &str) -> Result<()> {
     let _lock = record::lock()?;
     let mut record = Record::find(lab)?;
     let holder = holder::spawn(&record, Role::Node, &record.node_dir(node)?)?;
-    if let Some(entry) = record.nodes.iter_mut().find(|entry| entry.name == node) {
-        entry.holder = Some(holder);
-    }
+    record.set_holder(node, holder);
     record.save()
 }

@@ -44,6 +44,9 @@ pub struct Record {
     pub switch: Option<ProcessId>,
     /// All nodes, node1 first.
     pub nodes: Vec<NodeRecord>,
+    /// The host that is no member of the cluster.
+    #[serde(default)]
+    pub neighbour: Option<NodeRecord>,
 }
 
 /// The record of a node.
@@ -51,12 +54,37 @@ pub struct Record {
 pub struct NodeRecord {
     /// Name and hostname, such as `node1`.
     pub name: String,
-    /// Address of the node's eth0.
+    /// Address in the lab's subnet: that of eth0, or the outer one of the node's NAT.
     pub address: Ipv4Addr,
+    /// Address of eth1, if the node has one.
+    #[serde(default)]
+    pub second_address: Option<Ipv4Addr>,
+    /// Subnet of eth0, if the node is behind NAT.
+    #[serde(default)]
+    pub inner_subnet: Option<Ipv4Net>,
+    /// MTU of the node's interfaces in bytes, unless it is the default.
+    #[serde(default)]
+    pub mtu: Option<u32>,
     /// The node joins the cluster as a manager.
     pub manager: bool,
     /// Holder of the node's namespaces when the record was read. [`Record::holder`] returns the current one.
     pub holder: Option<ProcessId>,
+}
+
+impl NodeRecord {
+    /// Returns the record of a worker with one interface.
+    #[must_use]
+    pub fn new(name: String, address: Ipv4Addr) -> Self {
+        Self {
+            name,
+            address,
+            second_address: None,
+            inner_subnet: None,
+            mtu: None,
+            manager: false,
+            holder: None,
+        }
+    }
 }
 
 impl Record {
@@ -75,6 +103,20 @@ impl Record {
             owner: None,
             switch: None,
             nodes: vec![],
+            neighbour: None,
+        }
+    }
+
+    /// Returns the nodes and the neighbour.
+    pub fn hosts(&self) -> impl Iterator<Item = &NodeRecord> {
+        self.nodes.iter().chain(&self.neighbour)
+    }
+
+    /// Sets the holder of a node or the neighbour.
+    pub fn set_holder(&mut self, name: &str, holder: ProcessId) {
+        let mut hosts = self.nodes.iter_mut().chain(&mut self.neighbour);
+        if let Some(host) = hosts.find(|host| host.name == name) {
+            host.holder = Some(holder);
         }
     }
 
@@ -88,12 +130,11 @@ impl Record {
         Ok(self.dir()?.join(node))
     }
 
-    /// Returns the node with this name. `1` is short for `node1`.
+    /// Returns the node with this name, or the neighbour. `1` is short for `node1`.
     pub fn node(&self, name: &str) -> Result<&NodeRecord> {
-        let all: Vec<&str> = self.nodes.iter().map(|n| n.name.as_str()).collect();
+        let all: Vec<&str> = self.hosts().map(|n| n.name.as_str()).collect();
         match self
-            .nodes
-            .iter()
+            .hosts()
             .find(|n| n.name == name || n.name.strip_prefix("node") == Some(name))
         {
             Some(node) => Ok(node),

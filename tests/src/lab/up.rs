@@ -10,7 +10,7 @@ use ipnet::Ipv4Net;
 use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, statfs};
 
 use super::{
-    clock, daemon, down, folders,
+    Wiring, clock, daemon, down, folders,
     holder::{self, Role},
     links, names,
     node::{self, ROOT_HINT},
@@ -28,6 +28,8 @@ pub struct Options {
     pub managers: usize,
     /// Addresses of the lab; `None` selects a free /24.
     pub subnet: Option<Ipv4Net>,
+    /// Further interfaces and hosts, MTUs and NAT.
+    pub wiring: Wiring,
     /// Folder of `lab`, `clusterd` and `clusterctl`.
     pub bin_dir: PathBuf,
     /// Start clusterd on every node.
@@ -51,6 +53,7 @@ impl Options {
             nodes: 2,
             managers: 1,
             subnet: None,
+            wiring: Wiring::default(),
             bin_dir,
             start: true,
             init: true,
@@ -76,6 +79,7 @@ impl Options {
                 self.managers
             );
         }
+        self.wiring.check(self.nodes)?;
         paths::binary(&self.bin_dir, "lab")?;
         if self.start {
             paths::binary(&self.bin_dir, "clusterd")?;
@@ -143,11 +147,13 @@ fn reserve(options: &Options) -> Result<Record> {
     }
     for number in 1..=options.nodes {
         record.nodes.push(NodeRecord {
-            name: names::node(number),
-            address: names::node_address(subnet, number)?,
             manager: number <= options.managers,
-            holder: None,
+            ..options.wiring.node(subnet, number)?
         });
+    }
+    if options.wiring.neighbour {
+        let address = names::neighbour_address(subnet)?;
+        record.neighbour = Some(NodeRecord::new(names::NEIGHBOUR.into(), address));
     }
     record.save()?;
     Ok(record)
@@ -186,9 +192,10 @@ fn create(options: &Options, record: &mut Record, print: &dyn Fn(&str)) -> Resul
     record.shared = folders::shared(&record.bin_dir)?;
     record.switch = Some(holder::spawn(record, Role::Switch, &dir.join("switch"))?);
     record.save()?;
-    for index in 0..record.nodes.len() {
-        let node_dir = dir.join(&record.nodes[index].name);
-        record.nodes[index].holder = Some(holder::spawn(record, Role::Node, &node_dir)?);
+    let hosts: Vec<String> = record.hosts().map(|host| host.name.clone()).collect();
+    for name in hosts {
+        let holder = holder::spawn(record, Role::Node, &dir.join(&name))?;
+        record.set_holder(&name, holder);
         record.save()?;
     }
     links::create(record)?;
@@ -206,11 +213,11 @@ fn create(options: &Options, record: &mut Record, print: &dyn Fn(&str)) -> Resul
 
 fn write_files(record: &Record, dir: &Path) -> Result<()> {
     let mut hosts = String::from("127.0.0.1 localhost\n");
-    for node in &record.nodes {
+    for node in record.hosts() {
         hosts += &format!("{} {}\n", node.address, node.name);
     }
     let write = || -> std::io::Result<()> {
-        for node in &record.nodes {
+        for node in record.hosts() {
             let node_dir = dir.join(&node.name);
             fs::create_dir_all(node_dir.join("log"))?;
             for (_, name) in folders::ON_DISK {

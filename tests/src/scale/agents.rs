@@ -150,6 +150,7 @@ pub(crate) async fn join(
         hostname: hostname.clone(),
         addr: addr.into(),
         port: 2377,
+        level: api::model::LEVEL,
     };
     let issued = timeout(TIMEOUT, ca.issue(issue))
         .await

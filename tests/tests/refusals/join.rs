@@ -48,11 +48,18 @@ fn a_refused_join_shows_the_reason_and_changes_nothing() {
     holder.wait().expect("ends");
     assert_no_cluster(&first);
 
-    let not_ours = ["init", "--advertise-addr", "192.0.2.7"];
+    // NAT can't explain an address of the machine's own subnet.
+    let near = other.address().to_string();
     refused(
         &first,
-        &not_ours,
-        &["192.0.2.7 is not this machine's", &address, "eth0"],
+        &["init", "--advertise-addr", &near],
+        &[&format!("{near} is not this machine's"), &address, "eth0"],
+    );
+    let subnet = lab.record().subnet.to_string();
+    refused(
+        &first,
+        &["init", "--gateway-pool", &subnet],
+        &["overlaps", "interface eth0", "--gateway-pool"],
     );
     refused(
         &first,

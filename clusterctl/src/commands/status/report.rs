@@ -215,6 +215,7 @@ impl Report {
                 .chain(of_nodes)
                 .chain(disks)
                 .chain(networks)
+                .chain(cluster.data_path_warnings)
                 .chain(service_warnings::warnings(
                     &services_short,
                     cluster.services_short_count,

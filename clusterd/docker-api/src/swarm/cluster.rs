@@ -11,9 +11,6 @@ use api::proto::{
 };
 use serde_json::{Value, json};
 
-/// UDP port of VXLAN.
-pub(super) const DATA_PORT: u16 = 4789;
-
 /// Content of Swarm's `Spec`. Absent values stay as they are.
 #[derive(Default)]
 pub(super) struct Settings {
@@ -67,7 +64,7 @@ pub(super) fn show(cluster: ClusterInfo, ca: &CaStatus) -> Result<Value> {
         "RootRotationInProgress": !ca.retiring_digest.is_empty(),
         "DefaultAddrPool": [spec.address_pool],
         "SubnetSize": spec.subnet_prefix,
-        "DataPathPort": DATA_PORT,
+        "DataPathPort": api::model::data_path_port(spec.data_path_port),
     });
     Ok(with_meta(id, decode(cluster.meta)?, object))
 }

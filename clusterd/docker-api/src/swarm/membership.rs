@@ -1,6 +1,6 @@
 //! `docker swarm init`, `join`, `leave` and `unlock`.
 
-use super::cluster::{DATA_PORT, Settings};
+use super::cluster::Settings;
 use super::fields::Fields;
 use super::local_node::{self, id_text, unavailable};
 use super::object::{done, present};
@@ -43,12 +43,6 @@ pub(super) async fn init(api: &Api, mut request: Request) -> Result<Response> {
 
 fn read_init(fields: &mut Fields) -> Result<InitRequest> {
     let settings = fields.object("Spec", Settings::read)?;
-    if fields
-        .nonzero::<u16>("DataPathPort")?
-        .is_some_and(|port| port != DATA_PORT)
-    {
-        return Err(fields.invalid("DataPathPort", format!("only {DATA_PORT} is supported")));
-    }
     let mut pools: Vec<String> = fields.get("DefaultAddrPool")?;
     if pools.len() > 1 {
         return Err(fields.invalid("DefaultAddrPool", "a cluster has one pool; give only one"));
@@ -57,6 +51,7 @@ fn read_init(fields: &mut Fields) -> Result<InitRequest> {
     let subnet_size = fields.get("SubnetSize")?;
     Ok(InitRequest {
         advertise_addr: read_address(fields)?,
+        data_path_port: fields.get("DataPathPort")?,
         subnet_prefix: if pools.is_empty() { 0 } else { subnet_size },
         address_pool: pools.pop().unwrap_or_default(),
         heartbeat_ms: settings.heartbeat_ms.unwrap_or_default(),
@@ -152,6 +147,7 @@ pub(super) async fn join(api: &Api, mut request: Request) -> Result<Response> {
             token: token.clone(),
             manager,
             advertise_addr: advertise_addr.clone(),
+            ..JoinRequest::default()
         };
         match join_at(api, join).await {
             Ok(()) => return Ok(done()),

@@ -1,0 +1,99 @@
+//! Sends and receives probes.
+
+use super::DataPathEnd;
+use super::packet::{CONTENT_BYTES, ETHER_TYPE, Probe};
+use api::model::PROBE_VNI;
+use overlay::linux::{Ns, Rtnl};
+use rtnetlink::LinkVxlan;
+use socket2::{Domain, Socket, Type};
+use std::io::{self, Read};
+use std::net::{Ipv4Addr, UdpSocket};
+use std::os::fd::{AsFd, AsRawFd};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+/// Reason that this node can't receive probes.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error(
+        "another program uses {0}/udp, so networks and published ports don't reach other nodes; find it with `ss -lunp` and stop it"
+    )]
+    PortTaken(u16),
+    /// The kernel removes the link of an earlier daemon with a delay.
+    #[error("another link has the VNI of the probes")]
+    LinkExists,
+    #[error("can't create the link: {0}")]
+    Link(rtnetlink::Error),
+    #[error("can't open a packet socket: {0}")]
+    Socket(#[from] io::Error),
+    #[error(transparent)]
+    Namespace(#[from] overlay::Error),
+}
+
+/// Socket on a VXLAN link that shares the UDP port of the networks. The link is alone in a namespace without a name, so
+/// the kernel removes both when the socket closes.
+pub struct Receiver(AsyncFd<Socket>);
+
+impl Receiver {
+    /// Creates the link on this UDP port.
+    pub async fn open(port: u16) -> Result<Self, OpenError> {
+        let ns = Ns::anonymous()?;
+        // The request goes to the host's namespace, so that the link's UDP socket is there.
+        let host = Rtnl::open_here(&tokio::runtime::Handle::current())?;
+        let link = LinkVxlan::new("probes", PROBE_VNI)
+            .port(port)
+            .learning(false)
+            .setns_by_fd(ns.as_fd().as_raw_fd())
+            .up();
+        let added = host.link().add(link.build()).execute().await;
+        added.map_err(|error| match &error {
+            rtnetlink::Error::NetlinkError(message) => match message.to_io().kind() {
+                io::ErrorKind::AddrInUse => OpenError::PortTaken(port),
+                io::ErrorKind::AlreadyExists => OpenError::LinkExists,
+                _ => OpenError::Link(error),
+            },
+            _ => OpenError::Link(error),
+        })?;
+        let protocol = i32::from(ETHER_TYPE.to_be()).into();
+        let kind = Type::DGRAM.nonblocking();
+        let socket = ns.run(|| Ok(Socket::new(Domain::PACKET, kind, Some(protocol))))??;
+        // SAFETY: the descriptor is open, and the AsyncFd owns it until it is dropped.
+        let registered = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) };
+        Ok(Self(registered.map_err(io::Error::from)?))
+    }
+
+    /// Waits for a packet. Returns `None` if it is no probe. Cancel-safe.
+    pub async fn next(&self) -> Option<Probe> {
+        let mut content = [0; CONTENT_BYTES];
+        let read = self
+            .0
+            .async_io(Interest::READABLE, |mut socket| socket.read(&mut content));
+        let len = read.await.ok()?;
+        Probe::decode(content.get(..len)?)
+    }
+}
+
+/// Sends packets to a peer's VXLAN port without waiting. The socket closes at once, so no port stays open.
+pub fn send(end: DataPathEnd, peer: Ipv4Addr, packets: &[Vec<u8>]) -> io::Result<()> {
+    let socket = UdpSocket::bind((end.local, 0))?;
+    socket.set_nonblocking(true)?;
+    allow_fragments(&socket)?;
+    let send = |packet: &Vec<u8>| socket.send_to(packet, (peer, end.port)).map(drop);
+    packets.iter().try_for_each(send)
+}
+
+/// Clears the flag "don't fragment", which the packets of VXLAN links don't have either.
+fn allow_fragments(socket: &UdpSocket) -> io::Result<()> {
+    let value: libc::c_int = libc::IP_PMTUDISC_DONT;
+    // SAFETY: the descriptor is open, and the pointer and the length are those of `value`, which outlives the call.
+    let result = unsafe {
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            libc::IPPROTO_IP,
+            libc::IP_MTU_DISCOVER,
+            (&raw const value).cast(),
+            size_of_val(&value) as libc::socklen_t,
+        )
+    };
+    Ok(nix::errno::Errno::result(result).map(drop)?)
+}

@@ -1,0 +1,72 @@
+//! Refusals of nodes that would not use the cluster's settings of the data path. Pure.
+
+use api::model::{ClusterSpec, DATA_PATH_PORT, LEVEL_GUARDS, NodeDescription, data_path_port};
+use api::state::State;
+use tonic::Status;
+
+/// Returns the refusal of a joining node whose release would ignore the settings.
+pub fn refuse_join(spec: &ClusterSpec, level: u32) -> Option<Status> {
+    if level >= LEVEL_GUARDS {
+        return None;
+    }
+    let setting = match (spec.data_path_port, spec.gateway_pool) {
+        (DATA_PATH_PORT, None) => return None,
+        (DATA_PATH_PORT, Some(pool)) => format!("--gateway-pool {pool}"),
+        (port, _) => format!("--data-path-port {port}"),
+    };
+    Some(Status::failed_precondition(format!(
+        "the cluster was created with {setting}, which this machine's clusterd doesn't support; upgrade it, then join again"
+    )))
+}
+
+/// Returns the refusal of a member that uses another port than the cluster, as it does after a downgrade.
+pub fn refuse_session(state: &State, node: &NodeDescription) -> Option<Status> {
+    let port = state.cluster()?.spec.data_path_port;
+    let used = data_path_port(node.data_path_port.into()).filter(|used| *used != port)?;
+    let cure = match node.feature_level() < LEVEL_GUARDS {
+        true => "upgrade its clusterd",
+        false => "run `clusterctl leave --force` on it, then join it again",
+    };
+    Some(Status::failed_precondition(format!(
+        "the cluster's data path is on {port}/udp, but node {} uses {used}/udp; {cure}",
+        node.hostname
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{apply, cluster_state};
+    use api::state::Op;
+
+    #[test]
+    fn an_older_release_joins_only_with_the_default_settings() {
+        let mut spec = ClusterSpec::default();
+        assert!(refuse_join(&spec, 0).is_none());
+        spec.gateway_pool = "172.20.0.0/16".parse().ok();
+        let refused = refuse_join(&spec, 0).unwrap();
+        assert!(refused.message().contains("--gateway-pool 172.20.0.0/16"));
+        spec.data_path_port = 7_789;
+        let refused = refuse_join(&spec, 0).unwrap();
+        assert!(refused.message().contains("--data-path-port 7789"));
+        assert!(refuse_join(&spec, LEVEL_GUARDS).is_none());
+    }
+
+    #[test]
+    fn a_member_with_another_port_gets_no_session() {
+        let mut state = cluster_state();
+        let mut node = NodeDescription::default();
+        assert!(refuse_session(&state, &node).is_none());
+        let mut cluster = (**state.cluster().unwrap()).clone();
+        cluster.spec.data_path_port = 7_789;
+        let change = Op::UpdateCluster {
+            at_revision: cluster.meta.revision,
+            cluster: Box::new(cluster),
+        };
+        apply(&mut state, vec![change]);
+        let refused = refuse_session(&state, &node).unwrap();
+        assert!(refused.message().contains("uses 4789/udp; upgrade"));
+        node.data_path_port = 7_789;
+        assert!(refuse_session(&state, &node).is_none());
+    }
+}

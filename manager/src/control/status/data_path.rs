@@ -1,0 +1,165 @@
+//! Warnings about the network between the nodes: lost probes and small MTUs. Pure.
+
+use super::TROUBLES;
+use crate::dispatch::smallest_mtu;
+use api::model::{DATA_PATH_PORT, Node, NodeId, probe_round};
+use api::state::State;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+/// Maximum number of nodes that one warning names.
+const NAMED: usize = 3;
+
+/// Returns all warnings. `sessions` has the age of each healthy session.
+pub fn warnings(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<String> {
+    let mut lines = lost_probes(state, sessions);
+    lines.extend(unequal_mtus(state));
+    if lines.len() > TROUBLES {
+        let more = lines.split_off(TROUBLES).len();
+        lines.push(format!(
+            "further warnings about the network between the nodes: {more}"
+        ));
+    }
+    lines
+}
+
+/// Returns the names of the first nodes, or `None` if there are none.
+fn named<'a>(nodes: impl Iterator<Item = &'a Node>) -> Option<String> {
+    let mut names: Vec<String> = nodes.map(name).collect();
+    names.sort();
+    let more = names.len().saturating_sub(NAMED);
+    names.truncate(NAMED);
+    let names = names.join(", ");
+    match more {
+        0 => Some(names).filter(|names| !names.is_empty()),
+        more => Some(format!("{names} and {more} more")),
+    }
+}
+
+fn name(node: &Node) -> String {
+    format!("{} ({})", node.description.hostname, node.addr)
+}
+
+fn lost_probes(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<String> {
+    // A daemon that was stopped has sent no probes. Its peers need a round to receive one and to correct their reports.
+    let settled = probe_round(state.nodes().len()) * 2;
+    let nodes = state.nodes().values().map(|node| &**node);
+    let nodes: BTreeMap<Ipv4Addr, &Node> = nodes
+        .filter(|node| node.sends_probes())
+        .filter(|node| sessions.get(&node.id).is_some_and(|age| *age >= settled))
+        .map(|node| (node.addr, node))
+        .collect();
+    let senders = |addrs: &[Ipv4Addr]| named(addrs.iter().filter_map(|a| nodes.get(a).copied()));
+    let port = state
+        .cluster()
+        .map_or(DATA_PATH_PORT, |cluster| cluster.spec.data_path_port);
+    let mtu = smallest_mtu(state).unwrap_or_default();
+    let mut lines = Vec::new();
+    for node in nodes.values() {
+        if let Some(from) = senders(&node.description.packets_lost_from) {
+            lines.push(format!(
+                "packets from {from} don't reach {} on {port}/udp, so networks and published ports fail between \
+                 them; open that port in the firewalls on the way, and check both addresses",
+                name(node)
+            ));
+        }
+        if let Some(from) = senders(&node.description.large_packets_lost_from) {
+            lines.push(format!(
+                "packets of {mtu} bytes from {from} don't reach {} on {port}/udp, though small ones do, so \
+                 connections between their containers hang; lower the MTU of a node's interface to that of the way \
+                 between them",
+                name(node)
+            ));
+        }
+    }
+    lines
+}
+
+fn unequal_mtus(state: &State) -> Option<String> {
+    let mtu = smallest_mtu(state)?;
+    let nodes = || state.nodes().values().map(|node| &**node);
+    let largest = nodes().map(|node| node.description.mtu).max();
+    let largest = largest.filter(|largest| *largest > mtu)?;
+    let smallest = named(nodes().filter(|node| node.description.mtu == mtu))?;
+    Some(format!(
+        "the MTU of {smallest} is {mtu} bytes, that of other nodes up to {largest}: networks use the smallest on all \
+         nodes, which is slower; give the nodes' interfaces the same MTU"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{node, state_of};
+    use api::model::LEVEL;
+    use api::state::Op;
+
+    fn nodes(count: u128) -> Vec<Node> {
+        let one = |id| {
+            let mut node = node(id, &format!("node{id}"));
+            (node.description.level, node.description.mtu) = (LEVEL, 1_500);
+            node
+        };
+        (1..=count).map(one).collect()
+    }
+
+    fn ops(nodes: &[Node]) -> Vec<Op> {
+        let boxed = nodes.iter().cloned().map(Box::new);
+        boxed.map(Op::CreateNode).collect()
+    }
+
+    fn old_sessions(nodes: &[Node]) -> BTreeMap<NodeId, Duration> {
+        let age = Duration::from_secs(3_600);
+        nodes.iter().map(|node| (node.id, age)).collect()
+    }
+
+    #[test]
+    fn lost_probes_are_named_with_both_nodes_and_the_port() {
+        let mut nodes = nodes(6);
+        nodes[0].description.packets_lost_from = nodes[1..].iter().map(|n| n.addr).collect();
+        nodes[1].description.large_packets_lost_from = vec![nodes[2].addr];
+        let lines = warnings(&state_of(ops(&nodes)), &old_sessions(&nodes));
+        let begins = [
+            "packets from node2 (192.0.2.2), node3 (192.0.2.3), node4 (192.0.2.4) and 2 more don't reach node1 \
+             (192.0.2.1) on 4789/udp,",
+            "packets of 1500 bytes from node3 (192.0.2.3) don't reach node2 (192.0.2.2) on 4789/udp,",
+        ];
+        assert_eq!(lines.len(), begins.len(), "{lines:#?}");
+        for (line, begin) in lines.iter().zip(begins) {
+            assert!(line.starts_with(begin), "{line}");
+        }
+    }
+
+    #[test]
+    fn stopped_restarted_and_older_daemons_cause_no_warning() {
+        let mut nodes = nodes(4);
+        nodes[0].description.packets_lost_from = nodes[1..].iter().map(|n| n.addr).collect();
+        let mut sessions = old_sessions(&nodes);
+        sessions.remove(&NodeId(2));
+        sessions.insert(NodeId(3), Duration::from_secs(1));
+        (nodes[3].description.level, nodes[3].description.mtu) = (3, 0);
+        assert_eq!(warnings(&state_of(ops(&nodes)), &sessions), [""; 0]);
+    }
+
+    #[test]
+    fn the_number_of_warnings_is_limited() {
+        let mut nodes = nodes(50);
+        let first = nodes[0].addr;
+        for node in &mut nodes[1..] {
+            node.description.packets_lost_from = vec![first];
+        }
+        let lines = warnings(&state_of(ops(&nodes)), &old_sessions(&nodes));
+        assert_eq!(lines.len(), TROUBLES + 1);
+        assert!(lines[TROUBLES].ends_with(": 29"), "{lines:#?}");
+    }
+
+    #[test]
+    fn the_nodes_with_the_smallest_mtu_are_named() {
+        let mut nodes = nodes(2);
+        nodes[1].description.mtu = 1_280;
+        let lines = warnings(&state_of(ops(&nodes)), &BTreeMap::new());
+        assert_eq!(lines.len(), 1, "{lines:#?}");
+        assert!(lines[0].starts_with("the MTU of node2 (192.0.2.2) is 1280 bytes"));
+    }
+}

@@ -14,10 +14,12 @@ pub struct Config {
     pub run_dir: PathBuf,
     /// Advertise address of this node. Other nodes send VXLAN packets to it.
     pub vtep: Ipv4Addr,
+    /// Address of this machine at which those packets arrive. Differs from `vtep` behind 1:1 NAT.
+    pub local_addr: Ipv4Addr,
     /// UDP port of VXLAN. Must be the same on all nodes of a cluster.
     pub vxlan_port: u16,
     /// Candidate subnets for the node-local network between tasks and the host. The first that overlaps no route of
-    /// the host is used, and kept as long as the gateway bridge exists.
+    /// the host is used, and kept as long as the gateway bridge exists. A single one may be a part of a wider route.
     pub gateway_pools: Vec<Ipv4Net>,
     /// The host's `resolv.conf`, read again when it changes.
     pub resolv_conf: PathBuf,
@@ -35,6 +37,7 @@ impl Config {
         Self {
             run_dir,
             vtep,
+            local_addr: vtep,
             vxlan_port: 4789,
             gateway_pools: vec![
                 pool(30),

@@ -1,21 +1,9 @@
 //! Reads seccomp profiles in Docker's JSON format.
 
+use super::machine::Machine;
 use super::profile::{Action, Comparison, Condition, Profile, Rule};
 use crate::container::capabilities::CapabilitySet;
 use serde::Deserialize;
-
-/// Architecture of this machine by its names in Go and in libseccomp.
-const ARCHITECTURE: (&str, &str) = if cfg!(target_arch = "aarch64") {
-    ("arm64", "SCMP_ARCH_AARCH64")
-} else {
-    ("amd64", "SCMP_ARCH_X86_64")
-};
-/// Architecture of the 32-bit programs that this machine can run, in libseccomp.
-const ARCHITECTURE_32_BIT: &str = if cfg!(target_arch = "aarch64") {
-    "SCMP_ARCH_ARM"
-} else {
-    "SCMP_ARCH_X86"
-};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -87,12 +75,13 @@ pub(super) fn parse(
     text: &str,
     capabilities: CapabilitySet,
     kernel: (u32, u32),
+    machine: Machine,
 ) -> Result<Profile, String> {
     let file: File = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let default = action(&file.default_action, file.default_errno_ret)?;
     let mut rules = Vec::new();
     for entry in &file.syscalls {
-        if !applies(entry, capabilities, kernel)? {
+        if !applies(entry, capabilities, kernel, machine)? {
             continue;
         }
         let names = entry.names.iter().chain(Some(&entry.name));
@@ -106,11 +95,11 @@ pub(super) fn parse(
     let own = file
         .arch_map
         .iter()
-        .filter(|entry| entry.architecture == ARCHITECTURE.1);
+        .filter(|entry| entry.architecture == machine.native.name);
     let listed = own
         .flat_map(|entry| entry.sub_architectures.iter().flatten())
         .chain(&file.architectures)
-        .any(|name| name == ARCHITECTURE_32_BIT);
+        .any(|name| name == machine.compatible.name);
     Ok(Profile {
         default,
         allows_32_bit: listed,
@@ -118,9 +107,14 @@ pub(super) fn parse(
     })
 }
 
-fn applies(entry: &Entry, capabilities: CapabilitySet, kernel: (u32, u32)) -> Result<bool, String> {
+fn applies(
+    entry: &Entry,
+    capabilities: CapabilitySet,
+    kernel: (u32, u32),
+    machine: Machine,
+) -> Result<bool, String> {
     let has = |name: &String| capabilities.has(name);
-    let is_own = |name: &String| name == ARCHITECTURE.0;
+    let is_own = |name: &String| name == machine.name;
     let is_kernel = |version: &str| -> Result<bool, String> {
         let fault = || format!("minKernel: {version:?} is not a version such as 4.8");
         let (major, minor) = version.split_once('.').ok_or_else(fault)?;

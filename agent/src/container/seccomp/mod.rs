@@ -2,10 +2,12 @@
 //!
 //! - `default_profile`: the rules of containers without a profile of their own
 //! - `docker_profile`: reads profiles in Docker's JSON format
+//! - `machine`: the numbers of system calls
 //! - `program`: compiles a profile for the kernel
 
 mod default_profile;
 mod docker_profile;
+mod machine;
 mod profile;
 mod program;
 
@@ -31,13 +33,13 @@ pub(super) fn filter(
         None | Some("" | "builtin") if spec.privileged => Ok(None),
         None | Some("" | "builtin") => Ok(Some(default_filter(capabilities))),
         Some(text) => {
-            let profile = docker_profile::parse(text, capabilities, kernel_version());
+            let profile = docker_profile::parse(text, capabilities, kernel_version(), machine::OWN);
             let profile = profile.map_err(|cause| ContainerError::Setting {
                 setting: "security_opt seccomp",
                 cause: format!("the profile is invalid: {cause}"),
                 cure: "write it in Docker's JSON format, or use `unconfined`".into(),
             })?;
-            Ok(Some(program::compile(&profile)))
+            Ok(Some(program::compile(&profile, machine::OWN)))
         }
     }
 }
@@ -47,7 +49,10 @@ fn default_filter(capabilities: CapabilitySet) -> SeccompFilter {
     match &*last {
         Some((compiled_for, filter)) if *compiled_for == capabilities => filter.clone(),
         _ => {
-            let filter = program::compile(&default_profile::default_profile(capabilities));
+            let filter = program::compile(
+                &default_profile::default_profile(capabilities),
+                machine::OWN,
+            );
             *last = Some((capabilities, filter.clone()));
             filter
         }

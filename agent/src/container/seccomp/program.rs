@@ -3,6 +3,7 @@
 //! For each architecture, the numbers of the system calls are joined to ranges with the same answer. A binary search
 //! finds the range, so that a call costs about eight comparisons.
 
+use super::machine::{ARM_PRIVATE, Architecture, Machine};
 use super::profile::{Action, Comparison, Condition, Profile, Rule};
 use runtime::{BpfInstruction, SeccompFilter};
 use std::collections::BTreeMap;
@@ -23,77 +24,15 @@ const RETURN: u16 = 0x06;
 
 /// Maximum distance of a conditional jump.
 const CONDITIONAL_JUMP_MAX: usize = 255;
-/// First number of the system calls that only 32-bit ARM has.
-const ARM_PRIVATE: u32 = 0xf_0000;
+/// First number of x86's ABI x32, whose calls no rule covers.
+const X32: u32 = 0x4000_0000;
 const ENOSYS: u16 = 38;
 
-/// An architecture of system calls.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Architecture {
-    /// The kernel's constant `AUDIT_ARCH_*`.
-    pub audit: u32,
-    /// Returns the number of a system call, or `None` if the architecture lacks it.
-    pub number: fn(&str) -> Option<u32>,
-}
-
-fn id(found: Option<i32>) -> Option<u32> {
-    found.and_then(|id| u32::try_from(id).ok())
-}
-
-/// Architecture of this machine.
-#[cfg(target_arch = "x86_64")]
-pub(super) const NATIVE: Architecture = Architecture {
-    audit: 0xc000_003e,
-    number: |name| {
-        id(name
-            .parse()
-            .ok()
-            .map(|call: syscalls::x86_64::Sysno| call.id()))
-    },
-};
-/// Architecture of the 32-bit programs that this machine can run.
-#[cfg(target_arch = "x86_64")]
-pub(super) const COMPATIBLE: Architecture = Architecture {
-    audit: 0x4000_0003,
-    number: |name| {
-        id(name
-            .parse()
-            .ok()
-            .map(|call: syscalls::x86::Sysno| call.id()))
-    },
-};
-
-/// Architecture of this machine.
-#[cfg(target_arch = "aarch64")]
-pub(super) const NATIVE: Architecture = Architecture {
-    audit: 0xc000_00b7,
-    number: |name| {
-        id(name
-            .parse()
-            .ok()
-            .map(|call: syscalls::aarch64::Sysno| call.id()))
-    },
-};
-/// Architecture of the 32-bit programs that this machine can run.
-#[cfg(target_arch = "aarch64")]
-pub(super) const COMPATIBLE: Architecture = Architecture {
-    audit: 0x4000_0028,
-    number: |name| match name {
-        "breakpoint" => Some(ARM_PRIVATE + 1),
-        "cacheflush" => Some(ARM_PRIVATE + 2),
-        "set_tls" => Some(ARM_PRIVATE + 5),
-        _ => id(name
-            .parse()
-            .ok()
-            .map(|call: syscalls::arm::Sysno| call.id())),
-    },
-};
-
 /// Compiles a profile.
-pub(super) fn compile(profile: &Profile) -> SeccompFilter {
+pub(super) fn compile(profile: &Profile, machine: Machine) -> SeccompFilter {
     let mut program = vec![load(ARCHITECTURE)];
-    let compatible = profile.allows_32_bit.then_some(COMPATIBLE);
-    for architecture in [NATIVE].into_iter().chain(compatible) {
+    let compatible = profile.allows_32_bit.then_some(machine.compatible);
+    for architecture in [machine.native].into_iter().chain(compatible) {
         let calls = architecture_program(profile, architecture);
         program.push(jump_if(JUMP_EQUAL, architecture.audit, 1, 0));
         program.push(jump(calls.len()));
@@ -109,8 +48,11 @@ type Answer<'a> = Vec<&'a Rule>;
 fn architecture_program(profile: &Profile, architecture: Architecture) -> Vec<BpfInstruction> {
     let calls = answers(profile, architecture);
     // Programs treat ENOSYS as a kernel without the system call and use an older one. So system calls that are newer
-    // than the profile get it, as with runc. This includes the numbers of x86's ABI x32.
-    let newer = Action::Errno(ENOSYS);
+    // than the profile get it, as with runc, unless the profile only lists exceptions from allowing all.
+    let newer = match profile.default {
+        Action::Allow | Action::Log | Action::Trace(_) => profile.default,
+        _ => Action::Errno(ENOSYS),
+    };
     let mut ranges: Vec<(u32, Vec<BpfInstruction>)> = Vec::new();
     let mut add = |start: u32, code: Vec<BpfInstruction>| {
         if ranges.last().is_none_or(|(_, last)| *last != code) {
@@ -133,6 +75,7 @@ fn architecture_program(profile: &Profile, architecture: Architecture) -> Vec<Bp
         next = number + 1;
     }
     add(next, vec![ret(newer)]);
+    add(X32, vec![ret(Action::Errno(ENOSYS))]);
     let mut program = vec![load(NUMBER)];
     program.extend(search(&ranges));
     program

@@ -1,8 +1,15 @@
 //! Tests of the compiled filters. They are run by a small interpreter of classic BPF.
 
 use super::*;
+use machine::{AMD64, ARM64, Architecture};
 use profile::{Action, Comparison, Profile, Rule};
-use program::{COMPATIBLE, NATIVE, compile};
+
+const NATIVE: Architecture = AMD64.native;
+const COMPATIBLE: Architecture = AMD64.compatible;
+
+fn compile(profile: &Profile) -> SeccompFilter {
+    program::compile(profile, AMD64)
+}
 
 /// Returns the filter's answer to a system call.
 fn run(filter: &SeccompFilter, architecture: u32, number: u32, arguments: [u64; 6]) -> u32 {
@@ -129,31 +136,89 @@ fn the_default_profile_answers_like_dockers() {
 #[test]
 fn every_name_of_the_default_profile_is_a_system_call() {
     let profile = default_profile::default_profile(CapabilitySet::ALL);
-    let foreign = [
-        "arm_",
-        "breakpoint",
-        "cacheflush",
-        "set_tls",
-        "sync_file_range2",
-        "fadvise64_64",
+    let tables = [
+        AMD64.native,
+        AMD64.compatible,
+        ARM64.native,
+        ARM64.compatible,
     ];
     for name in profile.rules.iter().flat_map(|rule| &rule.names) {
-        let known = (NATIVE.number)(name)
-            .or((COMPATIBLE.number)(name))
-            .is_some();
-        let is_foreign = foreign.iter().any(|other| name.starts_with(other));
-        // libseccomp's names of calls that the kernel's tables call differently or have dropped.
-        let is_old = [
-            "fstatat64",
-            "getpgrp",
-            "recv",
-            "send",
-            "sendfile64",
-            "sigprocmask",
-        ]
-        .contains(&name.as_str());
-        assert!(known || is_foreign || is_old, "{name}");
+        assert!(
+            tables.iter().any(|table| (table.number)(name).is_some()),
+            "{name}"
+        );
     }
+}
+
+/// System calls that Docker's profile refuses whatever the capabilities are: dangerous, obsolete and very new ones.
+const NEVER_ALLOWED: &str = "add_key keyctl request_key io_uring_enter io_uring_register io_uring_setup kexec_file_load \
+    kexec_load migrate_pages move_pages pivot_root swapoff swapon userfaultfd pciconfig_iobase pciconfig_read pciconfig_write \
+    vm86 vm86old _sysctl afs_syscall bdflush r#break create_module ftime get_kernel_syms getpmsg gtty idle lock mpx nfsservctl \
+    nice oldfstat oldlstat oldolduname oldstat olduname prof profil putpmsg query_module readdir security sgetmask sigaction \
+    signal sigpending sigsuspend ssetmask stty sysfs tuxcall ulimit uselib ustat vserver file_getattr file_setattr \
+    open_tree_attr uprobe";
+
+/// Finds a system call that a table has under another name than the profile.
+#[test]
+fn the_default_profile_covers_all_four_tables() {
+    macro_rules! calls {
+        ($table:ident) => {
+            (0..1024)
+                .filter_map(syscalls::$table::Sysno::new)
+                .map(|call| (call.name(), call.id().unsigned_abs()))
+                .collect::<Vec<_>>()
+        };
+    }
+    let profile = default_profile::default_profile(CapabilitySet::ALL);
+    for (machine, table, calls) in [
+        (AMD64, AMD64.native, calls!(x86_64)),
+        (AMD64, AMD64.compatible, calls!(x86)),
+        (ARM64, ARM64.native, calls!(aarch64)),
+        (ARM64, ARM64.compatible, calls!(arm)),
+    ] {
+        let filter = program::compile(&profile, machine);
+        assert!(calls.len() > 300, "{}", table.name);
+        for (name, number) in calls {
+            let is_allowed = run(&filter, table.audit, number, [0; 6]) == ALLOW;
+            let is_listed = NEVER_ALLOWED.split_whitespace().any(|never| never == name);
+            assert_ne!(is_allowed, is_listed, "{name} on {}", table.name);
+        }
+    }
+}
+
+#[test]
+fn a_users_profile_has_libseccomps_names_on_arm64() {
+    let text = r#"{
+        "defaultAction": "SCMP_ACT_ALLOW",
+        "archMap": [{ "architecture": "SCMP_ARCH_AARCH64", "subArchitectures": ["SCMP_ARCH_ARM"] }],
+        "syscalls": [
+            { "names": ["newfstatat", "sync_file_range2", "set_tls"], "action": "SCMP_ACT_ERRNO", "includes": { "arches": ["arm64"] } }
+        ]
+    }"#;
+    let profile = docker_profile::parse(text, CapabilitySet::default(), (6, 1), ARM64).unwrap();
+    let filter = program::compile(&profile, ARM64);
+    // The numbers are those of the kernel's headers.
+    for (table, number) in [
+        (ARM64.native, 79),
+        (ARM64.compatible, 341),
+        (ARM64.compatible, 0xf_0005),
+    ] {
+        assert_eq!(run(&filter, table.audit, number, [0; 6]), EPERM, "{number}");
+    }
+    assert_eq!(run(&filter, ARM64.native.audit, 63, [0; 6]), ALLOW);
+}
+
+#[test]
+fn a_profile_of_exceptions_allows_calls_with_higher_numbers() {
+    let filter = compile(&Profile {
+        default: Action::Allow,
+        allows_32_bit: false,
+        rules: vec![Rule::new("mkdir", Action::Errno(1))],
+    });
+    assert_eq!(native(&filter, "mkdir", 0), EPERM);
+    assert_eq!(native(&filter, "openat", 0), ALLOW);
+    let mkdir_of_x32 = 0x4000_0000 + 83;
+    assert_eq!(run(&filter, NATIVE.audit, mkdir_of_x32, [0; 6]), ENOSYS);
 }
 
 #[test]
@@ -209,7 +274,7 @@ const PROFILE: &str = r#"{
 #[test]
 fn profiles_in_dockers_format_apply() {
     let compiled = |bits, kernel| {
-        let profile = docker_profile::parse(PROFILE, CapabilitySet::from_bits(bits), kernel);
+        let profile = docker_profile::parse(PROFILE, CapabilitySet::from_bits(bits), kernel, AMD64);
         compile(&profile.unwrap())
     };
     let (plain, admin) = (compiled(0, (4, 7)), compiled(SYS_ADMIN, (6, 1)));

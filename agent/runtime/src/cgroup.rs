@@ -3,6 +3,7 @@
 use crate::error::{IoContext, Result};
 use crate::process::ProcessId;
 use crate::spec::{CGROUP_PARENT, SHIMS_CGROUP};
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -124,16 +125,27 @@ pub(crate) fn was_oom_killed(cgroups: &[PathBuf]) -> bool {
     })
 }
 
-/// Returns the processes in the cgroups. One that is in several cgroups appears once for each.
+/// Returns the processes in the cgroups and in all cgroups below them, in the order of their ids.
 pub(crate) fn processes(cgroups: &[PathBuf]) -> Vec<i32> {
-    cgroups
-        .iter()
-        .filter_map(|dir| fs::read_to_string(dir.join("cgroup.procs")).ok())
-        .flat_map(|list| {
-            let pids = list.lines().filter_map(|line| line.parse().ok());
-            pids.collect::<Vec<i32>>()
-        })
-        .collect()
+    let mut found = BTreeSet::new();
+    let mut dirs = cgroups.to_vec();
+    // A cgroup may be removed at any time.
+    while let Some(dir) = dirs.pop() {
+        let list = fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
+        found.extend(list.lines().filter_map(|line| line.parse::<i32>().ok()));
+        let entries = fs::read_dir(&dir).into_iter().flatten().flatten();
+        let children = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        dirs.extend(children.map(|entry| entry.path()));
+    }
+    found.into_iter().collect()
+}
+
+/// Returns the cgroup of a process relative to `container` (`parent/child`), if it is below that one. Only with cgroup v2.
+pub(crate) fn sub_cgroup_of(pid: i32, container: &str) -> Option<String> {
+    let table = fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    let path = table.lines().find_map(|line| line.strip_prefix("0::/"))?;
+    let below = path.strip_prefix(container)?.strip_prefix('/')?;
+    is_cgroup_v2().then(|| below.to_owned())
 }
 
 /// Keeps the kernel from killing processes when the memory limit is reached. libcontainer ignores this setting.

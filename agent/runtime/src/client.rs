@@ -3,11 +3,14 @@
 use crate::container_dir::{ContainerDir, RUNNING, RunningRecord};
 use crate::error::{Error, IoContext, Result};
 use crate::lease::{self, BootMs};
+use crate::read_only_program::ReadOnlyProgram;
 use crate::spec::validate_id;
 use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -49,6 +52,7 @@ pub struct Runtime(pub(crate) Arc<Shared>);
 #[derive(Debug)]
 pub(crate) struct Shared {
     config: RuntimeConfig,
+    shim_program: ReadOnlyProgram,
     pub start_permits: Semaphore,
     pub log_reader_permits: Arc<Semaphore>,
 }
@@ -57,7 +61,7 @@ impl Runtime {
     /// Opens the run directory, and creates it if necessary.
     ///
     /// # Errors
-    /// When the directory can't be created.
+    /// When the directory can't be created, or the shim's program can't be read.
     pub fn new(config: RuntimeConfig) -> Result<Self> {
         let dir = &config.run_dir;
         DirBuilder::new()
@@ -65,7 +69,11 @@ impl Runtime {
             .mode(0o700)
             .create(dir)
             .context(|| format!("can't create {}", dir.display()))?;
+        let program = &config.shim.program;
+        let shim_program = ReadOnlyProgram::open(program)
+            .context(|| format!("can't make a read-only copy of {}", program.display()))?;
         Ok(Self(Arc::new(Shared {
+            shim_program,
             start_permits: Semaphore::new(STARTS_MAX),
             log_reader_permits: Arc::new(Semaphore::new(LOG_READERS_MAX)),
             config,
@@ -82,6 +90,19 @@ impl Runtime {
 
     pub(crate) fn shim(&self) -> &ShimCommand {
         &self.0.config.shim
+    }
+
+    /// Returns the command that starts the shim process `kind` for a container.
+    pub(crate) fn shim_command(&self, kind: &str, dir: &ContainerDir) -> Command {
+        let mut command = Command::new(self.0.shim_program.path());
+        command
+            .arg0(&self.shim().program)
+            .args(&self.shim().args)
+            .arg(kind)
+            .arg(&dir.0)
+            .current_dir("/")
+            .env_clear();
+        command
     }
 
     /// Returns the record of a container that was started.

@@ -15,7 +15,6 @@ use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use std::io::{self, Write};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
@@ -230,16 +229,8 @@ impl Runtime {
             (helpers_control.as_raw_fd(), EXEC_CONTROL_FD),
         ])
         .context(context)?;
-        let mut command = Command::new(&self.shim().program);
-        command
-            .args(&self.shim().args)
-            .arg("exec")
-            .arg(self.container_dir(id).0)
-            .current_dir("/")
-            .env_clear()
-            .stdin(passed)
-            .stdout(stdout)
-            .stderr(stderr);
+        let mut command = self.shim_command("exec", &self.container_dir(id));
+        command.stdin(passed).stdout(stdout).stderr(stderr);
         let mut command = tokio::process::Command::from(command);
         let spawned = command.spawn();
         // A pipe reports its end only once all copies of the other end are closed, including ours.

@@ -10,13 +10,15 @@
 //! containers there; after a reboot, the run directory is empty.
 //!
 //! Modules import downwards in this order:
-//! `shim` (the shim process); `containers`, `start`, `attach`, `exec`, `logs`, `resources`, `aborted_start` (the daemon's operations); `client`;
+//! `shim` (the shim process); `repeated_command`, `containers`, `start`, `attach`, `exec`, `logs`, `resources`, `aborted_start`
+//! (the daemon's operations); `client`; `read_only_program`, `cgroup_view`;
 //! `container_dir`, `shim_protocol`; `cgroup`, `process`; `spec`; `terminal`, `log_output`; `device_filter`, `seccomp`, `lease`,
 //! `signal`, `error`.
 
 mod aborted_start;
 mod attach;
 mod cgroup;
+mod cgroup_view;
 mod client;
 mod container_dir;
 mod containers;
@@ -29,6 +31,8 @@ pub mod logs;
 pub mod memory;
 mod passed_fds;
 mod process;
+mod read_only_program;
+mod repeated_command;
 mod resources;
 mod seccomp;
 mod shim;
@@ -46,6 +50,7 @@ pub use error::{Error, Result};
 pub use exec::{ExecControl, ExecSession, next_output, written_output};
 /// Types of the OCI runtime specification, which describe a container.
 pub use oci_spec::runtime as oci;
+pub use repeated_command::RepeatedCommand;
 pub use resources::{TICK_NS, Usage};
 pub use seccomp::{BpfInstruction, SeccompFilter};
 pub use shim::shim_main;

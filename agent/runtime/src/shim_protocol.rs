@@ -31,6 +31,29 @@ pub(crate) const CLOSE_STDIN: u8 = 1;
 /// First of the descriptors that a container's shim holds for the daemon.
 pub(crate) const HELD_FROM: RawFd = 10;
 
+/// Result of one run of a repeated command.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RunResult {
+    /// Exit code, or 128 + signal.
+    pub code: i32,
+    /// True if processes that the command has started still run.
+    pub has_leftovers: bool,
+}
+
+impl RunResult {
+    pub fn encode(self) -> [u8; 2] {
+        let code = u8::try_from(self.code).unwrap_or(u8::MAX);
+        [code, self.has_leftovers.into()]
+    }
+
+    pub fn decode([code, leftovers]: [u8; 2]) -> Self {
+        Self {
+            code: code.into(),
+            has_leftovers: leftovers != 0,
+        }
+    }
+}
+
 /// The shim's end of the status pipe.
 pub(crate) struct StatusPipe(File);
 

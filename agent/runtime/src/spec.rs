@@ -149,8 +149,7 @@ pub struct ExecSpec {
     /// Size of the process's terminal. `None`: it has pipes instead of a terminal.
     #[serde(default)]
     pub terminal: Option<TerminalSize>,
-    /// Starts the program anew for each byte on the standard input. Its output goes to the standard error, and each exit code
-    /// to the standard output, as 4 bytes in little-endian order.
+    /// Starts the program anew for each byte on the standard input. Only for [`crate::RepeatedCommand`].
     #[serde(default)]
     pub repeated: bool,
 }

@@ -2,6 +2,7 @@
 
 use crate::attach::{self, Attachment};
 use crate::cgroup::is_cgroup_v2;
+use crate::cgroup_view;
 use crate::client::{Runtime, run_blocking};
 use crate::container_dir::{CONFIG, ContainerDir, RUNNING, RunningRecord, START, StartRecord};
 use crate::device_filter::DeviceFilter;
@@ -18,7 +19,7 @@ use std::io::{self, Read};
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::net::UnixListener;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 /// Maximum duration of a start. Slow disks and many starts at once take long.
@@ -61,8 +62,7 @@ impl Runtime {
         let _permit = self.0.start_permits.acquire().await;
         let (runtime, id) = (self.clone(), spec.id.clone());
         let config = complete(config, &spec);
-        let started =
-            run_blocking(move || runtime.run_now(spec, &config, &held, attachments)).await;
+        let started = run_blocking(move || runtime.run_now(spec, config, &held, attachments)).await;
         let created = !matches!(started, Err(Error::Exists(_)));
         if started.is_err()
             && created
@@ -76,7 +76,7 @@ impl Runtime {
     fn run_now(
         &self,
         mut spec: ContainerSpec,
-        config: &oci::Spec,
+        mut config: oci::Spec,
         held: &[OwnedFd],
         attachments: usize,
     ) -> Result<(Started, Vec<Attachment>)> {
@@ -89,12 +89,14 @@ impl Runtime {
         }
         spec.log.output.resolve()?;
         let id = spec.id.clone();
-        dir.write(CONFIG, config)?;
+        cgroup_view::replace_mount(&mut config, &dir.file("cgroup"), &spec.cgroup())
+            .context(|| format!("container {id}: can't create the mount points of its cgroups"))?;
+        dir.write(CONFIG, &config)?;
         let start = StartRecord {
             spec,
             held: held.len(),
             uid: config.process().as_ref().map_or(0, |p| p.user().uid()),
-            devices: DeviceFilter::new(config).filter(|_| is_cgroup_v2()),
+            devices: DeviceFilter::new(&config).filter(|_| is_cgroup_v2()),
         };
         dir.write(START, &start)?;
         let what = || format!("container {id}: can't create its attach socket");
@@ -131,17 +133,8 @@ impl Runtime {
                 passed_fds::send(fixed.into_iter().chain(numbered(held)))
             })
             .context(|| format!("container {id}: can't pass descriptors to its shim"))?;
-        let mut command = Command::new(&self.shim().program);
-        command
-            .args(&self.shim().args)
-            .arg("run")
-            .arg(&dir.0)
-            .current_dir("/");
-        command
-            .env_clear()
-            .stdin(passed)
-            .stdout(Stdio::null())
-            .stderr(stderr);
+        let mut command = self.shim_command("run", dir);
+        command.stdin(passed).stdout(Stdio::null()).stderr(stderr);
         let spawned = command.spawn().map_err(|source| Error::Spawn {
             id: id.to_owned(),
             program: self.shim().program.clone(),

@@ -27,6 +27,21 @@ pub fn files_and_settings(lab: &Lab) -> Result<()> {
     Ok(())
 }
 
+pub fn programs_of_root_alone(lab: &Lab) -> Result<()> {
+    let dockerfile = r#"
+        FROM busybox:1
+        COPY start.sh /
+        RUN chmod u+x /start.sh
+        RUN ["/start.sh"]
+        ENTRYPOINT ["/start.sh"]"#;
+    let project = Project::new(lab, dockerfile)?;
+    project.write("start.sh", "#!/bin/sh\necho started\n")?;
+    project.run("docker build -t own .")?;
+    let output = project.run("docker run --rm own")?;
+    ensure!(output == "started", "{output}");
+    project.fails("docker run --rm -u 7 own", "permission denied for user 7")
+}
+
 pub fn downloads(lab: &Lab) -> Result<()> {
     let listener = TcpListener::bind((lab.host_address()?, 0))?;
     let url = format!("http://{}/file.txt?a=1", listener.local_addr()?);

@@ -30,6 +30,7 @@ fn dockerfiles_are_built_and_cached() -> Result<()> {
         1,
         &[
             instructions::files_and_settings,
+            instructions::programs_of_root_alone,
             instructions::downloads,
             instructions::stages_run_in_parallel,
             cache::only_changed_steps_run,

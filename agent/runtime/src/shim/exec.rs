@@ -1,18 +1,20 @@
 //! The exec helper: starts an additional process in a running container on its own standard streams.
 
 use super::exec_process::exec_process;
-use super::exec_wait::wait;
+use super::exec_wait::{ExecProcess, wait};
 use super::process_setup::{
     DefaultSignals, NeutralOomScore, become_subreaper, give_to_user, reset_inherited,
 };
 use super::program::Program;
 use super::start_error::{exit_code, with_causes, without_prefix};
+use crate::cgroup;
 use crate::container_dir::{
     CONFIG, ContainerDir, LIBCONTAINER_STATE, RUNNING, RunningRecord, START, StartRecord,
 };
 use crate::oci;
 use crate::seccomp;
 use crate::shim_protocol::{EXEC_CONTROL_FD, StatusPipe, read_exec_spec};
+use crate::start::START_TIMEOUT;
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
 use std::fs::{self, File};
@@ -26,9 +28,10 @@ pub(super) fn main(dir: &Path) -> i32 {
     let mut control = unsafe { File::from_raw_fd(EXEC_CONTROL_FD) };
     let dir = ContainerDir(dir.to_owned());
     match start(&dir, &mut control) {
-        Ok(pid) => {
-            status.ok(pid);
-            wait(pid, &dir, control)
+        Ok(process) => {
+            status.ok(process.pid);
+            remove_old_sockets(&dir);
+            wait(process, &dir, control)
         }
         Err(text) => {
             let code = exit_code(&text);
@@ -38,7 +41,9 @@ pub(super) fn main(dir: &Path) -> i32 {
     }
 }
 
-fn start(dir: &ContainerDir, control: &mut File) -> Result<i32, String> {
+fn start(dir: &ContainerDir, control: &mut File) -> Result<ExecProcess, String> {
+    // A signal to the daemon's process group, such as Ctrl-C, must not end this process before it has cleaned up.
+    nix::unistd::setsid().map_err(|e| format!("setsid: {e}"))?;
     become_subreaper().map_err(|e| e.to_string())?;
     reset_inherited();
     let config: oci::Spec = dir
@@ -51,12 +56,16 @@ fn start(dir: &ContainerDir, control: &mut File) -> Result<i32, String> {
         .read(START)
         .map_err(|e| with_causes(&e))?
         .ok_or("the container was removed")?;
+    let running: Option<RunningRecord> = dir.read(RUNNING).map_err(|e| with_causes(&e))?;
+    // With cgroup v2, a cgroup that passes controllers on to its children takes no process.
+    let sub_cgroup = running.and_then(|r| cgroup::sub_cgroup_of(r.init.pid, &record.spec.cgroup()));
     // The filter of the container applies to all of its processes.
     let program = Program {
         seccomp: record.spec.seccomp,
         init: false,
         has_terminal: exec.terminal.is_some(),
         repeated: exec.repeated,
+        is_first: false,
     };
     if program.seccomp.is_some() {
         seccomp::keep_privilege(&mut process);
@@ -84,6 +93,7 @@ fn start(dir: &ContainerDir, control: &mut File) -> Result<i32, String> {
                     builder
                         .as_tenant()
                         .with_process(Some(&file))
+                        .with_sub_cgroup(sub_cgroup)
                         .with_detach(true)
                         .as_sibling(false)
                         .build()
@@ -94,8 +104,28 @@ fn start(dir: &ContainerDir, control: &mut File) -> Result<i32, String> {
     let _ = fs::remove_file(&file);
     close_own_streams();
     built
-        .map(|pid| pid.as_raw())
+        .map(|pid| ExecProcess {
+            pid: pid.as_raw(),
+            repeated: exec.repeated,
+        })
         .map_err(|text| explain(text, exec.cwd.as_deref(), |cwd| has_directory(dir, cwd)))
+}
+
+/// Removes the sockets that libcontainer leaves behind, one for each exec. Keeps those that another start may still need.
+fn remove_old_sockets(dir: &ContainerDir) {
+    let id = dir.0.file_name().unwrap_or_default();
+    let entries = fs::read_dir(dir.file(LIBCONTAINER_STATE).join(id));
+    for entry in entries.into_iter().flatten().flatten() {
+        let is_socket = entry
+            .file_name()
+            .to_string_lossy()
+            .starts_with("tenant-notify-");
+        let age = || entry.metadata().ok()?.modified().ok()?.elapsed().ok();
+        if is_socket && age().is_some_and(|age| age > START_TIMEOUT) {
+            // Another helper may have removed it.
+            let _ = fs::remove_file(entry.path());
+        }
+    }
 }
 
 /// Returns true if the container has this directory. Doesn't find one behind an absolute symbolic link.

@@ -12,6 +12,7 @@ use nix::unistd::Pid;
 use std::fs::File;
 use std::io::Read;
 use std::os::fd::AsFd;
+use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -19,10 +20,21 @@ use std::time::Duration;
 const KILL_ATTEMPTS: usize = 100;
 /// Time between two attempts.
 const KILL_INTERVAL: Duration = Duration::from_millis(5);
+/// Longest time between two attempts for a repeated command, whose container may be paused.
+const KILL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
-/// Waits for the process, which leads a session and a process group. The processes that it has left behind live on, unless
-/// the daemon has asked to kill all, or has ended.
-pub(super) fn wait(pid: i32, dir: &ContainerDir, control: File) -> i32 {
+/// The process that the helper has started. It leads a session and a process group.
+#[derive(Clone, Copy)]
+pub(super) struct ExecProcess {
+    pub pid: i32,
+    /// True for the process of [`super::repeated`].
+    pub repeated: bool,
+}
+
+/// Waits for the process. The processes that it has left behind live on, unless it is a repeated one, or the daemon has asked
+/// to kill all, or has ended.
+pub(super) fn wait(process: ExecProcess, dir: &ContainerDir, control: File) -> i32 {
+    let ExecProcess { pid, repeated } = process;
     // Only now, because the process would inherit the blocked signal.
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGCHLD);
@@ -36,6 +48,10 @@ pub(super) fn wait(pid: i32, dir: &ContainerDir, control: File) -> i32 {
     let mut control = Some(control);
     loop {
         if let Some(code) = exit_code(pid) {
+            if repeated && code != 0 {
+                // Killed before it had reaped its children.
+                kill_started(pid, dir);
+            }
             return code;
         }
         let mut fds = vec![PollFd::new(child_ended.as_fd(), PollFlags::POLLIN)];
@@ -60,6 +76,7 @@ pub(super) fn wait(pid: i32, dir: &ContainerDir, control: File) -> i32 {
         }
         match message {
             [DETACH] => control = None,
+            [KILL_ALL] if repeated => return end_repeated(pid, dir),
             [KILL_ALL] => kill_all(pid, dir),
             // SAFETY: two numbers. The group exists: its leader has not been waited for.
             [signal] => drop(unsafe { libc::kill(-pid, i32::from(signal)) }),
@@ -77,10 +94,40 @@ fn exit_code(pid: i32) -> Option<i32> {
     }
 }
 
+/// Kills the descendants of a repeated process until it has reaped them and ends, and returns its exit code. If it was killed
+/// too, they would stay as zombies of the container's first process, which need not reap any.
+fn end_repeated(pid: i32, dir: &ContainerDir) -> i32 {
+    let cgroups = cgroups(dir);
+    let mut interval = KILL_INTERVAL;
+    loop {
+        for process in started_by(pid, &cgroup::processes(&cgroups)) {
+            let signal = match process.pid == pid {
+                // The command may have stopped its parent.
+                true => libc::SIGCONT,
+                false => libc::SIGKILL,
+            };
+            // Fails if the process has ended.
+            let _ = process.signal(signal);
+        }
+        sleep(interval);
+        if let Some(code) = exit_code(pid) {
+            kill_started(pid, dir);
+            return code;
+        }
+        interval = (interval * 2).min(KILL_INTERVAL_MAX);
+    }
+}
+
 /// Kills the process with all that it has started.
 fn kill_all(pid: i32, dir: &ContainerDir) {
-    let running: Option<RunningRecord> = dir.read(RUNNING).ok().flatten();
-    let cgroups = running.map(|r| r.cgroups).unwrap_or_default();
+    kill_started(pid, dir);
+    // SAFETY: two numbers. The process has not been waited for. Needed if its cgroup can't be read.
+    unsafe { libc::kill(pid, libc::SIGKILL) };
+}
+
+/// Kills the processes of the container that descend from `pid` or are in its session.
+fn kill_started(pid: i32, dir: &ContainerDir) {
+    let cgroups = cgroups(dir);
     for _ in 0..KILL_ATTEMPTS {
         let left = started_by(pid, &cgroup::processes(&cgroups));
         if left.is_empty() {
@@ -92,6 +139,9 @@ fn kill_all(pid: i32, dir: &ContainerDir) {
         }
         sleep(KILL_INTERVAL);
     }
-    // SAFETY: two numbers. The process has not been waited for. Needed if its cgroup can't be read.
-    unsafe { libc::kill(pid, libc::SIGKILL) };
+}
+
+fn cgroups(dir: &ContainerDir) -> Vec<PathBuf> {
+    let running: Option<RunningRecord> = dir.read(RUNNING).ok().flatten();
+    running.map(|r| r.cgroups).unwrap_or_default()
 }

@@ -6,11 +6,11 @@ use nix::sys::signal::{SigSet, SigmaskHow, sigprocmask};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, getpid, setpgid, tcsetpgrp};
 use std::ffi::CStr;
-use std::io;
+use std::{fs, io};
 
 /// Starts the process that executes the container's program, and returns in it. The calling process becomes the init
-/// process and never returns.
-pub(super) fn fork_program() -> io::Result<()> {
+/// process and never returns. It takes the container's AppArmor profile, which the program gets when it is executed.
+pub(super) fn fork_program(apparmor_profile: Option<&str>) -> io::Result<()> {
     // Blocked before the fork, so that no signal is lost.
     let all = SigSet::all();
     let mut before = SigSet::empty();
@@ -20,6 +20,9 @@ pub(super) fn fork_program() -> io::Result<()> {
         ForkResult::Parent { child } => {
             super::process_setup::become_subreaper()?;
             drop_capabilities()?;
+            if let Some(profile) = apparmor_profile {
+                change_profile(profile)?;
+            }
             close_inherited();
             set_name(c"init");
             let code = supervise(child, &all);
@@ -37,6 +40,14 @@ pub(super) fn fork_program() -> io::Result<()> {
             Ok(())
         }
     }
+}
+
+/// Confines this process at once. Otherwise the profile would keep the container's processes from signalling it.
+fn change_profile(profile: &str) -> io::Result<()> {
+    let request = format!("changeprofile {profile}");
+    // Kernels before 5.8 have only the second file.
+    fs::write("/proc/self/attr/apparmor/current", &request)
+        .or_else(|_| fs::write("/proc/self/attr/current", &request))
 }
 
 /// Passes signals on to the program and reaps processes until the program has ended. Returns its exit code, or 128 +

@@ -28,7 +28,8 @@ const LIMITS: [(Resource, rlim_t, rlim_t); 15] = [
 
 /// Sets all limits. Where this process has no right to raise its hard limit, that one stays.
 pub(super) fn set_defaults() {
-    for (resource, soft, hard) in LIMITS {
+    let signals = pending_signals_max().map(|max| (Resource::RLIMIT_SIGPENDING, max, max));
+    for (resource, soft, hard) in LIMITS.into_iter().chain(signals) {
         if setrlimit(resource, soft, hard).is_err()
             && let Ok((_, highest)) = getrlimit(resource)
         {
@@ -36,4 +37,10 @@ pub(super) fn set_defaults() {
             let _ = setrlimit(resource, soft.min(highest), hard.min(highest));
         }
     }
+}
+
+/// Returns the kernel's default limit of pending signals, which depends on the machine's memory.
+fn pending_signals_max() -> Option<rlim_t> {
+    let threads = std::fs::read_to_string("/proc/sys/kernel/threads-max").ok()?;
+    Some(threads.trim().parse::<rlim_t>().ok()? / 2)
 }

@@ -9,6 +9,7 @@ mod attachments;
 mod exec;
 mod exec_process;
 mod exec_wait;
+mod executable;
 mod init_process;
 mod journald;
 mod lease_enforcer;
@@ -39,6 +40,8 @@ pub fn shim_main(mut args: impl Iterator<Item = OsString>) -> i32 {
         eprintln!("clusterd shim: can't receive descriptors from clusterd: {error}");
         return 2;
     }
+    // The kernel has named the process after the descriptor from which it was executed.
+    init_process::set_name(c"shim");
     cgroup::leave_daemon();
     match command.to_str() {
         Some("run") => run::main(&dir),

@@ -13,7 +13,8 @@ use std::os::fd::{AsFd, OwnedFd};
 const OOM_SCORE: &str = "/proc/self/oom_score_adj";
 
 /// Resets what this process has inherited from the daemon and would pass on to its container: resource limits, umask,
-/// groups, scheduling, CPU affinity, blocked signals and session keyring. A setting that can't be changed stays.
+/// groups, scheduling, CPU affinity, blocked signals, session keyring, personality and memory settings. A setting that can't
+/// be changed stays.
 pub(super) fn reset_inherited() {
     limits::set_defaults();
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
@@ -40,6 +41,24 @@ pub(super) fn reset_inherited() {
             std::ptr::null::<libc::c_char>(),
         );
     }
+    reset_execution_settings();
+}
+
+/// Sets the kernel's defaults for the personality, timer slack, huge pages, page merging, NUMA policy and core dumps.
+fn reset_execution_settings() {
+    const SET_MEMORY_MERGE: libc::c_int = 67;
+    const TIMER_SLACK_NS: libc::c_ulong = 50_000;
+    const ZERO: libc::c_ulong = 0;
+    // SAFETY: these calls change attributes of this process, and take only numbers.
+    unsafe {
+        libc::personality(ZERO);
+        libc::prctl(libc::PR_SET_TIMERSLACK, TIMER_SLACK_NS, ZERO, ZERO, ZERO);
+        libc::prctl(libc::PR_SET_THP_DISABLE, ZERO, ZERO, ZERO, ZERO);
+        libc::prctl(SET_MEMORY_MERGE, ZERO, ZERO, ZERO, ZERO);
+        libc::syscall(libc::SYS_set_mempolicy, ZERO, ZERO, ZERO);
+    }
+    // Missing in a kernel without core dumps.
+    let _ = fs::write("/proc/self/coredump_filter", "0x33");
 }
 
 /// Gives this process no preference to be killed or spared when memory runs out while it exists, so that a container created

@@ -1,13 +1,13 @@
 //! Last step of a container's process before its program: installs the seccomp filter, and stays as init process if the
 //! container has one.
 
+use super::executable;
 use super::init_process;
 use super::repeated;
-use super::start_error::{exit_code, with_causes};
+use super::start_error::exit_code;
 use crate::oci::Spec;
 use crate::seccomp::SeccompFilter;
 use crate::terminal;
-use libcontainer::workload::default::DefaultExecutor;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorValidationError};
 
 /// Executes a container's program.
@@ -21,6 +21,8 @@ pub(super) struct Program {
     pub has_terminal: bool,
     /// Starts the program for each request on the standard input.
     pub repeated: bool,
+    /// The process is the container's first, whose start is reported before it executes the program.
+    pub is_first: bool,
 }
 
 impl Executor for Program {
@@ -36,25 +38,28 @@ impl Executor for Program {
                 .map_err(|error| other("can't apply the seccomp profile", error))?;
         }
         if self.init {
-            init_process::fork_program()
+            let profile = spec
+                .process()
+                .as_ref()
+                .and_then(|p| p.apparmor_profile().as_deref());
+            init_process::fork_program(profile)
                 .map_err(|error| other("can't start the init process", error))?;
         }
         if self.repeated {
             repeated::fork_for_each_request()
                 .map_err(|error| other("can't start the program", error))?;
         }
-        let failed = DefaultExecutor {}.exec(spec);
-        if let (true, Err(error)) = (self.init || self.repeated, &failed) {
+        let failure = executable::execute(spec);
+        if self.is_first || self.repeated {
             // The start has been reported already, so the error goes to the output.
-            let text = with_causes(error);
-            eprintln!("{text}");
+            eprintln!("{failure}");
             // SAFETY: ends this process without the exit handlers of the shim that it is a copy of.
-            unsafe { libc::_exit(exit_code(&text)) };
+            unsafe { libc::_exit(exit_code(&failure)) };
         }
-        failed
+        Err(ExecutorError::Other(failure))
     }
 
     fn validate(&self, spec: &Spec) -> Result<(), ExecutorValidationError> {
-        DefaultExecutor {}.validate(spec)
+        executable::check(spec).map_err(ExecutorValidationError::ArgValidationError)
     }
 }

@@ -168,6 +168,7 @@ fn start(dir: &ContainerDir, record: &StartRecord) -> Result<StartedContainer, S
         init: spec.init,
         has_terminal: false,
         repeated: false,
+        is_first: true,
     };
     let _default_signals = DefaultSignals::set();
     let _neutral_oom_score = NeutralOomScore::set();

@@ -24,10 +24,7 @@ pub(super) fn with_causes(error: &dyn std::error::Error) -> String {
 /// Returns the exit code that a shell would give for this error: 127 not found, 126 not executable, 128 anything else.
 pub(super) fn exit_code(text: &str) -> i32 {
     let lower = text.to_lowercase();
-    if lower.contains("permission denied")
-        || lower.contains("correct permission")
-        || lower.contains("eacces")
-    {
+    if lower.contains("permission denied") || lower.contains("eacces") {
         126
     } else if lower.contains("not found")
         || lower.contains("no such file")

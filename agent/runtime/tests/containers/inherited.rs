@@ -4,23 +4,16 @@ use super::*;
 
 /// Starts a shim with unusual settings, as an unusual unit or shell would.
 const UNUSUAL: &str = "umask 077; ulimit -S -n 500; ulimit -S -c 0; ulimit -S -s 1000; \
-    trap '' USR1; echo 500 > /proc/self/oom_score_adj; \
-    exec setpriv --groups 4,20 taskset 1 nice -n 5 \"$0\" \"$@\"";
+    trap '' USR1; echo 500 > /proc/self/oom_score_adj; exec 8< /etc/passwd; export SECRET=1; \
+    echo 7 > /proc/self/timerslack_ns; echo 0 > /proc/self/coredump_filter; \
+    exec env --block-signal=USR2 setarch -R prlimit --sigpending=9: setpriv --groups 4,20 taskset 1 nice -n 5 \"$0\" \"$@\"";
 
 /// Prints the settings of a process.
 const SETTINGS: &str = "umask; ulimit -n; ulimit -Hn; ulimit -c; ulimit -s; \
     set -- $(cat /proc/self/stat); echo ${19}; \
-    cat /proc/self/oom_score_adj; \
+    cat /proc/self/oom_score_adj /proc/self/personality /proc/self/timerslack_ns /proc/self/coredump_filter; \
+    test $(ulimit -i) -gt 9 && echo signals; echo $(busybox ls /proc/self/fd); \
     grep -E '^(Groups|SigIgn|SigBlk|Cpus_allowed):' /proc/self/status; env";
-
-/// Returns the output of an exec process.
-async fn output(mut session: ExecSession) -> Vec<String> {
-    let mut text = String::new();
-    let mut stdout = session.stdout.take().unwrap();
-    stdout.read_to_string(&mut text).await.unwrap();
-    assert_eq!(session.wait().await.unwrap(), 0);
-    text.lines().map(str::to_owned).collect()
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_daemons_settings_do_not_reach_containers() {
@@ -60,6 +53,12 @@ async fn the_daemons_settings_do_not_reach_containers() {
         "8192",
         "0",
         "0",
+        "00000000",
+        "50000",
+        "00000033",
+        "signals",
+        // The last one is that of the listed folder.
+        "0 1 2 3",
         "Groups:\t ",
         "SigBlk:\t0000000000000000",
         "SigIgn:\t0000000000000000",

@@ -1,14 +1,17 @@
 //! Tests with real containers, whose root file system contains only busybox. They need root.
 
+mod cgroups;
 mod exec;
 mod inherited;
+mod programs;
+mod repeated;
 mod settings;
 mod world;
 
 use runtime::logs::{LogQuery, Stream};
 use runtime::{
-    ContainerSpec, Error, ExecSession, ExecSpec, ExitStatus, LogConfig, Runtime, RuntimeConfig,
-    ShimCommand, Signal, Started, User,
+    ContainerSpec, Error, ExecSession, ExecSpec, ExitStatus, LogConfig, RepeatedCommand, Runtime,
+    RuntimeConfig, ShimCommand, Signal, Started, User,
 };
 use serde_json::json;
 use std::fs;

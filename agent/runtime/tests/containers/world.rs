@@ -161,3 +161,25 @@ pub fn cgroups_named(id: &str) -> Vec<PathBuf> {
     walk(Path::new("/sys/fs/cgroup"), id, 5, &mut found);
     found
 }
+
+/// Returns the output of an exec process.
+pub async fn output(mut session: ExecSession) -> Vec<String> {
+    let mut text = String::new();
+    let mut stdout = session.stdout.take().unwrap();
+    stdout.read_to_string(&mut text).await.unwrap();
+    assert_eq!(session.wait().await.unwrap(), 0);
+    text.lines().map(str::to_owned).collect()
+}
+
+/// Waits until a condition holds. Panics with the condition's last error after [`LONG`].
+pub async fn eventually(mut condition: impl FnMut() -> Result<(), String>) {
+    let until = std::time::Instant::now() + LONG;
+    while let Err(error) = condition() {
+        assert!(std::time::Instant::now() < until, "{error}");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+pub fn words(words: &[&str]) -> Vec<String> {
+    words.iter().map(|word| (*word).to_owned()).collect()
+}

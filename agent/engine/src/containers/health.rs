@@ -1,8 +1,9 @@
 //! Health checks of single containers. Unlike a task, an unhealthy container runs on.
 
-use crate::record::{HealthResult, HealthStatus, Status};
+use super::health_schedule;
+use crate::record::{HealthResult, Status};
 use crate::{Container, Engine};
-use agent::shared::{Health, Prober, Verdict, health_probe};
+use agent::shared::{Prober, health_probe};
 use jiff::Timestamp;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -19,29 +20,30 @@ impl Engine {
         ) else {
             return std::future::pending().await;
         };
-        let (mut health, mut prober) = (Health::new(probe, rpc::now()), Prober::default());
+        let started = container.record().state.started.unwrap_or_default();
+        let age =
+            |now: Timestamp| Duration::try_from(now.duration_since(started)).unwrap_or_default();
+        let mut prober = Prober::default();
         loop {
-            tokio::time::sleep(Duration::from_millis(health.delay_ms(rpc::now()))).await;
+            let mut state = container.record().state.health.clone().unwrap_or_default();
+            let before = state.status;
+            tokio::time::sleep(health_schedule::delay(
+                &probe,
+                before,
+                age(Timestamp::now()),
+            ))
+            .await;
             if container.status() == Status::Paused {
                 continue;
             }
             let start = Timestamp::now();
-            let (exit_code, output) = match prober
-                .check(self.runtime(), &container.id, health.probe())
-                .await
-            {
-                Ok((code, output)) => (code, String::from_utf8_lossy(&output).into_owned()),
-                Err(reason) => (-1, reason),
-            };
-            let mut state = container.record().state.health.clone().unwrap_or_default();
-            let before = state.status;
-            let status = match health.on_result(exit_code == 0, rpc::now()) {
-                Verdict::Healthy => HealthStatus::Healthy,
-                Verdict::Unhealthy => HealthStatus::Unhealthy,
-                Verdict::Failing => before,
-            };
-            state.status = status;
-            state.failures = health.failures();
+            let (exit_code, output) =
+                match prober.check(self.runtime(), &container.id, &probe).await {
+                    Ok((code, output)) => (code, String::from_utf8_lossy(&output).into_owned()),
+                    Err(reason) => (-1, reason),
+                };
+            health_schedule::record(&probe, &mut state, exit_code == 0, age(start));
+            let status = state.status;
             if state.log.len() >= LOG_LEN {
                 state.log.pop_front();
             }

@@ -14,6 +14,7 @@ mod attach;
 mod create;
 mod exec;
 mod health;
+mod health_schedule;
 mod image_defaults;
 mod links;
 mod monitor;

@@ -11,7 +11,11 @@ use crate::node::Node;
 use crate::paths::Paths;
 use anyhow::{Context, Result, bail};
 use api::proto::daemon_server::DaemonServer;
+use nix::sys::stat::{Mode, umask};
 use sd_notify::NotifyState;
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -35,6 +39,8 @@ const MEMORY_PAUSE: Duration = Duration::from_secs(15);
 /// # Errors
 /// If it can't start or continue.
 pub async fn run(cli: Cli) -> Result<()> {
+    // Containers see many files that the daemon creates. Their modes must not depend on how it was started.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
     let problems = checks::machine();
     for lack in &problems {
         if lack.fatal {
@@ -49,6 +55,7 @@ pub async fn run(cli: Cli) -> Result<()> {
     );
     let image_cache_gb = cli.image_cache_gb;
     let places = Paths::open(&cli.state_dir, &cli.run_dir)?;
+    make_state_private(&places, &cli.socket())?;
     // Before any container starts, since it may mount the socket.
     let docker_listener = docker_socket::bind(&places.docker_socket()).await?;
     if let Some(link) = cli
@@ -154,6 +161,22 @@ pub async fn run(cli: Cli) -> Result<()> {
     // If it can't be removed, the next start replaces it. The Docker socket stays, as systemd may keep it open.
     let _ = std::fs::remove_file(&socket);
     ended
+}
+
+/// Closes the state folder to other users: it has the containers' files, logs and environments. A folder through which they
+/// reach a socket stays as it is.
+fn make_state_private(places: &Paths, socket: &Path) -> Result<()> {
+    let state = &places.state;
+    let socket_dir = socket.parent().and_then(|dir| dir.canonicalize().ok());
+    if places.run.starts_with(state) || socket_dir.as_deref().unwrap_or(socket).starts_with(state) {
+        tracing::warn!(
+            "other users of this machine can read files in {}, because it contains clusterd's sockets; move them with --run-dir and --socket",
+            state.display()
+        );
+        return Ok(());
+    }
+    std::fs::set_permissions(state, Permissions::from_mode(0o700))
+        .with_context(|| format!("can't make {} private", state.display()))
 }
 
 /// Returns free memory to the system, soon after the start and then periodically.

@@ -1,4 +1,4 @@
-//! Protection of system paths, AppArmor and SELinux.
+//! Protection of system paths, and SELinux.
 
 use super::input::{ContainerError, ContainerInput};
 
@@ -46,37 +46,6 @@ pub(super) fn read_only_paths(input: &ContainerInput<'_>) -> &'static [&'static 
         &READ_ONLY_PATHS
     } else {
         &[]
-    }
-}
-
-/// Returns the AppArmor profile of the container's processes, if the service names one.
-///
-/// # Errors
-/// When the node doesn't have the profile.
-pub(super) fn apparmor_profile<'a>(
-    input: &ContainerInput<'a>,
-) -> Result<Option<&'a str>, ContainerError> {
-    let Some(profile) = input.spec.security.apparmor.as_deref() else {
-        return Ok(None);
-    };
-    let refuse = |cause: String, cure: &str| {
-        Err(ContainerError::Setting {
-            setting: "security_opt apparmor",
-            cause,
-            cure: cure.into(),
-        })
-    };
-    match &input.support.apparmor_profiles {
-        _ if profile.is_empty() || profile == "unconfined" => Ok(None),
-        None => refuse(
-            "this node has no AppArmor".into(),
-            "remove it, or constrain the service to nodes with AppArmor",
-        ),
-        Some(profiles) if !profiles.iter().any(|loaded| loaded == profile) => refuse(
-            format!("the profile {profile:?} is not loaded on this node"),
-            "load it with apparmor_parser on each node",
-        ),
-        Some(_) => Ok(Some(profile)),
     }
 }
 

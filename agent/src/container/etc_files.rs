@@ -7,6 +7,7 @@ use api::model::{ContainerSpec, DnsSettings};
 use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
+use std::os::unix::fs::PermissionsExt;
 
 const NAMES: [&str; 3] = ["hosts", "hostname", "resolv.conf"];
 /// Address that stands for the container's node in `extra_hosts`.
@@ -163,7 +164,10 @@ pub(crate) fn write(contents: &[String; 3], dir: &TaskDir) -> io::Result<()> {
     let etc = dir.etc();
     fs::create_dir_all(&etc)?;
     for (name, content) in NAMES.iter().zip(contents) {
-        fs::write(etc.join(name), content)?;
+        let path = etc.join(name);
+        fs::write(&path, content)?;
+        // For all users of the container. A file of an earlier start keeps its mode otherwise.
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o644))?;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@
 //!   their paths
 //! - `resources`: limits of the cgroup; with `devices`
 //! - `namespaces`: namespaces and their kernel parameters
-//! - `confinement`: protected paths, AppArmor, SELinux
+//! - `confinement`: protected paths, SELinux; `apparmor`: the AppArmor profile
 //! - `seccomp`: the filter for system calls
 //! - `logging`: destination of the output
 //! - `health`: the health check, which the supervisor runs
@@ -19,6 +19,7 @@
 //!
 //! A setting that this node can't apply is a [`ContainerError::Setting`], which rejects the task.
 
+mod apparmor;
 mod bind_mount;
 mod capabilities;
 mod confinement;
@@ -39,6 +40,7 @@ mod seccomp;
 mod service_mounts;
 mod system_mounts;
 
+pub(crate) use apparmor::load_profile as load_apparmor_profile;
 pub use bind_mount::BindMount;
 pub(crate) use bind_mount::TmpfsMount;
 pub use health::probe as health_probe;

@@ -24,7 +24,7 @@ pub(super) fn namespaces(input: &ContainerInput<'_>) -> Vec<Value> {
         ("pid", !host.pid),
         ("ipc", !host.ipc),
         ("uts", !host.uts),
-        // With cgroup v1, containers don't see their cgroup, so they need no view of their own.
+        // With cgroup v1, a container's own cgroups are mounted instead, as in Docker.
         ("cgroup", input.support.cgroup_v2 && !host.cgroup),
     ];
     let own = optional.iter().filter(|(_, is_own)| *is_own);

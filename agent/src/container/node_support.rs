@@ -1,5 +1,6 @@
 //! Features of this node that containers' settings depend on.
 
+use super::apparmor;
 use super::capabilities::CapabilitySet;
 use std::collections::BTreeMap;
 use std::fs;
@@ -48,7 +49,7 @@ impl NodeSupport {
             }
         });
         Self {
-            apparmor_profiles: apparmor_profiles(),
+            apparmor_profiles: apparmor::loaded_profiles(),
             ..fixed.clone()
         }
     }
@@ -97,16 +98,4 @@ fn can_limit_swap(cgroup_v2: bool) -> bool {
     groups
         .map(|group| group.path().join("memory.swap.max"))
         .any(|file| file.exists())
-}
-
-fn apparmor_profiles() -> Option<Vec<String>> {
-    let enabled = text("/sys/module/apparmor/parameters/enabled");
-    (enabled.trim() == "Y").then(|| {
-        text("/sys/kernel/security/apparmor/profiles")
-            .lines()
-            // Each line is `NAME (MODE)`.
-            .map(|line| line.rsplit_once(" (").map_or(line, |(name, _)| name))
-            .map(str::to_owned)
-            .collect()
-    })
 }

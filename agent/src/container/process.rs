@@ -1,7 +1,7 @@
 //! Section `process` of the OCI configuration: command, environment, user and working directory.
 
+use super::apparmor;
 use super::capabilities;
-use super::confinement::apparmor_profile;
 use super::input::{ContainerError, ContainerInput};
 use super::limits::process_limits;
 use api::model::ContainerSpec;
@@ -30,7 +30,7 @@ pub(super) fn process(input: &ContainerInput<'_>) -> Result<Value, ContainerErro
         // Set without a value of the service too, because containers would inherit clusterd's.
         "oomScoreAdj": spec.oom_score_adj.unwrap_or(0),
     });
-    if let Some(profile) = apparmor_profile(input)? {
+    if let Some(profile) = apparmor::profile(spec, input.support.apparmor_profiles.as_deref())? {
         process["apparmorProfile"] = json!(profile);
     }
     Ok(process)

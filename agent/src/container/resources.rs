@@ -33,6 +33,10 @@ fn limits(limits: &Resources, support: &NodeSupport) -> Result<Value, ContainerE
     if let Some(memory) = memory(limits, support)? {
         resources["memory"] = memory;
     }
+    if support.cgroup_v2 && support.swap_limit && forbids_swap(limits) {
+        // libcgroups computes this value from the section `memory`, but doesn't write a 0.
+        resources["unified"] = json!({ "memory.swap.max": "0" });
+    }
     if let Some(nano_cpus) = limits.nano_cpus_max {
         let quota = u128::from(nano_cpus) * u128::from(CPU_PERIOD_US) / 1_000_000_000;
         // The kernel refuses quotas below 1 ms.
@@ -49,6 +53,14 @@ fn limits(limits: &Resources, support: &NodeSupport) -> Result<Value, ContainerE
         resources["pids"] = json!({ "limit": pids });
     }
     Ok(resources)
+}
+
+/// Returns true if the container gets no swap with cgroup v2.
+fn forbids_swap(limits: &Resources) -> bool {
+    match limits.memory_swap_bytes_max {
+        None | Some(0) => limits.memory_swappiness == Some(0),
+        Some(both) => u64::try_from(both).is_ok_and(|both| limits.memory_bytes_max == Some(both)),
+    }
 }
 
 /// Returns the limits of memory and swap, or `None` if there are none.
@@ -170,6 +182,32 @@ mod tests {
             super::memory(&Resources::default(), &support(false)).unwrap(),
             None
         );
+    }
+
+    #[test]
+    fn no_swap_is_written_as_zero_with_cgroup_v2() {
+        for (max, both, swappiness, is_zero) in [
+            (Some(MIB), Some(1 << 20), None, true),
+            (Some(MIB), None, Some(0), true),
+            (None, None, Some(0), true),
+            (Some(MIB), None, None, false),
+            (Some(MIB), Some(2 << 20), None, false),
+            (None, Some(-1), None, false),
+        ] {
+            let given = Resources {
+                memory_bytes_max: max,
+                memory_swap_bytes_max: both,
+                memory_swappiness: swappiness,
+                ..Resources::default()
+            };
+            let v2 = limits(&given, &support(true)).unwrap();
+            assert_eq!(
+                v2["unified"]["memory.swap.max"] == "0",
+                is_zero,
+                "{given:?}"
+            );
+            assert!(limits(&given, &support(false)).unwrap()["unified"].is_null());
+        }
     }
 
     #[test]

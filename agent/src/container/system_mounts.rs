@@ -47,10 +47,7 @@ pub(super) fn system_mounts(input: &ContainerInput<'_>) -> Vec<Value> {
     let access = if spec.privileged { "rw" } else { "ro" };
     let options = [&protected[..], &[access]].concat();
     mounts.push(mount("/sys", "sysfs", "sysfs", &options));
-    // With cgroup v1 a container would see the node's cgroups, so only a privileged one gets them.
-    if input.support.cgroup_v2 || spec.privileged {
-        let options = [&protected[..], &["relatime", access]].concat();
-        mounts.push(mount("/sys/fs/cgroup", "cgroup", "cgroup", &options));
-    }
+    let options = [&protected[..], &["relatime", access]].concat();
+    mounts.push(mount("/sys/fs/cgroup", "cgroup", "cgroup", &options));
     mounts
 }

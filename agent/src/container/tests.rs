@@ -106,7 +106,7 @@ fn the_oci_configuration_is_valid_on_both_cgroup_versions() {
         let (_, config) = convert_on(&spec(), &support(cgroup_v2), true).unwrap();
         assert_eq!(config["root"]["path"], "/r");
         let mounts = config["mounts"].as_array().unwrap();
-        assert_eq!(mounts.len(), if cgroup_v2 { 11 } else { 10 });
+        assert_eq!(mounts.len(), 11);
         assert_eq!(
             mount_options(&config, "/data"),
             r#"["nosuid","rbind","ro","rro"]"#

@@ -98,6 +98,7 @@ impl Launch {
         };
         etc_files::write(&etc.contents()?, &self.dir)
             .map_err(|error| LaunchError::Write(self.dir.etc(), error))?;
+        container::load_apparmor_profile(&self.spec)?;
         let input = ContainerInput {
             id: &self.id,
             name: &self.name,

@@ -1,5 +1,8 @@
 //! A node's own containers through real clients: `docker`, docker-py and docker-compose.
 
+mod node_state;
+mod vm;
+
 use anyhow::{Result, ensure};
 use cluster_tests::{Lab, Node, paths, run, wait_for};
 use std::time::Duration;

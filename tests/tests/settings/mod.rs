@@ -109,6 +109,10 @@ fn stack(disk: &str) -> StackSpec {
     let networks = || NetworkMode::Networks;
     let admin = ContainerSpec {
         cap_add: list(&["SYS_ADMIN", "DAC_READ_SEARCH"]),
+        security: api::model::SecurityOptions {
+            apparmor: Some("unconfined".into()),
+            ..Default::default()
+        },
         devices: vec![Device {
             source: disk.into(),
             target: "/dev/disk".into(),

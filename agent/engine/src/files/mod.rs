@@ -142,7 +142,8 @@ fn binds_of(config: &runtime::oci::Spec) -> Vec<BindMount> {
         .mounts()
         .iter()
         .flatten()
-        .filter(|mount| mount.typ().as_deref() == Some("bind"));
+        .filter(|mount| mount.typ().as_deref() == Some("bind"))
+        .filter(|mount| !mount.destination().starts_with("/sys/fs/cgroup"));
     let binds = binds.filter_map(|mount| {
         let read_only = mount
             .options()

@@ -51,9 +51,11 @@ impl Paths {
                 );
             }
         };
-        lock.set_len(0)
+        // Only for the message above, so a full disk is no reason to fail.
+        let _ = lock
+            .set_len(0)
             .and_then(|()| lock.rewind())
-            .and_then(|()| writeln!(lock, "{}", std::process::id()))?;
+            .and_then(|()| writeln!(lock, "{}", std::process::id()));
         // Absolute, because mounts and shims outlive this process and its working folder.
         let absolute = |dir: &Path| {
             dir.canonicalize()

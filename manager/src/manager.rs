@@ -160,9 +160,11 @@ impl Manager {
             election_ms: config.pace.election_ms.clone(),
             snapshot_every: snapshot_every(config.identity.node),
             snapshot_bytes: Options::SNAPSHOT_BYTES,
+            reserve_bytes: Options::RESERVE_BYTES,
             elections_enabled: !pending_member.is_pending(),
         };
-        let handle = Handle::open(options, Network::new(config.dialer.clone(), fence.clone()))
+        let network = || Network::new(config.dialer.clone(), fence.clone());
+        let handle = Handle::open_when_there_is_room(options, network)
             .await
             .map_err(|cause| StartError::Store {
                 dir: config.dir.clone(),

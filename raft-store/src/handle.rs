@@ -8,6 +8,7 @@ use crate::addresses::Addresses;
 use crate::error::stop_reason;
 use crate::leadership::Leadership;
 use crate::log_store::LogCloser;
+use crate::reserve::Reserve;
 use crate::state_machine::{Raft, StateMachine};
 use crate::types::{LogId, Peer, TypeConfig};
 use crate::watch::Watcher;
@@ -29,6 +30,7 @@ pub struct Handle {
     pub(crate) log: LogCloser,
     /// Directory of the snapshots.
     pub(crate) snapshots: PathBuf,
+    pub(crate) reserve: Reserve,
     pub(crate) own: Peer,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) addresses: Addresses,
@@ -148,6 +150,7 @@ impl Handle {
 
     /// Stops Raft and closes the store. Its directory can be opened again when this returns. Later calls do nothing.
     pub async fn shutdown(&self) {
+        self.reserve.close();
         if let Err(error) = self.raft.shutdown().await {
             tracing::error!(%error, "Raft failed while it was stopped");
         }

@@ -9,6 +9,7 @@
 //!   manager's address.
 //! - `state_machine`: applies entries to [`api::state::State`]. `proposal_cache`, `watch`, `snapshots`: used by it.
 //! - `raft_log`: openraft's log storage, on top of `log_store`, which contains everything that concerns sled.
+//! - `reserve`: disk space for the time when the disk is full.
 //! - `codec`, `encryption`, `snapshot_file`: formats on disk. [`wire`]: openraft's messages as protobuf.
 //!
 //! Invariants:
@@ -44,6 +45,7 @@ mod proposal_cache;
 mod propose;
 mod raft_log;
 pub mod recover;
+mod reserve;
 mod snapshot_file;
 mod snapshots;
 mod state_machine;

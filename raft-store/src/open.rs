@@ -11,6 +11,7 @@ use crate::log_store::LogStore;
 use crate::network::ReconnectingFactory;
 use crate::options::Options;
 use crate::raft_log::RaftLog;
+use crate::reserve::{self, Reserve};
 use crate::snapshots::{self, SnapshotData, Snapshots};
 use crate::state_machine::{Raft, StateMachine};
 use crate::types::{Peer, TypeConfig, index_or_zero};
@@ -29,6 +30,10 @@ use tokio::time::sleep;
 pub(crate) const LOG_DIR: &str = "log";
 /// Shortest time between two checks whether the log is to be compacted. The metrics change with each write.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// Time between two attempts to open the store on a full disk. Each reads the whole log.
+const REOPEN_INTERVAL: Duration = Duration::from_secs(2);
+/// Time between two checks whether the reserve is complete.
+const REFILL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Handle {
     /// Opens the store and replays its log.
@@ -43,22 +48,57 @@ impl Handle {
         Self::open_with(options, network, File::sync_data).await
     }
 
+    /// Opens the store like [`Handle::open`]. If it exists and the disk is too full to open it, waits for space.
+    ///
+    /// # Errors
+    /// See [`Handle::open`].
+    pub async fn open_when_there_is_room<N>(
+        options: Options,
+        network: impl Fn() -> N,
+    ) -> Result<Self, OpenError>
+    where
+        N: RaftNetworkFactory<TypeConfig>,
+        N::Network: RaftNetworkV2<TypeConfig, SnapshotData = SnapshotData>,
+    {
+        let exists = options.dir.join(LOG_DIR).exists();
+        let mut has_waited = false;
+        loop {
+            match Self::open(options.clone(), network()).await {
+                Err(OpenError::Disk(error)) if exists && reserve::is_full(&error) => {
+                    if !std::mem::replace(&mut has_waited, true) {
+                        tracing::error!(
+                            %error,
+                            "the disk is full: this manager starts once there is space; free some, for example with \
+                             `docker image prune` or `docker volume rm` on this node"
+                        );
+                    }
+                    sleep(REOPEN_INTERVAL).await;
+                }
+                opened => return opened,
+            }
+        }
+    }
+
     /// Opens the store like [`Handle::open`]. `sync` makes durable what was written to the log's file.
     pub(crate) async fn open_with<N>(
         options: Options,
         network: N,
-        sync: impl FnMut(&File) -> io::Result<()> + Send + 'static,
+        mut sync: impl FnMut(&File) -> io::Result<()> + Send + 'static,
     ) -> Result<Self, OpenError>
     where
         N: RaftNetworkFactory<TypeConfig>,
         N::Network: RaftNetworkV2<TypeConfig, SnapshotData = SnapshotData>,
     {
         let config = options.config()?;
+        let (dir, bytes) = (options.dir.clone(), options.reserve_bytes);
+        let reserve = run_blocking(&options.dir, move || Reserve::open(&dir, bytes)).await?;
+        let room = reserve.clone();
+        let sync = move |file: &File| sync(file).and_then(|()| room.restore_headroom(file));
         let (log_dir, key) = (options.dir.join(LOG_DIR), options.key.clone());
         let open = move || LogStore::open(&log_dir, key, sync);
         let log = run_blocking(&options.dir, open).await?;
         let closer = log.closer();
-        match Self::start(options, config, network, log).await {
+        match Self::start(options, config, network, log, reserve).await {
             Ok(handle) => Ok(handle),
             Err(error) => {
                 closer.close().await;
@@ -72,6 +112,7 @@ impl Handle {
         config: Config,
         network: N,
         log: LogStore,
+        reserve: Reserve,
     ) -> Result<Self, OpenError>
     where
         N: RaftNetworkFactory<TypeConfig>,
@@ -80,7 +121,8 @@ impl Handle {
         log.check().await?;
         let snapshots = options.dir.join(snapshots::DIR);
         let (dir, key) = (snapshots.clone(), options.key.clone());
-        let open = move || StateMachine::open(Snapshots::open(dir, key)?);
+        let room = reserve.clone();
+        let open = move || StateMachine::open(Snapshots::open(dir, key)?.with_reserve(room));
         let (state, damaged_snapshots) = run_blocking(&options.dir, open).await?;
         let applied = state.applied();
         if applied.is_some() && log.vote()?.is_none() {
@@ -122,6 +164,7 @@ impl Handle {
             state,
             log: closer,
             snapshots,
+            reserve,
             own: Peer {
                 node_id: options.node,
                 addr: options.addr,
@@ -132,7 +175,9 @@ impl Handle {
             tasks: Arc::default(),
             membership_lock: Arc::default(),
         };
+        handle.reserve.store_is_open();
         let tasks = vec![
+            tokio::spawn(handle.clone().refill_reserve()),
             tokio::spawn(handle.clone().follow_metrics(leadership_sender, compactor)),
             tokio::spawn(handle.clone().finish_interrupted_changes()),
             tokio::spawn(handle.clone().stand_for_election_in_turn(order)),
@@ -146,6 +191,39 @@ impl Handle {
             tracing::debug!("no election: Raft has stopped");
         }
         Ok(handle)
+    }
+
+    /// Keeps the reserve complete, until Raft stops.
+    async fn refill_reserve(self) {
+        let mut was_short = false;
+        loop {
+            if !self.reserve.is_complete() {
+                let reserve = self.reserve.clone();
+                let refilled = tokio::task::spawn_blocking(move || reserve.refill()).await;
+                if let Ok(Err(error)) = refilled {
+                    tracing::warn!(
+                        %error,
+                        "the file system can't set space aside, so a full disk stops this manager"
+                    );
+                    return;
+                }
+                let is_short = !self.reserve.is_complete();
+                if std::mem::replace(&mut was_short, is_short) && !is_short {
+                    tracing::info!("the disk has space, and the reserve is complete again");
+                }
+            }
+            if self.has_stopped_within(REFILL_INTERVAL).await {
+                return;
+            }
+        }
+    }
+
+    /// Waits until Raft has stopped, at most for `bound`, and returns whether it has.
+    async fn has_stopped_within(&self, bound: Duration) -> bool {
+        // These metrics change seldom, and close when Raft stops.
+        let mut servers = self.raft.server_metrics();
+        let stopped = async { while servers.changed().await.is_ok() {} };
+        tokio::time::timeout(bound, stopped).await.is_ok()
     }
 
     /// Publishes the leader, keeps the managers' addresses up to date, and compacts the log, until Raft stops. Then

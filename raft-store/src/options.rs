@@ -33,6 +33,8 @@ pub struct Options {
     pub snapshot_every: u64,
     /// Bytes of entries after which a snapshot is due. If the last snapshot was larger, its size counts instead.
     pub snapshot_bytes: u64,
+    /// Bytes that are set aside for the time when the disk is full. With 0, a full disk stops the store.
+    pub reserve_bytes: u64,
     /// True if this manager may stand for election from the start. See [`crate::Handle::enable_elections`].
     pub elections_enabled: bool,
 }
@@ -40,6 +42,8 @@ pub struct Options {
 impl Options {
     /// Default of [`Options::snapshot_bytes`].
     pub const SNAPSHOT_BYTES: u64 = 64 << 20;
+    /// Default of [`Options::reserve_bytes`].
+    pub const RESERVE_BYTES: u64 = 64 << 20;
 
     pub(crate) fn config(&self) -> Result<Config, OpenError> {
         if self.snapshot_every == 0 {

@@ -5,7 +5,7 @@ use crate::handle::Handle;
 use crate::proposal_cache::CachedProposal;
 use crate::types::{Proposal, TypeConfig};
 use api::convert;
-use api::state::{ApplyError, ErrorKind, State, Transaction};
+use api::state::{ApplyError, ErrorKind, Op, State, Transaction};
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 use std::time::Duration;
@@ -43,11 +43,23 @@ impl Handle {
         }
     }
 
-    /// Encodes a transaction. Refuses one that no manager could decode.
+    /// Encodes a transaction. Refuses one that no manager could decode, and one that takes the space which is left for
+    /// cleaning up a full disk.
     pub(crate) fn encode(
         &self,
         transaction: &Transaction,
     ) -> Result<(Proposal, CachedProposal), ProposeError> {
+        let adds = |op: &Op| matches!(op, Op::CreatePayload(_) | Op::CreateService(_));
+        if transaction.ops.iter().any(adds) && self.reserve.is_low() {
+            return Err(ProposeError::Refused(ApplyError {
+                kind: ErrorKind::Invalid,
+                message: format!(
+                    "the disk of the leader at {} is full, so it accepts no new service, secret or config; free space \
+                     there, for example with `clusterctl image prune` or `clusterctl volume rm`",
+                    self.own.addr
+                ),
+            }));
+        }
         let bytes = convert::encode_transaction(transaction);
         if bytes.len() > TRANSACTION_MAX {
             return Err(ProposeError::TooLarge {

@@ -4,6 +4,7 @@
 //! whole or not there.
 
 use crate::disk::{self, path_error};
+use crate::reserve::Reserve;
 use crate::snapshot_file::{self, Snapshot};
 use crate::types::{SnapshotMeta, index_or_zero};
 use disk_encryption::DataKey;
@@ -24,6 +25,7 @@ const UNFINISHED: &str = "new";
 pub(crate) struct Snapshots {
     dir: PathBuf,
     key: DataKey,
+    reserve: Reserve,
     /// Held while a snapshot is written: this manager's own, or one from the leader.
     writing: Arc<Mutex<()>>,
     /// Files that turned out to be damaged when they were read.
@@ -89,9 +91,15 @@ impl Snapshots {
         Ok(Self {
             dir,
             key,
+            reserve: Reserve::default(),
             writing: Arc::default(),
             damaged: Arc::default(),
         })
+    }
+
+    /// Returns the directory of a store with a reserve, in which a snapshot waits while the disk is full.
+    pub fn with_reserve(self, reserve: Reserve) -> Self {
+        Self { reserve, ..self }
     }
 
     /// Lists the snapshot files, newest first.
@@ -156,6 +164,11 @@ impl Snapshots {
 
     /// Writes a snapshot, then removes all but the last two. Damaged ones are removed first.
     pub fn write(&self, meta: &SnapshotMeta, data: &[u8]) -> io::Result<()> {
+        self.reserve
+            .write_when_there_is_room(data.len() as u64, || self.write_now(meta, data))
+    }
+
+    fn write_now(&self, meta: &SnapshotMeta, data: &[u8]) -> io::Result<()> {
         let _one_at_a_time = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let index = index_or_zero(meta.last_log_id.as_ref());
         let path = self.dir.join(format!("{index:020}.{EXTENSION}"));

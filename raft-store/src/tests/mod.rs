@@ -6,6 +6,7 @@ pub mod disk;
 mod durability;
 mod election_order;
 mod encryption;
+mod full_disk;
 mod leader_term;
 mod limits;
 mod net;
@@ -48,6 +49,7 @@ fn options(dir: &Path, n: u128) -> Options {
         elections_enabled: true,
         snapshot_every: 200,
         snapshot_bytes: Options::SNAPSHOT_BYTES,
+        reserve_bytes: 0,
     }
 }
 

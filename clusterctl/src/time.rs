@@ -90,16 +90,18 @@ pub fn parse_duration(text: &str) -> Result<std::time::Duration> {
 }
 
 /// Parses a point in time, given as a duration before now (`10m`, `1h30m`) or as a timestamp
-/// (`2026-01-02T03:04:05Z`), into milliseconds since the epoch.
+/// (`2026-01-02T03:04:05Z`), into milliseconds since the epoch. An earlier time becomes the epoch.
 ///
 /// # Errors
 /// If the text is neither.
 pub fn parse_time(text: &str, now: Timestamp) -> Result<i64> {
     if let Ok(at) = text.parse::<Timestamp>() {
-        return Ok(at.as_millisecond());
+        return Ok(at.as_millisecond().max(0));
     }
     match text.parse::<SignedDuration>() {
-        Ok(back) if !back.is_negative() => Ok((now - back).as_millisecond()),
+        Ok(back) if !back.is_negative() => Ok(now
+            .checked_sub(back)
+            .map_or(0, |at| at.as_millisecond().max(0))),
         _ => bail!(
             "invalid time {text:?}: use a duration before now (10m, 1h30m) or a timestamp (2026-01-02T03:04:05Z)"
         ),
@@ -165,5 +167,22 @@ mod tests {
             now.as_millisecond()
         );
         assert!(parse_time("yesterday", now).is_err());
+    }
+
+    #[test]
+    fn extreme_times_are_read_or_refused() {
+        let now: Timestamp = "2026-01-02T03:04:05Z".parse().unwrap();
+        for early in ["999999999h", "9223372036854775807s", "0001-01-01T00:00:00Z"] {
+            assert_eq!(parse_time(early, now).unwrap(), 0, "{early}");
+        }
+        for wrong in ["-9223372036854775808s", "99999999999999999999h"] {
+            assert!(parse_time(wrong, now).is_err(), "{wrong}");
+            assert!(parse_duration(wrong).is_err(), "{wrong}");
+            assert!(parse_millis(wrong).is_err(), "{wrong}");
+            assert!(parse_interval_ms(wrong).is_err(), "{wrong}");
+        }
+        assert!(ago(i64::MIN, now).ends_with("days ago"));
+        assert_eq!(format_timestamp(i64::MAX), i64::MAX.to_string());
+        assert!(format_interval_ms(u64::MAX).starts_with("2562047788015h"));
     }
 }

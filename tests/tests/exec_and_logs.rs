@@ -83,6 +83,45 @@ fn check_exec(node: &Node<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Gives the longest times that each option accepts, and longer ones. A command may refuse them, but nothing panics.
+fn check_extreme_times(lab: &Lab) -> Result<()> {
+    let node = lab.node(1);
+    let script = r#"
+        run() { timeout 60 "$@" 2>&1 | grep panicked || true; }
+        for t in 999999999h 2562047h 9223372036854775807s 9999-12-30T00:00:00Z; do
+            run clusterctl events --since $t
+            for option in --since --until; do
+                run clusterctl service logs --tail 1 $option $t s_t
+                run clusterctl logs --node node2 --tail 1 $option $t s_t.1
+            done
+            run clusterctl image prune --force --filter until=$t
+            run clusterctl cluster update --dead-after $t --heartbeat $t
+            run docker events --since $t --until 1
+        done
+        run clusterctl service scale --timeout 18446744073709551615 s_t=1
+        t=5124095h
+        health="{test: [CMD, sh, -c, ':'], interval: $t, timeout: $t, start_period: $t, start_interval: $t}"
+        echo "services: {long: {image: 'links:1', command: sleep 1, stop_grace_period: $t, healthcheck: $health, deploy: {
+            restart_policy: {delay: $t, window: $t, max_attempts: 2}, update_config: {delay: $t, monitor: $t}}}}" |
+            run clusterctl deploy -d -c - long
+        run docker service update -d --force long_long
+        run clusterctl service ps long_long
+        t=2562047h
+        docker run -d --name long --stop-timeout 2147483647 --health-cmd : --health-interval $t --health-timeout $t \
+            --health-start-period $t links:1 sh -c 'trap exit TERM; while sleep 0.1; do :; done' >/dev/null
+        run docker stop -t 9223372036854775807 long
+        clusterctl service logs --since 999999999h --tail 1 s_t | grep -q .
+        [ -z "$(clusterctl service logs --until 999999999h s_t)" ]
+    "#;
+    let printed = node.run_ok(["sh", "-ec", script])?;
+    ensure!(printed.is_empty(), "{printed}");
+    for node in lab.nodes() {
+        let log = fs::read_to_string(node.log_path()?)?;
+        ensure!(!log.contains("panicked"), "{log}");
+    }
+    Ok(())
+}
+
 /// Returns the numbers that a followed log has printed.
 fn numbers(log: &Path) -> Result<Vec<u64>> {
     let text = fs::read_to_string(log)?;
@@ -121,7 +160,8 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
                 })?;
             }
         }
-        check_exec(&manager)
+        check_exec(&manager)?;
+        check_extreme_times(lab)
     };
     let result = followed();
     follower.kill()?;

@@ -17,7 +17,9 @@ pub(super) async fn logs(
 ) -> Result<impl Stream<Item = Result<LogRecord, Status>> + Send + use<>, Status> {
     let task =
         convert::task_id(&request.task).map_err(|e| Status::invalid_argument(e.to_string()))?;
-    let time = |ms: Option<i64>| ms.and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    let time = |ms: Option<i64>| {
+        ms.map(|ms| Timestamp::from_millisecond(ms.max(0)).unwrap_or(Timestamp::MAX))
+    };
     let query = LogQuery {
         after: Position::from_bytes(&request.after),
         tail: request.tail,

@@ -3,6 +3,7 @@
 use crate::cli::DockerTls;
 use anyhow::{Context, Result, ensure};
 use docker_api::Api;
+use rpc::places::Places;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
@@ -10,13 +11,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
 const HANDSHAKE_BOUND: Duration = Duration::from_secs(10);
-/// Maximum number of concurrent handshakes.
-const HANDSHAKES: usize = 256;
 
 pub struct Listener {
     tcp: TcpListener,
@@ -47,19 +45,21 @@ impl Listener {
 
     /// Accepts connections until `stop` is cancelled.
     pub async fn serve(self, api: Arc<Api>, stop: CancellationToken) {
-        let handshakes = Arc::new(Semaphore::new(HANDSHAKES));
-        while let Ok(permit) = handshakes.clone().acquire_owned().await
-            && let Some(accepted) = stop.run_until_cancelled(self.tcp.accept()).await
-        {
+        let places = Arc::new(Places::default());
+        while let Some(accepted) = stop.run_until_cancelled(self.tcp.accept()).await {
             let Ok((stream, peer)) = accepted else {
                 // Most likely there are no free file descriptors, which passes.
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
             let (api, acceptor) = (api.clone(), self.acceptor.clone());
+            let place = places.take(peer.ip()).await;
             tokio::spawn(async move {
-                let verified = handshake(&acceptor, stream).await;
-                drop(permit);
+                let verified = tokio::select! {
+                    verified = handshake(&acceptor, stream) => verified,
+                    () = place.lost() => return,
+                };
+                drop(place);
                 match verified {
                     Ok(stream) => docker_api::serve(api, Box::new(stream)).await,
                     Err(error) => {

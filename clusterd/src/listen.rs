@@ -3,17 +3,18 @@
 use anyhow::{Context, Result, bail};
 use futures_util::Stream;
 use nix::unistd::{Gid, Group, chown};
-use rpc::revoked::Guarded;
+use rpc::places::Place;
+use rpc::revoked::{Guarded, node_of};
 use rpc::tcp::set_low_latency;
 use rpc::tls::Tls;
 use std::io;
-use std::net::SocketAddrV4;
+use std::net::{IpAddr, SocketAddrV4};
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -26,8 +27,6 @@ const HANDSHAKE_BOUND: Duration = Duration::from_secs(5);
 /// Queue length for new connections: after a stall of a manager, all agents connect at once. The system's limit may be
 /// lower.
 const BACKLOG: u32 = 4_096;
-/// Maximum number of concurrent handshakes.
-const HANDSHAKES: usize = 256;
 
 /// Opens the TCP port.
 ///
@@ -63,17 +62,9 @@ pub fn tls_incoming(
 ) -> impl Stream<Item = io::Result<Guarded<TlsStream<TcpStream>>>> {
     let (tx, rx) = mpsc::channel(64);
     tokio::spawn(async move {
-        let room = Arc::new(Semaphore::new(HANDSHAKES));
-        loop {
-            let Ok(place) = room.clone().acquire_owned().await else {
-                return;
-            };
-            let accepted = tokio::select! {
-                accepted = listener.accept() => accepted,
-                () = stop.cancelled() => return,
-            };
-            let stream = match accepted {
-                Ok((stream, _)) => stream,
+        while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
+            let (stream, peer) = match accepted {
+                Ok(accepted) => accepted,
                 Err(error) => {
                     // Most likely there are no free file descriptors, which passes.
                     tracing::warn!(%error, "can't accept a connection");
@@ -81,26 +72,45 @@ pub fn tls_incoming(
                     continue;
                 }
             };
-            let (tx, acceptor) = (tx.clone(), TlsAcceptor::from(tls.server()));
-            let revoked = tls.revoked().clone();
+            let Some(place) = stop.run_until_cancelled(tls.places().take(peer.ip())).await else {
+                return;
+            };
+            let (tx, tls) = (tx.clone(), tls.clone());
             tokio::spawn(async move {
-                let _place = place;
-                let peer_addr = stream.peer_addr();
-                set_low_latency(&stream);
-                match tokio::time::timeout(HANDSHAKE_BOUND, acceptor.accept(stream)).await {
+                match handshake(stream, peer.ip(), place, &tls).await {
                     // The server may have stopped.
-                    Ok(Ok(stream)) => {
-                        let peer = stream.get_ref().1.peer_certificates().map(<[_]>::to_vec);
-                        let stream = revoked.guard_caller(stream, peer.as_deref());
-                        drop(tx.send(Ok(stream)).await);
-                    }
-                    Ok(Err(error)) => tracing::debug!(?peer_addr, %error, "no TLS handshake"),
-                    Err(_) => tracing::debug!(?peer_addr, "a TLS handshake took too long"),
+                    Ok(stream) => drop(tx.send(Ok(stream)).await),
+                    Err(error) => tracing::debug!(%peer, %error, "no TLS handshake"),
                 }
             });
+            // Lets a displaced connection close before the next one is accepted.
+            tokio::task::yield_now().await;
         }
     });
     ReceiverStream::new(rx)
+}
+
+/// Runs the handshake. A node's certificate frees the place, and makes the address that of a member.
+async fn handshake(
+    stream: TcpStream,
+    addr: IpAddr,
+    place: Place,
+    tls: &Tls,
+) -> Result<Guarded<TlsStream<TcpStream>>> {
+    set_low_latency(&stream);
+    let accept = TlsAcceptor::from(tls.server()).accept(stream);
+    let stream = tokio::select! {
+        stream = tokio::time::timeout(HANDSHAKE_BOUND, accept) => stream??,
+        () = place.lost() => bail!("a newer connection has taken its place"),
+    };
+    let peer = stream.get_ref().1.peer_certificates().map(<[_]>::to_vec);
+    let stream = tls.revoked().guard_caller(stream, peer.as_deref());
+    match node_of(peer.as_deref()) {
+        Some(node) if tls.revoked().is_gone(node) => tls.places().forget_member(node),
+        Some(node) => tls.places().note_member(node, addr),
+        None => return Ok(stream.holding(place.into_strangers())),
+    }
+    Ok(stream)
 }
 
 /// Opens the Unix socket for root and the group, if the group exists.

@@ -29,7 +29,7 @@ use rpc::auth::{Calls, guard};
 use rpc::dialer::Dialer;
 use rpc::identity::Identity;
 use rpc::proxy::{Upstream, forward};
-use rpc::revoked::Revoked;
+use rpc::tls::Tls;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -297,9 +297,9 @@ impl Manager {
             leadership,
             tls: dialer.tls().clone(),
         });
-        tasks.spawn(follow_revoked(
+        tasks.spawn(follow_members(
             handle.clone(),
-            dialer.tls().revoked().clone(),
+            dialer.tls().clone(),
             stop.clone(),
         ));
         tasks.spawn(autolock::follow_always(
@@ -495,8 +495,9 @@ impl Manager {
     }
 }
 
-/// Closes the connections of nodes as they are removed from the cluster.
-async fn follow_revoked(handle: Handle, revoked: Arc<Revoked>, stop: CancellationToken) {
+/// Closes the connections of nodes as they are removed from the cluster. Gives the listener the members' addresses,
+/// which it otherwise learns from their first handshake.
+async fn follow_members(handle: Handle, tls: Arc<Tls>, stop: CancellationToken) {
     let mut changes = handle.cluster_changes();
     loop {
         tokio::select! {
@@ -505,8 +506,15 @@ async fn follow_revoked(handle: Handle, revoked: Arc<Revoked>, stop: Cancellatio
             },
             () = stop.cancelled() => return,
         }
-        if let Some(cluster) = handle.read(|state| state.cluster().cloned()) {
-            revoked.add(cluster.revoked.keys().copied());
+        let state = handle.read(api::state::State::clone);
+        for node in state.nodes().values() {
+            tls.places().note_member(node.id, node.addr.into());
+        }
+        if let Some(cluster) = state.cluster() {
+            tls.revoked().add(cluster.revoked.keys().copied());
+            for node in cluster.revoked.keys() {
+                tls.places().forget_member(*node);
+            }
         }
     }
 }

@@ -3,9 +3,11 @@
 use anyhow::{Context, Result, ensure};
 use api::proto::{GetRootRequest, IssueRequest, ca_client::CaClient};
 use cluster_tests::{Lab, Node, wait_for};
+use nix::sys::socket::MsgFlags;
+use rpc::places::{PLACES, PLACES_PER_STRANGER};
 use rpc::{dialer::without_certificate, identity::MANAGER_NAME, tls};
 use rustls::pki_types::ServerName;
-use std::{fs, net::SocketAddr, sync::Arc, time::Duration};
+use std::{fs, net::SocketAddr, os::fd::AsRawFd, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
@@ -186,6 +188,24 @@ async fn flood(to: SocketAddr) -> Result<()> {
     Ok(())
 }
 
+/// Opens several times as many silent connections as there are places, and then makes a call from the same address.
+async fn occupy_places(to: SocketAddr) -> Result<Vec<TcpStream>> {
+    let mut silent = Vec::new();
+    for _ in 0..3 * PLACES {
+        silent.push(TcpStream::connect(to).await?);
+    }
+    let stranger = without_certificate(&to.to_string(), Arc::new(tls::unverified_config()?));
+    CaClient::new(stranger).get_root(GetRootRequest {}).await?;
+    // The call came last, so all others were accepted before it.
+    let is_open = |stream: &&TcpStream| {
+        let peeked = nix::sys::socket::recv(stream.as_raw_fd(), &mut [0], MsgFlags::MSG_PEEK);
+        peeked == Err(nix::errno::Errno::EAGAIN)
+    };
+    let open = silent.iter().filter(is_open).count();
+    ensure!(open <= PLACES_PER_STRANGER, "{open} connections are open");
+    Ok(silent)
+}
+
 fn check_invalid_traffic(lab: &Lab) -> Result<()> {
     let node = lab.node(1);
     let daemon = node.clusterd()?.context("no clusterd")?;
@@ -197,6 +217,9 @@ fn check_invalid_traffic(lab: &Lab) -> Result<()> {
         runtime.block_on(flood((node.address(), 2377).into()))?;
         node.run_ok(["clusterctl", "node", "ls"])?;
     }
+    let silent = runtime.block_on(occupy_places((node.address(), 2377).into()))?;
+    lab.node(2).run_ok(["clusterctl", "node", "ls"])?;
+    drop(silent);
     let grown = peak(daemon.pid)?.saturating_sub(before);
     ensure!(grown < MEMORY_MAX, "memory use grew by {grown} bytes");
     ensure!(node.clusterd()? == Some(daemon), "clusterd was restarted");

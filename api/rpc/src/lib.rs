@@ -17,6 +17,7 @@ mod clock;
 pub mod dialer;
 mod expired_certificates;
 pub mod identity;
+pub mod places;
 pub mod proxy;
 pub mod removed_node;
 pub mod revoked;

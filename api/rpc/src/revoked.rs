@@ -4,6 +4,7 @@
 //! workers through their session with a manager.
 
 use crate::identity::Identity;
+use crate::places::Place;
 use api::model::{NodeId, REVOKED_MAX};
 use futures_util::future::BoxFuture;
 use rustls::pki_types::CertificateDer;
@@ -134,7 +135,9 @@ impl Revoked {
     }
 }
 
-fn node_of(peer: Option<&[CertificateDer<'_>]>) -> Option<NodeId> {
+/// Returns the node that a peer's certificates identify.
+#[must_use]
+pub fn node_of(peer: Option<&[CertificateDer<'_>]>) -> Option<NodeId> {
     let certificate = peer.and_then(|chain| chain.first())?;
     let identity = Identity::from_der(certificate).ok()?;
     Some(identity.node)
@@ -173,6 +176,16 @@ impl<S> Guarded<S> {
     /// Returns the connection with bytes that were already read, which are returned first.
     pub fn after(mut self, first: Vec<u8>) -> Self {
         self.first = io::Cursor::new(first);
+        self
+    }
+
+    /// Returns the connection of a peer without a node's certificate, which keeps a place and closes when it loses it.
+    pub fn holding(mut self, place: Place) -> Self {
+        self.over = Some(End {
+            has_begun: Arc::new(true.into()),
+            over: Box::pin(async move { place.lost().await }),
+            wakes: None,
+        });
         self
     }
 

@@ -6,6 +6,7 @@
 use crate::certificate::Certificate;
 use crate::expired_certificates::{Callers, Servers};
 use crate::identity::Material;
+use crate::places::Places;
 use crate::revoked::Revoked;
 use api::model::Timestamp;
 use arc_swap::ArcSwap;
@@ -255,6 +256,7 @@ pub struct Tls {
     server: ArcSwap<ServerConfig>,
     client: ArcSwap<ClientConfig>,
     revoked: Arc<Revoked>,
+    places: Arc<Places>,
     /// Expiry of the certificate, milliseconds since the Unix epoch.
     end_ms: AtomicI64,
 }
@@ -271,6 +273,7 @@ impl Tls {
             server,
             client,
             revoked: Arc::default(),
+            places: Arc::default(),
             end_ms: AtomicI64::new(end_of(material).0),
         }))
     }
@@ -297,6 +300,12 @@ impl Tls {
     #[must_use]
     pub fn revoked(&self) -> &Arc<Revoked> {
         &self.revoked
+    }
+
+    /// Returns the places for incoming connections.
+    #[must_use]
+    pub fn places(&self) -> &Arc<Places> {
+        &self.places
     }
 
     /// Returns the configuration for the next incoming connection.

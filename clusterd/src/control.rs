@@ -76,6 +76,13 @@ impl Policy for LocalPolicy {
             .is_none_or(|policy| policy.worker_exec())
     }
 
+    fn strict_workers(&self) -> bool {
+        self.0
+            .load()
+            .as_ref()
+            .is_some_and(|policy| policy.strict_workers())
+    }
+
     fn managers(&self) -> String {
         self.0
             .load()

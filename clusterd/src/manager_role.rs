@@ -35,6 +35,10 @@ impl Policy for WorkerPolicy {
         true
     }
 
+    fn strict_workers(&self) -> bool {
+        false
+    }
+
     fn managers(&self) -> String {
         "`clusterctl node ls` shows which".into()
     }

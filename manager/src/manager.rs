@@ -246,6 +246,7 @@ impl Manager {
             events,
             local: local.clone(),
             stale: false,
+            worker: None,
             overview: dispatch.overview(),
             turn: Arc::default(),
             stacks: Turns::default(),

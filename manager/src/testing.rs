@@ -60,6 +60,15 @@ pub fn service(id: u128, name: &str) -> Service {
     }
 }
 
+pub fn mount(source: api::model::MountSource) -> api::model::Mount {
+    api::model::Mount {
+        source,
+        target: "/mnt".into(),
+        read_only: false,
+        options: Default::default(),
+    }
+}
+
 pub fn network(id: u128, name: &str, stack: Option<&str>) -> Network {
     let nth = u8::try_from(id).unwrap();
     Network {

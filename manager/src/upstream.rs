@@ -114,6 +114,10 @@ impl Policy for ManagerPolicy {
         })
     }
 
+    fn strict_workers(&self) -> bool {
+        self.handle.read(crate::control::are_workers_strict)
+    }
+
     fn managers(&self) -> String {
         let list: Vec<String> = self.handle.read(|state| {
             let managers = state

@@ -134,7 +134,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         };
         match ended {
             Ok(()) if !args.follow => return Ok(()),
-            Err(error) if !args.follow || !error.is::<Status>() => return Err(error),
+            Err(error) if !args.follow || !is_interruption(&error) => return Err(error),
             // clusterd was restarted, or another manager has become the leader.
             _ => {}
         }
@@ -144,6 +144,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             _ = tokio::signal::ctrl_c() => return Ok(()),
         };
     }
+}
+
+/// Returns whether another call may continue the events.
+fn is_interruption(error: &anyhow::Error) -> bool {
+    let status = error.downcast_ref::<Status>();
+    status.is_some_and(|status| status.code() != tonic::Code::PermissionDenied)
 }
 
 fn print(event: &ClusterEvent, format: Format) -> Result<()> {

@@ -1,6 +1,7 @@
 //! Events of the cluster, from the history of this manager.
 
 use super::Control;
+use super::worker_view::unless_strict;
 use crate::ReplyStream;
 use api::proto::{ClusterEvent, EventsRequest};
 use api::state::State;
@@ -45,5 +46,5 @@ pub async fn events(
     control.tasks.spawn(async move {
         stop.run_until_cancelled(send).await;
     });
-    Ok(Box::pin(ReceiverStream::new(rx)))
+    Ok(unless_strict(control, Box::pin(ReceiverStream::new(rx))))
 }

@@ -7,6 +7,7 @@ use super::Control;
 use super::log_source::{LogSource, Place, place};
 use super::lookup::{self, Target};
 use super::merge::{Merge, Step};
+use super::worker_view::until_strict;
 use crate::ReplyStream;
 use crate::refusal::Refusal;
 use api::convert;
@@ -42,7 +43,7 @@ pub async fn logs(
     // Subscribed before the state is read, so that no new task is missed.
     let watcher = request.follow.then(|| control.local.handle.watch());
     let (service, places) = control
-        .read(|state| resolve(state, &request.target))
+        .read_visible(|state| resolve(state, &request.target))
         .await??;
     let (tx, rx) = mpsc::channel(QUEUE);
     let gather = Gather {
@@ -65,7 +66,7 @@ pub async fn logs(
             }
         }
     });
-    Ok(Box::pin(ReceiverStream::new(rx)))
+    Ok(until_strict(control, Box::pin(ReceiverStream::new(rx))))
 }
 
 /// Returns the tasks whose logs are available, and the service to follow if the target is one.
@@ -249,7 +250,8 @@ impl Gather {
     }
 
     fn add(&mut self, merge: &mut Merge<LogRecord>, place: Place, tail: Option<u64>) {
-        if self.sources.len() >= SOURCES || !self.known.insert(place.task) {
+        let is_visible = self.control.may_see(place.node);
+        if !is_visible || self.sources.len() >= SOURCES || !self.known.insert(place.task) {
             return;
         }
         let id = self.next_source;

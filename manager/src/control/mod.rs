@@ -23,6 +23,8 @@ mod merge;
 mod networks;
 mod nodes;
 mod payloads;
+mod permission;
+mod powers;
 mod roles;
 mod room;
 mod service;
@@ -35,6 +37,7 @@ mod tunnel;
 mod turns;
 mod validate;
 mod volumes;
+mod worker_view;
 
 pub(crate) use change::Change;
 pub use deploy::plan;
@@ -43,6 +46,7 @@ pub use stacks::removal;
 pub(crate) use turns::Turns;
 pub use volumes::moves::begin as begin_move;
 pub(crate) use volumes::{mover, spares};
+pub(crate) use worker_view::are_workers_strict;
 
 use crate::dispatch::Overview;
 use crate::events::EventHistory;
@@ -58,6 +62,8 @@ pub(crate) struct Control {
     pub local: LocalNode,
     /// The call is answered from this manager's own state, which may be stale.
     pub stale: bool,
+    /// Worker at which the call has entered the cluster. `None` for a manager.
+    pub worker: Option<api::model::NodeId>,
     /// Information about nodes that only the leader has.
     pub overview: Arc<Overview>,
     /// Serialises changes that allocate addresses, and changes that were refused once: computed from the same state,

@@ -3,6 +3,7 @@
 use super::{
     Control, address, backup_stream, backups, ca, claims, cluster, events, exec, images, logs,
     networks, nodes, payloads, roles, services, stacks, status, tasks, tunnel, volumes,
+    worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -23,12 +24,12 @@ macro_rules! delegate {
             type ReadFilesStream = ReplyStream<DataChunk>;
 
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
-                let control = self.as_asked(&request);
+                let control = self.for_caller(&request);
                 $to(&control, request.into_inner()).await.map(Response::new)
             })+
 
             async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
-                let control = self.as_asked(&request);
+                let control = self.for_caller(&request);
                 logs::logs(&control, request.into_inner()).await.map(Response::new)
             }
 
@@ -36,7 +37,7 @@ macro_rules! delegate {
                 &self,
                 request: Request<EventsRequest>,
             ) -> Result<Response<Self::EventsStream>, Status> {
-                let control = self.as_asked(&request);
+                let control = self.for_caller(&request);
                 events::events(&control, request.into_inner()).await.map(Response::new)
             }
 
@@ -44,7 +45,7 @@ macro_rules! delegate {
                 &self,
                 request: Request<LocateImageRequest>,
             ) -> Result<Response<Self::LocateImageStream>, Status> {
-                Ok(Response::new(images::locate(self, request)))
+                Ok(Response::new(images::locate(&self.for_caller(&request), request)))
             }
 
             async fn claim_addresses(
@@ -77,7 +78,7 @@ macro_rules! delegate {
                 &self,
                 request: Request<Streaming<TunnelData>>,
             ) -> Result<Response<Self::TunnelStream>, Status> {
-                let control = self.as_asked(&request);
+                let control = self.for_caller(&request);
                 tunnel::open(&control, request.into_inner()).await.map(Response::new)
             }
 
@@ -85,7 +86,7 @@ macro_rules! delegate {
                 &self,
                 request: Request<Streaming<ExecInput>>,
             ) -> Result<Response<Self::ExecStream>, Status> {
-                let control = self.as_asked(&request);
+                let control = self.for_caller(&request);
                 exec::exec(&control, request.into_inner()).await.map(Response::new)
             }
         }
@@ -98,23 +99,23 @@ delegate! {
     update_cluster(UpdateClusterRequest) -> ClusterInfo = cluster::update,
     inspect_cluster(InspectClusterRequest) -> ClusterInfo = cluster::inspect,
     get_unlock_key(GetUnlockKeyRequest) -> GetUnlockKeyReply = cluster::unlock_key,
-    list_nodes(ListNodesRequest) -> ListNodesReply = nodes::list,
+    list_nodes(ListNodesRequest) -> ListNodesReply = worker_view::list_nodes,
     update_node(UpdateNodeRequest) -> Node = nodes::update,
     remove_node(RemoveNodeRequest) -> RemoveNodeReply = nodes::remove,
     set_node_address(SetNodeAddressRequest) -> SetNodeAddressReply = address::set,
     set_node_role(SetNodeRoleRequest) -> SetNodeRoleReply = roles::set,
     get_ca(GetCaRequest) -> CaStatus = ca::get,
     rotate_ca(RotateCaRequest) -> CaStatus = ca::rotate,
-    list_networks(ListNetworksRequest) -> ListNetworksReply = networks::list,
+    list_networks(ListNetworksRequest) -> ListNetworksReply = worker_view::list_networks,
     create_network(CreateNetworkRequest) -> Network = networks::create,
     remove_network(RemoveNetworkRequest) -> RemoveNetworkReply = networks::remove,
     list_stacks(ListStacksRequest) -> ListStacksReply = stacks::list,
-    deploy_stack(DeployStackRequest) -> DeployStackReply = stacks::deploy,
+    deploy_stack(DeployStackRequest) -> DeployStackReply = images::review::deploy_stack,
     remove_stack(RemoveStackRequest) -> RemoveStackReply = stacks::remove,
     list_services(ListServicesRequest) -> ListServicesReply = services::list,
     scale_service(ScaleServiceRequest) -> Service = services::scale,
     remove_service(RemoveServiceRequest) -> RemoveServiceReply = services::remove,
-    put_service(PutServiceRequest) -> Service = services::put,
+    put_service(PutServiceRequest) -> Service = images::review::put_service,
     rollback_service(RollbackServiceRequest) -> Service = services::rollback,
     list_tasks(ListTasksRequest) -> ListTasksReply = tasks::list,
     note_backup(NoteBackupRequest) -> NoteBackupReply = backups::note,

@@ -12,7 +12,7 @@ use tonic::Status;
 
 pub async fn list(control: &Control, request: ListTasksRequest) -> Result<ListTasksReply, Status> {
     let tasks = control
-        .read(|state| {
+        .read_visible(|state| {
             let chosen = chosen(state, &request)?;
             Ok::<_, Refusal>(chosen.iter().map(|task| row(state, task)).collect())
         })

@@ -384,6 +384,9 @@ impl Policy for WorkerPolicy {
     fn worker_exec(&self) -> bool {
         false
     }
+    fn strict_workers(&self) -> bool {
+        false
+    }
     fn managers(&self) -> String {
         String::new()
     }

@@ -23,6 +23,8 @@ pub trait Policy: Send + Sync + 'static {
     fn me(&self) -> Option<Identity>;
     /// Returns whether workers may call `exec`.
     fn worker_exec(&self) -> bool;
+    /// Returns whether each worker is limited to its own tasks.
+    fn strict_workers(&self) -> bool;
     /// Returns the managers for an error message: `node1 192.168.205.10, ...`.
     fn managers(&self) -> String;
     /// Returns whether the node isn't a member, as far as this node knows.
@@ -106,6 +108,11 @@ pub enum Denied {
          cluster update --worker-exec=true` allows it"
     )]
     WorkerExec(String),
+    /// A user on a worker asked for the cluster's state, which the cluster's settings hide there.
+    #[error(
+        "this node is a worker, and sees only its own tasks (`--workers strict`): run it on a manager ({0})"
+    )]
+    StrictWorker(String),
 }
 
 /// Returns the origin of a call if it is allowed. `claim` is the first caller that the call's header names.
@@ -129,6 +136,7 @@ pub fn decide(
                 Access::Local
                     | Access::OwnNode
                     | Access::Read
+                    | Access::ReadOwn
                     | Access::Exec
                     | Access::Inspect
                     | Access::Operate
@@ -175,7 +183,11 @@ pub fn decide(
                 }
             }
             match (role(peer, policy), claim.and_then(Origin::parse)) {
-                (Role::Manager, Some(first)) => first,
+                // A follower forwards the calls of a demoted manager as an operator's.
+                (Role::Manager, Some(first)) => match first.node {
+                    Some(node) if policy.is_demoted(node) => Origin::worker(node),
+                    _ => first,
+                },
                 _ if access == Access::Anyone => Origin::outside(*addr),
                 (Role::Manager, None) => Origin::operator(Some(peer.node)),
                 (Role::Worker, _) => Origin::worker(peer.node),
@@ -188,14 +200,17 @@ pub fn decide(
     };
     let by_worker = origin.kind == OriginKind::Worker;
     match access {
-        Access::Anyone | Access::Node | Access::Renew | Access::Read | Access::OwnNode => {
+        Access::Anyone | Access::Node | Access::Renew | Access::ReadOwn | Access::OwnNode => {
             Ok(origin)
+        }
+        Access::Read if by_worker && policy.strict_workers() => {
+            Err(Denied::StrictWorker(policy.managers()))
         }
         Access::Exec if by_worker && !policy.worker_exec() => {
             Err(Denied::WorkerExec(policy.managers()))
         }
         Access::Inspect | Access::Operate if by_worker => Err(Denied::Worker(policy.managers())),
-        Access::Inspect | Access::Operate | Access::Exec => Ok(origin),
+        Access::Read | Access::Inspect | Access::Operate | Access::Exec => Ok(origin),
         Access::Manager | Access::AnyManager if is_manager => Ok(origin),
         Access::Manager | Access::AnyManager => Err(Denied::ManagersOnly(path.to_owned())),
         Access::Local if *caller == Caller::Local => Ok(origin),

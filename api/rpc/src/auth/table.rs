@@ -13,11 +13,14 @@ pub enum Access {
     Manager,
     /// Managers, also those that this node's state doesn't contain: the cluster may have continued without this node.
     AnyManager,
-    /// Users on any node. The call changes nothing.
+    /// Users on managers, and on workers unless these are strict. The call changes nothing.
     Read,
+    /// Users on any node. The call changes nothing, and shows a strict worker only what concerns that worker.
+    ReadOwn,
     /// Users on any node. The call changes only what belongs to that node.
     OwnNode,
-    /// Users on managers, and on workers if the cluster's settings allow it.
+    /// Users on managers, and on workers if the cluster's settings allow it. The call decides which tasks a worker may
+    /// enter.
     Exec,
     /// Users on managers. The call changes nothing in the replicated state.
     Inspect,
@@ -61,14 +64,14 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/UpdateCluster", Access::Operate),
     ("/clusterd.v1.Control/InspectCluster", Access::Read),
     ("/clusterd.v1.Control/GetUnlockKey", Access::Operate),
-    ("/clusterd.v1.Control/ListNodes", Access::Read),
+    ("/clusterd.v1.Control/ListNodes", Access::ReadOwn),
     ("/clusterd.v1.Control/UpdateNode", Access::Operate),
     ("/clusterd.v1.Control/RemoveNode", Access::Operate),
     ("/clusterd.v1.Control/SetNodeRole", Access::Operate),
     ("/clusterd.v1.Control/SetNodeAddress", Access::Operate),
     ("/clusterd.v1.Control/GetCa", Access::Read),
     ("/clusterd.v1.Control/RotateCa", Access::Operate),
-    ("/clusterd.v1.Control/ListNetworks", Access::Read),
+    ("/clusterd.v1.Control/ListNetworks", Access::ReadOwn),
     ("/clusterd.v1.Control/CreateNetwork", Access::Operate),
     ("/clusterd.v1.Control/RemoveNetwork", Access::Operate),
     ("/clusterd.v1.Control/ClaimAddresses", Access::OwnNode),
@@ -81,20 +84,20 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/PutService", Access::Operate),
     ("/clusterd.v1.Control/RollbackService", Access::Operate),
     ("/clusterd.v1.Control/Events", Access::Read),
-    ("/clusterd.v1.Control/ListTasks", Access::Read),
+    ("/clusterd.v1.Control/ListTasks", Access::ReadOwn),
     ("/clusterd.v1.Control/ListBlobs", Access::Read),
     ("/clusterd.v1.Control/ReadConfig", Access::Inspect),
     ("/clusterd.v1.Control/CreateBlob", Access::Operate),
     ("/clusterd.v1.Control/UpdateBlob", Access::Operate),
     ("/clusterd.v1.Control/RemoveBlob", Access::Operate),
-    ("/clusterd.v1.Control/Logs", Access::Read),
+    ("/clusterd.v1.Control/Logs", Access::ReadOwn),
     ("/clusterd.v1.Control/Exec", Access::Exec),
     ("/clusterd.v1.Control/Tunnel", Access::Inspect),
     ("/clusterd.v1.Control/Backup", Access::Operate),
     ("/clusterd.v1.Control/NoteBackup", Access::Operate),
     ("/clusterd.v1.Control/ListBackups", Access::Read),
     ("/clusterd.v1.Control/SetBackupSchedule", Access::Operate),
-    ("/clusterd.v1.Control/ListVolumes", Access::Read),
+    ("/clusterd.v1.Control/ListVolumes", Access::ReadOwn),
     ("/clusterd.v1.Control/RemoveVolume", Access::Operate),
     ("/clusterd.v1.Control/CreateVolume", Access::Operate),
     ("/clusterd.v1.Control/ForgetVolume", Access::Operate),

@@ -7,6 +7,8 @@ const CLUSTER: ClusterId = ClusterId(1);
 struct Facts {
     role: Role,
     worker_exec: bool,
+    strict_workers: bool,
+    demoted: Option<NodeId>,
     gone: Option<NodeId>,
 }
 
@@ -21,6 +23,12 @@ impl Policy for Facts {
     fn worker_exec(&self) -> bool {
         self.worker_exec
     }
+    fn strict_workers(&self) -> bool {
+        self.strict_workers
+    }
+    fn is_demoted(&self, node: NodeId) -> bool {
+        self.demoted == Some(node)
+    }
     fn managers(&self) -> String {
         "node1 192.0.2.1".into()
     }
@@ -32,6 +40,8 @@ impl Policy for Facts {
 const MANAGER: Facts = Facts {
     role: Role::Manager,
     worker_exec: true,
+    strict_workers: false,
+    demoted: None,
     gone: None,
 };
 
@@ -116,6 +126,60 @@ fn every_caller_may_what_its_rule_says() {
         ];
         assert_eq!(found, expected(&path), "{path}");
     }
+}
+
+#[test]
+fn a_strict_worker_keeps_only_the_calls_that_concern_itself() {
+    let strict = Facts {
+        strict_workers: true,
+        ..MANAGER
+    };
+    let kept = [
+        "Ca/GetRoot",
+        "Ca/Issue",
+        "Ca/Renew",
+        "Control/ClaimAddresses",
+        "Control/Exec",
+        "Control/ListNeeded",
+        "Control/ListNetworks",
+        "Control/ListNodes",
+        "Control/ListTasks",
+        "Control/ListVolumes",
+        "Control/LocateImage",
+        "Control/Logs",
+        "Control/ReadFiles",
+        "Data/SendVolume",
+        "Dispatch/Session",
+        "Images/Describe",
+        "Images/ReadLayer",
+    ];
+    let forwarded = Origin::worker(NodeId(9)).to_string();
+    for path in all_methods() {
+        let may = |role, claim, facts: &Facts| decide(&path, &peer(role), claim, facts).is_ok();
+        let is_kept = kept.contains(&path.trim_start_matches("/clusterd.v1."));
+        assert_eq!(may(Role::Worker, None, &strict), is_kept, "{path}");
+        if crate::proxy::is_leaders(&path) && !path.contains(".Raft/") {
+            let passed_on = may(Role::Manager, Some(forwarded.as_str()), &strict);
+            assert_eq!(passed_on, is_kept, "{path} through a follower");
+        }
+        assert_eq!(
+            may(Role::Manager, None, &strict),
+            may(Role::Manager, None, &MANAGER),
+            "{path} by a manager"
+        );
+    }
+}
+
+#[test]
+fn a_demoted_manager_is_a_worker_also_through_a_follower() {
+    let facts = Facts {
+        demoted: Some(NodeId(8)),
+        ..MANAGER
+    };
+    let claim = Origin::operator(Some(NodeId(8))).to_string();
+    let exec = "/clusterd.v1.Control/Exec";
+    let origin = decide(exec, &peer(Role::Manager), Some(&claim), &facts);
+    assert_eq!(origin, Ok(Origin::worker(NodeId(8))));
 }
 
 #[test]

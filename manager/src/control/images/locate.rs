@@ -1,10 +1,12 @@
 //! Directs a node to those that have an image, and lets one node at a time pull an image that none has.
 
+use super::inventory::Inventory;
+use super::origin::{Trust, is_from_worker, tagged_at};
 use super::shared_call::Slots;
 use crate::ReplyStream;
 use crate::control::{Control, lookup};
 use api::convert;
-use api::model::{Node, NodeId, registry_of};
+use api::model::{Node, NodeId, PinnedImage, registry_of};
 use api::proto::{ImageHolder, ImageLocation, LocateImageRequest, RegistryAuth};
 use api::state::State;
 use futures_util::{StreamExt, stream};
@@ -54,6 +56,12 @@ async fn search(
     caller: Option<NodeId>,
 ) -> (ImageLocation, Option<OwnedMutexGuard<()>>) {
     let (name, architecture) = (&request.name, &request.architecture);
+    let state = control.local.handle.read(State::clone);
+    let strict = control.strict_worker(&state);
+    if strict.is_some_and(|worker| !control.images.grants.allow(&state, worker, name)) {
+        return (ImageLocation::default(), None);
+    }
+    drop(state);
     let pull = control
         .images
         .pulls
@@ -71,12 +79,15 @@ async fn search(
             .surveys
             .find(&control.local, [name.clone()].into(), 0)
             .await;
-        if let Some(image) = found.newest(name, Some(architecture)) {
+        let state = control.local.handle.read(State::clone);
+        let trust = Trust::for_name(&state, name);
+        drop(state);
+        if let Some(image) = meaning(&found, request, caller, trust) {
             let mut nodes = found.holders.get(&image.id).cloned().unwrap_or_default();
             nodes.retain(|node| Some(node.id) != caller);
             nodes.shuffle(&mut rand::rng());
             let location = ImageLocation {
-                image: Some(image.into()),
+                image: Some((&image).into()),
                 holders: nodes
                     .iter()
                     .take(HOLDERS_MAX)
@@ -90,6 +101,39 @@ async fn search(
         {
             return (ImageLocation::default(), turn);
         }
+    }
+}
+
+/// Returns the image that the name means for the caller.
+fn meaning(
+    found: &Inventory,
+    request: &LocateImageRequest,
+    caller: Option<NodeId>,
+    trust: Trust,
+) -> Option<PinnedImage> {
+    let newest = |trust| found.newest(&request.name, Some(&request.architecture), trust);
+    let image = newest(trust)?.clone();
+    if !is_from_worker(&image) {
+        return Some(image);
+    }
+    let mut answers = found.images.get(&request.name)?.iter();
+    let own = answers.find(|answer| Some(answer.node) == caller && answer.is_own);
+    match own.map(|own| is_from_worker(&own.image)) {
+        // No worker replaces a name that a manager has given itself.
+        Some(false) => newest(Trust::Managers).cloned(),
+        // A pull on a worker replaces that worker's name, which needs the real time.
+        Some(true) => Some(PinnedImage {
+            tagged_ms: tagged_at(&image),
+            ..image
+        }),
+        // A name without a time is from the first release, whose images nodes can't exchange.
+        None if tagged_at(&image) == 0
+            && image.digest.is_none()
+            && !image.id.contains(&format!(":{}", request.name)) =>
+        {
+            newest(Trust::Managers).cloned()
+        }
+        None => Some(image),
     }
 }
 

@@ -1,8 +1,10 @@
 //! Chooses the build that a deployed service runs. Pure.
 
 use super::inventory::Inventory;
+use super::origin::{Trust, are_workers_trusted, is_from_worker, tagged_at};
+use crate::control::powers::Powers;
 use api::model::{
-    ContainerSpec, PinnedImage, PullPolicy, RegistryAuth, ServiceSpec, StackSpec, Timestamp,
+    ContainerSpec, PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec, StackSpec, Timestamp,
     registry_of,
 };
 use api::state::State;
@@ -14,6 +16,7 @@ use std::sync::Arc;
 pub struct Pins {
     pub(super) on_nodes: Arc<Inventory>,
     pub(super) in_registries: BTreeMap<String, PinnedImage>,
+    pub(super) powers: Powers,
 }
 
 /// Image of a service before the deploy.
@@ -34,11 +37,9 @@ pub fn with_same_image<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a C
     (stored.image == spec.template.container.image).then_some(stored)
 }
 
-/// Returns true if the request asks for the current meaning of a tag.
-pub fn needs_lookup(state: &State, spec: &ServiceSpec) -> bool {
-    let container = &spec.template.container;
-    let keeps = container.pinned_image.is_some() && with_same_image(state, spec).is_some();
-    !keeps && !container.image.contains('@')
+/// Returns the stored build of a service if the deploy keeps the name of its image.
+pub fn stored_pin<'a>(state: &'a State, spec: &ServiceSpec) -> Option<&'a PinnedImage> {
+    with_same_image(state, spec)?.pinned_image.as_ref()
 }
 
 /// Returns the credentials of the request, or else the stored ones if they are for the same registry. Empty
@@ -55,6 +56,61 @@ pub fn credentials(state: &State, spec: &ServiceSpec) -> Option<RegistryAuth> {
 }
 
 impl Pins {
+    /// Returns the nodes that may choose a service's image.
+    pub(super) fn trust(&self, state: &State, spec: &ServiceSpec) -> Trust {
+        match self.powers.of(&spec.template) {
+            Some(_) => Trust::for_power(state, &spec.template),
+            None => Trust::for_name(state, &spec.template.container.image),
+        }
+    }
+
+    /// Returns true if a worker has chosen the stored build of a service that is getting power over other nodes.
+    pub(super) fn loses_pin(&self, state: &State, spec: &ServiceSpec) -> bool {
+        let Some(old) = stored_pin(state, spec).filter(|old| is_from_worker(old)) else {
+            return false;
+        };
+        if self.powers.of(&spec.template).is_none() {
+            return false;
+        }
+        let Trust::ManagersAnd(worker) = self.trust(state, spec) else {
+            return true;
+        };
+        // The service's only node may have chosen the build itself.
+        let was_confined = state
+            .service_by_name(&spec.name)
+            .is_some_and(|stored| self.trust(state, &stored.spec) == Trust::ManagersAnd(worker));
+        let answers = self.on_nodes.images.get(&spec.template.container.image);
+        let mut answers = answers.into_iter().flatten();
+        !was_confined && !answers.any(|a| a.node == worker && a.is_own && a.image.id == old.id)
+    }
+
+    /// Returns true if a service's image is known only from workers that may not choose it.
+    pub(super) fn has_only_workers_image(&self, state: &State, spec: &ServiceSpec) -> bool {
+        let newest = |trust| {
+            self.on_nodes
+                .newest(&spec.template.container.image, None, trust)
+        };
+        (newest(Trust::All).is_some() || self.loses_pin(state, spec))
+            && newest(self.trust(state, spec)).is_none()
+    }
+
+    /// Returns true if the deploy needs the current meaning of a service's image.
+    pub(super) fn needs_lookup(&self, state: &State, spec: &ServiceSpec) -> bool {
+        let container = &spec.template.container;
+        if container.image.contains('@') {
+            // Nodes believe workers about the image of a digest, so a task with power gets the id from the registry.
+            let stored = with_same_image(state, spec);
+            let has_workers = state.nodes().values().any(|n| n.cert.role == Role::Worker);
+            return has_workers
+                && are_workers_trusted(state)
+                && self.powers.of(&spec.template).is_some()
+                && stored
+                    .is_none_or(|stored| stored.pinned_image.is_none() && stored != container);
+        }
+        let keeps = container.pinned_image.is_some() && with_same_image(state, spec).is_some();
+        !keeps || self.loses_pin(state, spec)
+    }
+
     /// Returns a requested stack with the builds and credentials of its services.
     pub fn applied_to(&self, state: &State, stack: &StackSpec) -> StackSpec {
         let mut stack = stack.clone();
@@ -67,39 +123,57 @@ impl Pins {
     /// Sets the build and the credentials of a requested service.
     pub fn apply(&self, state: &State, spec: &mut ServiceSpec) {
         spec.registry_auth = credentials(state, spec);
-        spec.template.container.pinned_image = match needs_lookup(state, spec) {
-            true => self
-                .choose(&spec.template.container, before(state, spec))
-                .cloned(),
-            false => with_same_image(state, spec).and_then(|stored| stored.pinned_image.clone()),
+        spec.template.container.pinned_image = self.build(state, spec);
+    }
+
+    /// Returns the build of a requested service.
+    pub(super) fn build(&self, state: &State, spec: &ServiceSpec) -> Option<PinnedImage> {
+        let container = &spec.template.container;
+        if !self.needs_lookup(state, spec) {
+            return stored_pin(state, spec).cloned();
+        }
+        if container.image.contains('@') {
+            // The name has the digest already.
+            let image = self.in_registries.get(&container.image)?.clone();
+            return Some(PinnedImage {
+                digest: None,
+                ..image
+            });
+        }
+        let before = match self.loses_pin(state, spec) {
+            true => Before::Nothing,
+            false => before(state, spec),
         };
+        self.choose(container, before, self.trust(state, spec))
+            .cloned()
     }
 
     fn choose<'a>(
         &'a self,
         container: &ContainerSpec,
         before: Before<'a>,
+        trust: Trust,
     ) -> Option<&'a PinnedImage> {
-        let on_nodes = self.on_nodes.newest(&container.image, None);
+        let on_nodes = self.on_nodes.newest(&container.image, None, trust);
         let in_registry = self.in_registries.get(&container.image);
         let demanded = in_registry.filter(|_| container.pull_policy == PullPolicy::Always);
         let found = demanded.or(on_nodes).or(in_registry);
         match before {
             // Nodes can't exchange the images that an earlier release has stored.
-            Before::Nothing => found.filter(|found| found.tagged_ms > 0),
+            Before::Nothing => found.filter(|found| tagged_at(found) > 0),
             Before::Pinned(old) => {
                 // An older image stays out, also while the node with the newest one is down.
                 let replaces = |new: &&PinnedImage| {
                     !new.is_same(old)
                         && (demanded.is_some()
-                            || new.tagged_ms > old.tagged_ms
+                            || tagged_at(new) > tagged_at(old)
                             || self.on_nodes.has_lost(old))
                 };
                 found.filter(replaces).or(Some(old))
             }
             Before::Unpinned { since_ms } => {
                 let newest = on_nodes?;
-                found.filter(|found| newest.tagged_ms > since_ms || !found.is_same(newest))
+                found.filter(|found| tagged_at(newest) > since_ms || !found.is_same(newest))
             }
         }
     }
@@ -142,12 +216,93 @@ mod tests {
     use super::PullPolicy::{Always, Missing};
     use super::*;
 
-    fn image((id, tagged_ms): (&str, u64)) -> PinnedImage {
+    use crate::control::images::inventory::Answer;
+    use crate::testing::{node, service, state_of};
+    use api::state::Op;
+
+    /// Time that those of the tests count from.
+    const BASE_MS: u64 = 1_800_000_000_000;
+
+    /// Returns an image that was tagged after this number of seconds, or at an unknown time for 0.
+    fn image((id, seconds): (&str, u64)) -> PinnedImage {
         PinnedImage {
             id: id.into(),
-            tagged_ms,
+            tagged_ms: seconds.min(1) * (BASE_MS + seconds * 1_000),
             ..PinnedImage::default()
         }
+    }
+
+    /// Returns the answer of node 1, the manager, or of a worker.
+    fn answer(id: u128, image: PinnedImage) -> Answer {
+        let mut node = node(id, "");
+        node.cert.role = if id == 1 { Role::Manager } else { Role::Worker };
+        Answer::new(&node, "busybox", image)
+    }
+
+    fn pins_of(answers: Vec<Answer>) -> Pins {
+        Pins {
+            on_nodes: Arc::new(Inventory {
+                images: [("busybox".into(), answers)].into(),
+                ..Inventory::default()
+            }),
+            ..Pins::default()
+        }
+    }
+
+    fn cluster_with(services: Vec<api::model::Service>) -> State {
+        let workers = [node(2, "node2"), node(3, "node3")];
+        let nodes = workers.map(|node| Op::CreateNode(Box::new(node)));
+        let services = services.into_iter().map(|s| Op::CreateService(Box::new(s)));
+        state_of(nodes.into_iter().chain(services).collect())
+    }
+
+    #[test]
+    fn a_worker_chooses_the_image_of_a_task_with_power_only_for_itself() {
+        let state = cluster_with(vec![]);
+        let of_worker = answer(2, image(("worker's", 2)));
+        let copied = |node| answer(node, of_worker.image.clone());
+        let pins = pins_of(vec![
+            answer(1, image(("manager's", 1))),
+            of_worker.clone(),
+            copied(3),
+        ]);
+        let mut spec = service(1, "web").spec;
+        assert_eq!(pins.build(&state, &spec).unwrap().id, "worker's");
+        spec.template.container.privileged = true;
+        assert_eq!(pins.build(&state, &spec).unwrap().id, "manager's");
+        assert_eq!(pins_of(vec![copied(1)]).build(&state, &spec), None);
+        for (node, id) in [("node2", "worker's"), ("node3", "manager's")] {
+            let constraint = format!("node.hostname=={node}").parse().unwrap();
+            spec.template.placement.constraints = vec![constraint];
+            assert_eq!(pins.build(&state, &spec).unwrap().id, id);
+        }
+    }
+
+    #[test]
+    fn a_service_that_gets_power_loses_the_build_of_a_worker() {
+        let of_worker = answer(2, image(("worker's", 2)));
+        let mut web = service(1, "web");
+        web.spec.template.container.pinned_image = Some(of_worker.image.clone());
+        let mut spec = web.spec.clone();
+        let state = cluster_with(vec![web]);
+        let pins = pins_of(vec![answer(1, image(("manager's", 1))), of_worker]);
+        assert_eq!(pins.build(&state, &spec).unwrap().id, "worker's");
+        spec.template.container.cap_add = vec!["SYS_ADMIN".into()];
+        assert_eq!(pins.build(&state, &spec).unwrap().id, "manager's");
+    }
+
+    #[test]
+    fn a_digest_of_a_task_with_power_gets_its_id_from_the_registry() {
+        let state = cluster_with(vec![]);
+        let mut spec = service(1, "web").spec;
+        spec.template.container.image = "busybox@sha256:1".into();
+        let pins = Pins {
+            in_registries: [("busybox@sha256:1".into(), image(("real", 1)))].into(),
+            ..Pins::default()
+        };
+        assert_eq!(pins.build(&state, &spec), None);
+        spec.template.container.privileged = true;
+        assert_eq!(pins.build(&state, &spec).unwrap().id, "real");
     }
 
     /// Returns the id of the chosen image. Some node has the image `held`.
@@ -158,8 +313,11 @@ mod tests {
         in_registry: Option<&str>,
     ) -> String {
         let images = [
-            ("app".into(), on_nodes.iter().copied().map(image).collect()),
-            ("held".into(), vec![image(("held", 0))]),
+            (
+                "app".into(),
+                on_nodes.iter().map(|one| answer(1, image(*one))).collect(),
+            ),
+            ("held".into(), vec![answer(1, image(("held", 0)))]),
         ];
         let pins = Pins {
             on_nodes: Arc::new(Inventory {
@@ -170,13 +328,14 @@ mod tests {
                 .iter()
                 .map(|id| ("app".into(), image((id, 99))))
                 .collect(),
+            ..Pins::default()
         };
         let container = ContainerSpec {
             image: "app".into(),
             pull_policy,
             ..ContainerSpec::default()
         };
-        pins.choose(&container, before)
+        pins.choose(&container, before, Trust::All)
             .map_or("none".into(), |image| image.id.clone())
     }
 
@@ -201,7 +360,9 @@ mod tests {
 
     #[test]
     fn a_service_of_an_earlier_release_restarts_only_for_a_newer_image() {
-        let old = Unpinned { since_ms: 5 };
+        let old = Unpinned {
+            since_ms: BASE_MS + 5_000,
+        };
         assert_eq!(chosen(old, Missing, &[("a", 0)], None), "none");
         assert_eq!(chosen(old, Missing, &[], Some("r")), "none");
         assert_eq!(chosen(old, Always, &[("a", 0)], Some("a")), "none");

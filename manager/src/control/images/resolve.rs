@@ -1,12 +1,15 @@
 //! Looks up the tags of a deploy on the nodes and in registries. A lookup that fails leaves its tag unresolved.
 
+use super::origin::{Trust, is_from_worker};
 use super::pins::{self, Pins};
 use super::shared_call::SharedCall;
 use super::survey;
 use crate::control::Control;
+use crate::control::powers::{self, Powers};
 use api::model::{PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec};
 use api::proto::ResolveImageRequest;
 use api::state::State;
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,40 +27,83 @@ const LOOKUPS_MAX: usize = 16;
 type Question = (String, Option<RegistryAuth>);
 pub type RegistryAnswers = SharedCall<Question, Option<PinnedImage>>;
 
-/// Returns the current meanings of the services' tags.
-pub async fn resolve(control: &Control, mut specs: Vec<&ServiceSpec>) -> Pins {
-    let state = control.local.handle.read(State::clone);
-    specs.retain(|spec| pins::needs_lookup(&state, spec));
+/// Returns the meanings of the services' tags on the nodes. `None` if no tag is to be looked up.
+pub(super) async fn on_nodes(
+    control: &Control,
+    state: &State,
+    specs: &[&ServiceSpec],
+) -> Option<Pins> {
+    let mut pins = Pins {
+        powers: Powers::of_cluster(state),
+        ..Pins::default()
+    };
+    pins.powers.add(specs.iter().map(|spec| &spec.template));
+    let has_workers_pin = |spec| pins::stored_pin(state, spec).is_some_and(is_from_worker);
+    let mut specs = specs.to_vec();
+    specs.retain(|spec| pins.needs_lookup(state, spec) || has_workers_pin(*spec));
     // A manager of an earlier release would drop the pin from its state.
     let has_old_manager = state.nodes().values().any(|node| {
         let known = &node.description;
         node.cert.role == Role::Manager && !known.version.is_empty() && !known.shares_images
     });
     if specs.is_empty() || has_old_manager {
-        return Pins::default();
+        return None;
     }
-    let pinned = |spec| pins::with_same_image(&state, spec)?.pinned_image.as_ref();
     let mut names = BTreeSet::new();
     for &spec in &specs {
         names.insert(spec.template.container.image.clone());
-        names.extend(pinned(spec).map(|image| image.id.clone()));
+        names.extend(pins::stored_pin(state, spec).map(|image| image.id.clone()));
     }
-    let on_nodes = control
-        .images
-        .surveys
-        .find(&control.local, names, SURVEY_REUSE_MS)
-        .await;
+    let surveys = &control.images.surveys;
+    pins.on_nodes = surveys.find(&control.local, names, SURVEY_REUSE_MS).await;
+    let depends_on_volumes = specs.iter().any(|&spec| {
+        let newest = pins
+            .on_nodes
+            .newest(&spec.template.container.image, None, Trust::All);
+        (newest.is_some_and(is_from_worker) || has_workers_pin(spec))
+            && powers::volumes(&spec.template).next().is_some()
+    });
+    if depends_on_volumes {
+        let nodes = state.nodes().values();
+        let answers = join_all(nodes.map(|node| powers::volumes_with_options(control, node))).await;
+        pins.powers.with_options = answers.into_iter().flatten().flatten().collect();
+    }
+    Some(pins)
+}
+
+/// Returns the current meanings of the services' tags.
+pub async fn resolve(control: &Control, specs: Vec<&ServiceSpec>) -> Pins {
+    let state = control.local.handle.read(State::clone);
+    match on_nodes(control, &state, &specs).await {
+        Some(pins) => with_registries(control, &state, &specs, pins).await,
+        None => Pins::default(),
+    }
+}
+
+/// Adds the meanings in the registries, as far as the services need them.
+pub(super) async fn with_registries(
+    control: &Control,
+    state: &State,
+    specs: &[&ServiceSpec],
+    pins: Pins,
+) -> Pins {
     let mut questions = BTreeMap::new();
-    for spec in specs {
-        let container = &spec.template.container;
+    for &spec in specs.iter().filter(|spec| pins.needs_lookup(state, spec)) {
+        let (container, on_nodes) = (&spec.template.container, &pins.on_nodes);
+        let kept = pins::stored_pin(state, spec).filter(|_| !pins.loses_pin(state, spec));
         let is_missing = spec.mode.replicas() != Some(0)
             && !on_nodes.is_partial
-            && on_nodes.newest(&container.image, None).is_none()
-            && pinned(spec).is_none_or(|image| on_nodes.has_lost(image));
-        let question = (container.image.clone(), pins::credentials(&state, spec));
+            && on_nodes
+                .newest(&container.image, None, pins.trust(state, spec))
+                .is_none()
+            && kept.is_none_or(|image| on_nodes.has_lost(image));
+        // Only the registry can replace the word of a worker, also while some node doesn't answer.
+        let is_distrusted = container.image.contains('@')
+            || (kept.is_none() && pins.has_only_workers_image(state, spec));
+        let question = (container.image.clone(), pins::credentials(state, spec));
         if container.pull_policy == PullPolicy::Always {
             questions.insert(question, Duration::ZERO);
-        } else if container.pull_policy == PullPolicy::Missing && is_missing {
+        } else if container.pull_policy == PullPolicy::Missing && (is_missing || is_distrusted) {
             questions.entry(question).or_insert(REUSE);
         }
     }
@@ -79,8 +125,8 @@ pub async fn resolve(control: &Control, mut specs: Vec<&ServiceSpec>) -> Pins {
         .collect()
         .await;
     Pins {
-        on_nodes,
         in_registries: answers.into_iter().flatten().collect(),
+        ..pins
     }
 }
 

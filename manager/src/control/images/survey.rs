@@ -1,9 +1,9 @@
 //! Asks all nodes for images.
 
-use super::inventory::Inventory;
+use super::inventory::{Answer, Inventory};
 use super::shared_call::SharedCall;
 use crate::local_node::LocalNode;
-use api::model::{Node, NodeId, NodeState, PinnedImage, Role};
+use api::model::{Node, NodeId, NodeState, PinnedImage};
 use api::proto::{FindImagesReply, FindImagesRequest, images_client::ImagesClient};
 use api::state::State;
 use std::collections::BTreeSet;
@@ -60,10 +60,6 @@ impl Surveys {
 
     async fn ask_all(&self, local: &LocalNode, request: FindImagesRequest) -> Arc<Inventory> {
         let state = local.handle.read(State::clone);
-        // The node that gives a name to an image chooses the code that services run, just as `exec` does.
-        let trusts_workers = state
-            .cluster()
-            .is_some_and(|cluster| cluster.spec.worker_exec);
         self.silent
             .lock()
             .retain(|id| state.nodes().contains_key(id));
@@ -79,7 +75,6 @@ impl Surveys {
                 inventory.is_partial = true;
                 continue;
             };
-            let is_trusted = trusts_workers || node.cert.role == Role::Manager;
             for (name, image) in reply.images {
                 let Ok(image) = PinnedImage::try_from(image) else {
                     continue;
@@ -89,9 +84,8 @@ impl Surveys {
                     .entry(image.id.clone())
                     .or_default()
                     .push(node.clone());
-                if is_trusted || name == image.id {
-                    inventory.images.entry(name).or_default().push(image);
-                }
+                let answer = Answer::new(&node, &name, image);
+                inventory.images.entry(name).or_default().push(answer);
             }
         }
         Arc::new(inventory)

@@ -79,18 +79,19 @@ pub async fn list(
     control: &Control,
     request: ListVolumesRequest,
 ) -> Result<ListVolumesReply, Status> {
-    let places = control.read(places).await?;
+    let places = control.read_visible(places).await?;
     let asked = places
         .iter()
         .map(|place| ask(control, place, &request.names));
     let answers = join_all(asked).await;
     // Read after the answers, so that each listed volume has its users.
     let state = control.local.handle.read(State::clone);
-    Ok(merge(
-        &request.names,
-        places.into_iter().zip(answers),
-        &state,
-    ))
+    let mut reply = merge(&request.names, places.into_iter().zip(answers), &state);
+    if let Some(worker) = control.strict_worker(&state) {
+        let own = convert::id_bytes(worker.0);
+        reply.volumes.retain(|row| row.node_id == own);
+    }
+    Ok(reply)
 }
 
 /// Combines the nodes' answers. For a node without one, the volumes that it last reported are listed.

@@ -1,7 +1,8 @@
 //! Keeps what no registry has on two nodes: the images and project files of services and of their previous configurations.
 
 use super::{changed, data_client, failed_on, files};
-use crate::control::Control;
+use crate::control::images::origin::{Trust, tagged_at};
+use crate::control::{Control, are_workers_strict};
 use api::model::{ContainerSpec, LEVEL_VOLUMES, Node, NodeState, Role};
 use api::proto::{self, FilesRequest};
 use api::state::{Event, State};
@@ -68,6 +69,7 @@ fn candidates<'s>(state: &'s State, holders: &[Arc<Node>]) -> Vec<&'s Node> {
     let mut nodes: Vec<&Node> = state.nodes().values().map(AsRef::as_ref).collect();
     nodes.retain(|node| {
         node.status.state == NodeState::Ready
+            && (node.cert.role == Role::Manager || !are_workers_strict(state))
             && node.description.level >= LEVEL_VOLUMES
             && holders.iter().all(|holder| holder.id != node.id)
     });
@@ -119,6 +121,7 @@ pub(super) async fn fetch_image(
         pull_policy: api::model::PullPolicy::Never,
         ..ContainerSpec::default()
     });
+    let _grant = control.images.grants.add(node.id, container);
     data_client(control, node)
         .fetch_image(request)
         .await
@@ -155,9 +158,9 @@ async fn copy_images(control: &Control, state: &State) {
         let image = container
             .pinned_image
             .as_ref()
-            .or_else(|| found.newest(key, None));
+            .or_else(|| found.newest(key, None, Trust::for_name(state, key)));
         // Nodes can't exchange images without the time of their tag, which the first release has stored.
-        let image = image.filter(|image| image.digest.is_none() && image.tagged_ms > 0);
+        let image = image.filter(|image| image.digest.is_none() && tagged_at(image) > 0);
         let Some(holders) = image.and_then(|image| found.holders.get(&image.id)) else {
             continue;
         };

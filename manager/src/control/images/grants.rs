@@ -1,0 +1,44 @@
+//! Images that a strict worker may locate: those of its tasks, and those that the leader is telling it to fetch.
+
+use super::origin::key;
+use api::model::{ContainerSpec, NodeId};
+use api::state::State;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+/// Permission of a node to locate a container's image, until it is dropped.
+pub type Grant = Arc<(NodeId, ContainerSpec)>;
+
+/// Grants in use.
+#[derive(Default)]
+pub struct Grants(Mutex<Vec<Weak<(NodeId, ContainerSpec)>>>);
+
+impl Grants {
+    pub fn add(&self, node: NodeId, container: &ContainerSpec) -> Grant {
+        let grant = Arc::new((node, container.clone()));
+        let mut grants = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        grants.retain(|grant| grant.strong_count() > 0);
+        grants.push(Arc::downgrade(&grant));
+        grant
+    }
+
+    /// Returns whether a strict worker may locate the image with this name or id.
+    pub fn allow(&self, state: &State, worker: NodeId, name: &str) -> bool {
+        let grants = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut grants = grants.iter().filter_map(Weak::upgrade);
+        let mut templates = state
+            .tasks_of_node(worker)
+            .filter(|task| !task.status.state.is_ended())
+            .filter_map(|task| state.template(task));
+        grants.any(|grant| grant.0 == worker && is_image_of(&grant.1, name))
+            || templates.any(|template| is_image_of(&template.container, name))
+    }
+}
+
+fn is_image_of(container: &ContainerSpec, name: &str) -> bool {
+    let name = key(name);
+    let is_pinned = container
+        .pinned_image
+        .as_ref()
+        .is_some_and(|pin| pin.id == name || pin.digest.as_ref() == Some(&name));
+    is_pinned || key(&container.image) == name
+}

@@ -1,0 +1,80 @@
+//! Ends a worker's open streams when a change of the settings or of a service takes its permission away.
+
+use super::Control;
+use crate::ReplyStream;
+use crate::refusal::Refusal;
+use api::state::{Event, State};
+use futures_util::{StreamExt, stream};
+use raft_store::WatchEvent;
+use tokio::sync::watch;
+use tonic::Code;
+
+/// Returns the refusal of a call that its caller may not make.
+pub fn denied(text: impl Into<String>) -> Refusal {
+    Refusal {
+        code: Code::PermissionDenied,
+        text: text.into(),
+    }
+}
+
+/// Permission of one call. Cheap to clone.
+#[derive(Clone)]
+pub struct Permission(watch::Receiver<Option<Refusal>>);
+
+impl Permission {
+    /// Runs `check` now and after each change that may concern it, until the last clone is dropped.
+    pub fn watch(
+        control: &Control,
+        check: impl Fn(&State) -> Result<(), Refusal> + Send + 'static,
+    ) -> Self {
+        let (sender, receiver) = watch::channel(None);
+        let (handle, stop) = (control.local.handle.clone(), control.stop.clone());
+        let matters = |event: &Event| matches!(event, Event::Cluster(..) | Event::Service(..));
+        control.tasks.spawn(async move {
+            let mut watcher = handle.watch();
+            loop {
+                let event = tokio::select! {
+                    event = watcher.next() => event,
+                    () = sender.closed() => return,
+                    () = stop.cancelled() => return,
+                };
+                match event {
+                    WatchEvent::Closed => return,
+                    WatchEvent::Changes { events, .. } if !events.iter().any(matters) => {}
+                    _ => {
+                        if let Err(refusal) = check(&handle.read(State::clone)) {
+                            sender.send_replace(Some(refusal));
+                            return;
+                        }
+                    }
+                }
+            }
+        });
+        Self(receiver)
+    }
+
+    /// Returns the reason once the permission has ended. It also ends when this manager stops checking.
+    pub async fn ended(mut self) -> Refusal {
+        let refusal = self.0.wait_for(Option::is_some).await.ok();
+        refusal
+            .and_then(|refusal| refusal.clone())
+            .unwrap_or_else(|| Refusal {
+                code: Code::Unavailable,
+                text: "this manager is stopping".into(),
+            })
+    }
+
+    /// Returns a stream that ends with the permission, and then gives the reason.
+    pub fn limit<T: Send + 'static>(self, replies: ReplyStream<T>) -> ReplyStream<T> {
+        let open = Some((replies, Box::pin(self.ended())));
+        Box::pin(stream::unfold(open, |open| async move {
+            let (mut replies, mut ended) = open?;
+            let next = tokio::select! {
+                biased;
+                refusal = &mut ended => return Some((Err(refusal.into()), None)),
+                next = replies.next() => next?,
+            };
+            Some((next, Some((replies, ended))))
+        }))
+    }
+}

@@ -1,0 +1,212 @@
+//! Settings that give a task power over its node. A worker may neither enter such a task elsewhere nor choose its image.
+
+use super::Control;
+use api::model::{
+    ContainerSpec, HostNamespaces, MountSource, NetworkMode, Node, NodeState, TaskTemplate,
+};
+use api::proto::AgentVolumesRequest;
+use api::proto::agent_client::AgentClient;
+use api::state::State;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Timeout of a node's list of its volumes.
+const ANSWER_BOUND: Duration = Duration::from_secs(3);
+
+/// Returns the first setting that gives power, as the predicate of a sentence about the task.
+pub fn of_settings(template: &TaskTemplate) -> Option<&'static str> {
+    let ContainerSpec {
+        privileged,
+        mounts,
+        devices,
+        device_cgroup_rules,
+        cap_add,
+        host_namespaces,
+        security,
+        ..
+    } = &template.container;
+    let binds = mounts.iter().any(|mount| mount.bind_root().is_some());
+    let has_options = mounts
+        .iter()
+        .any(|mount| !mount.options.driver_opts.is_empty());
+    let has_own_profile = security.seccomp.is_some()
+        || security.apparmor.is_some()
+        || !security.selinux.is_empty()
+        || security.unmask_paths;
+    let network = &template.network_mode;
+    [
+        (*privileged, "is privileged"),
+        (binds, "mounts a path of its node"),
+        (has_options, "mounts a volume with driver options"),
+        (
+            !devices.is_empty() || !device_cgroup_rules.is_empty(),
+            "has devices of its node",
+        ),
+        (!cap_add.is_empty(), "has added capabilities"),
+        (
+            *host_namespaces != HostNamespaces::default() || *network == NetworkMode::Host,
+            "shares a namespace with its node",
+        ),
+        (
+            matches!(network, NetworkMode::Service(_)),
+            "shares the network of another service",
+        ),
+        (has_own_profile, "has its own `security_opt`"),
+    ]
+    .into_iter()
+    .find_map(|(is_set, power)| is_set.then_some(power))
+}
+
+/// Returns the names of the named volumes that a task mounts. They may contain templates.
+pub fn volumes(template: &TaskTemplate) -> impl Iterator<Item = &str> {
+    let mounts = template.container.mounts.iter();
+    mounts.filter_map(|mount| match &mount.source {
+        MountSource::Volume(name) => Some(name.as_str()),
+        _ => None,
+    })
+}
+
+/// Returns whether two names may mean the same volume. A template may become any text.
+fn may_be_same(a: &str, b: &str) -> bool {
+    match (a.split_once("{{"), b.split_once("{{")) {
+        (None, None) => a == b,
+        (Some((a, _)), None) => b.starts_with(a),
+        (None, Some((b, _))) => a.starts_with(b),
+        (Some((a, _)), Some((b, _))) => a.starts_with(b) || b.starts_with(a),
+    }
+}
+
+/// Named volumes that pass power on to each task that mounts them.
+#[derive(Debug, Clone, Default)]
+pub struct Powers {
+    /// Volumes of tasks with power, which may have their sockets and programs there.
+    shared: BTreeSet<String>,
+    /// Volumes that were created with driver options, such as a bind of a path.
+    pub with_options: BTreeSet<String>,
+}
+
+impl Powers {
+    /// Returns the volumes of the cluster's services, also those that a rollback would bring back.
+    pub fn of_cluster(state: &State) -> Self {
+        let mut powers = Self::default();
+        let services = state.services().values();
+        powers.add(services.flat_map(|service| service.templates()));
+        powers
+    }
+
+    /// Adds the volumes of further services.
+    pub fn add<'t>(&mut self, templates: impl IntoIterator<Item = &'t TaskTemplate>) {
+        for template in templates {
+            if of_settings(template).is_some() {
+                self.shared.extend(volumes(template).map(str::to_owned));
+            }
+        }
+    }
+
+    /// Returns the power of a task, as the predicate of a sentence about it.
+    pub fn of(&self, template: &TaskTemplate) -> Option<&'static str> {
+        let mounts_any = |names: &BTreeSet<String>| {
+            volumes(template).any(|own| names.iter().any(|name| may_be_same(own, name)))
+        };
+        of_settings(template).or_else(|| {
+            if mounts_any(&self.with_options) {
+                Some("mounts a volume with driver options")
+            } else {
+                mounts_any(&self.shared)
+                    .then_some("shares a volume with a service that has power over its node")
+            }
+        })
+    }
+}
+
+/// Returns the volumes that a node has with driver options, which the state doesn't record. `None` without an answer.
+pub async fn volumes_with_options(control: &Control, node: &Node) -> Option<BTreeSet<String>> {
+    if node.status.state == NodeState::Down {
+        return None;
+    }
+    let addr = format!("{}:{}", node.addr, node.port);
+    let mut client = AgentClient::new(control.local.dialer.node(&addr, node.id));
+    let request = AgentVolumesRequest {
+        names: Vec::new(),
+        without_sizes: true,
+    };
+    let reply = tokio::time::timeout(ANSWER_BOUND, client.list_volumes(request)).await;
+    let volumes = reply.ok()?.ok()?.into_inner().volumes.into_iter();
+    let with_options = volumes.filter(|volume| !volume.options.is_empty());
+    Some(with_options.map(|volume| volume.name).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::mount;
+    use api::model::Device;
+
+    fn with(change: impl FnOnce(&mut TaskTemplate)) -> TaskTemplate {
+        let mut template = TaskTemplate::default();
+        change(&mut template);
+        template
+    }
+
+    fn with_volume(name: &str) -> TaskTemplate {
+        with(|t| t.container.mounts = vec![mount(MountSource::Volume(name.into()))])
+    }
+
+    #[test]
+    fn each_way_out_of_a_container_is_a_power() {
+        let ways: [fn(&mut TaskTemplate); 16] = [
+            |t| t.container.privileged = true,
+            |t| t.container.mounts = vec![mount(MountSource::Bind("/run/docker.sock".into()))],
+            |t| {
+                t.container.mounts = vec![mount(MountSource::Volume("etc".into()))];
+                t.container.mounts[0].options.driver_opts = [("o".into(), "bind".into())].into();
+            },
+            |t| t.container.devices = vec![Device::default()],
+            |t| t.container.device_cgroup_rules = vec!["b 8:* rwm".into()],
+            |t| t.container.cap_add = vec!["SYS_ADMIN".into()],
+            |t| t.container.host_namespaces.pid = true,
+            |t| t.container.host_namespaces.ipc = true,
+            |t| t.container.host_namespaces.uts = true,
+            |t| t.container.host_namespaces.cgroup = true,
+            |t| t.network_mode = NetworkMode::Host,
+            |t| t.network_mode = NetworkMode::Service("vpn".into()),
+            |t| t.container.security.seccomp = Some("unconfined".into()),
+            |t| t.container.security.apparmor = Some("unconfined".into()),
+            |t| t.container.security.selinux = vec!["disable".into()],
+            |t| t.container.security.unmask_paths = true,
+        ];
+        for (number, way) in ways.into_iter().enumerate() {
+            assert!(of_settings(&with(way)).is_some(), "way {number}");
+        }
+        let harmless = with(|t| {
+            let sources = [
+                MountSource::Volume("data".into()),
+                MountSource::Anonymous,
+                MountSource::Tmpfs(vec![]),
+            ];
+            t.container.mounts = sources.map(mount).into();
+            t.container.cap_drop = vec!["ALL".into()];
+            t.container.security.no_new_privileges = true;
+            t.network_mode = NetworkMode::None;
+        });
+        assert_eq!(of_settings(&harmless), None);
+    }
+
+    #[test]
+    fn a_volume_passes_power_on() {
+        let mut privileged = with_volume("sockets");
+        privileged.container.privileged = true;
+        let mut powers = Powers::default();
+        powers.add([&privileged, &with_volume("data")]);
+        powers.with_options.insert("disk-1".into());
+        for (name, has_power) in [
+            ("sockets", true),
+            ("disk-1", true),
+            ("disk-{{.Task.Slot}}", true),
+            ("data", false),
+            ("data-{{.Task.Slot}}", false),
+        ] {
+            assert_eq!(powers.of(&with_volume(name)).is_some(), has_power, "{name}");
+        }
+    }
+}

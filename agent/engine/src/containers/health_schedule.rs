@@ -43,6 +43,7 @@ mod tests {
             start_period_ms,
             start_interval_ms: 5_000,
             retries: 2,
+            keeps_schedule: true,
         };
         let (mut state, mut age, mut times) = (HealthState::default(), Duration::ZERO, Vec::new());
         while state.status != HealthStatus::Unhealthy {

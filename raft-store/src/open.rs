@@ -32,6 +32,8 @@ pub(crate) const LOG_DIR: &str = "log";
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Time between two attempts to open the store on a full disk. Each reads the whole log.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of attempts to open the store that get space from the reserve. A program that keeps writing would take it all.
+const RELEASES_MAX: u32 = 2;
 /// Time between two checks whether the reserve is complete.
 const REFILL_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -48,7 +50,8 @@ impl Handle {
         Self::open_with(options, network, File::sync_data).await
     }
 
-    /// Opens the store like [`Handle::open`]. If it exists and the disk is too full to open it, waits for space.
+    /// Opens the store like [`Handle::open`]. If it exists and the disk is full, uses the reserve or else waits for
+    /// space.
     ///
     /// # Errors
     /// See [`Handle::open`].
@@ -61,11 +64,17 @@ impl Handle {
         N::Network: RaftNetworkV2<TypeConfig, SnapshotData = SnapshotData>,
     {
         let exists = options.dir.join(LOG_DIR).exists();
-        let mut has_waited = false;
+        let mut failures: u32 = 0;
         loop {
+            if exists && failures < RELEASES_MAX {
+                let (dir, bytes) = (options.dir.clone(), options.reserve_bytes);
+                let release = move || Reserve::open(&dir, bytes).map(|r| r.release_for_opening());
+                run_blocking(&options.dir, release).await?;
+            }
             match Self::open(options.clone(), network()).await {
                 Err(OpenError::Disk(error)) if exists && reserve::is_full(&error) => {
-                    if !std::mem::replace(&mut has_waited, true) {
+                    failures = failures.saturating_add(1);
+                    if failures == 1 {
                         tracing::error!(
                             %error,
                             "the disk is full: this manager starts once there is space; free some, for example with \

@@ -66,7 +66,7 @@ struct Inner {
 }
 
 impl Reserve {
-    /// Takes over the slices in a store's directory, and frees space for opening the store if the disk is full.
+    /// Takes over the slices in a store's directory.
     pub fn open(store: &Path, bytes: u64) -> io::Result<Self> {
         if bytes == 0 {
             return Ok(Self::default());
@@ -83,10 +83,14 @@ impl Reserve {
         let is_held =
             |number: &u64| reserve.slice(*number).exists() && reserve.add(*number).is_ok();
         *reserve.held() = (0..reserve.0.complete).take_while(is_held).count() as u64;
-        if reserve.free_bytes() < SLICE / 2 {
-            reserve.release(0);
-        }
         Ok(reserve)
+    }
+
+    /// Frees space for opening the store if the disk is full. Another program may take it first.
+    pub fn release_for_opening(&self) {
+        if self.free_bytes() < SLICE / 2 {
+            self.release(0);
+        }
     }
 
     /// Lets writers wait for space from now on.

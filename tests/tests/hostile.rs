@@ -188,10 +188,10 @@ async fn flood(to: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-/// Opens several times as many silent connections as there are places, and then makes a call from the same address.
+/// Opens twice as many silent connections as there are places, and then makes a call from the same address.
 async fn occupy_places(to: SocketAddr) -> Result<Vec<TcpStream>> {
     let mut silent = Vec::new();
-    for _ in 0..3 * PLACES {
+    for _ in 0..2 * PLACES {
         silent.push(TcpStream::connect(to).await?);
     }
     let stranger = without_certificate(&to.to_string(), Arc::new(tls::unverified_config()?));

@@ -1,14 +1,14 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build demo images test soak sim blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build demo images test test-vm soak sim blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
-TARGET := $(or $(CARGO_TARGET_DIR),target)
+OUT := $(or $(CARGO_TARGET_DIR),target)
 PROFILE ?= release
 
 help: ## Show this
-	@sed -n 's/^\([a-z]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 10
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 10
 
 build: ## Build target/release/clusterd and clusterctl; PROFILE=dist builds slower and smaller ones for packages in target/dist
 	@tests/deps build
@@ -28,6 +28,10 @@ test: ## Run all tests, those with namespaces and containers too (root)
 	@tests/deps test
 	@tests/run
 
+test-vm: ## Run the tests of containers, limits and networks in a guest with Debian's kernel (root); FILTER=regex chooses
+	@tests/deps test-vm
+	@tests/vm/run "$$FILTER"
+
 soak: ## Run the long tests for about an hour: simulator, black box, crashes, large state (root)
 	$(MAKE) sim SEEDS=20000
 	$(MAKE) sim BUGS=1
@@ -43,7 +47,7 @@ blackbox: ## Cut, kill and stop a cluster's daemons and set their clocks while c
 	@tests/images/build
 	$(CARGO) build --workspace --bins
 	$(CARGO) build -p false-clock
-	$(TARGET)/debug/blackbox --seconds $(or $(SECONDS),60) $(if $(SEED),--seed $(SEED))
+	$(OUT)/debug/blackbox --seconds $(or $(SECONDS),60) $(if $(SEED),--seed $(SEED))
 
 fuzz: ## Search for bytes of others that do harm, SECONDS=60 for each reader; TARGET=token chooses one
 	@tests/fuzz/run $(or $(SECONDS),60) $(TARGET)
@@ -58,13 +62,14 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 	@tests/deps bench
 	@tests/images/build
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-tests --bins
-	$(TARGET)/$(PROFILE)/bench $(ROWS)
+	$(OUT)/$(PROFILE)/bench $(ROWS)
 
 lint: ## Check formatting, clippy's and the shell scripts' warnings
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deps tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run vagrant/provision.sh .ci/run; \
+	    shellcheck tests/deps tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
+	        tests/vm/build-guest tests/vm/in-guest vagrant/provision.sh .ci/run; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi
 	@if command -v cargo-deny >/dev/null; then $(CARGO) deny check; \
 	else echo "cargo-deny is not installed: licences and advisories were not checked"; fi
@@ -73,5 +78,5 @@ fmt: ## Format the code
 	$(CARGO) fmt --all
 
 clean: ## Remove all labs and all that was built
-	@if [ -x $(TARGET)/debug/lab ]; then $(TARGET)/debug/lab down --all; fi
+	@if [ -x $(OUT)/debug/lab ]; then $(OUT)/debug/lab down --all; fi
 	$(CARGO) clean

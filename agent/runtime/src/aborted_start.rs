@@ -35,7 +35,6 @@ pub(crate) fn move_away(dir: &Path) -> Result<Option<ContainerDir>> {
 
 /// Kills the shim and all processes that it has started, and removes their cgroups. `dir` is the renamed directory.
 pub(crate) fn kill_processes(dir: &ContainerDir, timeout: Duration) -> Result<()> {
-    let until = Instant::now() + timeout;
     let Some(start) = dir.read::<StartRecord>(START).ok().flatten() else {
         // The record is written before the shim starts, so there is no shim.
         return Ok(());
@@ -43,7 +42,10 @@ pub(crate) fn kill_processes(dir: &ContainerDir, timeout: Duration) -> Result<()
     let cgroup = start.spec.cgroup();
     let id = start.spec.id;
     let original_dir = dir.0.with_file_name(&id);
+    let mut first_kill: Option<Instant> = None;
     loop {
+        // Decided before the search, which takes long on a busy machine.
+        let is_late = first_kill.is_some_and(|at| at.elapsed() > timeout);
         let left = with_argument(&original_dir);
         for process in &left {
             process
@@ -53,12 +55,13 @@ pub(crate) fn kill_processes(dir: &ContainerDir, timeout: Duration) -> Result<()
         if left.is_empty() && cgroup::kill(&cgroup::by_name(&cgroup)) == 0 {
             return cgroup::remove(&cgroup::by_name(&cgroup));
         }
-        if Instant::now() > until {
+        if is_late {
             return Err(Error::Io {
                 what: format!("processes of container {id} still run after SIGKILL"),
                 source: io::ErrorKind::TimedOut.into(),
             });
         }
+        first_kill.get_or_insert_with(Instant::now);
         sleep(POLL_INTERVAL);
     }
 }

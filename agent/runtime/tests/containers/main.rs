@@ -423,7 +423,18 @@ async fn a_container_is_stopped_when_its_lease_expires_and_does_not_start_withou
     let (short, short_config) = with_lease(700, "trap '' TERM; while true; do sleep 1; done");
     let (long, long_config) = with_lease(600_000, "sleep 60");
     let (short_id, long_id) = (short.id.clone(), long.id.clone());
-    world.start(short, short_config).await.unwrap();
+    // The start may take longer than the lease.
+    let renew = async {
+        loop {
+            world.runtime.renew_lease(boot_ms().unwrap()).unwrap();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = renew => {}
+        started = world.start(short, short_config) => assert!(started.unwrap().pid > 0),
+    }
     world.start(long, long_config).await.unwrap();
     let exit = world.wait(&short_id).await;
     assert_eq!(exit.code, 137);

@@ -215,7 +215,8 @@ fn check_settings(node: &Node<'_>) -> Result<()> {
     let facts = script(node, "s_all", FACTS, &[])?;
     let hostname = format!("{}-box", node.name());
     let expected = json!({
-        "user": [1, 1, 29, 4000],
+        // User, group, and the supplementary groups, which include the primary one.
+        "user": [1, 1, 1, 29, 4000],
         "cwd": "/srv/new",
         "hostname": hostname,
         "domainname": "example.org",

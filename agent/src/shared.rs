@@ -6,7 +6,7 @@ pub use crate::container::{BindMount, ContainerError, cgroup_limits, health_prob
 pub use crate::launch::{ContainerNetwork, Files, Launch, LaunchError, SINGLE_ID_LEN};
 pub use crate::overlay_view::protocol as overlay_protocol;
 pub use crate::running_task::{RunningTask, TaskEndpoint, TaskObserver};
-pub use crate::supervisor::{Health, Prober, Verdict};
+pub use crate::supervisor::Prober;
 pub use crate::task_dir::TaskDir;
 pub use crate::volumes::{
     ANONYMOUS_LABEL, VolumeError, VolumeInfo, VolumeRecord, Volumes, directory_size,

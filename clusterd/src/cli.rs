@@ -43,7 +43,7 @@ pub struct Cli {
         env = "CLUSTERD_LISTEN_ADDR"
     )]
     pub listen_addr: SocketAddrV4,
-    /// Address at which other nodes reach this machine [default: its only one, or the default route's]
+    /// Address at which other nodes reach this machine [default: chosen by `clusterctl init` or `join`]
     #[arg(long, value_name = "IP", env = "CLUSTERD_ADVERTISE_ADDR")]
     pub advertise_addr: Option<Ipv4Addr>,
     #[command(flatten)]

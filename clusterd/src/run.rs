@@ -122,24 +122,21 @@ pub async fn run(cli: Cli) -> Result<()> {
     let quiet = tokio::spawn(give_memory_back());
     tracing::info!(version = env!("CARGO_PKG_VERSION"), socket = %socket.display(), "clusterd is up");
     let moves = tokio::spawn(follow_address(node.clone(), stop.clone()));
-    let started = tokio::select! {
-        started = start_member(&node, begin) => started,
-        _ = term.recv() => Ok(()),
-        _ = int.recv() => Ok(()),
+    let failed = async {
+        start_member(&node, begin).await?;
+        Err(anyhow::anyhow!(node.failed().await))
     };
-    let ended = match started {
-        Err(error) => Err(error),
-        Ok(()) => tokio::select! {
-            _ = term.recv() => {
-                tracing::info!("told to stop; containers run on");
-                Ok(())
-            }
-            _ = int.recv() => {
-                tracing::info!("interrupted; containers run on");
-                Ok(())
-            }
-            why = node.failed() => Err(anyhow::anyhow!(why)),
-        },
+    // A signal also ends a start that is still waiting, as for an address or for disk space.
+    let ended: Result<()> = tokio::select! {
+        failed = failed => failed,
+        _ = term.recv() => {
+            tracing::info!("told to stop; containers run on");
+            Ok(())
+        }
+        _ = int.recv() => {
+            tracing::info!("interrupted; containers run on");
+            Ok(())
+        }
     };
     stop.cancel();
     if let Err(error) = moves.await {

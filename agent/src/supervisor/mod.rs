@@ -20,7 +20,7 @@ mod start;
 mod task_network;
 mod task_state;
 
-pub use health::{Health, HealthProbe, Verdict};
+pub use health::HealthProbe;
 pub use offline_restart::{OFFLINE_AFTER, OfflineRestarts};
 pub use probe::Prober;
 pub use task_state::{Action, End, Exit, InitialState, Input, ProbeResult, TaskMachine};

@@ -114,10 +114,14 @@ impl From<&ClusterSpec> for proto::ClusterSpec {
             task_history: spec.task_history,
             worker_exec: spec.worker_exec,
             cert_expiry_ms: spec.cert_expiry_ms,
-            replace_after_ms: Some(spec.replace_after_ms),
+            // Defaults are left out, so that records of earlier releases keep their bytes.
+            replace_after_ms: Some(spec.replace_after_ms).filter(|ms| *ms != REPLACE_AFTER_MS),
             auto_rebalance: spec.auto_rebalance,
             strict_workers: spec.strict_workers,
-            data_path_port: spec.data_path_port.into(),
+            data_path_port: match spec.data_path_port {
+                DATA_PATH_PORT => 0,
+                port => port.into(),
+            },
             gateway_pool: spec.gateway_pool.to_proto(),
         }
     }

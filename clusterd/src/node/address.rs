@@ -67,6 +67,9 @@ impl Node {
                 _ => return Ok(()),
             };
             if let Some(identity) = self.placed(identity, &mut patience)? {
+                self.local.control.refuse(
+                    "this node is starting; if that takes long, its disk may be full: see clusterd's log",
+                );
                 *slot = Some(self.begin(identity).await?);
                 return Ok(());
             }

@@ -1,5 +1,6 @@
 //! Runs the benchmarks on this project.
 
+use std::os::unix::fs::MetadataExt;
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result};
@@ -207,7 +208,7 @@ impl System for Ours {
     }
 
     fn shims(&self) -> Result<Vec<i32>> {
-        // Shims run the same binary as the daemons: find all its processes in the nodes, except the daemons.
+        // Shims and `clusterd-net` run the daemons' binary, or a sealed copy of it.
         let record = self.lab.record();
         let mut daemons = Vec::new();
         let mut spaces = Vec::new();
@@ -219,12 +220,14 @@ impl System for Ours {
                     .and_then(|h| procfs::namespace(h.pid, "mnt")),
             );
         }
-        let program = record.bin_dir.join("clusterd");
+        let program = std::fs::metadata(record.bin_dir.join("clusterd"))?.ino();
         let mut shims = Vec::new();
         for process in procfs::processes()? {
             let pid = process.id.pid;
-            let runs =
-                std::fs::read_link(format!("/proc/{pid}/exe")).is_ok_and(|exe| exe == program);
+            let exe = format!("/proc/{pid}/exe");
+            let runs = std::fs::metadata(&exe).is_ok_and(|file| file.ino() == program)
+                || std::fs::read_link(&exe)
+                    .is_ok_and(|path| path.to_string_lossy().starts_with("/memfd:shim"));
             let inside = procfs::namespace(pid, "mnt").is_some_and(|space| spaces.contains(&space));
             if runs && inside && !daemons.contains(&pid) && process.state != 'Z' {
                 shims.push(pid);

@@ -88,7 +88,7 @@ fn is_reserved(state: &State, name: &str) -> bool {
     let is_mixed = architectures.any(|other| Some(other) != first);
     let name = key(name);
     let services = state.services().values();
-    let mut templates = services.flat_map(|service| service.needed_templates());
+    let mut templates = services.flat_map(|service| service.templates());
     templates.any(|template| {
         let container = &template.container;
         (container.pinned_image.is_none() || is_mixed)

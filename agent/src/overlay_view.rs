@@ -318,7 +318,11 @@ fn add_endpoint(
         names,
         aliases: Vec::new(),
         ready: endpoint.ready,
-        starting: endpoint.starting,
+        stage: match (endpoint.was_ready, endpoint.starting) {
+            (true, _) => overlay::Stage::Started,
+            (_, true) => overlay::Stage::Starting,
+            _ => overlay::Stage::Preparing,
+        },
     };
     network.endpoints.insert(id, Arc::new(made));
     Ok(())

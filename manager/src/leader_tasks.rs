@@ -5,9 +5,11 @@ use crate::backup::BackupScheduler;
 use crate::control::{Control, mover, spares};
 use crate::dispatch::Dispatch;
 use crate::node_notifier;
+use crate::raft_rpc::hand_over;
 use crate::role_reconciler;
 use crate::scheduling_loop;
-use raft_store::Leadership;
+use api::model::NodeId;
+use raft_store::{Handle, Leadership};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -15,6 +17,11 @@ use tokio_util::sync::CancellationToken;
 
 /// Pause before a new leader confirms its lead again.
 const RETRY: Duration = Duration::from_millis(20);
+
+/// Interval between two checks of the leader's disk.
+const DISK_CHECK: Duration = Duration::from_secs(2);
+/// Time between two attempts to pass on the lead because of a full disk.
+const RESIGN_PAUSE: Duration = Duration::from_secs(60);
 
 /// Runs until it is stopped.
 pub async fn run(
@@ -109,6 +116,30 @@ async fn lead(
         ),
         stop.run_until_cancelled(mover::run(&control)),
         stop.run_until_cancelled(spares::run(&control)),
+        stop.run_until_cancelled(resign_when_full(handle, me)),
         dispatch.lead(stop.clone())
     );
+}
+
+/// Passes the lead on while this manager's disk is full, so that the cluster accepts deploys again.
+async fn resign_when_full(handle: &Handle, me: NodeId) {
+    // All managers may be full, and must not pass the lead around without a pause.
+    let mut pause = if handle.is_short_of_space() {
+        RESIGN_PAUSE
+    } else {
+        DISK_CHECK
+    };
+    loop {
+        sleep(pause).await;
+        pause = DISK_CHECK;
+        if handle.is_short_of_space() {
+            if let Err(status) = hand_over(handle, me).await {
+                tracing::debug!(
+                    "this manager leads on with a full disk: {}",
+                    status.message()
+                );
+            }
+            pause = RESIGN_PAUSE;
+        }
+    }
 }

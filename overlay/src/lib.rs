@@ -51,7 +51,7 @@ pub use network_companion::NetworkService;
 pub use reconciler::Overlay;
 pub use report::{Report, TakenPort};
 pub use task::{Attached, Attachment, Protocol, PublishedPort, TaskNet};
-pub use view::{DataPath, Endpoint, Ingress, IngressPort, Network, Service, View};
+pub use view::{DataPath, Endpoint, Ingress, IngressPort, Network, Service, Stage, View};
 
 /// Result with this crate's [`Error`] by default.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

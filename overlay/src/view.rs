@@ -105,9 +105,28 @@ pub struct Endpoint {
     pub aliases: Vec<String>,
     /// Includes the endpoint in names and virtual addresses. Packets reach it either way.
     pub ready: bool,
-    /// Includes the endpoint in the names of its service while that has no ready endpoint.
+    /// Progress of the task's start, which matters while the endpoint is not ready.
     #[serde(default)]
-    pub starting: bool,
+    pub stage: Stage,
+}
+
+/// Progress of a task's start.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stage {
+    /// The managers don't know yet that the container runs. The name of its service leads the task to itself.
+    Preparing,
+    /// The container runs and has never been ready. Its service's names also lead others to it, if no endpoint is ready.
+    Starting,
+    /// The task is ready, or has been.
+    #[default]
+    Started,
+}
+
+impl Endpoint {
+    /// Returns true until the task is ready for the first time.
+    pub(crate) fn is_new(&self) -> bool {
+        !self.ready && self.stage != Stage::Started
+    }
 }
 
 impl Network {
@@ -120,7 +139,7 @@ impl Network {
                 Some(service) if endpoint.ready => {
                     ready.entry(service).or_default().push(endpoint.addr)
                 }
-                Some(service) if endpoint.starting => {
+                Some(service) if endpoint.stage == Stage::Starting => {
                     starting.entry(service).or_default().push(endpoint.addr)
                 }
                 _ => {}

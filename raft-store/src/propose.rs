@@ -43,6 +43,12 @@ impl Handle {
         }
     }
 
+    /// Returns true while the disk is so full that this manager, as a leader, refuses new objects.
+    #[must_use]
+    pub fn is_short_of_space(&self) -> bool {
+        self.reserve.is_low()
+    }
+
     /// Encodes a transaction. Refuses one that no manager could decode, and one that takes the space which is left for
     /// cleaning up a full disk.
     pub(crate) fn encode(

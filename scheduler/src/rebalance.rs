@@ -22,7 +22,7 @@ pub enum Pinned {
     Data,
     /// The tasks share network interfaces with those of another service.
     Companion,
-    /// An update or a rebalance is in progress.
+    /// An update or a rebalance is in progress, or tasks are starting.
     Updating,
 }
 
@@ -88,7 +88,8 @@ fn pinned_by(tasks: &ServiceTasks<'_, '_>, has_companions: bool) -> Option<Pinne
         .update
         .as_ref()
         .is_some_and(|update| !update.state.has_ended());
-    (is_open || live().any(|t| !t.is_current)).then_some(Pinned::Updating)
+    (is_open || live().any(|t| !t.is_current || (t.node.is_some() && !t.task.is_ready())))
+        .then_some(Pinned::Updating)
 }
 
 /// Returns the changes that rebalance after a node has joined or returned, and the time at which they will be due.
@@ -116,7 +117,9 @@ pub(crate) fn automatic(state: &State, now: Timestamp) -> (Vec<Op>, Option<Times
         .values()
         .filter_map(|service| service.update.as_ref());
     // Tasks in transit would falsify the loads.
-    if now >= due.plus_ms(WINDOW_MS) || updates.any(|update| !update.moves.is_empty()) {
+    if now >= due.plus_ms(WINDOW_MS)
+        || updates.any(|update| !update.moves.is_empty() && update.started_at >= due)
+    {
         return (Vec::new(), None);
     }
     let is_earlier = |service: &Service| {

@@ -6,7 +6,8 @@
 use crate::companions;
 use crate::place::{ConstraintFilter, accepts_tasks};
 use api::model::{
-    Availability, MountSource, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
+    Availability, MountSource, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId,
+    TaskState, UpdateState,
 };
 use api::state::State;
 use std::cmp::Reverse;
@@ -217,7 +218,7 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Gives up the absent tasks of services that have no ready task left and write no files: waiting would only prolong
-    /// their outage.
+    /// their outage. An outdated task of a paused update is kept, since its successors are known to fail.
     fn give_up_last_tasks(&mut self) {
         let state = self.state;
         let is_away = |t: &TaskView<'_>| t.condition == Some(Condition::Away);
@@ -226,7 +227,15 @@ impl<'a> ClusterView<'a> {
                 continue;
             }
             for view in own.iter_mut() {
-                if is_away(view) && !has_writable_mounts(state, view.task) {
+                let update = state
+                    .services()
+                    .get(&view.task.service)
+                    .and_then(|s| s.update.as_ref());
+                let is_paused = update.is_some_and(|update| update.state == UpdateState::Paused);
+                if is_away(view)
+                    && (view.is_current || !is_paused)
+                    && !has_writable_mounts(state, view.task)
+                {
                     view.condition = Some(Condition::Lost);
                 }
             }

@@ -177,6 +177,46 @@ async fn running_tasks(client: &Client, services: &[ServiceRow]) -> Result<BTree
     Ok(running)
 }
 
+/// Waits until all tasks of a drained node have been asked to stop. Those of a `start-first` service run until their
+/// successors are ready.
+///
+/// # Errors
+/// After the timeout, with the tasks that are left.
+pub async fn node_vacated(client: &Client, node: &str, timeout: TimeoutArg) -> Result<()> {
+    let (begin, limit) = (
+        Instant::now(),
+        timeout.timeout.map_or(RUNNING_TIMEOUT, Duration::from_secs),
+    );
+    let mut progress = Progress::start();
+    loop {
+        let request = ListTasksRequest {
+            node: Some(node.to_owned()),
+            running_only: true,
+            ..ListTasksRequest::default()
+        };
+        let mut left = fetch(client, request).await?;
+        let down = super::tasks::down_nodes(client).await?;
+        left.retain(|row| {
+            row.task.is_ready() && row.task.node.is_some_and(|node| !down.contains(&node))
+        });
+        let Some(first) = left.first() else {
+            progress.finish();
+            return Ok(());
+        };
+        let names = crate::output::few(left.iter().map(|row| row.name.as_str()));
+        if begin.elapsed() >= limit {
+            bail!(
+                "the node still runs {names}, whose successors are not ready after {} s; the drain continues: \
+                 `clusterctl service ps {}` shows the reason",
+                limit.as_secs(),
+                first.task.service_name
+            );
+        }
+        progress.show(&format!("waiting for the successors of {names}"));
+        pause("the drain").await?;
+    }
+}
+
 /// Waits until tasks and stacks are removed from the cluster.
 ///
 /// # Errors

@@ -105,6 +105,16 @@ fn broken_off(state: &State, wish: &Wish, managers: &[NodeId]) -> Vec<NodeId> {
         .collect()
 }
 
+/// Returns the name of another machine that is connected with this address and port.
+fn address_holder(state: &State, wish: &Wish) -> Option<String> {
+    let holder = state.nodes().values().find(|node| {
+        (node.addr, node.port) == (wish.addr, wish.port)
+            && node.status.state == NodeState::Ready
+            && node.description.hostname != wish.hostname
+    });
+    holder.map(|node| node.description.hostname.clone())
+}
+
 #[tonic::async_trait]
 impl ca_server::Ca for CaService {
     async fn get_root(&self, _: Request<GetRootRequest>) -> Result<Response<Root>, Status> {
@@ -151,6 +161,12 @@ impl ca_server::Ca for CaService {
         };
         if let Some(refusal) = data_path::refuse_join(&cluster.spec, request.level) {
             return Err(refusal);
+        }
+        if let Some(holder) = self.handle.read(|state| address_holder(state, &wish)) {
+            return Err(Status::already_exists(format!(
+                "the address {} belongs to node {holder}; give this machine's own address with --advertise-addr",
+                wish.addr
+            )));
         }
         let gateway_pool = cluster.spec.gateway_pool;
         let (id, at) = (NodeId::random(), now());

@@ -151,12 +151,12 @@ fn may_enter(
     let Some(own) = state.template(task) else {
         return refuse(&format!("the settings of task {name} are unknown"));
     };
-    if let Some(power) = powers.of(own) {
+    if let Some(power) = powers.of(&task.service_name, own) {
         return refuse(&format!("task {name} on another node {power}"));
     }
     // The task's successor gets its volumes.
     let next = state.services().get(&task.service);
-    match next.and_then(|service| powers.of(&service.spec.template)) {
+    match next.and_then(|service| powers.of(&service.spec.name, &service.spec.template)) {
         Some(power) => refuse(&format!("the successor of task {name} {power}")),
         None => Ok(()),
     }

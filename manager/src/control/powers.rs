@@ -76,13 +76,15 @@ fn may_be_same(a: &str, b: &str) -> bool {
     }
 }
 
-/// Named volumes that pass power on to each task that mounts them.
+/// Named volumes and network namespaces that pass power on to each task that uses them.
 #[derive(Debug, Clone, Default)]
 pub struct Powers {
     /// Volumes of tasks with power, which may have their sockets and programs there.
     shared: BTreeSet<String>,
     /// Volumes that were created with driver options, such as a bind of a path.
     pub with_options: BTreeSet<String>,
+    /// Services whose network namespace a task with power joins, and may listen in.
+    joined: BTreeSet<String>,
 }
 
 impl Powers {
@@ -100,17 +102,27 @@ impl Powers {
             if of_settings(template).is_some() {
                 self.shared.extend(volumes(template).map(str::to_owned));
             }
+            if let NetworkMode::Service(host) = &template.network_mode {
+                let alone = TaskTemplate {
+                    network_mode: NetworkMode::None,
+                    ..template.clone()
+                };
+                self.joined
+                    .extend(of_settings(&alone).map(|_| host.clone()));
+            }
         }
     }
 
-    /// Returns the power of a task, as the predicate of a sentence about it.
-    pub fn of(&self, template: &TaskTemplate) -> Option<&'static str> {
+    /// Returns the power of a service's task, as the predicate of a sentence about it.
+    pub fn of(&self, service: &str, template: &TaskTemplate) -> Option<&'static str> {
         let mounts_any = |names: &BTreeSet<String>| {
             volumes(template).any(|own| names.iter().any(|name| may_be_same(own, name)))
         };
         of_settings(template).or_else(|| {
             if mounts_any(&self.with_options) {
                 Some("mounts a volume with driver options")
+            } else if self.joined.contains(service) {
+                Some("shares its network with a service that has power over its node")
             } else {
                 mounts_any(&self.shared)
                     .then_some("shares a volume with a service that has power over its node")
@@ -206,7 +218,28 @@ mod tests {
             ("data", false),
             ("data-{{.Task.Slot}}", false),
         ] {
-            assert_eq!(powers.of(&with_volume(name)).is_some(), has_power, "{name}");
+            assert_eq!(
+                powers.of("app", &with_volume(name)).is_some(),
+                has_power,
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_task_with_power_passes_it_to_the_service_whose_network_it_joins() {
+        for privileged in [false, true] {
+            let mut joiner = TaskTemplate {
+                network_mode: NetworkMode::Service("app".into()),
+                ..TaskTemplate::default()
+            };
+            joiner.container.privileged = privileged;
+            let mut powers = Powers::default();
+            powers.add([&joiner]);
+            assert_eq!(
+                powers.of("app", &TaskTemplate::default()).is_some(),
+                privileged
+            );
         }
     }
 }

@@ -60,7 +60,7 @@ fn plan(
                 "their volumes or folders are on their nodes; see `clusterctl volume move`"
             }
             Pinned::Companion => "they share a network namespace with another service",
-            Pinned::Updating => "an update or a rebalance is in progress",
+            Pinned::Updating => "they are starting, or an update or a rebalance is in progress",
         };
         format!("tasks of {} stay: {why}", Vec::from_iter(names).join(", "))
     });

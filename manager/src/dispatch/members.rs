@@ -23,8 +23,13 @@ struct Table {
     mtu: u32,
 }
 
-/// Returns the smallest MTU of all nodes in bytes. Nodes that are down count, so that a failure changes no link.
+/// Returns the smallest MTU of all nodes in bytes. Nodes that are down count, so that a failure changes no link. `None` while
+/// a node runs an earlier release: it would keep sending packets that the others no longer accept.
 pub fn smallest_mtu(state: &State) -> Option<u32> {
+    let is_old = |node: &Node| node.description.mtu == 0 && !node.description.version.is_empty();
+    if state.nodes().values().any(|node| is_old(node)) {
+        return None;
+    }
     let mtus = state.nodes().values().map(|node| node.description.mtu);
     mtus.filter(|mtu| *mtu >= MTU_MIN).min()
 }

@@ -111,6 +111,7 @@ pub fn endpoint(state: &State, network: NetworkId, task: &Task) -> Option<Endpoi
         service_name: task.service_name.to_string(),
         slot: task.slot,
         ready: receives_traffic(state, task) || says_goodbye(state, task),
+        was_ready: task.status.state == TaskState::Running,
         starting: task.is_starting() && node.status.state != NodeState::Down,
         names: Vec::new(),
     })
@@ -132,6 +133,7 @@ pub fn container_endpoint(state: &State, network: NetworkId, id: TaskId) -> Opti
         slot: 0,
         ready: node.status.state != NodeState::Down,
         starting: false,
+        was_ready: true,
         names: container.names.clone(),
     })
 }

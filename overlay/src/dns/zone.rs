@@ -40,7 +40,7 @@ pub struct NetZone {
     domain: String,
     names: HashMap<String, Vec<NameOwner>>,
     reverse: HashMap<Ipv4Addr, String>,
-    /// Service of each endpoint that is not ready.
+    /// Service of each endpoint that has never been ready.
     unready: HashMap<Ipv4Addr, Service>,
     subnet: Ipv4Net,
     subnet6: Option<Ipv6Net>,
@@ -73,10 +73,8 @@ impl NetZone {
                     .insert(endpoint.addr, format!("{name}.{}", network.name));
             }
             if !endpoint.ready {
-                let service = endpoint
-                    .service
-                    .as_ref()
-                    .and_then(|id| network.services.get(id));
+                let service = endpoint.service.as_ref().filter(|_| endpoint.is_new());
+                let service = service.and_then(|id| network.services.get(id));
                 zone.unready
                     .extend(service.map(|service| (endpoint.addr, service.clone())));
                 continue;
@@ -138,7 +136,7 @@ impl NetZone {
         });
     }
 
-    /// Returns true if a name lists the tasks of the service that an endpoint which is not ready belongs to.
+    /// Returns true if a name lists the tasks of the service that an endpoint which has never been ready belongs to.
     fn lists_own_tasks(&self, name: &str, client: Ipv4Addr) -> bool {
         self.unready.get(&client).is_some_and(|service| {
             let name = name

@@ -26,7 +26,7 @@ fn endpoint(last: u8, service: &str, ready: bool) -> (TaskId, Arc<Endpoint>) {
         ],
         aliases: vec![format!("alias{last}")],
         ready,
-        starting: false,
+        stage: crate::Stage::Started,
     };
     (id, endpoint.into())
 }

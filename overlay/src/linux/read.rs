@@ -215,6 +215,7 @@ pub async fn default_route_mtu(rtnl: &Rtnl) -> Result<Option<u32>> {
         .collect();
     let links = links(rtnl).await?.into_iter();
     Ok(links
+        .filter(|link| link.name != INGRESS_IF)
         .filter_map(|link| uplinks.contains(&link.index).then_some(link.mtu))
         .min())
 }

@@ -61,7 +61,7 @@ fn state_of(scenario: &Scenario) -> NodeState {
                         names: Vec::new(),
                         aliases: Vec::new(),
                         ready: *ready,
-                        starting: false,
+                        stage: crate::Stage::Started,
                     };
                     (id, endpoint.into())
                 })

@@ -74,7 +74,7 @@ pub(super) fn own_table(
         .iter()
         .filter_map(|on| view.networks.get(&on.network))
     {
-        let Some(own) = network.endpoints.get(&task.id).filter(|own| !own.ready) else {
+        let Some(own) = network.endpoints.get(&task.id).filter(|own| own.is_new()) else {
             continue;
         };
         let service = own.service.as_ref().and_then(|id| network.services.get(id));

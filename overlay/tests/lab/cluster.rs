@@ -84,7 +84,7 @@ impl Cluster {
                 names: names.clone(),
                 aliases: Vec::new(),
                 ready: true,
-                starting: false,
+                stage: overlay::Stage::Started,
             }
             .into(),
         );
@@ -115,7 +115,7 @@ impl Cluster {
                 names: task.names.clone(),
                 aliases: Vec::new(),
                 ready: true,
-                starting: false,
+                stage: overlay::Stage::Started,
             };
             network.endpoints.insert(task.id.clone(), endpoint.into());
         }

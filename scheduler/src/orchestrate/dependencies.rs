@@ -8,7 +8,7 @@
 //! | the successor of one whose node is lost | dependencies that are starting, for a limited time |
 //! | any other | nothing, so a dependency that fails later stops nothing |
 
-use crate::view::{Condition, TaskView};
+use crate::view::{Condition, TaskView, is_live};
 use api::model::{
     ClusterSpec, Dependency, DependencyCondition, NodeState, START_ORDER_MS, Service, Task,
     TaskState, Timestamp,
@@ -32,7 +32,12 @@ pub(crate) fn awaited<'a>(state: &State, service: &'a Service) -> Option<&'a Dep
         .update
         .as_ref()
         .is_some_and(|update| update.state.is_rollback());
-    if is_rollback || begun().any(|task| state.is_current(service, task)) {
+    // An ended task with the same configuration may be from before a rollback.
+    let is_new = |task: &Task| {
+        task.template_revision == service.template_revision
+            || (is_live(task) && state.is_current(service, task))
+    };
+    if is_rollback || begun().any(|task| is_new(task)) {
         return None;
     }
     let has_changed = |on: &Dependency| {

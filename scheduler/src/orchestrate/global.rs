@@ -7,7 +7,7 @@
 //! node is active ──────────────────────> as in a replicated service, on this node only
 //! node is drained ─────────────────────> the task ends; the slot keeps its number
 //! node is down or not ready yet ───────> nothing changes until it returns
-//! node fails a constraint or is removed > the slot is removed, unless an update has left no node that meets them
+//! node fails a constraint or is removed > the slot is removed, but in an update only once a suitable node has a ready task
 //! ```
 
 use super::plan::{Plan, TaskRequest};
@@ -28,7 +28,10 @@ pub(super) fn plan<'v, 'a>(
     let filters = ConstraintFilter::of(service.service);
     let node = |index: u32| view.nodes.get(index as usize).map(|view| view.node);
     let fits = |index: u32| node(index).is_some_and(|node| filters.iter().all(|f| f.matches(node)));
-    let fits_any = (0u32..).take(view.nodes.len()).any(fits);
+    let is_served = service
+        .tasks
+        .iter()
+        .any(|t| view.state.is_ready(t.task) && t.node.is_some_and(fits));
     let mut run = Run {
         plan: Plan::new(view.state, service),
         task_history,
@@ -64,7 +67,7 @@ pub(super) fn plan<'v, 'a>(
             run.remove(&slot);
             continue;
         };
-        let is_irreplaceable = !fits_any
+        let is_irreplaceable = !is_served
             && slot
                 .tasks
                 .iter()

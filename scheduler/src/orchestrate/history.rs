@@ -2,8 +2,8 @@
 
 use super::plan::Plan;
 use super::{restart, slot};
-use crate::view::Slot;
-use api::model::Timestamp;
+use crate::view::{Condition, Slot, TaskView};
+use api::model::{Task, TaskState, Timestamp};
 use api::state::Op;
 use std::collections::BTreeSet;
 
@@ -24,13 +24,22 @@ pub(super) fn trim(
     let ends = slot::ends(slot.tasks, has_successor, now);
     let policy = &plan.service.service.spec.template.restart;
     let history = usize::try_from(task_history).unwrap_or(usize::MAX).max(1);
-    if ends.len() <= history {
-        return;
-    }
+    // Rejected successors of a task that stays after all would later pass for the slot's last task.
+    let stays = |t: &&TaskView<'_>| {
+        t.task.is_ready()
+            && t.is_current
+            && t.condition == Some(Condition::Ready)
+            && !plan.update.moves(t.task)
+    };
+    let staying = slot.tasks.iter().find(stays).map(|t| t.task.meta);
+    let is_abandoned = |task: &Task| {
+        task.status.state == TaskState::Rejected
+            && staying.is_some_and(|meta| task.meta.created_at > meta.created_at)
+    };
     let needed = restart::needed_history(policy, &ends).into_iter();
     let kept: BTreeSet<usize> = needed.chain(restart::first_failure(&ends)).collect();
-    for (index, end) in ends.iter().enumerate().skip(history) {
-        if kept.contains(&index) {
+    for (index, end) in ends.iter().enumerate() {
+        if (index < history || kept.contains(&index)) && !is_abandoned(end.task) {
             continue;
         }
         if end.is_unrecorded() {

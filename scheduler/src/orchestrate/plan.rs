@@ -45,6 +45,8 @@ pub(crate) struct TaskRequest<'a> {
     pub optional: bool,
     /// Changes of the slot's earlier tasks, to be committed together with the new one.
     pub ops: Vec<Op>,
+    /// Change that is committed only if the task gets a node: the end of its predecessor on a node that is down.
+    pub on_start: Option<Op>,
     /// Creation time of the slot's newest task. The new task gets no earlier one even if this leader's clock is behind,
     /// so that the order of the slot's tasks stays right.
     pub not_before: Timestamp,

@@ -61,13 +61,13 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
     let outgoing = current.filter(|current| successor::is_outgoing(current, plan));
     let incoming = outgoing.and_then(|outgoing| incoming_task(slot, outgoing, plan));
     let returning = match current {
-        Some(_) => None,
-        None => returning_task(slot, plan.service.service),
+        Some(current) if current.condition.is_some() => None,
+        _ => returning_task(slot, plan.service.service),
     };
     let prefetch = slot.tasks.iter().find(|t| is_usable_prefetch(t));
     let is_awaiting_end = current.is_none() && slot.tasks.iter().any(TaskView::blocks_slot);
     let is_kept = |task: &TaskView<'_>| {
-        let kept = current.or(returning).into_iter().chain(incoming);
+        let kept = current.into_iter().chain(returning).chain(incoming);
         kept.chain(prefetch.filter(|_| is_awaiting_end))
             .any(|kept| kept.task.id == task.task.id)
     };
@@ -116,6 +116,7 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
         request.awaits = Some(on);
         plan.wake_at(until);
     }
+    request.on_start = returning.and_then(|task| plan.end(task, TaskState::Shutdown));
     if let Some(current) = current {
         plan.ops.append(&mut ops);
         if outgoing.is_some() {
@@ -138,15 +139,11 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
     }
     if let Some(returning) = returning {
         plan.ops.append(&mut ops);
-        let end = plan.end(returning, TaskState::Shutdown);
         plan.requests.push(TaskRequest {
-            slot: slot.number,
-            optional: true,
-            ops: end.into_iter().collect(),
+            // The pending successor of an outdated task says why the update waits.
+            optional: returning.is_current,
             not_before: last_created_at(slot),
-            awaits: request.awaits,
-            restarts: request.restarts,
-            ..TaskRequest::default()
+            ..request
         });
         return true;
     }
@@ -188,8 +185,8 @@ fn plan_restart<'a>(
             plan.wake_at(due);
         }
         // A version that has failed for good is not rolled out further.
-        Restart::Never { failed: true } => plan.update.block(),
-        Restart::Never { failed: false } | Restart::Now => {}
+        Restart::Never { failed: true } if !plan.update.is_rebalance() => plan.update.block(),
+        Restart::Never { .. } | Restart::Now => {}
     }
     false
 }
@@ -304,15 +301,9 @@ fn incoming_task<'v, 'a>(
 /// same node would lose its memory and connections for nothing. A task with a lease is stopped by its node.
 fn returning_task<'v, 'a>(slot: &Slot<'v, 'a>, service: &Service) -> Option<&'v TaskView<'a>> {
     let has_lease = service.spec.template.disconnect.lease_ms().is_some();
-    let newest = slot
-        .tasks
-        .iter()
-        .find(|t| is_live(t.task) && !t.task.is_prefetch())?;
-    let stays = !has_lease
-        && newest.may_return
-        && newest.condition == Some(Condition::Lost)
-        && newest.is_current;
-    stays.then_some(newest)
+    let may_return =
+        |t: &&TaskView<'_>| is_live(t.task) && t.may_return && t.condition == Some(Condition::Lost);
+    slot.tasks.iter().find(may_return).filter(|_| !has_lease)
 }
 
 /// Plans a slot with a live task that has no successor. `request` is made if the task has no node yet.

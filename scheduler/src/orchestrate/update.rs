@@ -138,6 +138,10 @@ impl<'a> RollingUpdate<'a> {
             .is_some_and(|step| step.task == task.id)
     }
 
+    pub fn is_rebalance(&self) -> bool {
+        !self.moves.is_empty()
+    }
+
     /// Returns true if tasks wait for their turn.
     pub fn has_outdated(&self) -> bool {
         !self.outdated.is_empty()
@@ -203,6 +207,12 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
         && progress.is_settled
         && !plan.requests.iter().any(waits);
     let is_rollback = status.state.is_rollback();
+    let is_unmoved = |step: &TaskMove| {
+        state
+            .tasks()
+            .get(&step.task)
+            .is_some_and(|task| is_live(task))
+    };
     if failure.is_none() || policy.failure_action == FailureAction::Continue {
         plan.update.accepted_failures = u32::try_from(progress.failures.len()).unwrap_or(u32::MAX);
     }
@@ -240,6 +250,12 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 false => UpdateState::Paused,
             };
             with(status.clone(), paused, reason)
+        }
+        _ if is_complete && status.moves.iter().any(is_unmoved) => {
+            let message = format!(
+                "{REBALANCE_STOPPED}: a node no longer accepts the tasks that were to move there"
+            );
+            with(status.clone(), UpdateState::Completed, message)
         }
         _ if is_rollback => {
             let state = match is_complete {

@@ -8,6 +8,7 @@ mod claims;
 mod filters;
 mod needs;
 mod prefetch;
+mod promises;
 mod reasons;
 pub(crate) mod rebalance;
 mod refusal;
@@ -23,6 +24,7 @@ use crate::view::ClusterView;
 use crate::volumes::Observed;
 use api::model::{Meta, Service, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp};
 use api::state::Op;
+use promises::Promises;
 use refusal::Refusals;
 use resources::Reservations;
 use search::Search;
@@ -47,6 +49,8 @@ pub(crate) struct Placer<'v, 'a> {
     ports: Ports<'a>,
     /// Created when the first task reserves resources.
     reservations: Option<Reservations>,
+    /// Created when the first ready task is to be replaced.
+    promises: Option<Promises>,
     volumes: Volumes<'a>,
     /// Tasks that found no node, by service.
     unplaced: Vec<(Refusals<'a>, Vec<TaskRequest<'a>>)>,
@@ -77,6 +81,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             addresses: None,
             ports: Ports::new(view.state),
             reservations: None,
+            promises: None,
             volumes: Volumes::new(view, observed),
             unplaced: Vec::new(),
         }
@@ -167,6 +172,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             ..new_task(needs.service, &run.name, &request, 0, status)
         };
         let mut ops = request.ops;
+        ops.extend(request.on_start);
         let pending = match request.pending {
             // Its creation time would be that of before the host.
             Some(task) if host.is_some() => {
@@ -198,7 +204,10 @@ impl<'v, 'a> Placer<'v, 'a> {
             Some((index, node)) => {
                 run.search.count(self, index, 1);
                 let status = self.status(TaskState::Assigned, String::new());
-                let service = run.search.needs.service;
+                let (state, service) = (self.view.state, run.search.needs.service);
+                let beside = (outgoing.node == index).then_some(outgoing.task);
+                self.promises()
+                    .add(state, service, request.slot, index, beside);
                 Op::CreateTask(Box::new(Task {
                     node: Some(node),
                     desired: TaskState::Ready,
@@ -255,6 +264,11 @@ impl<'v, 'a> Placer<'v, 'a> {
         let view = self.view;
         self.reservations
             .get_or_insert_with(|| Reservations::new(view))
+    }
+
+    fn promises(&mut self) -> &mut Promises {
+        let view = self.view;
+        self.promises.get_or_insert_with(|| Promises::new(view))
     }
 
     /// Creates the tasks that found no node, and sets the reason as their status message.

@@ -117,13 +117,14 @@ impl<'a> Needs<'a> {
 
     /// Selects the slot that the following checks are for.
     ///
-    /// With `outgoing`, the checks are for the time after that task's end. Ports and volumes that outdated tasks of other
-    /// services hold then count as free too: two services that swap them would otherwise wait for each other.
+    /// With `outgoing`, the checks are for the time after that task's end.
     pub fn set_slot(&mut self, placer: &Placer<'_, 'a>, slot: u32, outgoing: Option<Outgoing<'a>>) {
         self.outgoing = outgoing;
-        self.busy = match outgoing {
-            Some(_) => Vec::new(),
-            None => placer.volumes.busy_nodes(&self.family, slot),
+        // Two services that swap their volumes would wait for each other.
+        self.busy = match outgoing.is_some_and(|outgoing| placer.volumes.is_leaving(outgoing.task))
+        {
+            true => Vec::new(),
+            false => placer.volumes.busy_nodes(&self.family, slot),
         };
     }
 
@@ -131,15 +132,23 @@ impl<'a> Needs<'a> {
         Some(self.outgoing.filter(|outgoing| outgoing.node == node)?.task)
     }
 
-    /// Returns true if a port's holder ends before the current slot's next task starts.
+    /// Returns true if a port's holder ends before the current slot's next task starts: it is the outgoing task, or the two
+    /// services swap their ports and would otherwise wait for each other.
     fn outlasts(&self, state: &State, holder: TaskId) -> bool {
         let (Some(outgoing), Some(holder)) = (self.outgoing, state.tasks().get(&holder)) else {
             return false;
         };
-        let owner = state.services().get(&holder.service);
-        let gives_up =
-            |owner: &Arc<Service>| owner.id != self.service.id && holder.ports != owner.spec.ports;
-        holder.id == outgoing.task.id || owner.is_none_or(gives_up)
+        let overlap = |a: &[PublishedPort], b: &[PublishedPort]| {
+            a.iter().any(|a| {
+                b.iter()
+                    .any(|b| (a.protocol, a.published) == (b.protocol, b.published))
+            })
+        };
+        let swaps = |owner: &Arc<Service>| {
+            overlap(&owner.spec.ports, &outgoing.task.ports)
+                && !overlap(&owner.spec.ports, self.ports)
+        };
+        holder.id == outgoing.task.id || state.services().get(&holder.service).is_some_and(swaps)
     }
 
     /// Returns the reason why a node can't give a task its settings or its files.
@@ -198,7 +207,13 @@ impl<'a> Placer<'_, 'a> {
             && self.ports.are_free(on, needs.ports, |holder| {
                 needs.outlasts(self.view.state, holder)
             })
+            && self.promised_port(needs, node).is_none()
             && self.shortage(needs, node).is_none()
+    }
+
+    fn promised_port(&mut self, needs: &Needs<'a>, node: u32) -> Option<(PublishedPort, String)> {
+        needs.outgoing?;
+        self.promises().port(node, needs.ports)
     }
 
     fn shortage(&mut self, needs: &Needs<'a>, node: u32) -> Option<Shortage> {
@@ -212,8 +227,12 @@ impl<'a> Placer<'_, 'a> {
         let freed = outgoing
             .map(|template| Amounts::of(template))
             .unwrap_or_default();
+        let promised = needs
+            .outgoing
+            .map(|_| self.promises().amounts(node))
+            .unwrap_or_default();
         self.reservations()
-            .shortage(view, node, needs.amounts, freed)
+            .shortage(view, node, needs.amounts, freed, promised)
     }
 
     /// Returns the refusal of the first network without a free address for a task.
@@ -256,7 +275,8 @@ impl<'a> Placer<'_, 'a> {
             return Some(Unfit::Full(count));
         }
         let ends = |holder| needs.outlasts(self.view.state, holder);
-        if let Some((port, holder)) = self.ports.taken(on.id, needs.ports, ends) {
+        let taken = self.ports.taken(on.id, needs.ports, ends);
+        if let Some((port, holder)) = taken.or_else(|| self.promised_port(needs, node)) {
             return Some(Unfit::Port(port, holder));
         }
         self.shortage(needs, node).map(Unfit::Short)

@@ -1,16 +1,20 @@
 //! Decides whether a node has to fetch the image and project files of a successor before the old task stops.
 
+use super::resources::Amounts;
 use crate::view::ServiceTasks;
 use api::model::{LEVEL_GUARDS, Node, PullPolicy, TaskState, TaskTemplate};
 use api::state::State;
 
-/// Returns true unless the node runs a task with the same image and files. Earlier releases would start a prefetch like any
-/// other task, so they get none.
+/// Returns true unless the node runs a task with the same image and files, and the successor needs no promise of ports or
+/// resources. Earlier releases would start a prefetch like any other task, so they get none.
 pub(super) fn is_needed(state: &State, tasks: &ServiceTasks<'_, '_>, node: &Node) -> bool {
     if state.level().min(node.description.level) < LEVEL_GUARDS {
         return false;
     }
     let wanted = &tasks.service.spec.template;
+    if !tasks.service.spec.ports.is_empty() || !Amounts::of(wanted).is_zero() {
+        return true;
+    }
     let mut running = tasks
         .tasks
         .iter()

@@ -24,7 +24,15 @@ impl Amounts {
         self == Self::default()
     }
 
-    fn add(&mut self, other: Self) {
+    /// Returns the amounts that exceed `other`.
+    pub fn less(self, other: Self) -> Self {
+        Self {
+            nano_cpus: self.nano_cpus.saturating_sub(other.nano_cpus),
+            memory_bytes: self.memory_bytes.saturating_sub(other.memory_bytes),
+        }
+    }
+
+    pub fn add(&mut self, other: Self) {
         self.nano_cpus = self.nano_cpus.saturating_add(other.nano_cpus);
         self.memory_bytes = self.memory_bytes.saturating_add(other.memory_bytes);
     }
@@ -137,26 +145,27 @@ impl Reservations {
         }
     }
 
-    /// Returns what a node lacks for a task, or none if the task fits. `freed` is released before the task starts.
+    /// Returns what a node lacks for a task, or none if the task fits. `freed` is released before the task starts, and
+    /// `promised` is taken.
     pub fn shortage(
         &self,
         view: &ClusterView<'_>,
         node: u32,
         needed: Amounts,
         freed: Amounts,
+        promised: Amounts,
     ) -> Option<Shortage> {
         let description = &view.nodes.get(node as usize)?.node.description;
-        let reserved = self.0.get(node as usize)?;
+        let mut reserved = self.0.get(node as usize)?.less(freed);
+        reserved.add(promised);
         let memory = description
             .memory_bytes
-            .saturating_sub(reserved.memory_bytes.saturating_sub(freed.memory_bytes));
+            .saturating_sub(reserved.memory_bytes);
         if needed.memory_bytes > memory {
             let (free, needed) = (memory, needed.memory_bytes);
             return Some(Shortage::Memory { free, needed });
         }
-        let free = description
-            .nano_cpus
-            .saturating_sub(reserved.nano_cpus.saturating_sub(freed.nano_cpus));
+        let free = description.nano_cpus.saturating_sub(reserved.nano_cpus);
         let needed = needed.nano_cpus;
         (needed > free).then_some(Shortage::Cpus { free, needed })
     }

@@ -100,6 +100,14 @@ impl<'a> Volumes<'a> {
         }
     }
 
+    /// Returns true if a task writes to a volume that its service no longer mounts.
+    pub fn is_leaving(&self, task: &Task) -> bool {
+        self.leaving
+            .values()
+            .flatten()
+            .any(|other| other.id == task.id)
+    }
+
     /// Returns the nodes that report files of a slot's earlier tasks.
     pub fn nodes_of_slot(&self, service: ServiceId, slot: u32) -> Vec<u32> {
         self.slots

@@ -114,9 +114,12 @@ fn service_on_node_2(cluster: &mut TestCluster, replicas: u32) -> ServiceId {
 fn successors_without_a_suitable_node_wait_and_give_the_reason() {
     let mut cluster = TestCluster::with_nodes(2);
     let service = service_on_node_2(&mut cluster, 2);
+    // Tasks without a lease would stay.
+    cluster.update(service, |spec| {
+        spec.template.disconnect.stop_after_ms = Some(5_000)
+    });
+    cluster.settle();
     cluster.set_node(NodeId(2), NodeState::Down);
-    // Tasks of the current configuration would stay.
-    cluster.update(service, |spec| spec.template.force += 1);
     cluster.settle();
     let waits = cluster.slot(service, 1);
     assert_eq!(

@@ -169,3 +169,28 @@ fn the_setting_rebalances_when_a_node_returns() {
         assert_eq!(counts(&cluster, &[service]), expected);
     }
 }
+
+#[test]
+fn a_rebalance_ends_beside_a_failed_slot_and_without_its_target() {
+    for loses_target in [false, true] {
+        let mut cluster = TestCluster::with_current_nodes(1);
+        let service = cluster.service(1, 5, |spec| {
+            spec.template.restart.condition = RestartCondition::None
+        });
+        cluster.settle();
+        cluster.report(cluster.slot(service, 1).id, TaskState::Failed);
+        cluster.settle();
+        cluster.now = cluster.now.plus_ms(60_000);
+        join(&mut cluster, 2);
+        assert_eq!(start(&mut cluster), 2);
+        if loses_target {
+            cluster.set_availability(NodeId(2), Availability::Pause);
+        }
+        cluster.settle();
+        let update = cluster.state.services()[&service].update.clone().unwrap();
+        assert_eq!(
+            (update.state, update.message.starts_with(REBALANCE_STOPPED)),
+            (UpdateState::Completed, loses_target)
+        );
+    }
+}

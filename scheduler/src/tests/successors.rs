@@ -171,6 +171,8 @@ fn an_update_says_that_it_has_stopped_a_task_first() {
     let id = cluster.slot(service, 1).id;
     cluster.update(service, |spec| spec.template.force += 1);
     cluster.pass();
+    cluster.run_nodes();
+    cluster.pass();
     let status = TaskStatus {
         state: TaskState::Shutdown,
         ready_ms: Some(1),
@@ -267,4 +269,78 @@ fn an_update_waits_for_the_job_that_it_depends_on_and_a_rollback_does_not() {
     cluster.apply(vec![op]);
     cluster.settle();
     assert!(ready(&cluster, app) != third && cluster.running(app) == 1);
+}
+
+#[test]
+fn a_task_that_waits_for_its_successor_outlasts_a_cut() {
+    let mut cluster = TestCluster::with_current_nodes(2);
+    let service = cluster.service(1, 1, |_| {});
+    cluster.settle();
+    let old = ready(&cluster, service);
+    cluster.update(service, |spec| {
+        spec.template.placement.constraints = vec!["node.labels.disk==ssd".parse().unwrap()];
+    });
+    for state in [NodeState::Ready, NodeState::Down, NodeState::Ready] {
+        cluster.set_node(NodeId(1), state);
+        cluster.settle();
+    }
+    assert_eq!(ready(&cluster, service), old);
+}
+
+#[test]
+fn two_services_are_not_stopped_for_the_same_room() {
+    type Growth = fn(&mut ServiceSpec);
+    let growths: [Growth; 2] = [
+        |spec| spec.template.container.resources.memory_bytes_reserved = Some(3 << 30),
+        |spec| spec.ports = vec![tcp(80)],
+    ];
+    for grow in growths {
+        let mut cluster = TestCluster::with_current_nodes(1);
+        let services = [1, 2].map(|n| cluster.service(n, 1, |_| {}));
+        cluster.settle();
+        for service in services {
+            cluster.update(service, grow);
+        }
+        cluster.settle();
+        assert_eq!(services.map(|service| cluster.running(service)), [1, 1]);
+        assert_eq!(
+            services.map(|service| is_updated(&cluster, service)),
+            [true, false]
+        );
+    }
+}
+
+#[test]
+fn a_global_service_leaves_its_last_node_once_another_runs_it() {
+    let mut cluster = TestCluster::with_current_nodes(2);
+    let on = |spec: &mut ServiceSpec, n| {
+        spec.template.placement.constraints =
+            vec![format!("node.hostname==node{n}").parse().unwrap()];
+    };
+    let service = cluster.global(1, |spec| on(spec, 1));
+    cluster.settle();
+    let old = ready(&cluster, service);
+    cluster.update(service, |spec| on(spec, 2));
+    cluster.pass();
+    assert_eq!(ready(&cluster, service), old);
+    cluster.settle();
+    assert_eq!(cluster.nodes_of(service), [2]);
+}
+
+#[test]
+fn rejected_successors_do_not_restart_a_task_that_has_completed() {
+    let mut cluster = TestCluster::with_current_nodes(1);
+    let service = cluster.service(1, 1, |spec| {
+        spec.template.restart.condition = RestartCondition::OnFailure
+    });
+    cluster.settle();
+    cluster.now = cluster.now.plus_ms(1_000);
+    cluster.update(service, |spec| spec.template.container.image = "new".into());
+    cluster.pass();
+    cluster.report(prefetches(&cluster, service)[0].id, TaskState::Rejected);
+    cluster.update(service, |spec| spec.template.container.image.clear());
+    cluster.settle();
+    cluster.report(cluster.slot(service, 1).id, TaskState::Complete);
+    cluster.settle();
+    assert_eq!(cluster.live(service), []);
 }

@@ -236,9 +236,11 @@ fn a_node_that_is_down_or_drained_does_not_block_an_update() {
         cluster.settle();
         cluster.update(service, |spec| spec.template.force += 1);
         cluster.settle();
+        // The task on the node that is down may still return.
+        let absent = usize::from(!drained);
         assert_eq!(
             (versions(&cluster, service), cluster.running(service)),
-            ((3, 0), 2)
+            ((3, absent), 2 + absent)
         );
     }
 }

@@ -96,7 +96,12 @@ fn a_task_returns_to_the_node_with_its_volume() {
     );
     cluster.update(service, |spec| spec.template.force += 1);
     cluster.settle();
-    assert_eq!(cluster.message(service, 1), WAITS);
+    assert!(
+        cluster
+            .live(service)
+            .iter()
+            .any(|task| task.status.message == WAITS)
+    );
     up(&mut cluster, 1);
     assert_eq!(
         (cluster.nodes_of(service), cluster.running(service)),

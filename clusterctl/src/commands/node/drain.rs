@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 /// Move a node's tasks to other nodes, and give it no new ones
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+Tasks of start-first services run until their successors are ready, and the command waits for that. \
 Tasks whose data is on the node stop and wait for it; the command names them first. With --move-volumes, their volumes move \
 before the drain, so that the machine can be removed. `clusterctl node update --availability active NODE` ends a drain.
 
@@ -57,11 +58,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     client
         .control()
         .update_node(UpdateNodeRequest {
-            node: id,
+            node: id.clone(),
             availability,
             ..UpdateNodeRequest::default()
         })
         .await?;
+    wait::node_vacated(client, &id, args.timeout).await?;
     output::line(format!("Node {name} is drained."))
 }
 

@@ -65,7 +65,7 @@ impl Pins {
 
     /// Returns the nodes that may choose a service's image.
     pub(super) fn trust(&self, state: &State, spec: &ServiceSpec) -> Trust {
-        match self.powers.of(&spec.template) {
+        match self.powers.of(&spec.name, &spec.template) {
             Some(_) => Trust::for_power(state, &spec.template),
             None => Trust::for_name(state, &spec.template.container.image),
         }
@@ -76,7 +76,7 @@ impl Pins {
         let Some(old) = stored_pin(state, spec).filter(|old| is_from_worker(old)) else {
             return false;
         };
-        if self.powers.of(&spec.template).is_none() {
+        if self.powers.of(&spec.name, &spec.template).is_none() {
             return false;
         }
         let Trust::ManagersAnd(worker) = self.trust(state, spec) else {
@@ -110,7 +110,7 @@ impl Pins {
             let has_workers = state.nodes().values().any(|n| n.cert.role == Role::Worker);
             return has_workers
                 && are_workers_trusted(state)
-                && self.powers.of(&spec.template).is_some()
+                && self.powers.of(&spec.name, &spec.template).is_some()
                 && stored
                     .is_none_or(|stored| stored.pinned_image.is_none() && stored != container);
         }

@@ -88,7 +88,7 @@ fn note(pins: &Pins, state: &State, spec: &ServiceSpec) -> Result<Option<String>
     {
         return Ok(None);
     }
-    let Some(power) = pins.powers.of(&spec.template) else {
+    let Some(power) = pins.powers.of(&spec.name, &spec.template) else {
         return Ok(Some(format!(
             "service {service}: a worker has another image {image}, which other nodes don't get from it; to use it, {CURE}"
         )));

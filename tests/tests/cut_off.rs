@@ -60,6 +60,7 @@ fn scenario(lab: &Lab) -> Result<()> {
         node.run_ok(["clusterctl", "image", "load", "-i", &archive])?;
     }
     let deploy = r#"printf "%s" "$1" | clusterctl deploy -c - s"#;
+    manager.run_ok(["clusterctl", "cluster", "update", "--replace-after", "4s"])?;
     manager.run_ok(["sh", "-c", deploy, "sh", STACK])?;
     let [(first, host, pid, _)] = tasks(&manager, "s_only")?
         .try_into()

@@ -29,7 +29,7 @@ services:
     image: 127.0.0.1:5999/nothing:1
     deploy:
       placement: {constraints: [node.hostname==node2]}
-      restart_policy: {condition: none}
+      restart_policy: {delay: 1h}
 ";
 const ASSIGNMENTS: &str = "/var/lib/clusterd/agent/assignments";
 

@@ -188,7 +188,8 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
 
     start_without_managers(&manager, &user)?;
 
-    // New content creates a new version and replaces the task. The earlier version is removed.
+    // New content creates a new version and replaces the task. The earlier version is kept for a rollback, until the
+    // service changes again.
     let before = task(&manager)?.0;
     fs::write(&password, NEW)?;
     deploy()?;
@@ -196,6 +197,11 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
         Ok(inside(&manager, &["cat", "/run/secrets/password"])? == NEW)
     })?;
     assert_ne!(task(&manager)?.0, before);
+    assert!(listed(&manager)?.contains(&("s_password".into(), Some(1))));
+    ctl(
+        &manager,
+        &["service", "update", "--label-add", "checked=1", "s_t"],
+    )?;
     wait_for("the earlier version is removed", LIMIT, || {
         Ok(listed(&manager)? == [("given".into(), None), ("s_password".into(), Some(2))])
     })?;

@@ -166,6 +166,7 @@ fn route_through(link: u32, addr: Ipv4Addr, table: u32) -> RouteMessage {
 /// Returns the overlay's own routing rules with their marks.
 async fn rules(rtnl: &Rtnl) -> Result<Vec<(u32, RuleMessage)>> {
     let mut found = Vec::new();
+    let _turn = rtnl.dump_turn().await;
     let mut stream = std::pin::pin!(rtnl.rule().get(IpVersion::V4).execute());
     while let Some(rule) = stream
         .try_next()

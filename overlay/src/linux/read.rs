@@ -104,6 +104,7 @@ impl Link {
 }
 
 pub(super) async fn links(rtnl: &Rtnl) -> Result<Vec<Link>> {
+    let _turn = rtnl.dump_turn().await;
     rtnl.link()
         .get()
         .execute()
@@ -125,6 +126,7 @@ async fn addresses_and_peers(rtnl: &Rtnl) -> Result<Vec<(u32, Ipv4Net, Ipv4Addr)
     let mut request = rtnl.address().get();
     request.message_mut().header.family = AddressFamily::Inet;
     let mut found = Vec::new();
+    let _turn = rtnl.dump_turn().await;
     let mut stream = std::pin::pin!(request.execute());
     while let Some(message) = stream
         .try_next()
@@ -157,6 +159,7 @@ struct Route {
 async fn routes(rtnl: &Rtnl) -> Result<Vec<Route>> {
     let request = RouteMessageBuilder::<Ipv4Addr>::new().build();
     let mut found = Vec::new();
+    let _turn = rtnl.dump_turn().await;
     let mut stream = std::pin::pin!(rtnl.route().get(request).execute());
     while let Some(message) = stream
         .try_next()
@@ -286,6 +289,7 @@ async fn read_fdb(rtnl: &Rtnl, port: u32) -> Result<BTreeMap<Mac, Ipv4Addr>> {
         .get()
         .set_address_family(AddressFamily::Bridge);
     let mut fdb = BTreeMap::new();
+    let _turn = rtnl.dump_turn().await;
     let mut stream = std::pin::pin!(request.execute());
     while let Some(message) = stream
         .try_next()
@@ -321,6 +325,7 @@ pub(super) async fn read_neigh(
 ) -> Result<BTreeMap<IpAddr, Mac>> {
     let request = rtnl.neighbours().get().set_address_family(family);
     let mut neigh = BTreeMap::new();
+    let _turn = rtnl.dump_turn().await;
     let mut stream = std::pin::pin!(request.execute());
     while let Some(message) = stream
         .try_next()

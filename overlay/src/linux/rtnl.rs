@@ -4,6 +4,7 @@ use super::netns::Ns;
 use crate::{Error, Result};
 use rtnetlink::Handle;
 use std::ops::Deref;
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::{runtime, task::JoinHandle};
 
 /// Netlink connection with the async task that serves it. It takes about 70 KiB of buffers, so connections to the
@@ -12,6 +13,7 @@ use tokio::{runtime, task::JoinHandle};
 pub struct Rtnl {
     handle: Handle,
     task: JoinHandle<()>,
+    dumping: Mutex<()>,
 }
 
 impl Rtnl {
@@ -35,7 +37,13 @@ impl Rtnl {
         Ok(Self {
             handle,
             task: rt.spawn(connection),
+            dumping: Mutex::default(),
         })
+    }
+
+    /// Waits for the turn to list objects. The kernel refuses a second dump on one socket with `EBUSY`.
+    pub async fn dump_turn(&self) -> MutexGuard<'_, ()> {
+        self.dumping.lock().await
     }
 }
 

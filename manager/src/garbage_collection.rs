@@ -73,7 +73,7 @@ pub fn networks(state: &State) -> Vec<Op> {
 }
 
 /// Removes versions of stacks' secrets and configs that no current or previous configuration and no running task uses.
-/// Those created by hand stay.
+/// Secrets and configs created by hand stay.
 #[must_use]
 pub fn payloads(state: &State) -> Vec<Op> {
     let mut own = state

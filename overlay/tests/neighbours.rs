@@ -146,7 +146,7 @@ fn only_members_may_send_vxlan_packets() {
     let mut cluster = Cluster::new();
     let spec = cluster.task("web", 1, 0, "10.0.9.2");
     let other = cluster.task("web", 2, 1, "10.0.9.3");
-    // As from a manager of an earlier release, the view has no list of members.
+    // The view has no list of members, like one from a manager of an earlier release.
     lab.apply(&cluster.view);
     let task = lab.nodes[0].attach(&spec);
     let other = lab.nodes[1].attach(&other);

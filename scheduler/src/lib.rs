@@ -30,7 +30,9 @@ pub mod volumes;
 #[cfg(test)]
 mod tests;
 
-use api::model::{LEVEL, LEVEL_VOLUMES, NodeId, Role, Service, ServiceMode, Task, Timestamp};
+use api::model::{
+    LEVEL, LEVEL_VOLUMES, NodeId, Role, Service, ServiceMode, Task, Timestamp, UpdateState,
+};
 use api::state::{Op, State, Transaction};
 use batch::Batch;
 use orchestrate::TaskRequest;
@@ -187,7 +189,17 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<(String, 
                 slot: on.task.slot,
                 ..TaskRequest::default()
             };
-            let reason = placer.refusals(tasks).of(&mut placer, &request);
+            let update = tasks.service.update.as_ref();
+            let paused =
+                update.filter(|update| !on.is_current && update.state == UpdateState::Paused);
+            let failing = paused.map(|update| {
+                let name = &spec.name;
+                format!(
+                    "its update is paused ({}); run `clusterctl service rollback {name}` first",
+                    update.message
+                )
+            });
+            let reason = placer.refusals(tasks).of(&mut placer, &request).or(failing);
             stopped.extend(reason.map(|reason| (on.task.name(), reason)));
         }
     }

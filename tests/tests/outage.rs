@@ -55,6 +55,7 @@ fn a_deploy_that_cannot_work_stops_no_task() {
                 running(node, "s_web", ".id")? == old,
                 "{settings} has stopped the task"
             );
+            node.prints_soon("c status", "the update of service s_web waits")?;
             node.prints("c exec s_web.1 cat /run/secrets/key", "first")?;
         }
 

@@ -198,10 +198,7 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
     })?;
     assert_ne!(task(&manager)?.0, before);
     assert!(listed(&manager)?.contains(&("s_password".into(), Some(1))));
-    ctl(
-        &manager,
-        &["service", "update", "--label-add", "checked=1", "s_t"],
-    )?;
+    ctl(&manager, &["service", "restart", "s_t"])?;
     wait_for("the earlier version is removed", LIMIT, || {
         Ok(listed(&manager)? == [("given".into(), None), ("s_password".into(), Some(2))])
     })?;

@@ -3,6 +3,7 @@
 pub mod node_warnings;
 mod report;
 mod service_warnings;
+mod stuck_updates;
 
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg, short_id};
@@ -48,7 +49,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     }
     let answered = client.control().get_status(GetStatusRequest {}).await;
     match answered {
-        Ok(status) => show(info, status.into_inner(), args.format.format),
+        Ok(status) => {
+            // The status stands without these warnings, as on a strict worker.
+            let updates = stuck_updates::warnings(client).await.unwrap_or_default();
+            show(info, status.into_inner(), updates, args.format.format)
+        }
         Err(status) => {
             // A worker has no state of its own to fall back to.
             let has_no_leader = status.code() == Code::Unavailable && info.role == "manager";
@@ -61,7 +66,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             };
             match known {
                 Some(known) => {
-                    show(info, known.into_inner(), args.format.format)?;
+                    show(info, known.into_inner(), Vec::new(), args.format.format)?;
                     output::line("")?;
                 }
                 None if matches!(args.format.format, Format::Table) => print_this_node(&info, "")?,
@@ -84,8 +89,14 @@ fn print_this_node(info: &DaemonInfo, state: &str) -> Result<()> {
     ))
 }
 
-fn show(info: DaemonInfo, cluster: ClusterStatus, format: Format) -> Result<()> {
-    let shown = Report::new(info, cluster)?;
+fn show(
+    info: DaemonInfo,
+    cluster: ClusterStatus,
+    more_warnings: Vec<String>,
+    format: Format,
+) -> Result<()> {
+    let mut shown = Report::new(info, cluster)?;
+    shown.warnings.extend(more_warnings);
     match format {
         Format::Json => output::json(&shown),
         Format::Table => print(&shown),

@@ -1,6 +1,7 @@
 //! Waits until services run or tasks are removed, and shows the progress.
 
 mod monitor;
+mod slots;
 mod stall;
 
 use super::rows::{ServiceRow, convert_rows};

@@ -8,7 +8,7 @@
 //! leader's election.
 
 use super::liveness::Liveness;
-use api::model::{Node, NodeId, NodeState, NodeStatus, Timestamp};
+use api::model::{Node, NodeId, NodeState, NodeStatus, TaskState, Timestamp};
 use api::state::{Op, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -121,7 +121,7 @@ fn given_up(state: &State, node: &Node, silence: Duration, when: When) -> Option
                 .filter(|task| !task.status.state.is_ended())
                 .flat_map(|task| {
                     [
-                        Some(state.replace_after_ms(task)),
+                        (task.desired <= TaskState::Running).then(|| state.replace_after_ms(task)),
                         state.exclusive_until_ms(task),
                     ]
                 })
@@ -211,7 +211,12 @@ mod tests {
         assert_eq!(world.state.nodes()[&NODE].status.silent_ms, 3_200);
         let task = world.state.tasks_of_node(NODE).next().unwrap().clone();
         let over = world.state.exclusive_until_ms(&task).unwrap();
-        assert_eq!(world.at(3_400, over - 200), Judgement::default());
+        // The task's lease is shorter than the cluster's delay.
+        assert_eq!(world.at(3_400, 4_800), Judgement::default());
+        let replaceable = world.at(5_000, 5_000);
+        assert_eq!(replaceable.ops.len(), 1);
+        apply(&mut world.state, replaceable.ops);
+        assert_eq!(world.at(5_200, over - 200), Judgement::default());
         assert!(world.state.may_still_run(&task));
         let again = world.at(over, over);
         assert_eq!(again.ops.len(), 1);
@@ -224,7 +229,7 @@ mod tests {
     #[test]
     fn a_new_leader_measures_silence_from_its_own_start() {
         let mut world = world();
-        let down = world.at(0, 3_200);
+        let down = world.at(0, 5_200);
         apply(&mut world.state, down.ops);
         // Another leader takes over.
         world.sessions.clear();
@@ -237,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_silence_is_written_only_for_nodes_with_exclusive_tasks() {
+    fn the_silence_is_written_only_while_a_task_waits_for_it() {
         let mut world = world();
         apply(&mut world.state, vec![Op::RemoveService(ServiceId(1))]);
         let down = world.at(0, 3_200);

@@ -344,3 +344,22 @@ fn rejected_successors_do_not_restart_a_task_that_has_completed() {
     cluster.settle();
     assert_eq!(cluster.live(service), []);
 }
+
+#[test]
+fn a_drain_names_the_task_of_a_paused_update() {
+    let mut cluster = TestCluster::with_current_nodes(2);
+    let service = cluster.service(1, 1, |_| {});
+    cluster.settle();
+    cluster.update(service, |spec| spec.template.container.image = "new".into());
+    for _ in 0..10 {
+        cluster.now = cluster.pass().next.unwrap_or(cluster.now);
+        for task in prefetches(&cluster, service) {
+            cluster.report(task.id, TaskState::Rejected);
+        }
+    }
+    let stopped = crate::stopped_by_drain(&cluster.state, &cluster.state.nodes()[&NodeId(1)]);
+    assert!(
+        matches!(stopped.as_slice(), [(_, why)] if why.contains("service rollback svc1")),
+        "{stopped:?}"
+    );
+}

@@ -70,6 +70,7 @@ fn up(cluster: &mut TestCluster, node: u128) {
 }
 
 const WAITS: &str = "waits for node1, which is down and holds the data of volume data; \
+                     bring the node back, or if it is lost for good, \
                      run `clusterctl volume forget data` to start without that data";
 
 #[test]

@@ -33,7 +33,12 @@ pub fn put(volume: ClusterVolume) -> Op {
 #[must_use]
 pub fn waits_for(hostname: &str, clause: &str, name: &str) -> String {
     let cure = match (clause, is_folder(name)) {
-        ("is down" | "is not ready yet", _) => forget_cure(name),
+        ("is down" | "is not ready yet", _) => {
+            format!(
+                "bring the node back, or if it is lost for good, {}",
+                forget_cure(name)
+            )
+        }
         ("is drained", true) => {
             format!("copy the folder to another node, or {}", forget_cure(name))
         }

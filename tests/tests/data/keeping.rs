@@ -46,6 +46,14 @@ fn no_prune_removes_what_a_stopped_service_needs_even_without_a_manager() {
         manager.prints_soon("c service scale s_db=1", "")?;
         manager.prints(READ, "precious")?;
 
+        // A move would stop the task, and its successor couldn't start.
+        manager.write(&DB.replace("*idle,", "*idle, image: '127.0.0.1:1/db',"))?;
+        manager.fails(
+            "c deploy -d s; c volume move s_data node1",
+            "is not finished",
+        )?;
+        manager.ok("c service rollback s_db")?;
+
         manager.deploy("services: {db: *idle}")?;
         worker.ok("docker volume prune -af")?;
         manager.ok("c volume prune -af; c service rollback s_db")?;

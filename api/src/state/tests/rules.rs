@@ -436,7 +436,8 @@ fn objects_are_found_by_name_id_or_prefix_of_the_id() {
     assert!(matches!(state.find_service(&one), Lookup::Found(_)));
     assert!(matches!(state.find_network("0000"), Lookup::Ambiguous(2)));
     assert!(matches!(state.find_network(""), Lookup::Missing));
-    assert!(matches!(state.find_task("web.1"), Lookup::Found(t) if t.id == TaskId(2)));
+    // The running task, not the newer one that waits.
+    assert!(matches!(state.find_task("web.1"), Lookup::Found(t) if t.id == TaskId(1)));
     assert!(matches!(state.find_task("web.2"), Lookup::Missing));
     assert!(matches!(state.find_node("zzz"), Lookup::Missing));
 }

@@ -1,16 +1,14 @@
 //! Compares services with their configuration, and prints the errors that prevent their tasks from running.
 
 use super::WaitOptions;
+use super::slots::{ended_for_good, failed_for_good, newest};
 use crate::client::Client;
 use crate::commands::rows::{ServiceRow, TaskRow};
 use crate::commands::tasks::{down_nodes, error_text, fetch};
 use crate::output::few;
 use crate::progress::Progress;
 use anyhow::{Result, bail};
-use api::model::{
-    DependencyCondition, RestartCondition, RestartPolicy, STOPPED_FIRST, TaskId, TaskState,
-    UpdateState,
-};
+use api::model::{DependencyCondition, STOPPED_FIRST, TaskId, TaskState, UpdateState};
 use api::proto::{ListTasksRequest, LogsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -186,7 +184,7 @@ impl<'c> Monitor<'c> {
                 // An update goes on by itself if the failed tasks recover.
                 if since.get_or_insert_with(Instant::now).elapsed() >= super::stall::TIMEOUT {
                     bail!(
-                        "the update of {name} is paused, and the other tasks keep the configuration before: {why}; correct the \
+                        "the update of {name} is paused, and the other tasks keep the configuration before until they end: {why}; correct the \
                          service and deploy again, or run `clusterctl service rollback {name}`"
                     );
                 }
@@ -401,8 +399,16 @@ impl<'c> Monitor<'c> {
         reasons.extend(findings.stopping);
         if !self.outdated.is_empty() {
             let names = few(self.outdated.iter().map(String::as_str));
-            reasons.push(format!("the earlier tasks of {names} keep running"));
+            reasons.push(format!(
+                "the earlier tasks of {names} keep running, but none is restarted if it ends"
+            ));
         }
+        let undo = match self.outdated.first() {
+            Some(name) => {
+                &format!("`clusterctl service rollback {name}` returns to their configuration")
+            }
+            None => undo,
+        };
         let example = waiting.first().map_or("SERVICE", String::as_str);
         let logs = match self.logs_advised.is_empty() {
             true => String::new(),
@@ -417,60 +423,6 @@ impl<'c> Monitor<'c> {
             reasons.join("; "),
         );
     }
-}
-
-/// Returns the newest task of each slot. `tasks` must have the order of [`fetch`].
-fn newest(tasks: &[TaskRow]) -> Vec<&TaskRow> {
-    let mut newest: Vec<&TaskRow> = Vec::new();
-    for row in tasks {
-        if newest.last().is_none_or(|last| last.name != row.name) {
-            newest.push(row);
-        }
-    }
-    newest
-}
-
-/// Returns the number of slots whose task has completed for good, and a task that has failed for good. `tasks` are
-/// those of one version of a service.
-fn ended_for_good<'a>(policy: &RestartPolicy, tasks: &'a [TaskRow]) -> (u32, Option<&'a TaskRow>) {
-    let (mut done, mut failed) = (0, None);
-    for last in newest(tasks) {
-        let state = last.task.status.state;
-        let is_complete = state == TaskState::Complete;
-        let again = match policy.condition {
-            RestartCondition::None => false,
-            RestartCondition::OnFailure => !is_complete,
-            RestartCondition::Any => true,
-        };
-        // With a restart window, only recent attempts count, and the reply doesn't contain which.
-        let used_up = policy.window_ms.is_none()
-            && policy.max_attempts.is_some_and(|most| {
-                let of_slot = tasks.iter().filter(|row| row.name == last.name);
-                let ends = of_slot.filter(|row| row.task.has_exited()).count();
-                ends > usize::try_from(most).unwrap_or(usize::MAX)
-            });
-        if !last.task.has_exited() || (again && !used_up) {
-            continue;
-        }
-        if is_complete {
-            done += 1;
-        } else {
-            failed = failed.or(Some(last));
-        }
-    }
-    (done, failed)
-}
-
-/// Returns the error for a task that has failed and will not be restarted.
-fn failed_for_good(row: &TaskRow) -> String {
-    let (name, service) = (&row.name, &row.task.service_name);
-    let why = error_text(&row.task);
-    format!(
-        "task {name} has {} and its restart_policy allows no restart: {why}; for its output, run \
-         `clusterctl service logs {service}`; change the Compose file and deploy again, or remove the stack with \
-         `clusterctl stack rm`",
-        row.task.status.state.as_str()
-    )
 }
 
 /// Describes the surplus tasks of a service that have not stopped yet, except those on nodes that are down: they stop

@@ -15,6 +15,7 @@ mod replicas_agree;
 mod resources_have_one_holder;
 mod restarts_back_off;
 mod slots_run_once;
+mod tasks_find_their_data;
 mod tasks_move_forward;
 mod updates_keep_services_up;
 mod used_templates_are_kept;
@@ -62,5 +63,6 @@ pub fn all(managers: usize) -> Vec<Box<dyn Invariant>> {
         Box::new(healthy_nodes_stay_up::State::default()),
         Box::new(containers_keep_running::State),
         Box::new(updates_keep_services_up::State),
+        Box::new(tasks_find_their_data::State::default()),
     ]
 }

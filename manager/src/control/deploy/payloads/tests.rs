@@ -161,13 +161,13 @@ fn other_content_creates_a_version_and_updates_the_service() {
     };
     let id = TaskId(1);
     apply(&mut state, vec![Op::SetTaskStatus { id, status }]);
-    // A rollback may still need the old content.
-    assert_eq!(garbage_collection::payloads(&state), []);
+    // A rollback needs the old content until the next change.
     complete_update(&mut state);
+    assert_eq!(garbage_collection::payloads(&state), []);
+    deploy(&mut state, &file("third"));
     let swept = garbage_collection::payloads(&state);
     apply(&mut state, swept);
-    assert_eq!(versions(&state), both[1..]);
-    deploy(&mut state, &file("third"));
+    assert_eq!(versions(&state)[0], both[1]);
     assert_eq!(versions(&state)[1], (3, "third".to_owned()));
 }
 

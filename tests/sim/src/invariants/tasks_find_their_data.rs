@@ -1,0 +1,95 @@
+//! A task never starts without the data that its predecessor had: once a slot's task has run with a volume, the slot's next
+//! tasks with that volume get the same node. That holds after a drain, a loss or the removal of the node, and at 0 replicas.
+//!
+//! The simulated users never move or forget a volume. They give one up by removing its slot or its mount.
+
+use super::Invariant;
+use crate::observation::Observation;
+use crate::stacks;
+use api::model::{NodeId, Service, ServiceId, Task};
+use api::state::{Event, State as Cluster};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Default)]
+pub struct State {
+    /// Node on which each slot has last run with each volume.
+    homes: BTreeMap<(ServiceId, u32, String), NodeId>,
+}
+
+impl Invariant for State {
+    fn name(&self) -> &'static str {
+        "tasks find their data"
+    }
+
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        first: bool,
+    ) -> Result<(), String> {
+        let Observation::Applied {
+            outcome: Ok(events),
+            state,
+            ..
+        } = observation
+        else {
+            return Ok(());
+        };
+        for event in events.iter().filter(|_| first) {
+            match event {
+                Event::Service(id, _, new) => self.homes.retain(|(service, slot, volume), _| {
+                    service != id
+                        || new
+                            .as_ref()
+                            .is_some_and(|new| is_wanted(new, *slot, volume))
+                }),
+                Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+impl State {
+    fn task(&mut self, state: &Cluster, old: Option<&Task>, new: &Task) -> Result<(), String> {
+        let (Some(node), Some(template), Some(service)) = (
+            new.node,
+            state.template(new),
+            state.services().get(&new.service),
+        ) else {
+            return Ok(());
+        };
+        let is_placed = old.is_none_or(|old| old.node.is_none()) && !new.is_prefetch();
+        for volume in stacks::volumes(template, new.slot) {
+            if !is_wanted(service, new.slot, &volume) {
+                continue;
+            }
+            let key = (new.service, new.slot, volume);
+            match self.homes.get(&key) {
+                Some(home) if is_placed && *home != node => {
+                    return Err(format!(
+                        "task {} gets node {node}, but its predecessor had volume {} on node {home}",
+                        new.name(),
+                        key.2
+                    ));
+                }
+                _ if new.is_running() => drop(self.homes.insert(key, node)),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if a replicated service has the slot, now or after it is scaled up from 0, and mounts the volume there.
+fn is_wanted(service: &Service, slot: u32, volume: &str) -> bool {
+    service
+        .spec
+        .mode
+        .replicas()
+        .is_some_and(|replicas| slot <= replicas.max(1))
+        && stacks::volumes(&service.spec.template, slot)
+            .iter()
+            .any(|own| own == volume)
+}

@@ -319,8 +319,17 @@ impl World {
             .map(|agent| agent.lease.heartbeat_sent(now));
         if let Some(heartbeat) = heartbeat {
             self.send_to_manager(session, ToManager::Heartbeat(heartbeat));
+            self.send_description(host);
         }
         self.later(host, 1_000, Timer::Heartbeat { session });
+    }
+
+    /// Sends the node's description, if the agent has a session.
+    pub(crate) fn send_description(&mut self, host: usize) {
+        if let Some(session) = self.agent_of(host).and_then(|agent| agent.session) {
+            let description = Box::new(self.description(host));
+            self.send_to_manager(session, ToManager::Description(description));
+        }
     }
 
     /// Sends the task statuses in a moment.

@@ -193,6 +193,30 @@ impl World {
         );
     }
 
+    /// Stores the description of a ready node, if it has changed.
+    fn store_description(&mut self, host: usize, id: NodeId, description: Box<NodeDescription>) {
+        let manager = self.hosts[host].manager.as_ref();
+        let Some(known) = manager.and_then(|manager| manager.state.nodes().get(&id)) else {
+            return;
+        };
+        if known.status.state != NodeState::Ready || known.description == *description {
+            return;
+        }
+        let ops = vec![Op::SetNodeStatus {
+            id,
+            status: known.status.clone(),
+            description: Some(description),
+            addr: None,
+        }];
+        let at = self.clock(host);
+        self.propose(
+            host,
+            Origin::Dispatcher,
+            Transaction { at, ops },
+            Waiter::Nobody,
+        );
+    }
+
     pub(crate) fn start_session(
         &mut self,
         host: usize,
@@ -317,6 +341,12 @@ impl World {
         else {
             return;
         };
+        if let ToManager::Description(description) = message {
+            if open.open && !dispatcher.writing_states {
+                self.store_description(host, node, description);
+            }
+            return;
+        }
         open.last_message = now;
         if let ToManager::Heartbeat(heartbeat) = message {
             open.last_heartbeat = open.last_heartbeat.max(heartbeat);

@@ -113,6 +113,8 @@ pub enum Step {
 #[derive(Debug)]
 pub enum ToManager {
     Hello(Box<NodeDescription>),
+    /// The node's current description, with its volumes.
+    Description(Box<NodeDescription>),
     /// A heartbeat with its number.
     Heartbeat(u64),
     /// Task statuses with the number of the batch.

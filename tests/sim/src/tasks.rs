@@ -452,8 +452,11 @@ impl World {
         if self.hosts[host].disk_faults > 0 && self.random.chance(50) {
             return Input::StartFailed("write error".into());
         }
+        if !volumes.is_empty() {
+            self.hosts[host].machine.volumes.extend(volumes);
+            self.send_description(host);
+        }
         let this = &mut self.hosts[host];
-        this.machine.volumes.extend(volumes);
         this.machine.last_pid += 1;
         let pid = this.machine.last_pid;
         this.machine.containers.insert(

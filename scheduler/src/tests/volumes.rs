@@ -334,6 +334,24 @@ fn scaling_down_keeps_the_replica_with_the_first_data() {
 }
 
 #[test]
+fn scaling_down_does_not_give_up_the_data_that_a_remaining_slot_waits_for() {
+    let (mut cluster, service) = database();
+    cluster.scale(service, 2);
+    cluster.settle();
+    report(&mut cluster, 2, &[("data", 8)]);
+    cluster.apply(vec![Op::RemoveNode(NodeId(1))]);
+    cluster.settle();
+    cluster.scale(service, 1);
+    cluster.settle();
+    assert_eq!(cluster.nodes_of(service), [0]);
+    assert!(
+        cluster
+            .message(service, 1)
+            .contains("the removed node node1")
+    );
+}
+
+#[test]
 fn a_volume_that_disappears_is_waited_for_unless_a_user_has_removed_it() {
     let (mut cluster, service) = database();
     report(&mut cluster, 1, &[]);

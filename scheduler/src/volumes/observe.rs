@@ -40,7 +40,12 @@ pub fn observe(state: &State) -> Observed<'_> {
         let tasks = last_users(state, service, has_run);
         let replicas = service.spec.mode.replicas().unwrap_or(0) as usize;
         if replicas > 0 && tasks.len() >= replicas {
-            let slots: BTreeSet<u32> = tasks.iter().map(|task| task.slot).collect();
+            // Also slots whose task has not run: one that waits for its data may be among those that remain.
+            let slots: BTreeSet<u32> = state
+                .tasks_of_service(service.id)
+                .filter(|task| task.desired < TaskState::Remove)
+                .map(|task| task.slot)
+                .collect();
             complete.insert(service.spec.name.as_str(), slots);
         }
         for task in tasks {

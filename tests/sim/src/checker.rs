@@ -3,8 +3,10 @@
 use crate::invariants::{self, Invariant};
 use crate::observation::Observation;
 use crate::world::World;
+use api::model::ServiceSpec;
 use api::model::{NodeState, ServiceId, TaskId};
 use api::state::Event;
+use api::state::Op;
 use std::collections::BTreeMap;
 
 /// The violation of an invariant.
@@ -183,13 +185,35 @@ impl Checker {
     }
 }
 
-fn brief(ops: &[api::state::Op]) -> Vec<String> {
-    ops.iter()
-        .map(|op| {
-            let text = format!("{op:?}");
-            text.chars().take(160).collect()
-        })
-        .collect()
+/// Returns the operations as a trace prints them, with the fields that decide on placement.
+fn brief(ops: &[Op]) -> Vec<String> {
+    let service = |spec: &ServiceSpec| {
+        let volumes = crate::stacks::volumes(&spec.template, 0);
+        format!("{} {:?} {volumes:?}", spec.name, spec.mode)
+    };
+    let line = |op: &Op| match op {
+        Op::CreateTask(task) => format!(
+            "CreateTask {} {} on {:?}, prefetch {}",
+            task.id,
+            task.name(),
+            task.node,
+            task.is_prefetch()
+        ),
+        Op::CreateService(new) => format!("CreateService {} {}", new.id, service(&new.spec)),
+        Op::UpdateService { spec, .. } => format!("UpdateService {}", service(spec)),
+        Op::PutVolume(volume) => {
+            let copies = volume.copies.iter().map(|copy| (copy.node, copy.state));
+            let users = volume.users.iter();
+            format!(
+                "PutVolume {} {:?} {:?}",
+                volume.name,
+                Vec::from_iter(copies),
+                Vec::from_iter(users.map(|(slot, user)| (slot, user.node, user.is_retired)))
+            )
+        }
+        other => format!("{other:?}").chars().take(160).collect(),
+    };
+    ops.iter().map(line).collect()
 }
 
 impl World {

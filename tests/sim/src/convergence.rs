@@ -3,6 +3,7 @@
 use crate::event::Event;
 use crate::invariants::converges;
 use crate::world::World;
+use api::model::START_ORDER_MS;
 
 /// Interval between checks, ms.
 const CHECK_INTERVAL_MS: u64 = 500;
@@ -25,7 +26,9 @@ impl World {
             (None, Some(_)) => {}
             (Some(what), since) => {
                 self.settled = None;
-                if now >= repaired_at + TIME_LIMIT_MS {
+                self.awaits_start_order |= self.has_task_that_awaits_a_service();
+                let extra_ms = u64::from(self.awaits_start_order) * START_ORDER_MS;
+                if now >= repaired_at + TIME_LIMIT_MS + extra_ms {
                     let moved =
                         since.map_or(String::new(), |_| " (it had converged before)".into());
                     self.checker
@@ -35,6 +38,14 @@ impl World {
             }
         }
         self.at(now + CHECK_INTERVAL_MS, Event::CheckConverged);
+    }
+
+    /// Returns true if a task waits for a dependency. After a reboot it does so for up to [`START_ORDER_MS`].
+    fn has_task_that_awaits_a_service(&self) -> bool {
+        let managers = self.hosts.iter().filter_map(|host| host.manager.as_ref());
+        managers
+            .flat_map(|manager| manager.state.tasks().values())
+            .any(|task| task.node.is_none() && task.status.message.starts_with("waits for service"))
     }
 
     /// Returns true if the run is over: the cluster has converged, or an invariant was violated.

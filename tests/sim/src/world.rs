@@ -88,6 +88,8 @@ pub struct World {
     pub repaired: bool,
     /// Time since which the cluster has been converged.
     pub settled: Option<u64>,
+    /// A task has waited for a dependency after the repairs.
+    pub awaits_start_order: bool,
     queue: BinaryHeap<Scheduled>,
     order: u64,
 }
@@ -128,6 +130,7 @@ impl World {
             checker: Checker::new(script.managers),
             repaired: false,
             settled: None,
+            awaits_start_order: false,
             queue: BinaryHeap::new(),
             order: 0,
             script,

@@ -1,7 +1,6 @@
 //! The scheduler places a task only on a node that is ready and active, matches the service's constraints, and has the
-//! published ports and the reserved memory free. A slot with a volume returns to the node that holds it, and a node gets
-//! one task of a global service. The first task of a service is placed only once the services that it depends on have
-//! started.
+//! published ports and the reserved memory free. A node gets one task of a global service. The first task of a service
+//! is placed only once the services that it depends on have started.
 
 use super::Invariant;
 use crate::observation::Observation;
@@ -26,23 +25,23 @@ impl Invariant for State {
         };
         let mut pass = Pass::default();
         for op in decision.transactions.iter().flat_map(|t| &t.ops) {
-            let (service, slot, node, ports) = match op {
+            let (service, node, ports) = match op {
                 // A prefetch takes nothing from its node.
                 Op::CreateTask(task) if task.is_prefetch() => continue,
-                Op::CreateTask(task) => (task.service, task.slot, task.node, &task.ports),
+                Op::CreateTask(task) => (task.service, task.node, &task.ports),
                 Op::AssignTask {
                     id, node, ports, ..
                 } => {
                     let Some(task) = state.tasks().get(id) else {
                         continue;
                     };
-                    (task.service, task.slot, Some(*node), ports)
+                    (task.service, Some(*node), ports)
                 }
                 _ => continue,
             };
             if let Some(node) = node {
                 check_placement(state, service, node, ports, &mut pass)?;
-                check_demands(state, (service, slot), node, &mut pass)?;
+                check_demands(state, service, node, &mut pass)?;
             }
         }
         Ok(())
@@ -57,10 +56,10 @@ struct Pass {
     global: BTreeSet<(ServiceId, NodeId)>,
 }
 
-/// Checks the memory, the volumes and the mode of a slot's service.
+/// Checks the memory and the mode of a service.
 fn check_demands(
     state: &Cluster,
-    (service, slot): (ServiceId, u32),
+    service: ServiceId,
     id: NodeId,
     pass: &mut Pass,
 ) -> Result<(), String> {
@@ -93,38 +92,7 @@ fn check_demands(
             "node {id} gets two tasks of the global service {name}"
         ));
     }
-    match home(state, service, slot) {
-        Some(home) if home != id && service.spec.mode != ServiceMode::Global => Err(format!(
-            "task {name}.{slot} is placed on node {id}, but node {home} holds its volume"
-        )),
-        _ => Ok(()),
-    }
-}
-
-/// Returns the node that holds the volume of a slot.
-fn home(state: &Cluster, service: &Service, slot: u32) -> Option<NodeId> {
-    let volume = |template: &TaskTemplate| template.container.mounts.first().cloned();
-    let own = volume(&service.spec.template)?;
-    let has_volume = |task: &&std::sync::Arc<Task>| {
-        let node = task.node.and_then(|id| state.nodes().get(&id));
-        let has_started = task.status.state >= TaskState::Starting;
-        task.slot == slot
-            && task.desired != TaskState::Remove
-            && task.status.state != TaskState::Rejected
-            && !task.is_prefetch()
-            && node.is_some_and(|node| has_started || node.status.state != NodeState::Down)
-            && state.template(task).and_then(|t| volume(t)).as_ref() == Some(&own)
-    };
-    let tasks = state.tasks_of_service(service.id).filter(has_volume);
-    tasks
-        .max_by_key(|task| {
-            (
-                task.meta.created_at,
-                task.desired <= TaskState::Running,
-                task.meta.revision,
-            )
-        })?
-        .node
+    Ok(())
 }
 
 fn check_placement(

@@ -6,7 +6,7 @@
 use super::Invariant;
 use crate::observation::Observation;
 use crate::stacks;
-use api::model::{NodeId, Service, ServiceId, Task};
+use api::model::{NodeId, Service, ServiceId, Task, TaskState};
 use api::state::{Event, State as Cluster};
 use std::collections::BTreeMap;
 
@@ -74,12 +74,19 @@ impl State {
                         key.2
                     ));
                 }
-                _ if new.is_running() => drop(self.homes.insert(key, node)),
+                _ if may_write(new) => drop(self.homes.insert(key, node)),
                 _ => {}
             }
         }
         Ok(())
     }
+}
+
+/// Returns true if a task's container may be writing to its volumes.
+fn may_write(task: &Task) -> bool {
+    matches!(task.status.state, TaskState::Starting | TaskState::Running)
+        && task.desired < TaskState::Remove
+        && !task.is_prefetch()
 }
 
 /// Returns true if a replicated service has the slot, now or after it is scaled up from 0, and mounts the volume there.

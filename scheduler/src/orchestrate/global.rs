@@ -57,7 +57,9 @@ pub(super) fn plan<'v, 'a>(
             run.numbers.insert(slot.number);
         }
         stopping.extend(blocking);
-        let Some(last) = slot.tasks.iter().find(|t| t.task.node.is_some()) else {
+        // A prefetch from the service's time as a replicated one may be on another node than the slot's task.
+        let placed = slot.tasks.iter().filter(|t| t.task.node.is_some());
+        let Some(last) = placed.min_by_key(|t| t.task.is_prefetch()) else {
             if !slot.tasks.is_empty() {
                 waiting.push(slot);
             }

@@ -363,3 +363,30 @@ fn a_drain_names_the_task_of_a_paused_update() {
         "{stopped:?}"
     );
 }
+
+#[test]
+fn a_service_that_becomes_global_during_a_prefetch_gets_one_task_on_each_node() {
+    let mut cluster = TestCluster::with_current_nodes(2);
+    let service = cluster.service(1, 1, |_| {});
+    cluster.settle();
+    cluster.update(service, |spec| {
+        spec.template.container.image = "new".into();
+        spec.template.placement.constraints = vec!["node.hostname==node2".parse().unwrap()];
+    });
+    cluster.pass();
+    assert_eq!(prefetches(&cluster, service)[0].node, Some(NodeId(2)));
+    cluster.update(service, |spec| {
+        spec.mode = ServiceMode::Global;
+        spec.template.placement.constraints.clear();
+    });
+    cluster.pass();
+    let live = cluster.live(service);
+    let slots_on = |node| {
+        let tasks = live.iter().filter(|task| task.node == Some(NodeId(node)));
+        let slots: std::collections::BTreeSet<u32> = tasks.map(|task| task.slot).collect();
+        slots.len()
+    };
+    assert_eq!(slots_on(1), 1);
+    cluster.settle();
+    assert_eq!([1, 2].map(|n| cluster.count_on(service, NodeId(n))), [1, 1]);
+}

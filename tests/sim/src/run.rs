@@ -105,7 +105,13 @@ pub fn seeds(range: Range<u64>, back: Option<Bug>) -> Vec<Outcome> {
 pub fn find_bug(bug: Bug, first: u64, most: u64) -> Option<Outcome> {
     seeds(first..first + most, Some(bug))
         .into_iter()
-        .find(|outcome| outcome.violation.is_some())
+        .filter(|outcome| outcome.violation.is_some())
+        // A seed that fails without the bug says nothing about it.
+        .find(|outcome| {
+            seed(outcome.seed, &Without::default(), false)
+                .violation
+                .is_none()
+        })
 }
 
 /// Returns the faults and user actions that a failing seed doesn't need to violate the same invariant. Runs the seed up

@@ -2,11 +2,12 @@
 //! tasks with that volume get the same node. That holds after a drain, a loss or the removal of the node, and at 0 replicas.
 //!
 //! The simulated users never move or forget a volume. They give one up by removing its slot or its mount.
+//! Volumes are stored, and so this holds, once all managers have reported a level that has them.
 
 use super::Invariant;
 use crate::observation::Observation;
 use crate::stacks;
-use api::model::{NodeId, Service, ServiceId, Task, TaskState};
+use api::model::{LEVEL_VOLUMES, NodeId, Service, ServiceId, Task, TaskState};
 use api::state::{Event, State as Cluster};
 use std::collections::BTreeMap;
 
@@ -74,7 +75,9 @@ impl State {
                         key.2
                     ));
                 }
-                _ if may_write(new) => drop(self.homes.insert(key, node)),
+                _ if may_write(new) && state.level() >= LEVEL_VOLUMES => {
+                    self.homes.insert(key, node);
+                }
                 _ => {}
             }
         }

@@ -10,7 +10,7 @@ PROFILE ?= release
 help: ## Show this
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 10
 
-build: ## Build target/release/clusterd and clusterctl; PROFILE=dist builds slower and smaller ones for packages in target/dist
+build: ## Build target/release/clusterd and clusterctl
 	@tests/deps build
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl
 
@@ -58,7 +58,7 @@ crashes: ## Many losses of power, kills, damages and failing calls under the sto
 large: ## Let a manager join a state of 500 MB while others write, and say how long a write waited
 	$(CARGO) test --release -p raft-store --lib joins_500_mb -- --ignored --nocapture
 
-bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memory" chooses, PROFILE=dist measures packages
+bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memory" chooses
 	@tests/deps bench
 	@tests/images/build
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-tests --bins

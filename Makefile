@@ -60,6 +60,7 @@ large: ## Let a manager join a state of 500 MB while others write, and say how l
 
 bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memory" chooses
 	@tests/deps bench
+	@tests/newest-docker
 	@tests/images/build
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-tests --bins
 	$(OUT)/$(PROFILE)/bench $(ROWS)
@@ -68,7 +69,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deps tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
+	    shellcheck tests/deps tests/newest-docker tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
 	        tests/vm/build-guest tests/vm/in-guest vagrant/provision.sh .ci/run; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi
 	@if command -v cargo-deny >/dev/null; then $(CARGO) deny check; \

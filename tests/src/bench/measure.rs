@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::{
-    NODES, System, Task, docker, figure::Figure, images, loss, memory, net, ports, resolve, scale,
-    services, volumes,
+    NODES, System, Task, docker, figure::Figure, floor, images, loss, memory, net, ports, resolve,
+    scale, services, volumes,
 };
 use crate::wait_for;
 
@@ -40,6 +40,7 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
         .chain(own)
         .chain(ports::ROWS)
         .chain(volumes::ROWS)
+        .chain(floor::ROWS)
 }
 
 /// Selects measurements by their names or prefixes, or all if there are no words.
@@ -309,7 +310,8 @@ mod tests {
                 &scale::ROWS[..],
                 &services::ROWS[..],
                 &ports::ROWS[..],
-                &volumes::ROWS[..]
+                &volumes::ROWS[..],
+                &floor::ROWS[..]
             ]
             .concat()
         );

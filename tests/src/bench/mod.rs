@@ -6,6 +6,7 @@
 pub mod changes;
 pub mod docker;
 pub mod figure;
+pub mod floor;
 pub mod http;
 pub mod images;
 pub mod load;

@@ -2,7 +2,7 @@
 
 use std::{
     path::PathBuf,
-    process::{Child, Stdio},
+    process::{Child, Command, Stdio},
     time::Duration,
 };
 
@@ -12,19 +12,37 @@ use serde_json::{Value, json};
 use super::load::{self, Call};
 use super::writes::Writes;
 use super::{COMMAND, IMAGE, MEMORY_LIMIT, NODES, System, Task, http, memory, node_number};
-use crate::{Lab, Node, lab::daemon, paths, procfs, wait_for};
+use crate::{Lab, Node, lab::daemon, paths, procfs, run, wait_for};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const API: &str = "/v1.41";
 const CREATE: &str = "/v1.41/services/create";
 
 /// Script that runs dockerd in a node. Its files and cgroups are in clusterd's folders, so that they are removed with
-/// the lab.
-const DOCKERD: &str = "mkdir -p /run/docker /var/lib/clusterd/docker
+/// the lab. Its argument is a folder with programs that it prefers to the machine's.
+const DOCKERD: &str = "PATH=$1:$PATH
+mkdir -p /run/docker /var/lib/clusterd/docker
 mount -t tmpfs docker /run/docker
 exec dockerd --data-root /var/lib/clusterd/docker --exec-root /run/docker \
     --pidfile /run/docker/dockerd.pid -H unix:///run/docker/docker.sock \
+    --userland-proxy-path $(command -v docker-proxy) \
     --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent /clusterd.docker";
+
+/// Returns the folder into which `tests/newest-docker` unpacks dockerd.
+fn peer_dir() -> Result<PathBuf> {
+    Ok(paths::bin_dir()?.with_file_name("peers/docker/bin"))
+}
+
+/// Returns the output of `--version` of the dockerd that is measured.
+pub fn version() -> Result<String> {
+    let mut command = Command::new("sh");
+    command
+        .args(["-c", "PATH=$1:$PATH:/usr/sbin exec dockerd --version", "sh"])
+        .arg(peer_dir()?);
+    let output = run::with_timeout(&mut command, b"", LIMIT)?.checked();
+    let output = output.context("cannot run dockerd: install it with `tests/deps bench`")?;
+    Ok(output.stdout.trim().to_owned())
+}
 
 /// A Swarm of three managers.
 pub struct Swarm {
@@ -51,9 +69,10 @@ impl Swarm {
     }
 
     fn start(&mut self) -> Result<()> {
+        let peer = peer_dir()?.display().to_string();
         for node in self.lab.nodes() {
             let log = std::fs::File::create(daemon::log_path(self.lab.record(), node.name())?)?;
-            let mut command = node.command(["setsid", "sh", "-ec", DOCKERD])?;
+            let mut command = node.command(["setsid", "sh", "-ec", DOCKERD, "sh", &peer])?;
             command
                 .stdin(Stdio::null())
                 .stdout(log.try_clone()?)

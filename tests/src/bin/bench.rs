@@ -8,10 +8,10 @@ use cluster_tests::{
     bench::{
         System, changes,
         figure::{Figure, ratios, table},
-        measure,
+        floor, measure,
         ours::Ours,
         ports, scale, services,
-        swarm::Swarm,
+        swarm::{self, Swarm},
         volumes,
     },
     paths,
@@ -22,7 +22,7 @@ use cluster_tests::{
 #[command(
     after_help = "Rows: deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
-    published encrypted port-change docker images plan-100 volumes.\n\
+    published encrypted port-change docker images plan-100 volumes floor-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput"
 )]
 struct Cli {
@@ -66,6 +66,11 @@ fn run(cli: &Cli) -> Result<()> {
     let mut figures: Vec<Figure> = Vec::new();
     let mut problems = Vec::new();
     let both = rows.iter().any(|row| measure::ROWS.contains(row));
+    let has_peer = both && cli.system != Some(Which::Ours);
+    let peer = has_peer.then(swarm::version).transpose()?;
+    if let Some(version) = &peer {
+        println!("{}", serde_json::json!({"peer": version}));
+    }
     for _ in 0..cli.rounds.max(1) {
         for which in [Which::Ours, Which::Swarm] {
             if !both || cli.system.is_some_and(|only| only != which) {
@@ -110,6 +115,7 @@ fn run(cli: &Cli) -> Result<()> {
                 "published" => ports::published(&bin_dir),
                 "encrypted" => ports::encrypted(&bin_dir),
                 "port-change" => changes::measure(&bin_dir),
+                "floor-100" => floor::measure(),
                 "volumes" => volumes::measure(&bin_dir),
                 _ => services::requests(&bin_dir),
             };
@@ -127,6 +133,9 @@ fn run(cli: &Cli) -> Result<()> {
         println!("{}", serde_json::to_string(&ratio)?);
     }
     eprintln!("\n{}", table(&figures));
+    if let Some(version) = peer {
+        eprintln!("swarm: {version}");
+    }
     if problems.is_empty() {
         Ok(())
     } else {

@@ -63,8 +63,8 @@ pub enum Error {
     },
     /// A layer of the image has no recipe, so its archive can't be produced.
     #[error(
-        "image `{name}` can't be copied, because an earlier release of clusterd stored its layers; load or pull the \
-         image, or its base image, again on this node"
+        "image `{name}` has layers that clusterd 0.1.0 stored, so other nodes get it under a new id once it is packed \
+         again; deploy its services again, or use its name instead of its id"
     )]
     NoRecipe {
         /// Name or short id of the image.

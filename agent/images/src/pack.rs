@@ -1,4 +1,4 @@
-//! Packs the upper folder of an overlay mount as a layer's tar archive: the reverse of `unpack`.
+//! Packs the upper folder of an overlay mount, or an unpacked layer, as a layer's tar archive: the reverse of `unpack`.
 //!
 //! Entries are sorted by name, so equal folders give equal archives. Sockets are left out. A container may change the
 //! folder meanwhile: no path leads out of it, and only regular files are opened.
@@ -27,7 +27,54 @@ pub(crate) fn pack(
     tar: &mut dyn Write,
     recipe: Option<&mut RecipeWriter>,
 ) -> Result<u64> {
+    pack_from(Source::Upper, upper, tar, recipe)
+}
+
+/// Writes an archive of an unpacked layer, and its recipe. The archive is the same wherever the layer was unpacked.
+pub(crate) fn pack_stored(
+    layer: &Path,
+    tar: &mut dyn Write,
+    recipe: &mut RecipeWriter,
+) -> Result<u64> {
+    let newest_s = newest_file_s(&RootDir::open(layer)?).map_err(Error::io("pack", layer))?;
+    pack_from(Source::Layer { newest_s }, layer, tar, Some(recipe))
+}
+
+#[derive(Clone, Copy)]
+enum Source {
+    Upper,
+    /// Folders that the layer's archive left out have the time of the unpacking. So no folder gets a later time than
+    /// the newest file.
+    Layer {
+        newest_s: i64,
+    },
+}
+
+/// Returns the latest time of anything but folders and whiteouts, in seconds since 1970.
+fn newest_file_s(root: &RootDir) -> io::Result<i64> {
+    let (mut newest_s, mut pending) = (0, vec![Vec::new()]);
+    while let Some(path) = pending.pop() {
+        let node = root.resolve(&path, OFlag::O_PATH | OFlag::O_NOFOLLOW)?;
+        let stat = fstat(&node)?;
+        if file_type(&stat) == SFlag::S_IFDIR {
+            for child in fs::read_dir(proc_path(&node))? {
+                pending.push(join(&path, child?.file_name().as_bytes()));
+            }
+        } else if !is_whiteout(&stat) {
+            newest_s = newest_s.max(stat.st_mtime);
+        }
+    }
+    Ok(newest_s)
+}
+
+fn pack_from(
+    source: Source,
+    upper: &Path,
+    tar: &mut dyn Write,
+    recipe: Option<&mut RecipeWriter>,
+) -> Result<u64> {
     let mut packer = Packer {
+        source,
         root: RootDir::open(upper)?,
         tar: io::BufWriter::with_capacity(128 << 10, tar),
         recipe,
@@ -48,6 +95,7 @@ pub(crate) fn pack(
 }
 
 struct Packer<'a, W: Write> {
+    source: Source,
     root: RootDir,
     tar: io::BufWriter<W>,
     recipe: Option<&'a mut RecipeWriter>,
@@ -71,6 +119,10 @@ impl<W: Write> Packer<'_, W> {
             return self.write(&Entry::file(&join(parent, &[WHITEOUT, name].concat()), 0).encode());
         }
         if name.starts_with(WHITEOUT) {
+            // Release 0.1.0 unpacked the files in AUFS's own folders, such as `.wh..wh.plnk`.
+            if matches!(self.source, Source::Layer { .. }) {
+                return Ok(());
+            }
             return Err(io::Error::other(
                 "layers reserve names that start with `.wh.`; rename the file",
             ));
@@ -88,6 +140,9 @@ impl<W: Write> Packer<'_, W> {
     fn folder(&mut self, path: &[u8], mut entry: Entry, node: &OwnedFd) -> io::Result<()> {
         let folder = File::open(proc_path(node))?;
         entry.xattrs = xattrs(&folder)?;
+        if let Source::Layer { newest_s } = self.source {
+            entry.mtime.0 = entry.mtime.0.min(newest_s);
+        }
         entry
             .path
             .extend(if path.is_empty() { "./" } else { "/" }.bytes());

@@ -44,11 +44,12 @@ impl Store {
         }
         let mut images = BTreeMap::new();
         for (id, names) in chosen {
+            let exported = self.repack(id)?;
             images.insert(
                 id,
                 SavedImage {
-                    _hold: self.hold(id),
-                    blobs: self.export(id)?,
+                    _hold: self.hold(exported),
+                    blobs: self.export(exported)?,
                     names,
                 },
             );

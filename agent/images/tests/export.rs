@@ -9,7 +9,7 @@ use crate::support::*;
 use images::{Digest, Error, ImageId, Store, mount_rootfs, unmount_rootfs};
 use serde_json::json;
 
-fn saved(store: &Store, name: &str) -> Vec<u8> {
+pub fn saved(store: &Store, name: &str) -> Vec<u8> {
     let mut archive = Vec::new();
     store
         .save(&[name.to_owned()])
@@ -20,7 +20,7 @@ fn saved(store: &Store, name: &str) -> Vec<u8> {
 }
 
 /// Mounts an image, runs a script in its root folder and returns the output. Leaves the changes in `dir/upper`.
-fn run_in(store: &Store, id: ImageId, dir: &Path, script: &str) -> String {
+pub fn run_in(store: &Store, id: ImageId, dir: &Path, script: &str) -> String {
     let rootfs = mount_rootfs(&store.get(&id.hex()).unwrap(), dir).unwrap();
     let output = Command::new("sh")
         .args(["-ec", script])
@@ -157,6 +157,7 @@ fn layers_without_a_recipe_get_one_from_the_next_load() {
     assert!(store.get("old:1").unwrap().layers[1].join("own").exists());
     let built = store.commit(Some(old.id()), None, json!({})).unwrap();
     assert!(matches!(store.export(built), Err(Error::NoRecipe { .. })));
+    assert_ne!(store.repack(built).unwrap(), built);
     load(&store, &archive).unwrap();
     assert_eq!(
         load(&store, &saved(&store, &built.hex())).unwrap()[0].id,

@@ -7,6 +7,7 @@ mod hostile;
 mod lenient;
 mod misbehaving_registry;
 mod registry;
+mod repack;
 mod requests;
 mod rootfs;
 mod store;

@@ -14,6 +14,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// All releases before this one, oldest first. None is ever dropped, because an upgrade may skip any number of them.
+const RELEASES: &[&str] = &["0.1.0", "8d19223"];
+
+/// Recordings of each release `@`, from the root of the repository. The tests of other crates read all that they find.
+const RECORDINGS: &[&str] = &[
+    "api/tests/wire/@",
+    "manager/tests/fixtures/@.backup",
+    "raft-store/tests/fixtures/@/manager.tar.gz",
+    "tests/tests/released/@.json",
+    "tests/tests/released/@.tar.gz",
+];
+
 const COMPOSE: &str = r"services:
   web:
     image: busybox:1
@@ -264,12 +276,8 @@ fn release() -> String {
 #[test]
 fn released_command_lines_keep_their_exit_codes_and_fields() {
     let now = run_all().expect("the lab works");
-    let mut versions = 0;
-    for entry in fs::read_dir(folder()).expect("a folder") {
-        let path = entry.expect("an entry").path();
-        if path.extension().is_none_or(|extension| extension != "json") {
-            continue;
-        }
+    for release in RELEASES {
+        let path = folder().join(format!("{release}.json"));
         let text = fs::read_to_string(&path).expect("readable");
         let released: Outcomes = serde_json::from_str(&text).expect("a recording");
         let broken = broken(&released, &now);
@@ -279,9 +287,29 @@ fn released_command_lines_keep_their_exit_codes_and_fields() {
             path.display(),
             broken.join("\n")
         );
-        versions += 1;
     }
-    assert!(versions > 0, "no version is recorded");
+}
+
+#[test]
+fn each_release_in_the_changelog_has_all_recordings() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let changelog = fs::read_to_string(root.join("CHANGELOG.md")).expect("readable");
+    let headings = changelog.lines().rev();
+    let mut listed: Vec<&str> = headings
+        .filter_map(|line| line.strip_prefix("## ")?.split(' ').next())
+        .collect();
+    // The version in progress is recorded at its release.
+    listed.pop_if(|last| *last == env!("CARGO_PKG_VERSION") && !RELEASES.contains(last));
+    assert_eq!(
+        listed, RELEASES,
+        "run tests/record-release, and add the release to RELEASES"
+    );
+    for release in RELEASES {
+        for recording in RECORDINGS {
+            let path = recording.replace('@', release);
+            assert!(root.join(&path).is_file(), "{path} is missing");
+        }
+    }
 }
 
 #[test]

@@ -72,7 +72,8 @@ impl Store {
         let (store, text) = (self.clone(), name.familiar());
         let (id, _hold, image) = blocking(move || {
             let id = store.describe(&text)?.id;
-            Ok((id, store.hold(id), store.export(id)?))
+            let exported = store.repack(id)?;
+            Ok((id, store.hold(exported), store.export(exported)?))
         })
         .await?;
         let registry = Registry::of(name, "pull,push", auth, options).await?;
@@ -156,8 +157,9 @@ impl Store {
         let (_temp, path, blob) = blocking(move || {
             let temp = store.inner.temp_dir()?;
             let path = temp.path().join("layer");
-            let missing = || Error::NoRecipe {
+            let missing = || Error::NotFound {
                 name: digest.short(),
+                looked_for: format!("the layer {digest}"),
             };
             let inner = store.open_blob(&digest)?.ok_or_else(missing)?;
             let blob = compress(CountingReader { inner, counter }, &path)

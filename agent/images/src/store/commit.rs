@@ -13,7 +13,7 @@ use super::handle::Store;
 use super::index::{ImageRecord, LayerRecord, seconds};
 use super::layer::{RECIPE, StagedLayer, TREE};
 use crate::digest::{Digest, Hasher, ImageId};
-use crate::documents::{Manifest, Platform, parse_image};
+use crate::documents::{Manifest, ParsedLayer, Platform, parse_image};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::limits::{Budget, Limits};
@@ -148,6 +148,19 @@ impl Store {
         if inner.touch(id) {
             return Ok(id);
         }
+        let record = self.put_documents(&config, layers, &base_layers)?;
+        inner.change_in_memory(|index| index.add_unsynced(id, record, base));
+        Ok(id)
+    }
+
+    /// Writes the config and a manifest of a new image, and returns its record.
+    pub(super) fn put_documents(
+        &self,
+        config: &[u8],
+        layers: Vec<LayerRecord>,
+        base_layers: &[ParsedLayer],
+    ) -> Result<ImageRecord> {
+        let inner = &self.inner;
         let mut blobs = Vec::new();
         for (at, layer) in layers.iter().enumerate() {
             let own =
@@ -155,12 +168,12 @@ impl Store {
             // A layer without a recipe keeps the description that the base image has.
             blobs.extend(own.or_else(|| base_layers.get(at).map(|layer| (layer.blob, layer.size))));
         }
-        let parsed = Manifest::uncompressed(&config, blobs);
+        let parsed = Manifest::uncompressed(config, blobs);
         let manifest = parsed.encode(OBJECT)?;
-        let doc = parse_image(OBJECT, Digest::of(&manifest), &parsed, &config)?;
+        let doc = parse_image(OBJECT, Digest::of(&manifest), &parsed, config)?;
         inner.put_blob(&doc.manifest_digest, &manifest)?;
-        inner.put_blob(&id, &config)?;
-        let record = ImageRecord {
+        inner.put_blob(&doc.id, config)?;
+        Ok(ImageRecord {
             manifest: doc.manifest_digest,
             list_digests: BTreeSet::new(),
             references: BTreeSet::new(),
@@ -168,13 +181,11 @@ impl Store {
             layers,
             pulled: false,
             last_used_s: seconds(SystemTime::now()),
-        };
-        inner.change_in_memory(|index| index.add_unsynced(id, record, base));
-        Ok(id)
+        })
     }
 }
 
-fn complete_config(config: Value, layers: &[LayerRecord]) -> Result<Vec<u8>> {
+pub(super) fn complete_config(config: Value, layers: &[LayerRecord]) -> Result<Vec<u8>> {
     let Value::Object(mut config) = config else {
         return Err(Error::invalid(
             OBJECT,

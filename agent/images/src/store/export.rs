@@ -34,7 +34,7 @@ pub struct ExportedLayer {
 }
 
 impl Store {
-    /// Describes the blobs of an image. Fails if an earlier release stored one of its layers without a recipe.
+    /// Describes the blobs of an image. Fails if it needs a [`repack`](Self::repack).
     pub fn export(&self, id: ImageId) -> Result<Exported> {
         let record = self.record(id)?;
         let name = record

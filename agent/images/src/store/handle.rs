@@ -142,6 +142,8 @@ impl Store {
             });
         }
         let image = self.describe(name)?;
+        // Other nodes ask by name, also for an image that was built on one of release 0.1.0.
+        self.repack_or_warn(image.id);
         if image.references.contains(new) {
             self.inner
                 .change_in_memory(|index| index.renew(image.id, new));
@@ -173,11 +175,12 @@ impl Store {
         self.inner.read(|index| index.build_steps(id))
     }
 
-    /// Lists all images, ordered by id.
+    /// Lists all images, ordered by id. Leaves out the copies that [`repack`](Self::repack) keeps beside them.
     pub fn list(&self) -> Vec<ImageInfo> {
         self.inner.read(|index| {
             let images = index.images.iter();
             images
+                .filter(|(id, _)| !index.is_hidden(**id))
                 .map(|(id, record)| ImageInfo::new(*id, record, index))
                 .collect()
         })
@@ -199,7 +202,7 @@ impl Store {
     /// Removes the candidates that are neither in use nor a build step of an image that stays. With `named` false, images
     /// that have a name stay too.
     pub fn prune(&self, candidates: &[ImageId], named: bool, in_use: &[ImageId]) -> Result<Pruned> {
-        self.delete_chosen(|index| {
+        self.delete_chosen(in_use, |index| {
             let mut candidates = candidates.to_vec();
             candidates.retain(|id| {
                 index
@@ -216,16 +219,20 @@ impl Store {
         for id in in_use {
             self.inner.touch(*id);
         }
-        self.delete_chosen(|index| index.over_limit(in_use, limit))
+        self.delete_chosen(in_use, |index| index.over_limit(in_use, limit))
     }
 
-    fn delete_chosen(&self, choose: impl Fn(&Index) -> Vec<ImageId>) -> Result<Pruned> {
+    fn delete_chosen(
+        &self,
+        in_use: &[ImageId],
+        choose: impl Fn(&Index) -> Vec<ImageId>,
+    ) -> Result<Pruned> {
         if self.inner.read(&choose).is_empty() {
             return Ok(Pruned::default());
         }
         let pruned = self
             .inner
-            .change(|index| Ok(index.delete_all(&choose(index))))?;
+            .change(|index| Ok(index.delete_all(&choose(index), in_use)))?;
         self.inner.collect_garbage()?;
         Ok(pruned)
     }

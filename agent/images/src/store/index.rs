@@ -69,6 +69,9 @@ pub(crate) struct Index {
     /// Blobs of layers in registries by diff id, newest first.
     #[serde(default)]
     pub(super) remote_blobs: BTreeMap<Digest, Vec<RemoteBlob>>,
+    /// Copy of each image that was packed again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) repacked: BTreeMap<ImageId, ImageId>,
     /// Images whose files may not be on disk yet. The index file leaves them out.
     #[serde(skip)]
     pub(super) unsynced: BTreeSet<ImageId>,
@@ -123,6 +126,8 @@ impl Index {
         self.origins.retain(|name, _| names.contains(name));
         self.parents
             .retain(|id, parent| self.images.contains_key(id) && self.images.contains_key(parent));
+        self.repacked
+            .retain(|id, copy| self.images.contains_key(id) && self.images.contains_key(copy));
         let layers = self.images.values().flat_map(|record| &record.layers);
         let diff_ids: BTreeSet<Digest> = layers.map(|layer| layer.diff_id).collect();
         self.remote_blobs.retain(|id, _| diff_ids.contains(id));
@@ -351,6 +356,7 @@ impl Index {
         removed.untagged = untagged;
         if last && !in_use.contains(&id) && !self.held.contains(&id) {
             self.delete(id);
+            self.delete_copy_of(id, |copy| in_use.contains(copy));
             removed.deleted = Some(id);
         }
         Ok(Some(removed))

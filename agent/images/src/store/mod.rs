@@ -4,7 +4,7 @@
 //! images/lock               held by the process that has the store open
 //!        index.json         index of the images
 //!        blobs/sha256/HEX   indexes, manifests and configs, unchanged
-//!        layers/HEX         unpacked layers, by chain id
+//!        layers/HEX         unpacked layers, by chain id; those of repacked images are links to others
 //!        recipes/HEX        tar headers of the layers, by chain id
 //!        reserve            space for writing the index on a full disk
 //!        tmp/N              temporary files
@@ -15,7 +15,8 @@
 //! - Garbage collection pauses while a load or pull is in progress, because the index doesn't refer to new layers
 //!   yet. The last load or pull to finish starts it.
 //! - A layer's blob is unpacked as it arrives, and never stored. Its recipe and its files give the uncompressed archive again.
-//! - Layers of earlier releases have no recipe. They count as missing for loads and pulls, which then add the recipe.
+//! - Layers of release 0.1.0 have no recipe. They count as missing for loads and pulls, which then add the recipe.
+//!   Until then, `repack` provides a copy of their images.
 
 mod blobs;
 mod commit;
@@ -29,6 +30,7 @@ mod layer;
 mod layer_locks;
 mod prune;
 mod remote_blobs;
+mod repack;
 mod reserve;
 mod state;
 mod tags;

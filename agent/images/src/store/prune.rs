@@ -32,7 +32,8 @@ pub struct Pruned {
 impl Index {
     /// Returns the size of all layers in bytes. Shared layers count once.
     pub(super) fn layer_bytes(&self) -> u64 {
-        let layers = self.images.values().flat_map(|record| &record.layers);
+        let listed = self.images.iter().filter(|(id, _)| !self.is_hidden(**id));
+        let layers = listed.flat_map(|(_, record)| &record.layers);
         let sizes: BTreeMap<Digest, u64> =
             layers.map(|layer| (layer.chain_id, layer.bytes)).collect();
         sizes.values().sum()
@@ -64,7 +65,7 @@ impl Index {
         let replaceable = self
             .images
             .iter()
-            .filter(|(_, record)| self.is_replaceable(record));
+            .filter(|(id, record)| self.is_replaceable(record) && !self.is_hidden(**id));
         let replaceable: Vec<ImageId> = replaceable.map(|(id, _)| *id).collect();
         let cached: BTreeSet<ImageId> = self.unneeded(&replaceable, in_use).into_iter().collect();
         let (mut cached, kept): (Vec<_>, Vec<_>) =
@@ -101,10 +102,12 @@ impl Index {
             .all(|name| record.pulled && !self.local_names.contains(name))
     }
 
-    pub(super) fn delete_all(&mut self, ids: &[ImageId]) -> Pruned {
+    /// Removes images, and their unnamed copies that are not in use.
+    pub(super) fn delete_all(&mut self, ids: &[ImageId], in_use: &[ImageId]) -> Pruned {
         let before = self.layer_bytes();
         let removed = ids.iter().filter_map(|id| {
             let untagged = self.delete(*id)?.references.into_iter().collect();
+            self.delete_copy_of(*id, |copy| in_use.contains(copy));
             Some(Removed {
                 untagged,
                 deleted: Some(*id),
@@ -112,7 +115,8 @@ impl Index {
         });
         Pruned {
             removed: removed.collect(),
-            freed_bytes: before - self.layer_bytes(),
+            // A copy that stays counts from now on.
+            freed_bytes: before.saturating_sub(self.layer_bytes()),
         }
     }
 }
@@ -196,7 +200,7 @@ mod tests {
         let all = ["one", "two", "app"].map(id);
         assert_eq!(index.unneeded(&all[..2], &[]), []);
         assert_eq!(index.unneeded(&all, &[id("two")]), [id("app")]);
-        assert_eq!(index.delete_all(&[id("two")]).freed_bytes, 10_000_000);
+        assert_eq!(index.delete_all(&[id("two")], &[]).freed_bytes, 10_000_000);
         assert_eq!(index.build_steps(id("app")), [id("one")]);
     }
 }

@@ -28,6 +28,8 @@ pub(crate) struct Inner {
     /// Locks by chain id. Each layer is downloaded and unpacked only once at a time.
     pub(crate) layer_locks: LayerLocks,
     pub(super) recent_documents: RecentDocuments,
+    /// Held while an image is packed again, so that layers that images share are read once.
+    pub(super) repacking: Mutex<()>,
     temp_dirs: AtomicU64,
 }
 
@@ -64,6 +66,7 @@ impl Inner {
             }),
             layer_locks: LayerLocks::default(),
             recent_documents: RecentDocuments::default(),
+            repacking: Mutex::default(),
             temp_dirs: AtomicU64::new(0),
         }
     }
@@ -125,7 +128,7 @@ impl Inner {
         })
     }
 
-    fn sync_files(&self) -> Result<()> {
+    pub(super) fn sync_files(&self) -> Result<()> {
         let folder = File::open(&self.dir).map_err(Error::io("open", &self.dir))?;
         nix::unistd::syncfs(&folder).map_err(Error::os("sync", &self.dir))
     }
@@ -224,11 +227,16 @@ impl Inner {
             state
                 .layer_bytes
                 .retain(|chain_id, _| layers.contains(&chain_id.hex()));
+            let mut folders = layers.clone();
+            for layer in &layers {
+                let target = fs::read_link(self.dir.join("layers").join(layer));
+                folders.extend(target.map(|name| name.to_string_lossy().into_owned()));
+            }
             let mut paths = Vec::new();
             for (folder, keep) in [
                 ("blobs/sha256", &blobs),
                 ("recipes", &layers),
-                ("layers", &layers),
+                ("layers", &folders),
             ] {
                 let folder = self.dir.join(folder);
                 let unused = names_in(&folder)?

@@ -1,6 +1,7 @@
 //! End-to-end tests, each with a lab of its own. They are one program, because each further one is linked separately.
 
 mod address;
+mod architecture;
 mod autolock;
 mod availability;
 mod blackbox;
@@ -21,6 +22,7 @@ mod hosts;
 mod image_build;
 mod image_distribution;
 mod lab;
+mod migrate;
 mod networks;
 mod outage;
 mod packets;

@@ -68,6 +68,7 @@ pub async fn run(cli: Cli) -> Result<()> {
     }
     let docker_tls = docker_tls::Listener::bind(&cli.docker_tls).await?;
     let images = images::Store::open(&places.images()).map_err(|e| anyhow::anyhow!(e.full()))?;
+    images.repack_in_background();
     let fetcher = distribution::Fetcher::new(images.clone(), cli.registries.options());
     let runtime = runtime::Runtime::new(runtime::RuntimeConfig::new(
         places.run.join("containers"),

@@ -7,7 +7,7 @@ use api::proto::{
     DescribeImageRequest, FindImagesReply, FindImagesRequest, ImageDocuments, LayerChunk,
     PinnedImage, ReadLayerRequest, ResolveImageRequest, images_server::Images,
 };
-use images::{Digest, Reference, Store};
+use images::{Digest, Reference, Store, TagOrigin};
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -124,13 +124,13 @@ async fn send(
 fn find(store: &Store, name: &str) -> Option<PinnedImage> {
     let image = store.resolve(name).ok()??;
     let name = name.parse::<Reference>().ok();
-    let origin = name
-        .as_ref()
-        .map(|name| store.tag_origin(name))
-        .unwrap_or_default();
+    let (id, origin) = match &name {
+        Some(name) => store.offer(image.id, name),
+        None => (image.id, TagOrigin::default()),
+    };
     let digest = origin.digest.or_else(|| name?.digest());
     Some(PinnedImage {
-        id: image.id.to_string(),
+        id: id.to_string(),
         digest: digest.map(String::from),
         architecture: image.config.platform.architecture,
         tagged_ms: origin.at_ms,

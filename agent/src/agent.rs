@@ -2,7 +2,7 @@
 
 use crate::agent_service::AgentService;
 use crate::data_collector;
-use crate::data_path::{self, DataPathEnd};
+use crate::data_path::{self, DataPathEnd, PathTester};
 use crate::data_service::DataService;
 use crate::known_managers::KnownManagers;
 use crate::lease::LeaseHolder;
@@ -64,6 +64,7 @@ pub struct Agent {
     hostname: String,
     connected_manager: watch::Receiver<Option<String>>,
     known_managers: Arc<KnownManagers>,
+    path_tester: PathTester,
     standing: watch::Receiver<Option<Standing>>,
     removal: watch::Receiver<Option<String>>,
     reconnect: Arc<Notify>,
@@ -181,6 +182,10 @@ impl Agent {
                 .run_until_cancelled_owned(data_collector::run(node.clone())),
         );
         let (findings_tx, findings) = watch::channel(Default::default());
+        let path_tester = PathTester {
+            end: config.data_path,
+            findings: findings.clone(),
+        };
         tokio::spawn(stop.clone().run_until_cancelled_owned(data_path::run(
             config.data_path,
             reconciler.watch_members(),
@@ -199,6 +204,7 @@ impl Agent {
             hostname: config.hostname,
             connected_manager,
             known_managers,
+            path_tester,
             standing,
             removal,
             reconnect,
@@ -263,6 +269,12 @@ impl Agent {
     #[must_use]
     pub fn data_service(&self) -> DataService {
         DataService(self.node.clone())
+    }
+
+    /// Returns the access to the data path for `clusterctl doctor`.
+    #[must_use]
+    pub fn path_tester(&self) -> PathTester {
+        self.path_tester.clone()
     }
 
     /// Stops the agent. Containers and networks continue.

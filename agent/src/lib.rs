@@ -49,8 +49,9 @@ mod volumes;
 
 pub use agent::{Agent, Config, LeaveReport, ManagerContact};
 pub use agent_service::AgentService;
-pub use data_path::DataPathEnd;
+pub use data_path::{DataPathEnd, PathTester};
 pub use data_service::DataService;
 pub use known_managers::KnownManagers;
+pub use node_report::low_disk_bytes;
 pub use saved_state::{SavedState, StorageError};
 pub use session::{Connect, MakeHello};

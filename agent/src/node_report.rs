@@ -122,7 +122,8 @@ impl NodeReport {
 }
 
 /// Returns the free space to report, or `None` if there is enough.
-fn low_disk_bytes(free: u64, size: u64) -> Option<u64> {
+#[must_use]
+pub fn low_disk_bytes(free: u64, size: u64) -> Option<u64> {
     let wanted = (size / 100 * FREE_PERCENT_MIN).clamp(FREE_BYTES_MIN, FREE_BYTES_ENOUGH);
     (free < wanted).then_some(free / STEP_BYTES * STEP_BYTES)
 }

@@ -2,7 +2,7 @@
 
 use crate::commands::{
     backup, build, ca, cluster, completions, config, container, context, deploy, dial_stdio,
-    events, exec, image, init, join, join_token, leave, login, logout, man, network, node,
+    doctor, events, exec, image, init, join, join_token, leave, login, logout, man, network, node,
     rebalance, restore, secret, service, stack, status, unlock, unlock_key, volume,
 };
 use clap::{Parser, Subcommand};
@@ -59,6 +59,7 @@ pub enum Command {
     JoinToken(join_token::Args),
     Leave(leave::Args),
     Status(status::Args),
+    Doctor(doctor::Args),
     Cluster(cluster::Args),
     Unlock(unlock::Args),
     UnlockKey(unlock_key::Args),

@@ -1,6 +1,20 @@
-//! Checks of the machine at the start, with cures for what is missing.
+//! Reads the state of this machine, for the start of the daemon and for `clusterctl doctor`. `manager::findings` judges it.
 
+use agent::PathTester;
+use api::model::{DataPath, Severity, Subject};
+use api::proto::{MachineFacts, PortUse, UsedPort};
+use nix::errno::Errno;
+use nix::sys::statvfs::{FsFlags, statvfs};
+use overlay::Protocol;
+use overlay::linux::{self, NftSocket, Ns, Rtnl, UNKNOWN_HOLDER};
+use overlay::plan::{GATEWAY_BRIDGE, private_routes};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+/// Controllers that the usual limits of containers need.
+const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
+/// Number of free inodes below which no image fits.
+const FREE_INODES_MIN: u64 = 1_000;
 
 /// Missing requirement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,57 +25,100 @@ pub struct Problem {
     pub fatal: bool,
 }
 
-/// Returns all that this machine problems.
+/// Returns the requirements that this machine lacks. Blocks.
 #[must_use]
 pub fn machine() -> Vec<Problem> {
-    let mut problems = Vec::new();
-    let mut lack = |fatal, text: &str| {
-        problems.push(Problem {
-            text: text.into(),
-            fatal,
-        })
-    };
     if !nix::unistd::geteuid().is_root() {
-        lack(
-            true,
-            "clusterd is not root: it creates namespaces, mounts and networks; run it with sudo or as a service",
-        );
-        return problems;
+        let text = "clusterd is not root: it creates namespaces, mounts and networks; run it with sudo or as a service";
+        return vec![Problem {
+            text: text.into(),
+            fatal: true,
+        }];
     }
-    if !file_system("overlay") && !modprobe("overlay") {
-        lack(
-            false,
-            "the kernel has no overlayfs, so containers can't start; load it with `modprobe overlay`, or use a kernel with \
-             CONFIG_OVERLAY_FS",
-        );
-    }
-    if !overlay::linux::has_vxlan() && !modprobe("vxlan") {
-        lack(
-            false,
-            "the kernel has no VXLAN, so networks can't span nodes; load it with `modprobe vxlan`, or use a kernel with \
-             CONFIG_VXLAN",
-        );
-    }
-    if !runs("nft", "--version") {
-        lack(
-            false,
-            "the program nft is missing, so networks can't be created; install the package nftables",
-        );
-    }
-    if let Some(text) = cgroups(&std::fs::read_to_string("/proc/self/mounts").unwrap_or_default()) {
-        lack(false, text);
-    }
-    problems
+    let findings = manager::findings::of_machine(&Subject::machine(""), &requirements());
+    let faults = findings
+        .iter()
+        .filter(|found| found.severity == Severity::Fault);
+    let problem = |found: &api::model::Finding| Problem {
+        text: format!("{}; {}", found.cause, found.cure),
+        fatal: false,
+    };
+    faults.map(problem).collect()
 }
 
-fn file_system(name: &str) -> bool {
-    let list = std::fs::read_to_string("/proc/filesystems").unwrap_or_default();
-    list.lines()
-        .any(|line| line.split_whitespace().last() == Some(name))
+/// Ports that a machine needs, by its state.
+#[derive(Clone)]
+pub enum Ports {
+    /// The machine belongs to no cluster. It needs this control port, and by default the usual UDP ports.
+    Unused(u16),
+    /// The daemon of a member is stopped. It needs this control port, and the kernel keeps its UDP ports.
+    Control(u16),
+    /// The node's agent runs.
+    Member(PathTester),
+    /// The node may have opened any of them.
+    Unknown,
 }
 
-fn quiet(mut command: Command) -> bool {
-    command
+/// Returns all facts about this machine.
+///
+/// # Errors
+/// If the network's state can't be read.
+pub async fn facts(state_dir: PathBuf, ports: Ports) -> anyhow::Result<MachineFacts> {
+    let rtnl = Rtnl::open_here(&tokio::runtime::Handle::current())?;
+    let routes = private_routes(&linux::host_routes(&rtnl).await?);
+    let gateway = linux::address_of(&rtnl, GATEWAY_BRIDGE).await?;
+    let read = move || -> anyhow::Result<MachineFacts> {
+        let mut facts = requirements();
+        add_disk(&mut facts, &state_dir);
+        facts.used_ports = used_ports(&ports);
+        if let Ports::Member(tester) = &ports {
+            // The agent makes the same call periodically. Only this one shows rules that can't be added.
+            facts.firewalls = linux::open_firewalls(&Ns::current()?)?;
+            facts.mtu = overlay::uplink_mtu(tester.end.local).unwrap_or_default();
+        } else if nix::unistd::geteuid().is_root() {
+            facts.firewalls = linux::examine_firewalls(&Ns::current()?)?;
+        }
+        Ok(facts)
+    };
+    let facts = tokio::task::spawn_blocking(read).await??;
+    Ok(MachineFacts {
+        routes: routes.iter().map(ToString::to_string).collect(),
+        gateway_subnet: gateway
+            .map(|addr| addr.trunc().to_string())
+            .unwrap_or_default(),
+        now: rpc::now().0,
+        ..facts
+    })
+}
+
+/// Returns the facts about the kernel and the programs. Loads missing modules, and so leaves them out unless it is root.
+fn requirements() -> MachineFacts {
+    let text = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let v2_controllers = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").ok();
+    let mut facts = cgroups(&text("/proc/self/mounts"), v2_controllers.as_deref());
+    facts.kernel = text("/proc/sys/kernel/osrelease").trim().to_owned();
+    if nix::unistd::geteuid().is_root() {
+        let file_systems = text("/proc/filesystems");
+        let has_overlayfs = file_systems
+            .split_whitespace()
+            .any(|name| name == "overlay");
+        facts.lacks_overlayfs = !has_overlayfs && !modprobe("overlay");
+        facts.lacks_vxlan = !linux::has_vxlan() && !modprobe("vxlan");
+        let unsupported = Some(Errno::EPROTONOSUPPORT as i32);
+        facts.lacks_nf_tables =
+            NftSocket::open().is_err_and(|error| error.raw_os_error() == unsupported);
+        facts.lacks_nft = !succeeds("nft", &["--version"]);
+    }
+    facts
+}
+
+fn modprobe(module: &str) -> bool {
+    succeeds("modprobe", &["-q", module])
+}
+
+fn succeeds(program: &str, args: &[&str]) -> bool {
+    Command::new(program)
+        .args(args)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -69,65 +126,97 @@ fn quiet(mut command: Command) -> bool {
         .is_ok_and(|s| s.success())
 }
 
-fn modprobe(module: &str) -> bool {
-    let mut command = Command::new("modprobe");
-    command.arg("-q").arg(module);
-    quiet(command)
-}
-
-fn runs(program: &str, arg: &str) -> bool {
-    let mut command = Command::new(program);
-    command.arg(arg);
-    quiet(command)
-}
-
-/// Returns the problem with the mounted cgroups, if there is one.
-fn cgroups(mounts: &str) -> Option<&'static str> {
-    let of_type = |wanted: &str| {
-        mounts
-            .lines()
-            .any(|line| line.split(' ').nth(2) == Some(wanted))
+/// Returns the facts about cgroups. `v2_controllers` is present on a machine that has cgroup v2 alone.
+fn cgroups(mounts: &str, v2_controllers: Option<&str>) -> MachineFacts {
+    let options_of = |kind: &'static str| {
+        mounts.lines().filter_map(move |line| {
+            let mut fields = line.split(' ').skip(2);
+            (fields.next()? == kind).then(|| fields.next().unwrap_or_default())
+        })
     };
-    let memory_v1 = mounts.lines().any(|line| {
-        let mut fields = line.split(' ').skip(2);
-        fields.next() == Some("cgroup")
-            && fields
-                .next()
-                .is_some_and(|opts| opts.split(',').any(|o| o == "memory"))
-    });
-    if of_type("cgroup2") || memory_v1 {
-        None
-    } else if of_type("cgroup") {
-        Some(
-            "cgroup v1 is mounted without its memory controller: boot with cgroup_enable=memory, or use cgroup v2",
-        )
-    } else {
-        Some(
-            "no cgroups are mounted, so containers can't start; mount them with `mount -t cgroup2 none /sys/fs/cgroup`",
-        )
+    let has = |kind| options_of(kind).next().is_some();
+    let present: Vec<&str> = match v2_controllers {
+        Some(list) => list.split_whitespace().collect(),
+        None => options_of("cgroup")
+            .flat_map(|all| all.split(','))
+            .collect(),
+    };
+    let missing = CONTROLLERS
+        .into_iter()
+        .filter(|name| !present.contains(name));
+    MachineFacts {
+        lacks_cgroups: !has("cgroup") && !has("cgroup2"),
+        cgroup_v1: !has("cgroup2"),
+        missing_controllers: missing.map(Into::into).collect(),
+        ..MachineFacts::default()
     }
+}
+
+/// Adds the facts about the file system that has the state folder, or will have it.
+fn add_disk(facts: &mut MachineFacts, state_dir: &Path) {
+    facts.state_dir = state_dir.display().to_string();
+    if let Some(stat) = state_dir.ancestors().find_map(|dir| statvfs(dir).ok()) {
+        let bytes = |blocks: u64| stat.fragment_size().saturating_mul(blocks);
+        facts.low_disk_bytes =
+            agent::low_disk_bytes(bytes(stat.blocks_available()), bytes(stat.blocks()));
+        // File systems without a limit report no inodes at all.
+        facts.lacks_inodes = stat.files() > 0 && stat.files_free() < FREE_INODES_MIN;
+        facts.read_only = stat.flags().contains(FsFlags::ST_RDONLY);
+    }
+}
+
+fn used_ports(ports: &Ports) -> Vec<UsedPort> {
+    let used = |purpose: PortUse, port: u16, holder| UsedPort {
+        purpose: purpose.into(),
+        port: port.into(),
+        holder,
+    };
+    let find =
+        |purpose, protocol, port| Some(used(purpose, port, linux::port_user(protocol, port)?));
+    let control = |port: &u16| find(PortUse::Control, Protocol::Tcp, *port);
+    let encrypted = |path: DataPath| find(PortUse::Encrypted, Protocol::Udp, path.encrypted_port());
+    let found = match ports {
+        Ports::Unused(port) => {
+            let path = DataPath::default();
+            // Links of VXLAN share their port, and belong to no process.
+            let vxlan = find(PortUse::DataPath, Protocol::Udp, path.port);
+            let vxlan = vxlan.filter(|used| used.holder != UNKNOWN_HOLDER);
+            vec![control(port), vxlan, encrypted(path)]
+        }
+        Ports::Control(port) => vec![control(port)],
+        Ports::Member(tester) => {
+            let (port, gateway_pool) = (tester.end.port, None);
+            let vxlan = find(PortUse::DataPath, Protocol::Udp, port);
+            let vxlan =
+                vxlan.filter(|used| used.holder != UNKNOWN_HOLDER || tester.is_port_taken());
+            vec![vxlan, encrypted(DataPath { port, gateway_pool })]
+        }
+        Ports::Unknown => Vec::new(),
+    };
+    found.into_iter().flatten().collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::cgroups;
+    use super::*;
 
     #[test]
     fn all_cgroup_versions_are_recognised() {
-        assert_eq!(cgroups("none /sys/fs/cgroup cgroup2 rw 0 0\n"), None);
-        assert_eq!(
-            cgroups("cgroup /sys/fs/cgroup/memory cgroup rw,relatime,memory 0 0\n"),
-            None
-        );
-        assert!(
-            cgroups("cgroup /sys/fs/cgroup/cpu cgroup rw,cpu 0 0\n")
-                .unwrap()
-                .contains("memory controller")
-        );
-        assert!(
-            cgroups("proc /proc proc rw 0 0\n")
-                .unwrap()
-                .contains("mount -t cgroup2")
-        );
+        let found = |mounts, controllers| {
+            let findings =
+                manager::findings::of_machine(&Subject::machine(""), &cgroups(mounts, controllers));
+            let texts = findings
+                .iter()
+                .map(|f| format!("{:?}: {}; {}", f.severity, f.cause, f.cure));
+            texts.collect::<String>()
+        };
+        let v2 = "none /sys/fs/cgroup cgroup2 rw 0 0\n";
+        assert_eq!(found(v2, Some("cpu io memory pids\n")), "");
+        assert!(found(v2, Some("cpu pids\n")).starts_with("Warning: "));
+        let v1 = "cgroup /sys/fs/cgroup/cpu cgroup rw,cpu,pids 0 0\n";
+        assert!(found(v1, None).starts_with("Fault: cgroup v1 is mounted without its memory"));
+        let both = format!("{v1}cgroup /sys/fs/cgroup/memory cgroup rw,relatime,memory 0 0\n");
+        assert_eq!(found(&both, None), "");
+        assert!(found("proc /proc proc rw 0 0\n", None).contains("mount -t cgroup2"));
     }
 }

@@ -97,6 +97,9 @@ pub enum Command {
     ///
     /// The service clusterd-containers runs this when the machine shuts down.
     StopContainers,
+    /// Print the findings about this machine as JSON; `clusterctl doctor` runs this while clusterd is stopped
+    #[command(hide = true)]
+    Check,
 }
 
 impl Cli {

@@ -4,6 +4,7 @@
 mod address;
 mod address_tracker;
 mod boot_id;
+mod check_command;
 mod checks;
 mod cli;
 mod control;
@@ -81,6 +82,7 @@ fn start(cli: cli::Cli) -> anyhow::Result<()> {
         .context("can't start the async runtime")?;
     match cli.command {
         Some(cli::Command::StopContainers) => tokio.block_on(stop_containers::run(&cli)),
+        Some(cli::Command::Check) => tokio.block_on(check_command::run(&cli)),
         None => tokio.block_on(run::run(cli)),
     }
 }

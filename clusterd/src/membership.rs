@@ -176,6 +176,8 @@ impl Membership {
                 addr: shared_identity.load().who.addr,
                 moves: local.moves.clone(),
                 docker_socket: local.paths.docker_socket(),
+                state_dir: local.paths.state.clone(),
+                path_tester: agent.path_tester(),
             }),
         );
         let services = services.add_service(ImagesServer::new(ImageService(local.images.clone())));

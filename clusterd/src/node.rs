@@ -1,11 +1,12 @@
 //! This machine: parts that live as long as the daemon, and its membership of a cluster.
 
 mod address;
+mod doctor;
 mod lock;
 mod recover;
 
 use crate::address::Machine;
-use crate::checks::Problem;
+use crate::checks::{self, Problem};
 use crate::cli::Cli;
 use crate::control::Control;
 use crate::disconnected_agent::DisconnectedAgent;
@@ -39,7 +40,8 @@ type Steps = mpsc::Sender<Result<JoinProgress, Status>>;
 pub struct Node {
     cli: Cli,
     local: Arc<LocalNode>,
-    problems: Vec<Problem>,
+    /// Missing requirements, as of the start or of the last `init` or `join`.
+    problems: watch::Sender<Vec<Problem>>,
     /// Locked while `init`, `join` or `leave` changes it.
     member: RwLock<Option<Membership>>,
     /// Information about the membership that is available during changes.
@@ -83,7 +85,7 @@ impl Node {
         Self {
             cli,
             local: Arc::new(local),
-            problems,
+            problems: watch::channel(problems).0,
             member: RwLock::new(None),
             shown: watch::channel(None).0,
             waiting: Mutex::default(),
@@ -176,6 +178,7 @@ impl Node {
             state_dir: self.local.paths.state.display().to_string(),
             warnings: self
                 .problems
+                .borrow()
                 .iter()
                 .map(|lack| lack.text.clone())
                 .chain(self.address_problem.borrow().clone())
@@ -201,7 +204,11 @@ impl Node {
     }
 
     fn check_machine(&self) -> Result<()> {
-        match self.problems.as_slice() {
+        if !self.problems.borrow().is_empty() {
+            // The user may have applied the cures since.
+            self.problems.send_replace(rpc::blocking(checks::machine));
+        }
+        match self.problems.borrow().as_slice() {
             [] => Ok(()),
             problems => bail!(
                 "{}",

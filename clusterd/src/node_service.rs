@@ -1,12 +1,15 @@
-//! Calls from managers to this node outside of its session: their addresses, a change of this node's address, and
-//! connections to its Docker API.
+//! Calls from managers to this node outside of its session: their addresses, a change of this node's address,
+//! connections to its Docker API, and the checks of `clusterctl doctor`.
 
+use crate::checks::{self, Ports};
 use crate::{address, tunnel};
-use agent::KnownManagers;
+use agent::{KnownManagers, PathTester};
 use api::proto::machine_server;
 use api::proto::{
-    NoteManagersReply, NoteManagersRequest, SetAddressReply, SetAddressRequest, TunnelData,
+    ExamineRequest, MachineFacts, NoteManagersReply, NoteManagersRequest, ProbeReport,
+    ProbeRequest, SetAddressReply, SetAddressRequest, TunnelData,
 };
+use futures_util::stream::BoxStream;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,11 +29,28 @@ pub struct NodeService {
     /// Receives the new address.
     pub moves: mpsc::Sender<Ipv4Addr>,
     pub docker_socket: PathBuf,
+    pub state_dir: PathBuf,
+    pub path_tester: PathTester,
 }
 
 #[tonic::async_trait]
 impl machine_server::Machine for NodeService {
     type TunnelStream = tunnel::Output;
+    type ProbeStream = BoxStream<'static, Result<ProbeReport, Status>>;
+
+    async fn examine(&self, _: Request<ExamineRequest>) -> Result<Response<MachineFacts>, Status> {
+        let ports = Ports::Member(self.path_tester.clone());
+        let facts = checks::facts(self.state_dir.clone(), ports).await;
+        let facts = facts.map_err(|error| Status::internal(format!("{error:#}")))?;
+        Ok(Response::new(facts))
+    }
+
+    async fn probe(
+        &self,
+        request: Request<ProbeRequest>,
+    ) -> Result<Response<Self::ProbeStream>, Status> {
+        self.path_tester.probe(request.get_ref()).map(Response::new)
+    }
 
     async fn tunnel(
         &self,

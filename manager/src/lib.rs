@@ -18,6 +18,7 @@ pub mod decisions;
 mod dispatch;
 mod events;
 mod fence;
+pub mod findings;
 mod garbage_collection;
 mod leader_tasks;
 mod local_node;

@@ -131,6 +131,21 @@ struct Ear(mpsc::Sender<Vec<String>>);
 #[tonic::async_trait]
 impl Machine for Ear {
     type TunnelStream = tonic::codegen::BoxStream<api::proto::TunnelData>;
+    type ProbeStream = tonic::codegen::BoxStream<api::proto::ProbeReport>;
+
+    async fn examine(
+        &self,
+        _: Request<api::proto::ExamineRequest>,
+    ) -> Result<Response<api::proto::MachineFacts>, Status> {
+        Err(Status::unimplemented("this test examines no machine"))
+    }
+
+    async fn probe(
+        &self,
+        _: Request<api::proto::ProbeRequest>,
+    ) -> Result<Response<Self::ProbeStream>, Status> {
+        Err(Status::unimplemented("this test sends no probe"))
+    }
 
     async fn tunnel(
         &self,

@@ -13,6 +13,7 @@ mod docker_containers;
 mod docker_images;
 mod docker_networks;
 mod docker_swarm;
+mod doctor;
 mod exec_and_logs;
 mod flask_redis;
 mod full_disk;

@@ -6,10 +6,15 @@
 //!
 //! Probes have the addresses, the port and the sizes of containers' packets, so firewalls treat both alike. Nothing
 //! answers a probe, so each finding has a direction. A node without peers sends nothing and opens no port.
+//!
+//! `on_demand` tests all ports at once for `clusterctl doctor`.
 
+mod on_demand;
 mod packet;
 mod sockets;
 mod tracker;
+
+pub use on_demand::PathTester;
 
 use crate::members::Members;
 use api::proto::NodeDescription;

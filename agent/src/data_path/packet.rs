@@ -39,16 +39,7 @@ impl Probe {
             (Size::Full, Some(mtu)) => usize::from(u16::try_from(mtu).unwrap_or(u16::MAX)),
             _ => 0,
         };
-        // The flag for a valid VNI (RFC 7348).
-        let mut packet = vec![0x08, 0, 0, 0];
-        packet.extend((PROBE_VNI << 8).to_be_bytes());
-        packet.extend([0xff; 6]);
-        packet.extend([0x02, 0, 0, 0, 0, 1]);
-        packet.extend(ETHER_TYPE.to_be_bytes());
-        packet.push(self.size as u8);
-        packet.extend(self.sender.octets());
-        packet.resize(len.saturating_sub(OUTER_BYTES).max(SMALL_BYTES), 0);
-        packet
+        frame(self.size as u8, self.sender, &[], len)
     }
 
     /// Reads the content after the Ethernet header.
@@ -62,9 +53,85 @@ impl Probe {
     }
 }
 
+/// Returns the payload of a UDP packet whose IP packet has `len` bytes, or the smallest possible number.
+fn frame(kind: u8, sender: Ipv4Addr, more: &[u8], len: usize) -> Vec<u8> {
+    // The flag for a valid VNI (RFC 7348).
+    let mut packet = vec![0x08, 0, 0, 0];
+    packet.extend((PROBE_VNI << 8).to_be_bytes());
+    packet.extend([0xff; 6]);
+    packet.extend([0x02, 0, 0, 0, 0, 1]);
+    packet.extend(ETHER_TYPE.to_be_bytes());
+    packet.push(kind);
+    packet.extend(sender.octets());
+    packet.extend(more);
+    packet.resize(len.saturating_sub(OUTER_BYTES).max(SMALL_BYTES), 0);
+    packet
+}
+
+/// A probe of one diagnosis. The number of the run follows the sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RunProbe {
+    pub run: u32,
+    /// Advertise address of the sender.
+    pub sender: Ipv4Addr,
+    /// Destination port.
+    pub port: u16,
+    /// Size of the IP packet, bytes.
+    pub bytes: u16,
+}
+
+impl RunProbe {
+    /// Position of the run's number after the start of the UDP header, bytes.
+    pub const RUN_OFFSET: u32 = 8 + 8 + 14 + 5;
+    /// Value in the place of [`Size`], for which the receiver of the periodic probes ignores the packet.
+    const KIND: u8 = 2;
+
+    /// Returns the UDP packet with its header. It has no checksum, which IPv4 allows.
+    pub fn encode(self, source_port: u16) -> Vec<u8> {
+        let run = self.run.to_be_bytes();
+        let payload = frame(Self::KIND, self.sender, &run, self.bytes.into());
+        let len = u16::try_from(payload.len() + 8).unwrap_or(u16::MAX);
+        let header = [source_port, self.port, len, 0].map(u16::to_be_bytes);
+        [header.as_flattened(), &payload].concat()
+    }
+
+    /// Reads the start of an IP packet.
+    pub fn decode(packet: &[u8]) -> Option<Self> {
+        let udp = packet.get(usize::from(packet.first()? & 0x0f) * 4..)?;
+        let content = udp.get(Self::RUN_OFFSET as usize - CONTENT_BYTES..)?;
+        let [Self::KIND, a, b, c, d, run @ ..] = *content.first_chunk::<9>()? else {
+            return None;
+        };
+        let number = |at: usize| Some(u16::from_be_bytes(*udp.get(at..)?.first_chunk()?));
+        Some(Self {
+            run: u32::from_be_bytes(run),
+            sender: Ipv4Addr::new(a, b, c, d),
+            port: number(2)?,
+            bytes: number(4)?.saturating_add(20),
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_probe_of_a_diagnosis_has_its_size_and_is_no_periodic_probe() {
+        let probe = RunProbe {
+            run: 7,
+            sender: Ipv4Addr::new(192, 0, 2, 1),
+            port: 4_790,
+            bytes: 1_400,
+        };
+        let packet = [&[0x45; 20][..], &probe.encode(1)].concat();
+        assert_eq!(packet.len(), 1_400);
+        assert_eq!(RunProbe::decode(&packet), Some(probe));
+        assert_eq!(Probe::decode(&packet[50..]), None);
+        for len in 0..59 {
+            assert_eq!(RunProbe::decode(&packet[..len]), None);
+        }
+    }
 
     #[test]
     fn a_full_size_probe_fills_the_mtu() {

@@ -83,7 +83,7 @@ pub fn send(end: DataPathEnd, peer: Ipv4Addr, packets: &[Vec<u8>]) -> io::Result
 }
 
 /// Clears the flag "don't fragment", which the packets of VXLAN links don't have either.
-fn allow_fragments(socket: &UdpSocket) -> io::Result<()> {
+pub fn allow_fragments(socket: &impl AsRawFd) -> io::Result<()> {
     let value: libc::c_int = libc::IP_PMTUDISC_DONT;
     // SAFETY: the descriptor is open, and the pointer and the length are those of `value`, which outlives the call.
     let result = unsafe {

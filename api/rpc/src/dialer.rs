@@ -299,7 +299,7 @@ fn explain(error: &io::Error, name: &str) -> String {
 /// Message for a node of this cluster that was called as a manager and isn't one.
 pub const NO_MANAGER: &str = "it is not a manager";
 /// Cure for certificates that aren't valid at the local time.
-const CLOCKS: &str = "one of the two machines' clocks may be wrong: compare them, and set the wrong one \
+pub const CLOCKS: &str = "one of the two machines' clocks may be wrong: compare them, and set the wrong one \
                       (`timedatectl set-ntp true`)";
 
 /// Formats a time in seconds since the Unix epoch for messages.

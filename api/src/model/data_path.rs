@@ -10,6 +10,8 @@ pub const PROBE_VNI: u32 = (1 << 24) - 1;
 /// Subnet of the default address pool that a node may choose for the link to its tasks.
 pub const SPARE_GATEWAY_POOL: Ipv4Net =
     Ipv4Net::new_assert(std::net::Ipv4Addr::new(10, 254, 0, 0), 16);
+/// Maximum number of nodes that exchange probes for one diagnosis.
+pub const PROBE_GROUP_MAX: usize = 100;
 /// Minimum time between the probes to two nodes. Limits a node's traffic in a cluster of any size.
 const PROBE_STEP_MIN: Duration = Duration::from_millis(200);
 /// Minimum time between two probes to the same node.
@@ -30,6 +32,14 @@ impl Default for DataPath {
             port: DATA_PATH_PORT,
             gateway_pool: None,
         }
+    }
+}
+
+impl DataPath {
+    /// Returns the UDP port of encrypted networks.
+    #[must_use]
+    pub fn encrypted_port(&self) -> u16 {
+        self.port.checked_add(1).unwrap_or(u16::MAX - 1)
     }
 }
 

@@ -7,6 +7,7 @@
 mod collections;
 mod error;
 mod field;
+pub mod lenient;
 mod message;
 pub mod port;
 #[cfg(test)]

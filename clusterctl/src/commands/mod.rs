@@ -10,6 +10,7 @@ pub mod container;
 pub mod context;
 pub mod deploy;
 pub mod dial_stdio;
+pub mod doctor;
 pub mod events;
 pub mod exec;
 pub mod filter;
@@ -95,6 +96,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         }
         Command::Man(args) => return man::run(&args).map(|()| 0),
         Command::Backup(args) => return backup::run(&host()?, args).await.map(|()| 0),
+        Command::Doctor(args) => return doctor::run(&host()?, cli.stale, args).await,
         Command::Deploy(args) if args.is_check() => return args.check(),
         Command::Stack(args) if args.is_check() => return args.check(),
         command => command,
@@ -136,6 +138,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Backup(_)
         | Command::Completions(_)
         | Command::Context(_)
+        | Command::Doctor(_)
         | Command::Logout(_)
         | Command::Man(_)
         | Command::Relay(_) => {}

@@ -7,10 +7,11 @@ use crate::node::Node;
 use crate::tunnel;
 use api::proto::daemon_server;
 use api::proto::{
-    DaemonInfo, ForceNewClusterRequest, GetInfoRequest, ImageProgress, InitReply, InitRequest,
-    JoinProgress, JoinRequest, LeaveReply, LeaveRequest, ListImagesReply, ListImagesRequest,
-    LoadImageInput, PullImageRequest, RecoverProgress, RemoveImageReply, RemoveImageRequest,
-    RestoreInput, TunnelData, UnlockReply, UnlockRequest, UpdateSelfReply, UpdateSelfRequest,
+    DaemonInfo, DiagnoseRequest, Diagnosis, ForceNewClusterRequest, GetInfoRequest, ImageProgress,
+    InitReply, InitRequest, JoinProgress, JoinRequest, LeaveReply, LeaveRequest, ListImagesReply,
+    ListImagesRequest, LoadImageInput, PullImageRequest, RecoverProgress, RemoveImageReply,
+    RemoveImageRequest, RestoreInput, TunnelData, UnlockReply, UnlockRequest, UpdateSelfReply,
+    UpdateSelfRequest,
 };
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -43,6 +44,11 @@ impl daemon_server::Daemon for Daemon {
 
     async fn get_info(&self, _: Request<GetInfoRequest>) -> Result<Response<DaemonInfo>, Status> {
         Ok(Response::new(self.0.info()))
+    }
+
+    async fn diagnose(&self, _: Request<DiagnoseRequest>) -> Result<Response<Diagnosis>, Status> {
+        let diagnosis = self.0.diagnose().await.map_err(|error| refused(&error))?;
+        Ok(Response::new((&diagnosis).into()))
     }
 
     async fn tunnel(

@@ -13,6 +13,7 @@ mod claims;
 mod cluster;
 mod deploy;
 mod deploy_images;
+mod doctor;
 mod events;
 mod exec;
 mod images;

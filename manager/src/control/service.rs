@@ -1,9 +1,9 @@
 //! Table of the control API's calls and the functions that implement them.
 
 use super::{
-    Control, address, backup_stream, backups, ca, claims, cluster, events, exec, images, logs,
-    networks, nodes, payloads, rebalance, roles, services, stacks, status, tasks, tunnel, volumes,
-    worker_view,
+    Control, address, backup_stream, backups, ca, claims, cluster, doctor, events, exec, images,
+    logs, networks, nodes, payloads, rebalance, roles, services, stacks, status, tasks, tunnel,
+    volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -95,6 +95,7 @@ macro_rules! delegate {
 
 delegate! {
     get_status(GetStatusRequest) -> ClusterStatus = status::get,
+    diagnose(DiagnoseRequest) -> Diagnosis = doctor::diagnose,
     get_join_tokens(GetJoinTokensRequest) -> JoinTokens = status::join_tokens,
     update_cluster(UpdateClusterRequest) -> ClusterInfo = cluster::update,
     inspect_cluster(InspectClusterRequest) -> ClusterInfo = cluster::inspect,

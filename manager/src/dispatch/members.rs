@@ -35,7 +35,7 @@ pub fn smallest_mtu(state: &State) -> Option<u32> {
 }
 
 /// Smallest MTU with which a node starts, bytes. A lower one is not passed on to the other nodes.
-const MTU_MIN: u32 = 626;
+pub const MTU_MIN: u32 = 626;
 
 impl Table {
     fn of(state: &State) -> Self {

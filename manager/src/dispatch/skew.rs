@@ -6,7 +6,7 @@ use api::model::Timestamp;
 use std::time::{Duration, Instant};
 
 /// Difference from which a clock is reported as wrong, milliseconds.
-const APART_MS: i64 = 10_000;
+pub const APART_MS: i64 = 10_000;
 /// Difference below which it counts as right again, milliseconds. The gap prevents repeated reports of a clock that
 /// drifts slowly.
 const CLOSE_MS: i64 = 8_000;

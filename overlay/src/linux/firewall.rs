@@ -28,6 +28,27 @@ static OPENING: Mutex<()> = Mutex::new(());
 /// If the namespace can't be entered.
 pub fn open_firewalls(host: &Ns) -> Result<Vec<String>> {
     let _opening = OPENING.lock().unwrap_or_else(PoisonError::into_inner);
+    visit_firewalls(host, open_filter, open_firewalld)
+}
+
+/// Returns a warning for each firewall that has to be changed by hand, and changes none.
+///
+/// # Errors
+/// If the namespace can't be entered.
+pub fn examine_firewalls(host: &Ns) -> Result<Vec<String>> {
+    visit_firewalls(
+        host,
+        |rules| open_filter(rules).map(|_| Vec::new()),
+        || Ok(()),
+    )
+}
+
+/// Applies `open_filter` to the rules of iptables and `open_firewalld` to firewalld, and returns all warnings.
+fn visit_firewalls(
+    host: &Ns,
+    open_filter: fn(&str) -> std::result::Result<Vec<String>, String>,
+    open_firewalld: fn() -> std::result::Result<(), String>,
+) -> Result<Vec<String>> {
     host.run(|| {
         let mut problems = Vec::new();
         let chains = forward_chains();

@@ -26,7 +26,7 @@ pub(crate) use async_fd::register;
 pub(crate) use blocking::blocking;
 pub(crate) use container_netns::configure_container_netns;
 pub(crate) use deletions::{Deleted, Deletions};
-pub use firewall::{open_firewalls, restore_firewalls};
+pub use firewall::{examine_firewalls, open_firewalls, restore_firewalls};
 pub use host_thread::HostThread;
 pub use ingress_link::{create_ingress_link, delete_ingress_link, set_ingress_nodes};
 pub use link::{
@@ -40,7 +40,7 @@ pub use netns::{Ns, mounted_ids};
 pub use nftables::{
     HostTable, IngressTable, IpForwarding, NftSocket, TABLE, has_local_rules, set_local_rules,
 };
-pub use port_reservation::{PortReservation, UNKNOWN_HOLDER};
+pub use port_reservation::{PortReservation, UNKNOWN_HOLDER, port_user};
 pub use probe::{has_vxlan, probe};
 pub use read::{
     address_of, default_route_mtu, host_routes, read_host_links, read_network, read_task,

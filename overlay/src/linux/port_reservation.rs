@@ -98,6 +98,18 @@ fn bind_port(protocol: Protocol, addr: SocketAddrV4) -> nix::Result<OwnedFd> {
     }
 }
 
+/// Returns the program that listens on a port in the calling thread's namespace, or `None` if the port is free.
+#[must_use]
+pub fn port_user(protocol: Protocol, published: u16) -> Option<String> {
+    let port = PublishedPort {
+        protocol,
+        published,
+        target: published,
+    };
+    inode_of(port)?;
+    Some(holder(port).unwrap_or_else(|| UNKNOWN_HOLDER.into()))
+}
+
 /// Finds the process that uses a port in `/proc`, as `name (pid 12)`.
 fn holder(port: PublishedPort) -> Option<String> {
     let inode = inode_of(port)?;

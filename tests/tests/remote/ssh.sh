@@ -42,6 +42,7 @@ contexts() {
     fails 1 'invalid host' clusterctl context create other node1
     fails 1 'not running' clusterctl node ls
     prints '*node1*' clusterctl --context production node ls
+    prints '*Checked node1: no faults*' clusterctl --context production doctor
     clusterctl context use production
     prints '*node1*' clusterctl node ls
     CLUSTERCTL_HOST=$PWD/none.sock fails 1 none.sock clusterctl node ls

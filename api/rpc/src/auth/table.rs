@@ -43,6 +43,8 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Machine/NoteManagers", Access::Manager),
     ("/clusterd.v1.Machine/SetAddress", Access::Manager),
     ("/clusterd.v1.Machine/Tunnel", Access::Manager),
+    ("/clusterd.v1.Machine/Examine", Access::Manager),
+    ("/clusterd.v1.Machine/Probe", Access::Manager),
     ("/clusterd.v1.Images/Find", Access::Manager),
     ("/clusterd.v1.Images/Resolve", Access::Manager),
     ("/clusterd.v1.Images/Describe", Access::Node),
@@ -60,6 +62,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Raft/Announce", Access::Manager),
     ("/clusterd.v1.Raft/GoneOn", Access::AnyManager),
     ("/clusterd.v1.Control/GetStatus", Access::Read),
+    ("/clusterd.v1.Control/Diagnose", Access::Inspect),
     ("/clusterd.v1.Control/GetJoinTokens", Access::Operate),
     ("/clusterd.v1.Control/UpdateCluster", Access::Operate),
     ("/clusterd.v1.Control/InspectCluster", Access::Read),
@@ -136,6 +139,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Daemon/ForceNewCluster", Access::Local),
     ("/clusterd.v1.Daemon/UpdateSelf", Access::Local),
     ("/clusterd.v1.Daemon/Tunnel", Access::Local),
+    ("/clusterd.v1.Daemon/Diagnose", Access::Local),
 ];
 
 /// Returns the callers that may make this call, or `None` if it isn't in the table.

@@ -1,0 +1,220 @@
+//! Findings: problems of the cluster and its machines, each with object, cause and cure. They are computed on demand and
+//! never stored.
+
+use crate::wire::Proto;
+use serde::{Deserialize, Serialize};
+
+/// Result of `clusterctl doctor`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct Diagnosis {
+    /// Host names of the machines that were checked.
+    pub nodes: Vec<String>,
+    /// Number of the pairs of nodes between which all ports were checked.
+    pub pairs: u32,
+    /// Faults first, then warnings and notes.
+    pub findings: Vec<Finding>,
+}
+
+impl Diagnosis {
+    /// Returns the number of findings with this severity.
+    #[must_use]
+    pub fn count(&self, severity: Severity) -> usize {
+        let findings = self.findings.iter();
+        findings.filter(|found| found.severity == severity).count()
+    }
+}
+
+/// A problem. `kind`, `object` and `port` identify it while it lasts; its texts may change.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct Finding {
+    #[proto(with = lenient)]
+    pub severity: Severity,
+    #[proto(with = lenient)]
+    pub kind: FindingKind,
+    /// Object that has the problem.
+    pub object: Subject,
+    /// Port, such as `4789/udp`; empty if the finding concerns none.
+    pub port: String,
+    /// Host names of the other nodes that are involved, such as those whose packets are lost.
+    pub peers: Vec<String>,
+    /// The problem and its effect.
+    pub cause: String,
+    /// Steps that end the problem.
+    pub cure: String,
+}
+
+/// Object of a finding.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct Subject {
+    #[proto(with = lenient)]
+    pub kind: SubjectKind,
+    /// Empty if the object has no id.
+    pub id: String,
+    /// Empty for the cluster.
+    pub name: String,
+}
+
+impl Subject {
+    /// Returns the cluster as a whole.
+    #[must_use]
+    pub fn cluster() -> Self {
+        Self {
+            kind: SubjectKind::Cluster,
+            id: String::new(),
+            name: String::new(),
+        }
+    }
+
+    /// Returns a node.
+    #[must_use]
+    pub fn node(id: super::NodeId, hostname: &str) -> Self {
+        Self {
+            kind: SubjectKind::Node,
+            id: id.to_string(),
+            name: printable(hostname),
+        }
+    }
+
+    /// Returns a machine that isn't known as a node.
+    #[must_use]
+    pub fn machine(name: &str) -> Self {
+        Self {
+            kind: SubjectKind::Machine,
+            id: String::new(),
+            name: printable(name),
+        }
+    }
+
+    /// Returns a finding about this object, without port and peers.
+    #[must_use]
+    pub fn finding(
+        &self,
+        severity: Severity,
+        kind: FindingKind,
+        cause: impl AsRef<str>,
+        cure: impl AsRef<str>,
+    ) -> Finding {
+        Finding {
+            severity,
+            kind,
+            object: self.clone(),
+            port: String::new(),
+            peers: Vec::new(),
+            cause: printable(cause.as_ref()),
+            cure: printable(cure.as_ref()),
+        }
+    }
+
+    /// Returns a note about checks that were left out.
+    #[must_use]
+    pub fn not_checked(&self, cause: impl AsRef<str>, cure: impl AsRef<str>) -> Finding {
+        self.finding(Severity::Note, FindingKind::NotChecked, cause, cure)
+    }
+}
+
+/// Returns one line of limited length. Parts of the texts come from other nodes, and are printed on terminals.
+fn printable(text: &str) -> String {
+    const CHARS_MAX: usize = 1_000;
+    let shown = |c: char| if c.is_control() { ' ' } else { c };
+    text.chars().take(CHARS_MAX).map(shown).collect()
+}
+
+/// Weight of a finding, the gravest first.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Proto,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// Something fails now, or fails when it is first used.
+    Fault,
+    /// The cluster works, but slower, with less reserve or without an optional feature.
+    #[default]
+    Warning,
+    /// No problem is known.
+    Note,
+}
+
+/// Type of a finding's object.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+#[serde(rename_all = "snake_case")]
+pub enum SubjectKind {
+    Cluster,
+    Node,
+    /// A machine outside a cluster, or whose daemon can't be reached.
+    Machine,
+    /// A type of a later release.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+/// Type of a problem. Scripts depend on the names.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Proto,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum FindingKind {
+    /// clusterctl can't connect to clusterd.
+    DaemonUnreachable,
+    /// A manager waits for the unlock key.
+    Locked,
+    /// A node waits for its address.
+    NoAddress,
+    /// The managers have lost their quorum, or lose it with the next failure.
+    Quorum,
+    /// A node neither answers nor has a session.
+    NodeDown,
+    /// A node runs, and has no session with the leader.
+    NoSession,
+    /// Two machines use the certificate of one node.
+    DuplicateIdentity,
+    /// The kernel is too old, or lacks a feature.
+    Kernel,
+    MissingProgram,
+    Cgroups,
+    /// A firewall may drop the packets that a node forwards for containers.
+    Firewall,
+    /// Another program uses a port of the cluster.
+    PortInUse,
+    /// Packets of other nodes don't reach a port.
+    PortClosed,
+    /// Small packets of other nodes arrive, and large ones don't.
+    PathMtu,
+    UnequalMtu,
+    Clock,
+    DiskFull,
+    DiskReadOnly,
+    DiskSlow,
+    /// A route of a node overlaps a subnet of containers.
+    RouteOverlap,
+    MixedVersions,
+    /// Checks were left out.
+    NotChecked,
+    /// A type of a later release.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto;
+
+    #[test]
+    fn a_finding_of_a_later_release_keeps_its_texts() {
+        let known = Subject::cluster().not_checked("cause", "cure");
+        let mut wire = proto::Finding::from(&known);
+        assert_eq!(Finding::try_from(wire.clone()).unwrap(), known);
+        wire.kind = 1_000;
+        let read = Finding::try_from(wire).unwrap();
+        assert_eq!((read.kind, &*read.cure), (FindingKind::Other, "cure"));
+    }
+
+    #[test]
+    fn texts_have_no_control_characters_and_a_limited_length() {
+        let found = Subject::machine("a\nb").not_checked("\x1b[2J", "x".repeat(5_000));
+        assert_eq!((&*found.object.name, &*found.cause), ("a b", " [2J"));
+        assert_eq!(found.cure.len(), 1_000);
+    }
+}

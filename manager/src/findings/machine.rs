@@ -1,0 +1,177 @@
+//! Findings about a single machine: kernel, cgroups, firewall, ports and disk.
+
+use api::model::Severity::{Fault, Warning};
+use api::model::{Finding, FindingKind as Kind, Subject};
+use api::proto::{MachineFacts, PortUse, UsedPort};
+
+/// Oldest supported kernel.
+const KERNEL_MIN: (u32, u32) = (5, 6);
+/// Maximum number of findings from one list of a machine.
+const LISTED_MAX: usize = 8;
+
+/// Returns the findings that need no knowledge of the cluster.
+#[must_use]
+pub fn of_machine(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
+    let mut found = kernel(object, facts);
+    found.extend(cgroups(object, facts));
+    for warning in facts.firewalls.iter().take(LISTED_MAX) {
+        let fallback = "make the firewall accept the packets that the node forwards for containers";
+        let (cause, cure) = warning.split_once("; ").unwrap_or((warning, fallback));
+        // Rules that name addresses instead of links may accept the packets.
+        found.push(object.finding(Warning, Kind::Firewall, cause, cure));
+    }
+    let used = facts.used_ports.iter().take(LISTED_MAX);
+    found.extend(used.filter_map(|used| used_port(object, used)));
+    found.extend(disk(object, facts));
+    found
+}
+
+fn kernel(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
+    let features = [
+        (
+            facts.lacks_overlayfs,
+            "overlayfs",
+            "containers can't start",
+            "overlay",
+            "OVERLAY_FS",
+        ),
+        (
+            facts.lacks_vxlan,
+            "VXLAN",
+            "networks can't span nodes",
+            "vxlan",
+            "VXLAN",
+        ),
+        (
+            facts.lacks_nf_tables,
+            "nf_tables",
+            "networks can't be created",
+            "nf_tables",
+            "NF_TABLES",
+        ),
+    ];
+    let missing = features.into_iter().filter(|feature| feature.0);
+    let missing = missing.map(|(_, name, effect, module, option)| {
+        object.finding(
+            Fault,
+            Kind::Kernel,
+            format!("the kernel has no {name}, so {effect}"),
+            format!("load it with `modprobe {module}`, or use a kernel with CONFIG_{option}"),
+        )
+    });
+    let mut found: Vec<Finding> = missing.collect();
+    if facts.lacks_nft {
+        found.push(object.finding(
+            Fault,
+            Kind::MissingProgram,
+            "the program nft is missing, so networks can't be created",
+            "install the package nftables",
+        ));
+    }
+    // Distributions add features to old kernels, so the number alone is no fault.
+    if release(&facts.kernel).is_some_and(|release| release < KERNEL_MIN) {
+        let ((major, minor), kernel) = (KERNEL_MIN, &facts.kernel);
+        found.push(object.finding(
+            Warning,
+            Kind::Kernel,
+            format!(
+                "the kernel {kernel} is older than {major}.{minor}, so containers may not start"
+            ),
+            "install a newer kernel and reboot",
+        ));
+    }
+    found
+}
+
+/// Returns the first two numbers of a kernel's release.
+fn release(text: &str) -> Option<(u32, u32)> {
+    let mut numbers = text.split(|c: char| !c.is_ascii_digit());
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+}
+
+fn cgroups(object: &Subject, facts: &MachineFacts) -> Option<Finding> {
+    let missing = &facts.missing_controllers;
+    let (severity, cause, cure) = if facts.lacks_cgroups {
+        (
+            Fault,
+            "no cgroups are mounted, so containers can't start".into(),
+            "mount them with `mount -t cgroup2 none /sys/fs/cgroup`",
+        )
+    } else if facts.cgroup_v1 && missing.iter().any(|name| name == "memory") {
+        (
+            Fault,
+            "cgroup v1 is mounted without its memory controller".into(),
+            "boot with cgroup_enable=memory, or use cgroup v2",
+        )
+    } else if !missing.is_empty() {
+        (
+            Warning,
+            format!(
+                "these cgroup controllers are missing, so containers can't have such limits: {}",
+                missing.join(", ")
+            ),
+            "remove cgroup_disable from the kernel's command line, or add cgroup_enable=memory; if this machine is a \
+             container, delegate the controllers to it",
+        )
+    } else {
+        return None;
+    };
+    Some(object.finding(severity, Kind::Cgroups, cause, cure))
+}
+
+fn used_port(object: &Subject, used: &UsedPort) -> Option<Finding> {
+    let (severity, protocol, effect, option) = match used.purpose() {
+        PortUse::Control => (
+            Fault,
+            "tcp",
+            "this machine can't be part of a cluster",
+            ", or start clusterd with another --listen-addr",
+        ),
+        PortUse::DataPath => (
+            Fault,
+            "udp",
+            "networks and published ports don't reach other nodes",
+            ", or create the cluster with another --data-path-port",
+        ),
+        PortUse::Encrypted => (Warning, "udp", "encrypted networks can't be used", ""),
+        PortUse::Unspecified => return None,
+    };
+    let (number, holder) = (used.port, &used.holder);
+    let port = format!("{number}/{protocol}");
+    let found = object.finding(
+        severity,
+        Kind::PortInUse,
+        format!("{holder} uses {port}, so {effect}"),
+        format!("stop that program (see `ss -lnp --{protocol} sport = :{number}`){option}"),
+    );
+    Some(Finding { port, ..found })
+}
+
+fn disk(object: &Subject, facts: &MachineFacts) -> Option<Finding> {
+    let disk = match facts.state_dir.as_str() {
+        "" => "the disk".to_owned(),
+        dir => format!("the disk of {dir}"),
+    };
+    if facts.read_only {
+        return Some(object.finding(
+            Fault,
+            Kind::DiskReadOnly,
+            format!("{disk} is read-only, so containers can't start"),
+            "look for errors of the disk in `dmesg`, repair the file system and mount it writable",
+        ));
+    }
+    let (severity, cause) = match facts.low_disk_bytes {
+        _ if facts.lacks_inodes => (Fault, format!("{disk} has no room for more files (inodes)")),
+        Some(0) => (Fault, format!("{disk} is full: less than 100 MB free")),
+        Some(free) => {
+            let megabytes = free / 1_000_000;
+            (
+                Warning,
+                format!("{disk} is almost full: {megabytes} MB free"),
+            )
+        }
+        None => return None,
+    };
+    let cure = "enlarge it, or remove what is not needed there, for example with `clusterctl image prune --all`";
+    Some(object.finding(severity, Kind::DiskFull, cause, cure))
+}

@@ -1,0 +1,163 @@
+//! Turns facts about the cluster and its machines into findings. Pure.
+//!
+//! Invariant: a check that couldn't be made gives a note, never a fault and never silence.
+
+mod clocks;
+mod machine;
+mod nodes;
+mod paths;
+mod routes;
+#[cfg(test)]
+mod tests;
+
+pub use clocks::of_clock;
+pub use machine::of_machine;
+
+use api::model::{DataPath, Diagnosis, Finding, Node, NodeId, Subject};
+use api::proto::{MachineFacts, PeerResult};
+use api::state::State;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+/// Maximum number of nodes that one text names.
+const NAMED: usize = 3;
+
+/// All facts of one diagnosis.
+pub(crate) struct Survey {
+    pub state: State,
+    /// Manager that has gathered the facts.
+    pub examiner: NodeId,
+    /// True if no quorum has confirmed the state.
+    pub stale: bool,
+    /// Size of the largest probes, bytes.
+    pub mtu: u32,
+    pub nodes: BTreeMap<NodeId, Observation>,
+}
+
+/// Facts about one node.
+#[derive(Debug, Clone)]
+pub(crate) struct Observation {
+    pub answer: Answer,
+    pub probes: Probes,
+    /// True if the examiner receives the node's heartbeats.
+    pub has_session: bool,
+    /// Offset of the node's clock from the examiner's, milliseconds.
+    pub clock_ahead_ms: Option<i64>,
+    /// Address of a second machine with the node's identity.
+    pub twin: Option<Ipv4Addr>,
+    /// 99th percentile of a manager's disk syncs, microseconds.
+    pub sync_p99_us: u64,
+}
+
+/// Answer of a node to the examiner's call.
+#[derive(Debug, Clone)]
+pub(crate) enum Answer {
+    Facts(Box<MachineFacts>),
+    /// The node's release doesn't have the call.
+    EarlierRelease,
+    /// The call failed on an open connection, for this reason.
+    Failed(String),
+    /// There is no connection, for this reason.
+    Unreachable(String),
+}
+
+/// Outcome of a node's probes.
+#[derive(Debug, Clone, Default)]
+pub(crate) enum Probes {
+    #[default]
+    NotRun,
+    Failed(String),
+    Done(Vec<PeerResult>),
+}
+
+impl Observation {
+    pub fn new(answer: Answer) -> Self {
+        Self {
+            answer,
+            probes: Probes::NotRun,
+            has_session: false,
+            clock_ahead_ms: None,
+            twin: None,
+            sync_p99_us: 0,
+        }
+    }
+
+    pub fn facts(&self) -> Option<&MachineFacts> {
+        match &self.answer {
+            Answer::Facts(facts) => Some(facts),
+            _ => None,
+        }
+    }
+
+    pub fn is_reachable(&self) -> bool {
+        !matches!(self.answer, Answer::Unreachable(_))
+    }
+}
+
+impl Survey {
+    /// Returns the nodes that are still in the cluster.
+    fn each(&self) -> impl Iterator<Item = (&Node, &Observation)> {
+        let nodes = self.nodes.iter();
+        nodes.filter_map(|(id, seen)| Some((&**self.state.nodes().get(id)?, seen)))
+    }
+
+    fn data_path(&self) -> DataPath {
+        let cluster = self.state.cluster();
+        cluster.map_or_else(DataPath::default, |cluster| cluster.spec.data_path())
+    }
+
+    fn has_encrypted_network(&self) -> bool {
+        let mut networks = self.state.networks().values();
+        networks.any(|network| network.spec.encrypted)
+    }
+
+    fn examiner_name(&self) -> &str {
+        let node = self.state.nodes().get(&self.examiner);
+        node.map_or("the manager", |node| &node.description.hostname)
+    }
+}
+
+/// Returns the findings about the whole cluster.
+pub(crate) fn judge(survey: &Survey) -> Diagnosis {
+    let mut findings = nodes::of_cluster(survey);
+    for (node, seen) in survey.each() {
+        findings.extend(nodes::of_node(survey, node, seen));
+        findings.extend(routes::of_node(survey, node, seen));
+    }
+    findings.extend(clocks::of_cluster(survey));
+    findings.extend(paths::of_cluster(survey));
+    let checked = survey.each().filter(|(_, seen)| seen.facts().is_some());
+    let names = checked.map(|(node, _)| subject(node).name).collect();
+    diagnosis(names, paths::pairs(survey), findings)
+}
+
+/// Returns a diagnosis with sorted lists.
+#[must_use]
+pub fn diagnosis(mut nodes: Vec<String>, pairs: u32, mut findings: Vec<Finding>) -> Diagnosis {
+    nodes.sort();
+    findings.sort_by_cached_key(|found| (found.severity, found.kind, found.object.name.clone()));
+    Diagnosis {
+        nodes,
+        pairs,
+        findings,
+    }
+}
+
+fn subject(node: &Node) -> Subject {
+    Subject::node(node.id, &node.description.hostname)
+}
+
+/// Returns the sorted names of nodes.
+fn names<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
+    let mut names: Vec<String> = nodes.into_iter().map(|node| subject(node).name).collect();
+    names.sort();
+    names
+}
+
+/// Joins the first names, and counts the others.
+fn few(names: &[String]) -> String {
+    match names.split_at_checked(NAMED) {
+        Some((first, more @ [_, _, ..])) => format!("{} and {} more", first.join(", "), more.len()),
+        _ => names.join(", "),
+    }
+}

@@ -17,8 +17,19 @@ pub async fn run(cli: &Cli) -> Result<()> {
         Ok(false) => Ports::Unused(port),
         _ => Ports::Control(port),
     };
-    let facts = checks::facts(cli.state_dir.clone(), ports).await?;
+    let mut facts = checks::facts(cli.state_dir.clone(), ports).await?;
+    let mut holders = facts.used_ports.iter().map(|used| used.holder.clone());
+    let daemon = holders.find(|holder| holder.starts_with("clusterd ("));
+    if daemon.is_some() {
+        facts.used_ports.clear();
+    }
     let mut found = findings::of_machine(&object, &facts);
+    found.extend(daemon.map(|daemon| {
+        object.not_checked(
+            format!("the ports were not checked, because {daemon} runs with another socket"),
+            "set CLUSTERCTL_HOST to that socket",
+        )
+    }));
     if !nix::unistd::geteuid().is_root() {
         found.push(object.not_checked(
             "the kernel's modules, nft and the firewall were not checked, because that needs root",

@@ -7,6 +7,7 @@ mod cluster;
 mod common;
 mod deploys;
 mod dispatch;
+mod doctor;
 mod entries;
 mod garbage;
 mod identity;

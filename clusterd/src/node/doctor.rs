@@ -78,12 +78,8 @@ impl Node {
             Err(why) => {
                 // The rest is advice for a lost quorum, which a manager's diagnosis gives too.
                 let why = why.lines().next().unwrap_or_default();
-                let cure = format!(
-                    "check that this machine reaches the managers' control port, by default 2377/tcp, and run \
-                     `clusterctl doctor` on a manager; if they have moved, run `clusterctl node update --manager ADDRESS \
-                     self` on {}",
-                    object.name
-                );
+                let cure = "check that this machine reaches the managers' control port, by default 2377/tcp, and run \
+                            `clusterctl doctor` on a manager";
                 return Some(object.finding(Fault, Kind::NoSession, why, cure));
             }
         };

@@ -178,8 +178,12 @@ fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> 
             ..found
         });
     }
+    let unlock = match node.cert.role {
+        Role::Manager => ", unlock it if it is locked",
+        Role::Worker => "",
+    };
     let cure = format!(
-        "start the machine and its clusterd, run `clusterctl doctor` there, and check that {port} is open; if it is lost \
+        "start the machine and its clusterd{unlock}, run `clusterctl doctor` there, and check that {port} is open; if it is lost \
          for good, run `clusterctl node rm {name}`"
     );
     Some(object.finding(
@@ -192,7 +196,7 @@ fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> 
 
 /// Returns the note about a node that has sent no facts.
 fn left_out(node: &Node, seen: &Observation) -> Option<Finding> {
-    let (cause, cure) = match &seen.answer {
+    let (cause, cure): (String, _) = match &seen.answer {
         Answer::Facts(_) => return None,
         Answer::EarlierRelease => ("it runs an earlier release".into(), "upgrade it"),
         Answer::Failed(why) => (
@@ -204,7 +208,6 @@ fn left_out(node: &Node, seen: &Observation) -> Option<Finding> {
             "repeat this command when it can",
         ),
     };
-    let cause: String = cause;
     let cause = format!("its machine and its UDP ports were not checked, because {cause}");
     Some(subject(node).not_checked(cause, cure))
 }

@@ -102,8 +102,9 @@ async fn start(
     visit: &mut Visit,
     mut request: ProbeRequest,
 ) -> Option<(u32, Streaming<ProbeReport>)> {
-    let addr = visit.node.addr.into();
-    request.peers.retain(|peer| peer.addr != addr);
+    let addr = u32::from(visit.node.addr);
+    let own = (addr, u32::from(visit.node.port));
+    request.peers.retain(|peer| (peer.addr, peer.port) != own);
     visit.seen.probes = match timeout(START_BOUND, visit.client.probe(request)).await {
         Ok(Ok(reports)) => return Some((addr, reports.into_inner())),
         Ok(Err(status)) => Probes::Failed(reason(&status)),

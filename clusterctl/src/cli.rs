@@ -11,7 +11,7 @@ use clap::{Parser, Subcommand};
 #[derive(Debug, Parser)]
 #[command(
     name = "clusterctl",
-    version,
+    version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("SOURCE_COMMIT"), ")"),
     propagate_version = true,
     subcommand_required = true,
     arg_required_else_help = true,

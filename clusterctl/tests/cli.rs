@@ -99,3 +99,19 @@ fn completions_and_man_pages_are_generated() {
     assert!(output.status.success(), "{}", text(&output.stderr));
     assert!(dir.path().join("clusterctl-service-scale.1").exists());
 }
+
+#[test]
+fn the_version_has_the_commit() {
+    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+    let head = Command::new("git")
+        .args(["--git-dir", &format!("{root}/.git"), "rev-parse", "HEAD"])
+        .output()
+        .ok()
+        .filter(|head| head.status.success());
+    // Without a checkout, only the form can be checked.
+    let commit = head.map_or(env!("SOURCE_COMMIT").into(), |head| text(&head.stdout[..8]));
+    assert_eq!(
+        text(&run(&["--version"]).stdout),
+        format!("clusterctl {} ({commit})\n", env!("CARGO_PKG_VERSION"))
+    );
+}

@@ -10,8 +10,8 @@ use std::path::PathBuf;
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "clusterd",
-    version,
-    after_help = "Runs in the foreground and logs to stderr. `clusterctl init` creates a cluster with this machine, `clusterctl join` adds it to one.\n\nContainers keep running while clusterd is stopped or restarted.\n\nExamples:\n  clusterd\n  clusterd --advertise-addr 192.168.205.10 --log debug"
+    version = crate::version::LONG,
+    after_help = "Runs in the foreground and logs to stderr. `clusterctl init` creates a cluster with this machine, `clusterctl join` adds it to one.\n\nContainers keep running while clusterd is stopped or restarted.\n\nExamples:\n  clusterd install\n  clusterd\n  clusterd --advertise-addr 192.168.205.10 --log debug"
 )]
 pub struct Cli {
     #[command(subcommand)]
@@ -93,10 +93,32 @@ pub struct DockerTls {
 /// Commands that run instead of the daemon.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Command {
+    /// Install or upgrade clusterd as a systemd service, and start it
+    ///
+    /// Copies this program and the clusterctl beside it to /usr/local/bin, writes the units to /etc/systemd/system, creates
+    /// the group clusterd, and installs nftables and ca-certificates if they are missing. A daemon of another build is
+    /// restarted; its containers keep running. The service reads its settings from /etc/default/clusterd.
+    Install,
+    /// Stop the service and its containers, and remove what `install` has copied
+    ///
+    /// The state folder stays, with all volumes and images. To take the machine out of its cluster, run `clusterctl leave`
+    /// first.
+    Uninstall,
     /// Stop all containers of this machine, each with its own signal and grace period, while clusterd is stopped
     ///
     /// The service clusterd-containers runs this when the machine shuts down.
     StopContainers,
+    /// Generate a completion script for a shell
+    Completions {
+        /// Shell to generate the script for
+        #[arg(value_enum)]
+        shell: clap_complete::Shell,
+    },
+    /// Write the man pages to a folder
+    Man {
+        /// Target folder; created if it doesn't exist
+        dir: PathBuf,
+    },
 }
 
 impl Cli {

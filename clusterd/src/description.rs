@@ -15,7 +15,7 @@ pub fn describe(hostname: &str) -> NodeDescription {
         arch,
         nano_cpus: cpus * 1_000_000_000,
         memory_bytes: memory_bytes(&std::fs::read_to_string("/proc/meminfo").unwrap_or_default()),
-        version: env!("CARGO_PKG_VERSION").into(),
+        version: crate::version::SEMANTIC.into(),
         shares_images: true,
         stores_containers: true,
         level: api::model::LEVEL,

@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 
 /// Group whose members may use the socket.
-const GROUP: &str = "clusterd";
+pub const GROUP: &str = "clusterd";
 /// Timeout of a TLS handshake.
 const HANDSHAKE_BOUND: Duration = Duration::from_secs(5);
 /// Queue length for new connections: after a stall of a manager, all agents connect at once. The system's limit may be

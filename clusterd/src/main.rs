@@ -16,12 +16,14 @@ mod identity;
 mod identity_reconciler;
 mod image_collector;
 mod init_options;
+mod install;
 mod join;
 mod key_store;
 mod listen;
 mod local_node;
 mod logging;
 mod manager_role;
+mod manuals;
 mod membership;
 mod node;
 mod node_service;
@@ -31,9 +33,11 @@ mod run;
 mod stop_containers;
 mod swappable_service;
 mod tunnel;
+mod version;
 
 use anyhow::Context;
 use clap::Parser;
+use cli::Command;
 
 fn main() -> std::process::ExitCode {
     // Shims and companions fork, which has to happen before this process has a second thread.
@@ -73,14 +77,21 @@ fn spare_memory() {
 }
 
 fn start(cli: cli::Cli) -> anyhow::Result<()> {
-    let tokio = tokio::runtime::Builder::new_multi_thread()
+    match &cli.command {
+        None => async_runtime()?.block_on(run::run(cli)),
+        Some(Command::Install) => install::install(&cli),
+        Some(Command::Uninstall) => install::uninstall(&cli),
+        Some(Command::StopContainers) => async_runtime()?.block_on(stop_containers::run(&cli)),
+        Some(Command::Completions { shell }) => manuals::print_completions(*shell),
+        Some(Command::Man { dir }) => manuals::write_pages(dir),
+    }
+}
+
+fn async_runtime() -> anyhow::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .max_blocking_threads(64)
         .thread_name("clusterd")
         .build()
-        .context("can't start the async runtime")?;
-    match cli.command {
-        Some(cli::Command::StopContainers) => tokio.block_on(stop_containers::run(&cli)),
-        None => tokio.block_on(run::run(cli)),
-    }
+        .context("can't start the async runtime")
 }

@@ -1,0 +1,74 @@
+//! Replaces and removes installed files.
+
+use anyhow::{Context, Result};
+use std::fs::{self, DirBuilder, File, Permissions};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::Path;
+
+/// Makes `path` a regular file with `content` and `mode`. Returns false if it already was.
+///
+/// The file is replaced by a rename: processes keep the old one, and a crash leaves one of the two whole.
+///
+/// # Errors
+/// If the file can't be written.
+pub fn replace(path: &Path, content: &[u8], mode: u32) -> Result<bool> {
+    let is_current = path
+        .symlink_metadata()
+        .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o7777 == mode)
+        && fs::read(path).is_ok_and(|old| old == content);
+    if is_current {
+        return Ok(false);
+    }
+    let temporary = path.with_added_extension("new");
+    let write = || -> io::Result<()> {
+        let folder = path.parent().ok_or(ErrorKind::InvalidInput)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o755)
+            .create(folder)?;
+        let mut file = File::create(&temporary)?;
+        file.write_all(content)?;
+        file.set_permissions(Permissions::from_mode(mode))?;
+        file.sync_all()?;
+        // A program can't be started while it is open for writing.
+        drop(file);
+        fs::rename(&temporary, path)?;
+        File::open(folder)?.sync_all()
+    };
+    write()
+        .inspect_err(|_| drop(fs::remove_file(&temporary)))
+        .with_context(|| format!("can't write {}", path.display()))?;
+    Ok(true)
+}
+
+/// Removes `path` if it exists.
+///
+/// # Errors
+/// If it can't be removed.
+pub fn remove(path: &Path) -> Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            Err(error).with_context(|| format!("can't remove {}", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn readers_keep_the_old_file_and_an_equal_file_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("bin/program");
+        assert!(replace(&path, b"old", 0o755).unwrap());
+        assert!(!replace(&path, b"old", 0o755).unwrap());
+        let reader = File::open(&path).unwrap();
+        assert!(replace(&path, b"new", 0o755).unwrap());
+        assert_eq!(io::read_to_string(reader).unwrap(), "old");
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+        assert_eq!(fs::read_dir(dir.path().join("bin")).unwrap().count(), 1);
+    }
+}

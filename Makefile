@@ -1,18 +1,34 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build demo images test test-vm soak sim blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages demo images test test-vm test-machines test-arm64 soak sim blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
 PROFILE ?= release
+HOST_ARCH := $(patsubst x86_64,amd64,$(patsubst aarch64,arm64,$(shell uname -m)))
+ARCH ?= $(HOST_ARCH)
+TRIPLE := $(patsubst amd64,x86_64,$(patsubst arm64,aarch64,$(ARCH)))-unknown-linux-gnu
+RELEASE := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 
 help: ## Show this
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 10
+	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
 
 build: ## Build target/release/clusterd and clusterctl
 	@tests/deps build
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl
+
+packages: ## Write a .deb, an .rpm and a .tar.gz to target/packages; ARCH=arm64 or amd64 for the other architecture
+	@ARCH=$(ARCH) tests/deps packages
+ifeq ($(ARCH),$(HOST_ARCH))
+	$(CARGO) build --locked --release -p clusterd -p clusterctl
+	clusterd/packaging/build $(OUT)/release
+else
+	CARGO=$(CARGO) clusterd/packaging/compile $(ARCH)
+# A build for this machine prints the man pages and completions. NATIVE=DIR names one that exists.
+	$(if $(NATIVE),,$(CARGO) build --locked -p clusterd -p clusterctl)
+	NATIVE=$(or $(NATIVE),$(OUT)/debug) clusterd/packaging/build $(OUT)/$(TRIPLE)/release
+endif
 
 demo: ## Show a cluster of two hosts at work, on this machine (root); KEEP=1 leaves it standing
 	@tests/deps demo
@@ -31,6 +47,17 @@ test: ## Run all tests, those with namespaces and containers too (root)
 test-vm: ## Run the tests of containers, limits and networks in a guest with Debian's kernel (root); FILTER=regex chooses
 	@tests/deps test-vm
 	@tests/vm/run "$$FILTER"
+
+test-machines: ## Test packages, `clusterd install` and `clusterctl machine` on machines with systemd (root); FILTER=text chooses
+	@tests/deps test-machines
+	$(CARGO) build --workspace --bins --tests
+	@TARGETS=--tests tests/images/build
+	$(CARGO) test --workspace --test machines -- --test-threads=1 $(FILTER)
+
+test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there (root); DEB=FILE takes one that exists
+	@tests/deps test-arm64
+	$(if $(DEB),,$(MAKE) packages ARCH=arm64)
+	@tests/vm/arm64/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_arm64.deb)
 
 soak: ## Run the long tests for about an hour: simulator, black box, crashes, large state (root)
 	$(MAKE) sim SEEDS=20000
@@ -67,9 +94,11 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 lint: ## Check formatting, clippy's and the shell scripts' warnings
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --workspace --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
 	    shellcheck tests/deps tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
-	        tests/vm/build-guest tests/vm/in-guest vagrant/provision.sh .ci/run; \
+	        tests/vm/build-guest tests/vm/in-guest tests/vm/arm64/* tests/machines/* vagrant/provision.sh .ci/run && \
+	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi
 	@if command -v cargo-deny >/dev/null; then $(CARGO) deny check; \
 	else echo "cargo-deny is not installed: licences and advisories were not checked"; fi

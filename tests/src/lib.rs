@@ -14,6 +14,7 @@
 pub mod bench;
 pub mod blackbox;
 pub mod lab;
+pub mod machines;
 pub mod paths;
 pub mod procfs;
 pub mod requests;

@@ -42,6 +42,7 @@ pub fn shared(bin_dir: &Path) -> Result<Vec<PathBuf>> {
         bin_dir.to_owned(),
         paths::bin_dir()?,
         paths::bin_dir()?.with_file_name("images"),
+        paths::bin_dir()?.with_file_name("machines"),
         paths::labs()?,
         env::temp_dir(),
         // Often a link into /run.

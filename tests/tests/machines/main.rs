@@ -1,0 +1,3 @@
+//! Tests on Debian machines with systemd and sshd. `make test-machines` runs them.
+
+mod harness;

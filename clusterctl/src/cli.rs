@@ -2,7 +2,7 @@
 
 use crate::commands::{
     backup, build, ca, cluster, completions, config, container, context, deploy, dial_stdio,
-    events, exec, image, init, join, join_token, leave, login, logout, man, network, node,
+    events, exec, image, init, join, join_token, leave, login, logout, machine, man, network, node,
     rebalance, restore, secret, service, stack, status, unlock, unlock_key, volume,
 };
 use clap::{Parser, Subcommand};
@@ -54,6 +54,7 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    Machine(machine::Args),
     Init(init::Args),
     Join(join::Args),
     JoinToken(join_token::Args),

@@ -92,7 +92,7 @@ impl Contexts {
         }
     }
 
-    pub fn create(&mut self, name: &str, host: &str) -> Result<()> {
+    fn check_new_name(&self, name: &str) -> Result<()> {
         let is_valid = name.starts_with(char::is_alphanumeric)
             && name
                 .chars()
@@ -105,9 +105,43 @@ impl Contexts {
             self.host(name).is_err(),
             "context {name} exists already; choose another name"
         );
+        Ok(())
+    }
+
+    pub fn create(&mut self, name: &str, host: &str) -> Result<()> {
+        self.check_new_name(name)?;
         Host::parse(host)?;
         self.hosts.insert(name.to_owned(), host.to_owned());
         Ok(())
+    }
+
+    /// Returns the name for the context of a new cluster whose machines are `hosts`.
+    ///
+    /// Without `wanted`, that is the name of a context of one of these hosts, or else a free name that starts with `stem`.
+    pub fn name_for(&self, wanted: Option<&str>, stem: &str, hosts: &[String]) -> Result<String> {
+        let mut own = self.hosts.iter().filter(|(_, host)| hosts.contains(host));
+        if let Some((name, _)) = own.find(|(name, _)| wanted.is_none_or(|wanted| wanted == *name)) {
+            return Ok(name.clone());
+        }
+        let mut name = wanted.unwrap_or(stem).to_owned();
+        let mut number = 1;
+        while wanted.is_none() && self.host(&name).is_ok() {
+            number += 1;
+            name = format!("{stem}-{number}");
+        }
+        self.check_new_name(&name).map(|()| name)
+    }
+
+    /// Points the contexts of the hosts `from` to the host `to`, and returns their names.
+    pub fn repoint(&mut self, from: &[String], to: &str) -> Vec<String> {
+        let mut names = Vec::new();
+        for (name, host) in &mut self.hosts {
+            if from.contains(host) {
+                to.clone_into(host);
+                names.push(name.clone());
+            }
+        }
+        names
     }
 
     pub fn select(&mut self, name: &str) -> Result<()> {
@@ -125,5 +159,25 @@ impl Contexts {
         );
         self.hosts.remove(name);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_cluster_takes_no_context_of_another() {
+        let mut contexts = Contexts::default();
+        contexts.create("web", "ssh://old").unwrap();
+        contexts.create("mine", "ssh://b").unwrap();
+        let name = |wanted, host: &str| contexts.name_for(wanted, "web", &[host.to_owned()]).ok();
+        assert_eq!(name(None, "ssh://a").unwrap(), "web-2");
+        assert_eq!(name(None, "ssh://b").unwrap(), "mine");
+        assert_eq!(name(Some("mine"), "ssh://b").unwrap(), "mine");
+        assert_eq!(name(Some("new"), "ssh://b").unwrap(), "new");
+        for taken in ["web", "default", "a b"] {
+            assert_eq!(name(Some(taken), "ssh://a"), None);
+        }
     }
 }

@@ -3,7 +3,11 @@
 use anyhow::{Context, Result, bail};
 use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigHandler, Signal, signal};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
 use std::process::Stdio;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::io::{self, AsyncBufReadExt, AsyncReadExt, BufReader, Join};
 use tokio::process::{ChildStdin, ChildStdout, Command};
 
@@ -12,7 +16,29 @@ const MESSAGES_MAX: u64 = 16 << 10;
 /// Ends a connection to a machine that has stopped answering.
 const TIMEOUTS: [&str; 2] = ["-oConnectTimeout=30", "-oServerAliveInterval=15"];
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// sudo's own `PATH` lacks `/usr/local/bin` on some systems.
+const ROOT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+
+/// An open ssh connection that carries all later commands to its destination, so that the user logs in once.
+#[derive(Debug, Clone)]
+pub struct Shared {
+    /// ssh's `ControlPath`.
+    pub socket: PathBuf,
+    /// The login isn't root.
+    pub needs_sudo: bool,
+}
+
+fn shared() -> MutexGuard<'static, BTreeMap<Destination, Shared>> {
+    static SHARED: Mutex<BTreeMap<Destination, Shared>> = Mutex::new(BTreeMap::new());
+    SHARED.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Quotes a text as one word of a shell.
+pub fn quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Destination {
     /// `[USER@]HOST`.
     login: String,
@@ -49,7 +75,61 @@ impl Destination {
         })
     }
 
-    fn command(&self) -> Command {
+    pub fn user(&self) -> Option<&str> {
+        self.login.rsplit_once('@').map(|(user, _)| user)
+    }
+
+    pub fn host(&self) -> &str {
+        self.login.rsplit('@').next().unwrap_or_default()
+    }
+
+    pub fn socket(&self) -> Option<&str> {
+        self.socket.as_deref()
+    }
+
+    /// Returns the destination with another user and host, and the same port.
+    pub fn with_login(&self, user: Option<&str>, host: &str) -> Self {
+        Self {
+            login: user.map_or_else(|| host.to_owned(), |user| format!("{user}@{host}")),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the text for `--host` and contexts.
+    pub fn url(&self) -> String {
+        format!("ssh://{self}")
+    }
+
+    /// Makes later commands use an open connection and run as root. `None` ends that.
+    pub fn share(&self, connection: Option<Shared>) {
+        match connection {
+            Some(connection) => shared().insert(self.clone(), connection),
+            None => shared().remove(self),
+        };
+    }
+
+    /// Returns the command that runs a shell script as root, through the connection of [`Self::share`].
+    pub fn as_root(&self, script: &str) -> Command {
+        let connection = shared().get(self).cloned();
+        let mut options = vec!["-oControlMaster=no".into(), "-oBatchMode=yes".into()];
+        options.extend(
+            connection
+                .iter()
+                .map(|open| format!("-S{}", open.socket.display())),
+        );
+        let needs_sudo = connection.is_none_or(|open| open.needs_sudo);
+        let sudo = if needs_sudo { "sudo -n " } else { "" };
+        let script = quote(&format!(
+            "set -e; export PATH={ROOT_PATH} LC_ALL=C; {script}"
+        ));
+        let mut command = self.command(&options, &format!("{sudo}sh -c {script}"));
+        // An ssh that uses a shared connection ends at Ctrl-C, even if the signal is ignored.
+        command.process_group(0);
+        command
+    }
+
+    /// Returns the ssh command that gives `remote` to the shell of the login.
+    pub fn command(&self, options: &[String], remote: &str) -> Command {
         let mut command = Command::new("ssh");
         if let Ok(custom) = std::env::var("CLUSTERCTL_SSH_COMMAND")
             && !custom.is_empty()
@@ -60,8 +140,8 @@ impl Destination {
         command
             .args(TIMEOUTS)
             .args(self.port.map(|port| format!("-p{port}")))
-            .args(["-T", "--", &self.login, "clusterctl", "dial-stdio"])
-            .args(self.socket.iter().map(|path| format!("--host={path}")));
+            .args(options)
+            .args(["-T", "--", &self.login, remote]);
         // ssh stays in the terminal's process group to ask for passwords. It must survive a Ctrl-C that a command passes
         // on to a container, and so is ended with this process instead.
         // SAFETY: both are plain system calls; nothing is allocated or locked between fork and exec.
@@ -76,8 +156,14 @@ impl Destination {
 
     /// Returns the connection once clusterd has answered.
     pub async fn connect(&self) -> Result<Join<BufReader<ChildStdout>, ChildStdin>> {
-        let child = self
-            .command()
+        let host = self.socket.iter().map(|path| format!(" --host={path}"));
+        let dial = format!("clusterctl dial-stdio{}", host.collect::<String>());
+        let is_shared = shared().contains_key(self);
+        let mut command = match is_shared {
+            true => self.as_root(&format!("exec {dial}")),
+            false => self.command(&[], &dial),
+        };
+        let child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -118,6 +204,22 @@ impl Destination {
     }
 }
 
+impl fmt::Display for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(user) = self.user() {
+            write!(f, "{user}@")?;
+        }
+        match self.host() {
+            host if host.contains(':') => write!(f, "[{host}]")?,
+            host => f.write_str(host)?,
+        }
+        if let Some(port) = self.port {
+            write!(f, ":{port}")?;
+        }
+        f.write_str(self.socket().unwrap_or_default())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,9 +242,20 @@ mod tests {
                 (&*found.login, found.port, found.socket.as_deref()),
                 (login, port, socket)
             );
+            assert_eq!(Destination::parse(&found.to_string()), Some(found));
         }
         for wrong in ["", "me@", "-v", "a b", "a:x", "me:password@a", "a/b;c"] {
             assert_eq!(Destination::parse(wrong), None, "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_shell_reads_a_quoted_text_as_it_was() {
+        let text = "it's \"$HOME\"\n`id` \\ *";
+        let script = format!("printf %s {}", quote(text));
+        let output = std::process::Command::new("sh")
+            .args(["-c", &script])
+            .output();
+        assert_eq!(output.unwrap().stdout, text.as_bytes());
     }
 }

@@ -21,6 +21,7 @@ pub mod leave;
 pub mod login;
 pub mod logout;
 pub mod logs;
+pub mod machine;
 pub mod man;
 pub mod network;
 pub mod node;
@@ -93,6 +94,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
                 .await
                 .map(|()| 0);
         }
+        Command::Machine(args) => return machine::run(host, args).await,
         Command::Man(args) => return man::run(&args).map(|()| 0),
         Command::Backup(args) => return backup::run(&host()?, args).await.map(|()| 0),
         Command::Deploy(args) if args.is_check() => return args.check(),
@@ -137,6 +139,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         | Command::Completions(_)
         | Command::Context(_)
         | Command::Logout(_)
+        | Command::Machine(_)
         | Command::Man(_)
         | Command::Relay(_) => {}
     }

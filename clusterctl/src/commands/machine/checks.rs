@@ -1,0 +1,180 @@
+//! Finds the reasons for which machines can't form or join a cluster. Pure.
+
+use super::facts::Facts;
+use super::version::Version;
+use crate::commands::rows::NodeRow;
+use api::model::{ClusterId, Role};
+
+/// Programs that the installation uses.
+const TOOLS: [&str; 3] = ["flock", "gzip", "sha256sum"];
+
+/// Returns the problems that keep clusterd from being installed on a machine.
+pub fn machine(facts: &Facts) -> Vec<String> {
+    let name = &facts.name;
+    if facts.kernel != "Linux" {
+        return vec![format!(
+            "{name} runs {}, and clusterd needs Linux",
+            facts.kernel
+        )];
+    }
+    let missing = TOOLS.iter().filter(|tool| !facts.tools.contains(**tool));
+    let mut problems: Vec<_> = missing
+        .map(|tool| format!("{name} lacks the program {tool}; install it"))
+        .collect();
+    if !facts.has_systemd {
+        problems.push(format!(
+            "{name} doesn't run systemd; start clusterd there with its init system, and run `clusterctl init` or `join` on it"
+        ));
+    }
+    if facts.has_identity && facts.member().is_none() {
+        problems.push(format!(
+            "{name} belongs to a cluster, but its clusterd doesn't run as a node; run `systemctl start clusterd` there, and see \
+             `journalctl -u clusterd`"
+        ));
+    }
+    problems
+}
+
+/// Returns the problems of adding machines to a cluster with these nodes, or to a new one.
+pub fn joining(machines: &[&Facts], cluster: Option<ClusterId>, nodes: &[NodeRow]) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (index, facts) in machines.iter().enumerate() {
+        let (name, hostname, earlier) = (&facts.name, facts.node_name(), &machines[..index]);
+        if let Some(same) = earlier
+            .iter()
+            .find(|other| !facts.boot_id.is_empty() && other.boot_id == facts.boot_id)
+        {
+            problems.push(format!(
+                "{} and {name} are the same machine; name it once",
+                same.name
+            ));
+            continue;
+        }
+        problems.extend(machine(facts));
+        let rename = "run `hostnamectl set-hostname NAME` on";
+        match facts.member() {
+            Some(member) if Some(member.cluster) != cluster => problems.push(format!(
+                "{name} belongs to another cluster, {}; take it out with `clusterctl machine rm`, or `clusterctl leave` on it",
+                member.cluster
+            )),
+            Some(member) if !nodes.iter().any(|row| row.node.id == member.node) => problems.push(format!(
+                "{name} was removed from this cluster without leaving it; run `clusterctl leave --force` on it"
+            )),
+            Some(_) => {}
+            None if nodes.iter().any(|row| row.node.description.hostname == hostname) => problems.push(format!(
+                "the cluster already has a node {hostname}; {rename} {name}, or `clusterctl node rm {hostname}` if that node is gone"
+            )),
+            None => problems.extend(earlier.iter().find(|other| other.node_name() == hostname).map(|twin| {
+                format!("{} and {name} both have the host name {hostname}; {rename} one of them", twin.name)
+            })),
+        }
+    }
+    problems
+}
+
+/// Returns the problem of an `init` whose first machine already has a cluster with these nodes. It can come from an earlier
+/// run only if the command names all of them.
+pub fn resuming(machines: &[&Facts], nodes: &[NodeRow]) -> Option<String> {
+    let is_named = |row: &&NodeRow| {
+        machines
+            .iter()
+            .filter_map(|facts| facts.member())
+            .any(|member| member.node == row.node.id)
+    };
+    let other = nodes.iter().find(|row| !is_named(row))?;
+    let first = &machines.first()?.name;
+    Some(format!(
+        "{first} already belongs to a cluster with other nodes, such as {}; add machines to that cluster with `clusterctl -H \
+         ssh://{first} machine add`",
+        other.node.description.hostname
+    ))
+}
+
+/// Returns the problem of adding a machine with this release to a cluster with these nodes.
+pub fn release(offered: &Version, nodes: &[NodeRow]) -> Option<String> {
+    let mut managers = nodes
+        .iter()
+        .filter(|row| row.node.spec.role == Role::Manager);
+    managers.find_map(|row| {
+        let node = &row.node.description;
+        let has = Version::parse(&node.version).filter(|has| has != offered)?;
+        let cure = match has < *offered {
+            true => "run `clusterctl machine upgrade` first",
+            false => "use a newer clusterctl, or newer --packages",
+        };
+        Some(format!(
+            "manager {} has clusterd {has}, and new machines would get {offered}; {cure}",
+            node.hostname
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::cluster::sample_nodes;
+    use super::*;
+
+    #[test]
+    fn each_problem_of_a_machine_is_found() {
+        let (first, nodes) = (Facts::sample("a", ""), sample_nodes("L"));
+        let mut without_systemd = Facts::sample("b", "");
+        without_systemd.has_systemd = false;
+        for (second, expected) in [
+            (Facts::sample("b", ""), None),
+            (
+                Facts::sample("b", "hostname node1\nidentity yes").joined(7, 1),
+                None,
+            ),
+            (without_systemd, Some("doesn't run systemd")),
+            (Facts::sample("b", "kernel FreeBSD"), Some("needs Linux")),
+            (
+                Facts::sample("b", "boot a\nhostname a"),
+                Some("the same machine"),
+            ),
+            (
+                Facts::sample("b", "hostname a"),
+                Some("both have the host name a"),
+            ),
+            (
+                Facts::sample("b", "hostname node1"),
+                Some("already has a node node1"),
+            ),
+            (
+                Facts::sample("b", "identity yes"),
+                Some("systemctl start clusterd"),
+            ),
+            (Facts::sample("b", "").joined(8, 1), Some("another cluster")),
+            (Facts::sample("b", "").joined(7, 2), Some("without leaving")),
+        ] {
+            let problems = joining(&[&first, &second], Some(ClusterId(7)), &nodes);
+            assert_eq!(
+                problems.len(),
+                usize::from(expected.is_some()),
+                "{problems:?}"
+            );
+            assert!(
+                problems.concat().contains(expected.unwrap_or_default()),
+                "{problems:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn init_continues_only_a_cluster_of_the_named_machines() {
+        let (a, b) = (Facts::sample("a", "").joined(7, 1), Facts::sample("b", ""));
+        assert_eq!(resuming(&[&a, &b], &sample_nodes("L")), None);
+        assert!(
+            resuming(&[&a, &b], &sample_nodes("Lw"))
+                .unwrap()
+                .contains("machine add")
+        );
+    }
+
+    #[test]
+    fn new_machines_get_the_release_of_the_managers() {
+        let problem = |version| release(&Version::parse(version).unwrap(), &sample_nodes("Lw"));
+        assert_eq!(problem("0.2.0"), None);
+        assert!(problem("0.3.0").unwrap().contains("machine upgrade"));
+        assert!(problem("0.1.0").unwrap().contains("newer clusterctl"));
+    }
+}

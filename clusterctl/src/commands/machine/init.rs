@@ -1,0 +1,245 @@
+//! `clusterctl machine init`
+
+use super::address::{self, AdvertiseArg};
+use super::facts::{self, Daemon, Machine};
+use super::grow::{self, Growth};
+use super::payload::PackagesArg;
+use super::report::Report;
+use super::roles::Wanted;
+use super::{board, checks, cluster, parse_host};
+use crate::client::Client;
+use crate::commands::cluster::Workers;
+use crate::commands::rows::NodeRow;
+use crate::commands::unlock_key;
+use crate::contexts::Contexts;
+use crate::output::{self, Format, FormatArg};
+use crate::ssh::Destination;
+use anyhow::{Context, Result, ensure};
+use api::model::ClusterId;
+use api::proto::{GetUnlockKeyRequest, InitRequest, InspectClusterRequest};
+use ipnet::Ipv4Net;
+
+/// Install clusterd on machines, and make them a cluster
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Logs in with your ssh, as root or as a user whose sudo needs no password. Checks all machines before it changes one, \
+saves a context and makes it the current one, and ends with `clusterctl doctor`, whose faults give the exit code 1. \
+If it fails or is interrupted, run it again.
+
+Examples:
+  clusterctl machine init root@203.0.113.10 root@203.0.113.11
+  clusterctl machine init --name production admin@web1 admin@web2 admin@web3
+  clusterctl machine init --advertise-addr eth1 --packages target/packages web1 web2 web3")]
+pub struct Args {
+    /// Name of the context [default: the first machine's host name]
+    #[arg(long)]
+    name: Option<String>,
+    /// Number of managers, which are the first machines [default: 3, or 1 with fewer than three machines]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(1..))]
+    managers: Option<u8>,
+    /// Rights of workers [default: strict]
+    #[arg(long, value_name = "MODE")]
+    workers: Option<Workers>,
+    /// Lock managers at each start until `clusterctl unlock` gets the unlock key, which this command prints
+    #[arg(long)]
+    autolock: bool,
+    #[command(flatten)]
+    advertise: AdvertiseArg,
+    /// Address range for networks; must not overlap with other networks that your machines reach [default: 10.0.0.0/8]
+    #[arg(long, value_name = "CIDR")]
+    address_pool: Option<Ipv4Net>,
+    /// UDP port on which nodes exchange the packets of containers [default: 4789]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..=49151))]
+    data_path_port: Option<u16>,
+    /// Subnet for the link between each node and its tasks [default: one that the node has no route to]
+    #[arg(long, value_name = "CIDR")]
+    gateway_pool: Option<Ipv4Net>,
+    #[command(flatten)]
+    packages: PackagesArg,
+    #[command(flatten)]
+    format: FormatArg,
+    /// SSH destinations of the machines: [USER@]HOST[:PORT]
+    #[arg(required = true, value_name = "HOST", value_parser = parse_host)]
+    hosts: Vec<Destination>,
+}
+
+pub async fn run(args: Args) -> Result<u8> {
+    let managers = args.managers.map(usize::from);
+    ensure!(
+        managers <= Some(args.hosts.len()),
+        "--managers is larger than the number of machines, {}",
+        args.hosts.len()
+    );
+    let offer = args.packages.offer()?;
+    let machines = grow::connect(&args.hosts).await?;
+    let (first, facts) = (&machines[0], grow::facts_of(&machines));
+    let urls: Vec<String> = args.hosts.iter().map(Destination::url).collect();
+    let context = Contexts::load()?.name_for(args.name.as_deref(), &first.facts.hostname, &urls)?;
+    let growth = Growth {
+        machines: &machines,
+        addresses: args.advertise.of_each(&args.hosts, &facts)?,
+        wanted: managers.map_or(Wanted::Default, Wanted::Managers),
+    };
+    let existing = first.facts.member().map(|member| member.cluster);
+    let nodes = match existing {
+        Some(_) => resume(&args, &machines).await?,
+        None => Vec::new(),
+    };
+    growth.install(&offer, existing, &nodes).await?;
+
+    let manager = first.session.client().await?;
+    let cluster = match existing {
+        Some(cluster) => cluster,
+        None => {
+            let private =
+                || address::private_address(facts[0], &facts[1..]).map(|addr| addr.to_string());
+            create(
+                &args,
+                first,
+                &manager,
+                growth.addresses[0].clone().or_else(private),
+            )
+            .await?
+        }
+    };
+    Contexts::change(|contexts| {
+        contexts.hosts.insert(context.clone(), urls[0].clone());
+        contexts.select(&context)
+    })?;
+    let mut report = Report::default();
+    if args.autolock {
+        let reply = manager
+            .control()
+            .get_unlock_key(GetUnlockKeyRequest::default())
+            .await?;
+        // Printed at once: the remaining steps may fail.
+        board::print(unlock_key::advice(&reply.get_ref().key));
+        report.unlock_key = Some(reply.into_inner().key);
+    }
+    report.nodes = growth.join(&manager, cluster).await?;
+    report.context = Some(context.clone());
+
+    let format = args.format.format;
+    let (findings, is_healthy) = doctor(first, format).await?;
+    drop(machines);
+    if format == Format::Json {
+        report.doctor = serde_json::from_str(&findings).ok();
+    }
+    report.print(format)?;
+    if format == Format::Table {
+        output::line(format!(
+            "\nThe context {context} leads to this cluster, and is the current one.\n\n{findings}"
+        ))?;
+    }
+    if std::env::var_os("CLUSTERCTL_HOST").is_some() {
+        output::note("CLUSTERCTL_HOST overrides the context; unset it");
+    }
+    if !is_healthy {
+        output::note(
+            "the cluster is set up, but has a fault; correct it, then run `clusterctl doctor`",
+        );
+    }
+    Ok(u8::from(!is_healthy))
+}
+
+/// Checks that the first machine's cluster is the one that this command creates, and returns its nodes.
+async fn resume(args: &Args, machines: &[Machine]) -> Result<Vec<NodeRow>> {
+    let (name, client) = (&machines[0].facts.name, machines[0].session.client().await?);
+    let info = facts::daemon_info(&client).await?;
+    ensure!(
+        info.role == "manager",
+        "{name} is already a worker of a cluster; take it out with `clusterctl machine rm`, or `clusterctl leave` on it"
+    );
+    let nodes = cluster::nodes(&client)
+        .await
+        .with_context(|| format!("{name} already belongs to a cluster"))?;
+    grow::refuse(checks::resuming(&grow::facts_of(machines), &nodes))?;
+    let cluster = client
+        .control()
+        .inspect_cluster(InspectClusterRequest {})
+        .await?
+        .into_inner();
+    let spec: api::model::ClusterSpec = cluster
+        .spec
+        .context("clusterd sent a cluster without its settings")?
+        .try_into()?;
+    let differing = [
+        (
+            "--workers",
+            args.workers
+                .is_some_and(|mode| (mode == Workers::Strict) != spec.strict_workers),
+        ),
+        ("--autolock", args.autolock && !cluster.autolock),
+        (
+            "--address-pool",
+            args.address_pool
+                .is_some_and(|pool| pool.trunc() != spec.address_pool),
+        ),
+        (
+            "--data-path-port",
+            args.data_path_port
+                .is_some_and(|port| port != spec.data_path_port),
+        ),
+        (
+            "--gateway-pool",
+            args.gateway_pool
+                .is_some_and(|pool| Some(pool.trunc()) != spec.gateway_pool),
+        ),
+    ];
+    grow::refuse(differing.iter().filter(|(_, differs)| *differs).map(|(option, _)| {
+        format!("{name} already has a cluster with another {option}; leave the option out, and see `clusterctl help cluster update`")
+    }))?;
+    Ok(nodes)
+}
+
+async fn create(
+    args: &Args,
+    first: &Machine,
+    client: &Client,
+    address: Option<String>,
+) -> Result<ClusterId> {
+    first.session.line.show("creating the cluster");
+    let text = |pool: Option<Ipv4Net>| pool.map(|pool| pool.to_string()).unwrap_or_default();
+    let request = InitRequest {
+        advertise_addr: address.unwrap_or_default(),
+        address_pool: text(args.address_pool),
+        gateway_pool: text(args.gateway_pool),
+        data_path_port: args
+            .data_path_port
+            .unwrap_or(api::model::DATA_PATH_PORT)
+            .into(),
+        autolock: args.autolock,
+        strict_workers: args.workers != Some(Workers::Open),
+        ..InitRequest::default()
+    };
+    let failed = || format!("can't create the cluster on {}", first.facts.name);
+    let outcome = client.daemon().init(request).await;
+    // The call of an interrupted run may have been in progress.
+    match Daemon::try_from(facts::daemon_info(client).await?)?.member {
+        Some(member) => Ok(member.cluster),
+        None => Ok(api::convert::cluster_id(
+            &outcome.with_context(failed)?.get_ref().cluster_id,
+        )?),
+    }
+}
+
+/// Runs the manager's `clusterctl doctor`, which is of the cluster's release. Returns its output, and whether it found no fault.
+async fn doctor(manager: &Machine, format: Format) -> Result<(String, bool)> {
+    let session = &manager.session;
+    session.line.show("checking the cluster");
+    let option = if format == Format::Json {
+        " --format json"
+    } else {
+        ""
+    };
+    let script = format!(
+        r#"code=0; out=$({} doctor{option}) || code=$?; [ -n "$out" ]; echo $code; printf %s "$out""#,
+        session.clusterctl()
+    );
+    let output = session
+        .run(&script)
+        .await
+        .context("the cluster is set up, but `clusterctl doctor` has failed")?;
+    let (code, findings) = output.split_once('\n').unwrap_or_default();
+    Ok((findings.to_owned(), code == "0"))
+}

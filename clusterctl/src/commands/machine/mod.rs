@@ -1,0 +1,74 @@
+//! `clusterctl machine`: installs, joins, removes and upgrades machines through SSH.
+//!
+//! Each command first reads all machines ([`facts`]), then decides without I/O, and only then changes something. It keeps no
+//! record of its progress: a second run finds from the machines what is left to do.
+
+mod add;
+mod address;
+mod board;
+mod checks;
+mod cluster;
+mod elf;
+mod facts;
+mod grow;
+mod init;
+mod install;
+mod logins;
+mod offer;
+mod payload;
+mod report;
+mod rm;
+mod roles;
+mod session;
+mod signals;
+mod upgrade;
+mod version;
+
+use crate::ssh::Destination;
+use anyhow::Result;
+use signals::Signals;
+
+/// Set up, add, remove and upgrade machines through SSH
+#[derive(Debug, clap::Args)]
+#[command(subcommand_required = true, arg_required_else_help = true)]
+pub struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Init(init::Args),
+    Add(add::Args),
+    #[command(visible_alias = "remove")]
+    Rm(rm::Args),
+    Upgrade(upgrade::Args),
+}
+
+/// Runs the command and returns its exit code. `host` returns the cluster's host, which `init` doesn't need.
+pub async fn run(host: impl Fn() -> Result<String>, args: Args) -> Result<u8> {
+    let signals = Signals::catch()?;
+    match args.command {
+        Command::Init(args) => return signals.cancel(1, init::run(args)).await,
+        Command::Add(args) => signals.cancel(1, add::run(&host()?, args)).await?,
+        Command::Rm(args) => signals.cancel(1, rm::run(&host()?, args)).await?,
+        Command::Upgrade(args) => upgrade::run(&host()?, args, &signals).await?,
+    }
+    Ok(0)
+}
+
+/// Parses a machine's SSH destination on the command line.
+fn parse_host(text: &str) -> Result<Destination, String> {
+    Destination::parse(text.strip_prefix("ssh://").unwrap_or(text))
+        .filter(|destination| destination.socket().is_none())
+        .ok_or_else(|| "use [USER@]HOST[:PORT]".to_owned())
+}
+
+/// Returns all values, or all errors.
+fn all_or_errors<T>(outcomes: impl IntoIterator<Item = Result<T>>) -> Result<Vec<T>> {
+    let (mut values, mut errors) = (Vec::new(), super::Errors::default());
+    for outcome in outcomes {
+        errors.add(outcome.map(|value| values.push(value)));
+    }
+    errors.into_result().map(|()| values)
+}

@@ -1,0 +1,227 @@
+//! `clusterctl machine rm`
+
+use super::facts::Machine;
+use super::logins::{self, Logins, SshArg};
+use super::report::{Change, Report, Row};
+use super::version::Version;
+use super::{board, cluster, install, roles};
+use crate::client::{self, Client};
+use crate::commands::rows::NodeRow;
+use crate::contexts::Contexts;
+use crate::output::FormatArg;
+use anyhow::{Context, Result, ensure};
+use api::model::{NodeState, Role};
+use api::proto::{LeaveRequest, RemoveNodeRequest};
+
+/// First release that moves volumes.
+const MOVES_VOLUMES: &str = "0.2.0";
+
+/// Move a node's tasks and volumes to other nodes, and take its machine out of the cluster
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A worker is promoted in place of the only manager, or of one of three. Contexts that lead to the machine are pointed to \
+another manager. clusterd stays installed, with its images and the volumes that no service uses. For a machine that is lost, \
+use `clusterctl node rm`.
+
+Examples:
+  clusterctl machine rm web3
+  clusterctl machine rm --to web1 --ssh web3=root@203.0.113.12 web3")]
+pub struct Args {
+    /// Node for the volumes [default: the suitable one with the fewest tasks]
+    #[arg(long, value_name = "NODE")]
+    to: Option<String>,
+    /// Longest time to wait for tasks [default: 300]
+    #[arg(long, value_name = "SECONDS")]
+    timeout: Option<u64>,
+    #[command(flatten)]
+    ssh: SshArg,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Hostname, id or id prefix
+    #[arg(value_name = "NODE")]
+    node: String,
+}
+
+pub async fn run(host: &str, args: Args) -> Result<()> {
+    let client = client::connect(host, false).await?;
+    let (row, nodes) = (
+        cluster::find(&client, &args.node).await?,
+        cluster::nodes(&client).await?,
+    );
+    let (id, name) = (row.node.id, &row.node.description.hostname);
+    check(&row, &nodes)?;
+    let mut drain = format!("node drain --move-volumes {id}");
+    if let Some(to) = &args.to {
+        let to = cluster::find(&client, to).await?.node.id;
+        ensure!(
+            to != id,
+            "--to names the node that is removed; name another one"
+        );
+        drain += &format!(" --to {to}");
+    }
+    drain.extend(args.timeout.map(|seconds| format!(" --timeout {seconds}")));
+    let logins = Logins::new(&args.ssh, host, &client, &nodes).await?;
+    let successor = roles::successor(&nodes, id);
+    // The command continues on a manager that stays, if possible that of the context.
+    let stays = nodes
+        .iter()
+        .filter(|other| other.node.id != id && other.node.spec.role == Role::Manager && cluster::is_ready(other))
+        .min_by_key(|other| Some(other.node.id) != logins.context_node())
+        .or(successor)
+        .with_context(|| format!("no other node is ready to manage the cluster without {name}; see `clusterctl node ls`"))?;
+    let machines = logins.open(&[&row, stays]).await?;
+    let (machine, manager) = (&machines[0], &machines[1]);
+    logins.store(&client, &machines).await?;
+
+    // A promotion of an interrupted run may be incomplete.
+    if let Some(row) = successor.or((!stays.voter).then_some(stays)) {
+        cluster::promote(&client, row).await?;
+    }
+    machine.session.line.show("moving its volumes and tasks");
+    let drain = format!("{} {drain}", manager.session.clusterctl());
+    let drained = manager
+        .session
+        .follow(&drain, |line| board::print(line))
+        .await;
+    drained.with_context(|| {
+        format!("node {name} stays in the cluster, because it can't be drained")
+    })?;
+
+    let mut hosts = vec![machine.session.destination.url()];
+    hosts.extend(logins::stored(&row).map(|destination| destination.url()));
+    hosts.extend((logins.context_node() == Some(id)).then(|| host.to_owned()));
+    move_contexts(&hosts, manager, host).await?;
+    let client = manager.session.client().await?;
+    leave(machine, &client, &row).await?;
+
+    let left = cluster::retry(cluster::CHANGE_TIMEOUT, async || {
+        cluster::nodes(&client).await
+    })
+    .await?;
+    drop(machines);
+    let change = |other: &NodeRow| match successor {
+        Some(successor) if successor.node.id == other.node.id => Change::Promoted,
+        _ => Change::Unchanged,
+    };
+    let mut rows = vec![Row::new(&row, Change::Removed)];
+    rows.extend(left.iter().map(|other| Row::new(other, change(other))));
+    Report {
+        nodes: rows,
+        ..Report::default()
+    }
+    .print(args.format.format)
+}
+
+/// Refuses a removal that can't be completed.
+fn check(row: &NodeRow, nodes: &[NodeRow]) -> Result<()> {
+    let name = &row.node.description.hostname;
+    ensure!(
+        nodes.len() > 1,
+        "node {name} is the only one, and the cluster ends without it; to end the cluster, run `clusterctl leave --force` on it"
+    );
+    ensure!(
+        row.node.status.state != NodeState::Down,
+        "node {name} is down, so its volumes can't move; start it, or give it up with `clusterctl node rm {name}`"
+    );
+    for other in nodes
+        .iter()
+        .filter(|other| other.manager || other.node.id == row.node.id)
+    {
+        let node = &other.node.description;
+        ensure!(
+            Version::parse(&node.version) >= Version::parse(MOVES_VOLUMES),
+            "node {} has clusterd {}, which can't move volumes; run `clusterctl machine upgrade` first",
+            node.hostname,
+            node.version
+        );
+    }
+    Ok(())
+}
+
+/// Points the contexts of `hosts` to a manager. `used` is the host of this command.
+async fn move_contexts(hosts: &[String], manager: &Machine, used: &str) -> Result<()> {
+    let (to, mut names) = (manager.session.destination.url(), Vec::new());
+    if Contexts::load()?
+        .hosts
+        .values()
+        .any(|host| hosts.contains(host))
+    {
+        install::admit_user(&manager.session).await?;
+        Contexts::change(|contexts| {
+            names = contexts.repoint(hosts, &to);
+            Ok(())
+        })?;
+    }
+    for name in &names {
+        board::print(format_args!("the context {name} now leads to {to}"));
+    }
+    if names.is_empty() && hosts.iter().any(|host| host == used) {
+        board::print(format_args!("from now on, reach the cluster at {to}"));
+    }
+    Ok(())
+}
+
+async fn leave(machine: &Machine, manager: &Client, row: &NodeRow) -> Result<()> {
+    let (id, name) = (row.node.id, &row.node.description.hostname);
+    machine.session.line.show("leaving the cluster");
+    let left = machine
+        .session
+        .client()
+        .await?
+        .daemon()
+        .leave(LeaveRequest::default())
+        .await;
+    let left = left
+        .with_context(|| format!("node {name} is drained, but can't leave"))?
+        .into_inner();
+    for problem in &left.problems {
+        board::print(format_args!("Warning: on {name}: {problem}"));
+    }
+    if !left.advice.is_empty() {
+        board::print(&left.advice);
+    }
+    let removed = cluster::retry(cluster::CHANGE_TIMEOUT, async || {
+        if cluster::nodes(manager)
+            .await?
+            .iter()
+            .any(|other| other.node.id == id)
+        {
+            // The machine has deleted its identity and stopped its tasks.
+            let request = RemoveNodeRequest {
+                node: id.to_string(),
+                force: true,
+            };
+            manager.control().remove_node(request).await?;
+        }
+        Ok(())
+    });
+    removed.await.with_context(|| {
+        format!("{name} has left, but is still listed; run `clusterctl node rm --force {name}`")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removal_that_would_lose_data_is_refused() {
+        let refusal = |nodes: &[NodeRow]| {
+            check(&nodes[nodes.len() - 1], nodes).map_err(|error| error.to_string())
+        };
+        let mut nodes = cluster::sample_nodes("Lw");
+        assert_eq!(refusal(&nodes), Ok(()));
+        nodes[0].node.description.version = "0.1.0".into();
+        assert!(refusal(&nodes).unwrap_err().contains("machine upgrade"));
+        assert!(
+            refusal(&cluster::sample_nodes("L"))
+                .unwrap_err()
+                .contains("the only one")
+        );
+        assert!(
+            refusal(&cluster::sample_nodes("Ld"))
+                .unwrap_err()
+                .contains("is down")
+        );
+    }
+}

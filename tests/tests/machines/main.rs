@@ -1,3 +1,7 @@
 //! Tests on Debian machines with systemd and sshd. `make test-machines` runs them.
 
+mod add_and_rm;
 mod harness;
+mod init;
+mod shared;
+mod upgrade;

@@ -79,10 +79,7 @@ pub async fn run(host: &str, args: Args) -> Result<()> {
     }
     machine.session.line.show("moving its volumes and tasks");
     let drain = format!("{} {drain}", manager.session.clusterctl());
-    let drained = manager
-        .session
-        .follow(&drain, |line| board::print(line))
-        .await;
+    let drained = manager.session.follow(&drain).await;
     drained.with_context(|| {
         format!("node {name} stays in the cluster, because it can't be drained")
     })?;

@@ -1,6 +1,6 @@
 //! One SSH connection to a machine, through which scripts run as root and clusterd is called.
 
-use super::board::Line;
+use super::board::{self, Line};
 use crate::client::{self, Client};
 use crate::output;
 use crate::ssh::{Destination, Shared};
@@ -175,8 +175,8 @@ impl Session {
         finish(child, &stderr).await.map(|()| stdout)
     }
 
-    /// Runs one command, and passes each line of its output to `print`. The command gets a Ctrl-C if this program ends.
-    pub async fn follow(&self, command: &str, print: impl Fn(&str)) -> Result<()> {
+    /// Runs one command, and prints its output on stderr. The command gets a Ctrl-C if this program ends.
+    pub async fn follow(&self, command: &str) -> Result<()> {
         let mut child = self.start(&format!(
             "exec 3<&0; {command} 2>&1 & job=$!; (cat <&3; kill -INT $job) >/dev/null 2>&1 & \
              code=0; wait $job || code=$?; kill $!; exit $code"
@@ -186,7 +186,7 @@ impl Session {
         let messages = tokio::spawn(read_all(child.stderr.take()));
         let mut lines = BufReader::new(stdout).lines();
         while let Some(line) = lines.next_line().await? {
-            print(&line);
+            board::print(line);
         }
         finish(child, &messages.await?).await
     }

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 #[derive(Debug, clap::Args)]
 pub struct BackupArgs {
-    /// New file for the backup [default: cluster-TIME.backup in the current folder]
+    /// File for the backup; a number is added if it exists [default: cluster-TIME.backup in the current folder]
     #[arg(long, value_name = "FILE")]
     backup: Option<PathBuf>,
     /// File whose first line is the backup's passphrase [default: $CLUSTERCTL_PASSPHRASE, or a new recovery key, which is
@@ -38,12 +38,19 @@ impl BackupArgs {
             .backup
             .clone()
             .unwrap_or_else(|| format!("cluster-{now}.backup").into());
-        let path = std::path::absolute(path)?;
-        let shown = path.display();
+        let wanted = std::path::absolute(path)?;
         ensure!(
-            !path.exists(),
-            "{shown} already exists; give --backup another name"
+            !wanted.is_dir(),
+            "{} is a folder; give --backup the name of a file",
+            wanted.display()
         );
+        // An existing file may be the only backup from before an interrupted run.
+        let (mut path, mut number) = (wanted.clone(), 1);
+        while path.exists() {
+            number += 1;
+            path = wanted.with_added_extension(number.to_string());
+        }
+        let shown = path.display();
         let file = NamedTempFile::new_in(path.parent().unwrap_or(Path::new("/")))
             .with_context(|| format!("can't write {shown}; give --backup another file"))?;
         let passphrase_file = self.passphrase_file.clone();

@@ -148,7 +148,10 @@ async fn connect(host: &str, args: &Args) -> Result<Upgrade> {
         .collect();
     rows.sort_by_key(|row| !row.manager);
     let logins = Logins::new(&args.ssh, host, &client, &nodes).await?;
-    let machines = logins.open(&rows).await?;
+    let machines = logins.open(&rows).await.map_err(|error| {
+        let text = exit::one_line(&error);
+        anyhow!("{text}\n  no node was upgraded; --skip leaves out a worker that can't take part")
+    })?;
     logins.store(&client, &machines).await?;
     let targets = machines.into_iter().zip(rows).map(async |(machine, row)| {
         Ok(Target {

@@ -1,0 +1,95 @@
+//! `clusterctl machine add` and `clusterctl machine rm`
+
+use crate::shared::{LIMIT, column, contains, fails, load_image, nodes, same, wait_clean, write};
+use anyhow::Result;
+use cluster_tests::machines::Machines;
+use cluster_tests::wait_for;
+
+const STORE: &str = "
+services:
+  db:
+    image: busybox:1
+    command: sleep 100000
+    stop_signal: SIGKILL
+    volumes: [data:/data]
+volumes:
+  data:
+";
+
+#[test]
+fn the_third_machine_brings_three_managers() {
+    let machines = Machines::up(3).expect("machines");
+    let scenario = || -> Result<()> {
+        let client = machines.client();
+        client.ok("clusterctl machine init node1; clusterctl machine add node2")?;
+        same(nodes(client, "/spec/role")?, "manager worker")?;
+
+        client.ok("XDG_CONFIG_HOME=~/other clusterctl machine init node3")?;
+        fails(
+            client,
+            "clusterctl machine add node3",
+            &["node3 belongs to another cluster"],
+        )?;
+        machines
+            .machine(3)
+            .ok("clusterctl leave --force; hostname node2")?;
+        fails(
+            client,
+            "clusterctl machine add node3",
+            &["already has a node node2"],
+        )?;
+
+        // The daemon runs with the earlier host name.
+        machines.machine(3).ok("hostname third")?;
+        let add = "clusterctl machine add --format json admin@node3";
+        let report = client.json(add)?;
+        same(column(&report["nodes"], "/hostname"), "node1 node2 third")?;
+        same(
+            column(&report["nodes"], "/change"),
+            "unchanged promoted added",
+        )?;
+        same(nodes(client, "/cert/role")?, "manager manager manager")?;
+        same(
+            column(&client.json(add)?["nodes"], "/change"),
+            "unchanged unchanged unchanged",
+        )?;
+
+        client.ok("clusterctl machine rm third")?;
+        same(nodes(client, "/description/hostname")?, "node1 node2")
+    };
+    machines.passes(scenario());
+}
+
+#[test]
+fn the_volume_and_the_context_outlive_the_only_manager() {
+    let machines = Machines::up(2).expect("machines");
+    let scenario = || -> Result<()> {
+        let client = machines.client();
+        client.ok("clusterctl machine init admin@node1")?;
+        load_image(client, "busybox")?;
+        write(client, "store.yml", STORE)?;
+        client.ok(
+            "clusterctl deploy -c store.yml s; clusterctl exec s_db sh -c 'echo kept >/data/file'",
+        )?;
+        fails(client, "clusterctl machine rm node1", &["the only one"])?;
+        client.ok("clusterctl machine add admin@node2")?;
+        fails(
+            client,
+            "clusterctl machine rm node1 --ssh node1=node2",
+            &["the machine node2 isn't node node1"],
+        )?;
+
+        let report = client.json("clusterctl machine rm --format json node1")?;
+        same(column(&report["nodes"], "/change"), "removed promoted")?;
+        contains(&client.ok("clusterctl context ls")?, &["ssh://admin@node2"])?;
+        same(nodes(client, "/description/hostname")?, "node2")?;
+        wait_for("the task has its data", LIMIT, || {
+            same(client.ok("clusterctl exec s_db cat /data/file")?, "kept").map(|()| true)
+        })?;
+        same(machines.machine(1).ok("pgrep -a -x sleep || true")?, "")?;
+        wait_clean(&machines)?;
+        client.ok("clusterctl machine add admin@node1")?;
+        same(nodes(client, "/spec/role")?, "worker manager")
+    };
+    machines.passes(scenario());
+}

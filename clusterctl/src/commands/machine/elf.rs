@@ -21,7 +21,7 @@ pub fn needs(file: &[u8]) -> Option<Needs> {
             bytes
                 .iter()
                 .rev()
-                .fold(0_usize, |sum, byte| sum << 8 | usize::from(*byte)),
+                .fold(0_usize, |sum, byte| (sum << 8) | usize::from(*byte)),
         )
     };
     file.strip_prefix(b"\x7fELF\x02\x01")?;

@@ -329,7 +329,7 @@ impl Upgrade {
             .filter(|target| target.is_manager)
             .collect();
         let turn = std::cell::Cell::new(0);
-        cluster::retry(self.timeout.min(cluster::CHANGE_TIMEOUT), async || {
+        cluster::retry(cluster::CHANGE_TIMEOUT, async || {
             let index = turn.replace(turn.get() + 1) % managers.len().max(1);
             call(
                 &managers

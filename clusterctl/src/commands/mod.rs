@@ -22,6 +22,7 @@ pub mod leave;
 pub mod login;
 pub mod logout;
 pub mod logs;
+pub mod machine;
 pub mod man;
 pub mod network;
 pub mod node;
@@ -94,6 +95,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
                 .await
                 .map(|()| 0);
         }
+        Command::Machine(args) => return machine::run(host, args).await,
         Command::Man(args) => return man::run(&args).map(|()| 0),
         Command::Backup(args) => return backup::run(&host()?, args).await.map(|()| 0),
         Command::Doctor(args) => return doctor::run(&host()?, cli.stale, args).await,
@@ -140,6 +142,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         | Command::Context(_)
         | Command::Doctor(_)
         | Command::Logout(_)
+        | Command::Machine(_)
         | Command::Man(_)
         | Command::Relay(_) => {}
     }

@@ -89,7 +89,7 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 	@tests/deps bench
 	@tests/newest-docker
 	@tests/images/build
-	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-tests --bins
+	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-tests $(addprefix --bin ,clusterd clusterctl bench lab scale)
 	$(OUT)/$(PROFILE)/bench $(ROWS)
 
 lint: ## Check formatting, clippy's and the shell scripts' warnings

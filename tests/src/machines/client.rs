@@ -58,7 +58,8 @@ impl<'a> Client<'a> {
             .chain(home.to_str())
             .chain(words.iter().copied());
         let mut command = self.lab.neighbour()?.command(words)?;
-        command.env_clear().env("PATH", path).env("HOME", home);
+        command.env_clear().env("PATH", path);
+        command.env("HOME", &home).env("TMPDIR", &home);
         Ok(command)
     }
 

@@ -104,6 +104,7 @@ fn a_second_run_completes_an_interrupted_one() {
         let (code, messages) = interrupt(client, init, "sending clusterd", "INT")?;
         same(code, "130")?;
         contains(&messages, &["run the same command again"])?;
+        same(client.ok("ls | grep clusterctl- || true")?, "")?;
         wait_clean(&machines)?;
         interrupt(client, init, "installing clusterd", "INT")?;
         interrupt(client, init, "node2: joining", "TERM")?;

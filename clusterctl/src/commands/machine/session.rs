@@ -76,9 +76,7 @@ impl Session {
     }
 
     async fn open(destination: &Destination, may_ask: bool) -> Result<Self> {
-        // A socket's path has about 100 bytes, which TMPDIR may use up.
-        let folder = TempDir::with_prefix_in("clusterctl-", "/tmp")
-            .context("can't create a folder in /tmp for ssh's socket")?;
+        let folder = socket_folder()?;
         let socket = folder.path().join("ssh");
         let mut options = vec![
             "-oControlMaster=yes".to_owned(),
@@ -212,6 +210,15 @@ impl Drop for Session {
     fn drop(&mut self) {
         self.destination.share(None);
     }
+}
+
+fn socket_folder() -> Result<TempDir> {
+    // A socket's path has at most 107 bytes, of which the names need 39. ssh expands `%` in it.
+    let is_usable = |path: &str| path.len() <= 64 && path.starts_with('/') && !path.contains('%');
+    let parent = std::env::var("TMPDIR").ok().filter(|path| is_usable(path));
+    let parent = parent.as_deref().unwrap_or("/tmp");
+    TempDir::with_prefix_in("clusterctl-", parent)
+        .with_context(|| format!("can't create a folder in {parent} for ssh's socket; set TMPDIR"))
 }
 
 fn piped(command: &mut Command) -> &mut Command {

@@ -41,6 +41,8 @@ fi
 if [ "$1" = 0 ]; then
     if [ -d /run/systemd/system ]; then
         systemctl stop clusterd.service
+        # Only an active unit runs its stop command.
+        systemctl start clusterd-containers.service
         systemctl stop clusterd-containers.service
     fi
     systemctl disable --quiet clusterd.service || true

@@ -51,6 +51,10 @@ pub fn start(must_restart: bool, socket: &Path) -> Result<()> {
 pub fn stop() -> Result<()> {
     for unit in [DAEMON, CONTAINERS] {
         if property(unit, "LoadState")? != "not-found" {
+            if unit == CONTAINERS {
+                // Only an active unit runs its stop command, and an edited unit of the daemon may not have started it.
+                systemctl(&["start", unit])?;
+            }
             systemctl(&["stop", unit])?;
             systemctl(&["disable", unit])?;
         }

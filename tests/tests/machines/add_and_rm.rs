@@ -16,6 +16,15 @@ volumes:
   data:
 ";
 
+const FOLDER: &str = "
+services:
+  files:
+    image: busybox:1
+    command: sh -c 'echo kept >/data/file; exec sleep 100000'
+    stop_signal: SIGKILL
+    volumes: [/srv/files:/data]
+";
+
 #[test]
 fn the_third_machine_brings_three_managers() {
     let machines = Machines::up(3).expect("machines");
@@ -78,6 +87,18 @@ fn the_volume_and_the_context_outlive_the_only_manager() {
             "clusterctl machine rm node1 --ssh node1=node2",
             &["the machine node2 isn't node node1"],
         )?;
+
+        write(client, "folder.yml", FOLDER)?;
+        client.ok(
+            "clusterctl node update --availability pause node2; clusterctl deploy -c folder.yml f",
+        )?;
+        client.ok("clusterctl node update --availability active node2")?;
+        fails(
+            client,
+            "clusterctl machine rm node1",
+            &["data that can't move", "folder /srv/files", "--force"],
+        )?;
+        client.ok("clusterctl stack rm f")?;
 
         let report = client.json("clusterctl machine rm --format json node1")?;
         same(column(&report["nodes"], "/change"), "removed promoted")?;

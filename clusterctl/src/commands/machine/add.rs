@@ -55,6 +55,7 @@ pub async fn run(host: &str, args: Args) -> Result<()> {
     let machines = grow::connect(&args.hosts).await?;
     let growth = Growth {
         machines: &machines,
+        is_whole_cluster: false,
         addresses: args
             .advertise
             .of_each(&args.hosts, &grow::facts_of(&machines))?,

@@ -1,6 +1,7 @@
 //! Finds the reasons for which machines can't form or join a cluster. Pure.
 
 use super::facts::Facts;
+use super::logins;
 use super::version::Version;
 use crate::commands::rows::NodeRow;
 use api::model::{ClusterId, Role};
@@ -51,6 +52,16 @@ pub fn joining(machines: &[&Facts], cluster: Option<ClusterId>, nodes: &[NodeRow
             continue;
         }
         problems.extend(machine(facts));
+        let node = |facts: &Facts| facts.member().map(|member| member.node);
+        if let Some(twin) = earlier
+            .iter()
+            .find(|other| node(other).is_some() && node(other) == node(facts))
+        {
+            problems.push(format!(
+                "{} and {name} both report to be the same node; run `clusterctl leave --force` on the copy",
+                twin.name
+            ));
+        }
         let rename = "run `hostnamectl set-hostname NAME` on";
         match facts.member() {
             Some(member) if Some(member.cluster) != cluster => problems.push(format!(
@@ -88,6 +99,13 @@ pub fn resuming(machines: &[&Facts], nodes: &[NodeRow]) -> Option<String> {
          ssh://{first} machine add`",
         other.node.description.hostname
     ))
+}
+
+/// Returns true if a machine that reports to be this node may become its SSH destination. An upgrade sends the unlock key to
+/// the destinations of managers, so a machine's own word replaces none, and counts for a manager only if `is_vouched_for`.
+pub fn may_be_destination(row: &NodeRow, is_vouched_for: bool) -> bool {
+    !row.node.spec.labels.contains_key(logins::LABEL)
+        && (is_vouched_for || row.node.spec.role == Role::Worker)
 }
 
 /// Returns the problem of adding a machine with this release to a cluster with these nodes.
@@ -157,6 +175,22 @@ mod tests {
                 "{problems:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_machine_takes_no_other_nodes_place() {
+        let mut nodes = sample_nodes("Lw");
+        let [a, b] = ["a", "b"].map(|name| Facts::sample(name, "").joined(7, 1));
+        let problems = joining(&[&a, &b], Some(ClusterId(7)), &nodes);
+        assert!(problems.concat().contains("the same node"), "{problems:?}");
+        assert!(may_be_destination(&nodes[0], true) && may_be_destination(&nodes[1], false));
+        assert!(!may_be_destination(&nodes[0], false));
+        nodes[0]
+            .node
+            .spec
+            .labels
+            .insert(logins::LABEL.into(), "a".into());
+        assert!(!may_be_destination(&nodes[0], true));
     }
 
     #[test]

@@ -44,6 +44,8 @@ pub struct Growth<'a> {
     /// Address or interface that each machine is to advertise.
     pub addresses: Vec<Option<String>>,
     pub wanted: Wanted,
+    /// The machines include all nodes of the cluster, so none can report another one's node unnoticed.
+    pub is_whole_cluster: bool,
 }
 
 impl Growth<'_> {
@@ -128,7 +130,8 @@ impl Growth<'_> {
         for (index, client) in clients.iter().enumerate() {
             match node_of(client, cluster).await? {
                 Some(node) => {
-                    self.record(index, manager, node).await?;
+                    self.record(index, manager, node, self.is_whole_cluster)
+                        .await?;
                     named.push(node);
                 }
                 None => joining.push(index),
@@ -163,7 +166,8 @@ impl Growth<'_> {
                     tokens.addr
                 );
             };
-            self.record(index, manager, node).await
+            let is_new = before.iter().all(|row| row.node.id != node);
+            self.record(index, manager, node, is_new).await
         };
         let (managers, workers) = joining.split_at(roles.new_managers);
         // Raft adds one voter at a time.
@@ -180,10 +184,21 @@ impl Growth<'_> {
         self.rows(manager, &roles.promoted).await
     }
 
-    async fn record(&self, index: usize, manager: &Client, node: NodeId) -> Result<()> {
+    async fn record(
+        &self,
+        index: usize,
+        manager: &Client,
+        node: NodeId,
+        is_vouched_for: bool,
+    ) -> Result<()> {
         let session = &self.machines[index].session;
-        let label = Some(session.destination.to_string());
-        cluster::set_label(manager, node, logins::LABEL, label).await?;
+        if checks::may_be_destination(
+            &cluster::find(manager, &node.to_string()).await?,
+            is_vouched_for,
+        ) {
+            let label = Some(session.destination.to_string());
+            cluster::set_label(manager, node, logins::LABEL, label).await?;
+        }
         let is_ready = cluster::retry(cluster::CHANGE_TIMEOUT, async || {
             let row = cluster::find(manager, &node.to_string()).await?;
             ensure!(cluster::is_ready(&row), "see `clusterctl status`");

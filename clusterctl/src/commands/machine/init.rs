@@ -79,6 +79,7 @@ pub async fn run(args: Args) -> Result<u8> {
         machines: &machines,
         addresses: args.advertise.of_each(&args.hosts, &facts)?,
         wanted: managers.map_or(Wanted::Default, Wanted::Managers),
+        is_whole_cluster: true,
     };
     let existing = first.facts.member().map(|member| member.cluster);
     let nodes = match existing {

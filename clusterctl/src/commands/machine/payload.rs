@@ -180,17 +180,20 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 fn read_verified(path: &Path) -> Result<(Vec<u8>, String)> {
     let data = read(path)?;
     let (sum, list) = (sha256(&data), path.with_file_name("SHA256SUMS"));
-    let text = if list.exists() {
-        read(&list)?
-    } else {
-        Vec::new()
-    };
-    for (listed, name) in String::from_utf8_lossy(&text)
-        .lines()
-        .filter_map(|line| line.split_once(' '))
-    {
+    if list.exists() {
+        let text = String::from_utf8_lossy(&read(&list)?).into_owned();
+        let mut entries = text.lines().filter_map(|line| line.split_once(' '));
+        let is_own = |name: &str| {
+            Path::new(name.trim_start_matches([' ', '*'])).file_name() == path.file_name()
+        };
+        let (listed, _) = entries.find(|(_, name)| is_own(name)).with_context(|| {
+            format!(
+                "{} is not listed in SHA256SUMS; remove the file, or get the list of its release",
+                path.display()
+            )
+        })?;
         ensure!(
-            listed == sum || !path.ends_with(name.trim_start_matches([' ', '*'])),
+            listed.eq_ignore_ascii_case(&sum),
             "{} differs from its checksum in SHA256SUMS; download or build it again",
             path.display()
         );
@@ -262,7 +265,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let item = archive(folder.path());
         let list = |sum: &str| {
-            let text = format!("00  other.deb\n{sum}  clusterd-0.2.0-linux-amd64.tar.gz\n");
+            let text = format!("00  other.deb\n{sum}  ./clusterd-0.2.0-linux-amd64.tar.gz\r\n");
             fs::write(folder.path().join("SHA256SUMS"), text).unwrap();
             Payload::load(&item).map(drop)
         };
@@ -273,5 +276,8 @@ mod tests {
                 .to_string()
                 .contains("differs from its checksum")
         );
+        fs::write(folder.path().join("SHA256SUMS"), "00  other.deb\n").unwrap();
+        let unlisted = Payload::load(&item).map(drop).unwrap_err();
+        assert!(unlisted.to_string().contains("not listed"), "{unlisted}");
     }
 }

@@ -1,7 +1,7 @@
 //! `clusterctl machine rm`
 
 use super::facts::Machine;
-use super::logins::{self, Logins, SshArg};
+use super::logins::{Logins, SshArg};
 use super::report::{Change, Report, Row};
 use super::version::Version;
 use super::{board, cluster, install, roles};
@@ -11,7 +11,7 @@ use crate::contexts::Contexts;
 use crate::output::FormatArg;
 use anyhow::{Context, Result, ensure};
 use api::model::{NodeState, Role};
-use api::proto::{LeaveRequest, RemoveNodeRequest};
+use api::proto::{LeaveRequest, PlanDrainRequest, RemoveNodeRequest};
 
 /// First release that moves volumes.
 const MOVES_VOLUMES: &str = "0.2.0";
@@ -30,6 +30,9 @@ pub struct Args {
     /// Node for the volumes [default: the suitable one with the fewest tasks]
     #[arg(long, value_name = "NODE")]
     to: Option<String>,
+    /// Remove the node although it has data that can't move: folders, and volumes without a name
+    #[arg(long)]
+    force: bool,
     /// Longest time to wait for tasks [default: 300]
     #[arg(long, value_name = "SECONDS")]
     timeout: Option<u64>,
@@ -50,6 +53,17 @@ pub async fn run(host: &str, args: Args) -> Result<()> {
     );
     let (id, name) = (row.node.id, &row.node.description.hostname);
     check(&row, &nodes)?;
+    if !args.force {
+        let request = PlanDrainRequest {
+            node: id.to_string(),
+        };
+        let plan = client.control().plan_drain(request).await?.into_inner();
+        ensure!(
+            plan.immovable.is_empty(),
+            "node {name} has data that can't move:\n  {}\n  put that data into named volumes, or leave it behind with --force",
+            plan.immovable.join("\n  ")
+        );
+    }
     let mut drain = format!("node drain --move-volumes {id}");
     if let Some(to) = &args.to {
         let to = cluster::find(&client, to).await?.node.id;
@@ -81,11 +95,14 @@ pub async fn run(host: &str, args: Args) -> Result<()> {
     let drain = format!("{} {drain}", manager.session.clusterctl());
     let drained = manager.session.follow(&drain).await;
     drained.with_context(|| {
-        format!("node {name} stays in the cluster, because it can't be drained")
+        let promoted = successor.map_or_else(String::new, |row| {
+            let other = &row.node.description.hostname;
+            format!(" ({other} is now a manager too; `clusterctl node demote {other}` undoes that)")
+        });
+        format!("node {name} stays in the cluster{promoted}, because it can't be drained")
     })?;
 
     let mut hosts = vec![machine.session.destination.url()];
-    hosts.extend(logins::stored(&row).map(|destination| destination.url()));
     hosts.extend((logins.context_node() == Some(id)).then(|| host.to_owned()));
     move_contexts(&hosts, manager, host).await?;
     let client = manager.session.client().await?;

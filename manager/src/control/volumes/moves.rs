@@ -3,7 +3,7 @@
 use super::{check_level, choose, data_node, find};
 use crate::control::{Change, Control, lookup};
 use crate::refusal::Refusal;
-use api::model::{Availability, CopyState, MoveStep, Node, NodeState, is_folder};
+use api::model::{Availability, CopyState, MoveStep, Node, NodeState, data_title, is_folder};
 use api::proto::{DrainPlan, MoveStatus, PlanDrainRequest, VolumePlace};
 use api::state::{Op, State};
 use scheduler::volumes::{moves, observe, put};
@@ -183,18 +183,24 @@ pub async fn cancel(control: &Control, place: VolumePlace) -> Result<MoveStatus,
 pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<DrainPlan, Status> {
     let plan = |state: &State| {
         let node = lookup::node(state, &request.node)?;
-        let stopped = scheduler::stopped_by_drain(state, &node).into_iter();
-        let mut plan = DrainPlan {
-            stops: stopped
-                .map(|(task, reason)| format!("{task} will stop: {reason}"))
-                .collect(),
-            ..DrainPlan::default()
-        };
+        let observed = observe(state);
+        let folders = observed.volumes.keys().filter(|name| is_folder(name));
+        let folders: Vec<String> = folders.map(|name| data_title(name)).collect();
+        let mut plan = DrainPlan::default();
+        for (task, reason) in scheduler::stopped_by_drain(state, &node) {
+            let line = format!("{task} will stop: {reason}");
+            if folders.iter().any(|folder| reason.contains(folder)) {
+                plan.immovable.push(line.clone());
+            }
+            plan.stops.push(line);
+        }
         let staying = state
             .tasks_of_node(node.id)
             .filter(|task| task.is_running() && !task.status.slot_data.is_empty());
-        plan.stops.extend(staying.map(|task| left_behind(task)));
-        let observed = observe(state);
+        for line in staying.map(|task| left_behind(task)) {
+            plan.immovable.push(line.clone());
+            plan.stops.push(line);
+        }
         for volume in observed
             .volumes
             .values()

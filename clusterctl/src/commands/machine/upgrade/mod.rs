@@ -73,7 +73,7 @@ struct Upgrade {
     skipped: BTreeSet<NodeId>,
     unlock_key: Option<Zeroizing<String>>,
     /// Services that lacked tasks before the upgrade.
-    short_before: Option<BTreeSet<String>>,
+    short_before: Option<plan::Short>,
     timeout: Duration,
 }
 
@@ -195,7 +195,13 @@ impl Upgrade {
         grow::refuse(facts.iter().flat_map(|facts| checks::machine(facts)))?;
         let steps = install::plan(&args.packages.offer()?, &facts).await?;
         let healthy = self.wait_healthy(Duration::ZERO).await;
-        self.short_before = Some(healthy.context("no node was upgraded")?);
+        let short = healthy.context("no node was upgraded")?;
+        for (name, running) in &short {
+            board::print(format_args!(
+                "Warning: service {name} already lacks tasks, with {running} running; the upgrade stops only if it loses more"
+            ));
+        }
+        self.short_before = Some(short);
         if steps.iter().all(|step| matches!(step, Step::Keep)) {
             return Ok(steps.iter().map(|_| Step::Keep).collect());
         }
@@ -240,7 +246,7 @@ impl Upgrade {
             let (target, step) = left.remove(index);
             let (machine, line) = (&target.machine, &target.machine.session.line);
             let outcome = async {
-                install::apply(machine, step).await?;
+                self.install(machine, step).await?;
                 line.show("waiting until the cluster is healthy");
                 self.wait_healthy(SETTLE_TIME).await
             };
@@ -263,8 +269,31 @@ impl Upgrade {
         }
     }
 
+    /// Installs the release on one machine. A manager with autolock is unlocked as soon as it runs: the package manager may
+    /// take longer than a lease after the restart, or fail.
+    async fn install(&self, machine: &Machine, step: &Step<Upload>) -> Result<()> {
+        if self.unlock_key.is_none() {
+            return install::apply(machine, step).await;
+        }
+        // Each check unlocks. Its result counts only after the installation.
+        let unlock = async {
+            loop {
+                tokio::time::sleep(cluster::POLL_INTERVAL).await;
+                let _ = self.check_health().await;
+            }
+        };
+        let outcome = tokio::select! {
+            outcome = install::apply(machine, step) => outcome,
+            never = unlock => never,
+        };
+        if outcome.is_err() {
+            let _ = self.check_health().await;
+        }
+        outcome
+    }
+
     /// Waits until the cluster has been healthy for `time`. Returns the services that lack tasks.
-    async fn wait_healthy(&self, time: Duration) -> Result<BTreeSet<String>> {
+    async fn wait_healthy(&self, time: Duration) -> Result<plan::Short> {
         let (begin, mut healthy_since) = (Instant::now(), None);
         loop {
             match self.check_health().await {
@@ -280,12 +309,16 @@ impl Upgrade {
     }
 
     /// Unlocks the managers that are locked, and checks all nodes once.
-    async fn check_health(&self) -> Result<BTreeSet<String>> {
+    async fn check_health(&self) -> Result<plan::Short> {
         // The managers list a node as ready until --dead-after is over, so each node is asked too.
         let own = self.targets.iter().map(async |target| {
             let connected = cluster::attempt(async {
                 let info = facts::daemon_info(&target.client).await?;
-                if let Some(key) = self.unlock_key.as_ref().filter(|_| info.locked) {
+                if let Some(key) = self
+                    .unlock_key
+                    .as_ref()
+                    .filter(|_| info.locked && target.is_manager)
+                {
                     target
                         .client
                         .daemon()
@@ -316,7 +349,7 @@ impl Upgrade {
             None => Ok(status
                 .services_short
                 .into_iter()
-                .map(|service| service.name)
+                .map(|service| (service.name, service.running))
                 .collect()),
         }
     }

@@ -4,10 +4,13 @@ use crate::commands::machine::cluster::is_ready;
 use crate::commands::rows::NodeRow;
 use api::model::NodeId;
 use api::proto::ClusterStatus;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Log entries by which a healthy manager may be behind. Entries in flight count too.
 const LAG_MAX: u64 = 100;
+
+/// Number of running tasks of each service that lacks some.
+pub type Short = BTreeMap<String, u32>;
 
 /// Returns the index of the next of the nodes that are `left`: followers, then the leader, then workers.
 ///
@@ -26,7 +29,7 @@ pub fn problem(
     nodes: &[NodeRow],
     status: &ClusterStatus,
     skipped: &BTreeSet<NodeId>,
-    short_before: Option<&BTreeSet<String>>,
+    short_before: Option<&Short>,
 ) -> Option<String> {
     let of_node = |row: &NodeRow| {
         let name = &row.node.description.hostname;
@@ -52,10 +55,11 @@ pub fn problem(
     };
     let lost_tasks = || {
         let before = short_before?;
-        let service = status
-            .services_short
-            .iter()
-            .find(|service| !before.contains(&service.name))?;
+        let service = status.services_short.iter().find(|service| {
+            before
+                .get(&service.name)
+                .is_none_or(|had| service.running < *had)
+        })?;
         let (name, running, wanted) = (&service.name, service.running, service.wanted);
         Some(format!(
             "service {name} runs {running} of {wanted} tasks; see `clusterctl service ps {name}`"
@@ -116,7 +120,7 @@ mod tests {
             ..ServiceTrouble::default()
         });
         let with = |before: Option<&str>| {
-            let before = before.map(|name| BTreeSet::from([name.to_owned()]));
+            let before = before.map(|name| Short::from([(name.to_owned(), 0)]));
             problem(
                 &sample_nodes("L"),
                 &status,
@@ -126,5 +130,15 @@ mod tests {
         };
         assert_eq!((with(None), with(Some("web"))), (None, None));
         assert!(with(Some("db")).unwrap().contains("service web"));
+        let had_more = Short::from([("web".to_owned(), 1)]);
+        assert!(
+            problem(
+                &sample_nodes("L"),
+                &status,
+                &BTreeSet::new(),
+                Some(&had_more)
+            )
+            .is_some()
+        );
     }
 }

@@ -19,6 +19,7 @@ mod mount;
 mod network;
 mod node;
 mod payload;
+mod power;
 mod recovery;
 mod resources;
 mod service;

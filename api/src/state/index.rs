@@ -39,6 +39,8 @@ pub(super) struct Indexes {
     pub vnis: Table<u32, NetworkId>,
     pub service_names: Table<Arc<str>, ServiceId>,
     pub services_by_stack: Table<Arc<str>, OrdSet<ServiceId>>,
+    /// Services whose current or previous settings give power over a node.
+    pub services_with_power: OrdSet<ServiceId>,
     /// Secrets and configs by name and version.
     pub payload_names: Table<(PayloadKey, u32), PayloadId>,
     /// Used addresses by network.
@@ -172,6 +174,7 @@ impl State {
         let old = replace(&mut self.services, id, new.clone());
         if let Some(old) = &old {
             self.indexes.service_names.remove(old.spec.name.as_str());
+            self.indexes.services_with_power.remove(&id);
             if let Some(stack) = &old.spec.stack {
                 unlink(&mut self.indexes.services_by_stack, stack.as_str(), &id);
             }
@@ -187,6 +190,9 @@ impl State {
             self.indexes
                 .service_names
                 .insert(new.spec.name.as_str().into(), id);
+            if new.templates().any(|template| template.power().is_some()) {
+                self.indexes.services_with_power.insert(id);
+            }
             if let Some(stack) = &new.spec.stack {
                 let services = self.indexes.services_by_stack.entry(stack.as_str().into());
                 services.or_default().insert(id);

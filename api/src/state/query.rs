@@ -235,6 +235,12 @@ impl State {
             .filter_map(|id| self.services.get(id))
     }
 
+    /// Returns the services whose settings give power over a node, or would after a rollback.
+    pub fn services_with_power(&self) -> impl Iterator<Item = &Arc<Service>> {
+        let ids = self.indexes.services_with_power.iter();
+        ids.filter_map(|id| self.services.get(id))
+    }
+
     /// Returns the network with this full name.
     #[must_use]
     pub fn network_by_name(&self, name: &str) -> Option<&Arc<Network>> {

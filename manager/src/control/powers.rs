@@ -1,9 +1,7 @@
-//! Settings that give a task power over its node. A worker may neither enter such a task elsewhere nor choose its image.
+//! Power of tasks over their nodes, also through other services. A worker may neither enter such a task elsewhere nor choose its image.
 
 use super::Control;
-use api::model::{
-    ContainerSpec, HostNamespaces, MountSource, NetworkMode, Node, NodeState, TaskTemplate,
-};
+use api::model::{MountSource, NetworkMode, Node, NodeState, TaskTemplate};
 use api::proto::AgentVolumesRequest;
 use api::proto::agent_client::AgentClient;
 use api::state::State;
@@ -12,50 +10,6 @@ use std::time::Duration;
 
 /// Timeout of a node's list of its volumes.
 const ANSWER_BOUND: Duration = Duration::from_secs(3);
-
-/// Returns the first setting that gives power, as the predicate of a sentence about the task.
-pub fn of_settings(template: &TaskTemplate) -> Option<&'static str> {
-    let ContainerSpec {
-        privileged,
-        mounts,
-        devices,
-        device_cgroup_rules,
-        cap_add,
-        host_namespaces,
-        security,
-        ..
-    } = &template.container;
-    let binds = mounts.iter().any(|mount| mount.bind_root().is_some());
-    let has_options = mounts
-        .iter()
-        .any(|mount| !mount.options.driver_opts.is_empty());
-    let has_own_profile = security.seccomp.is_some()
-        || security.apparmor.is_some()
-        || !security.selinux.is_empty()
-        || security.unmask_paths;
-    let network = &template.network_mode;
-    [
-        (*privileged, "is privileged"),
-        (binds, "mounts a path of its node"),
-        (has_options, "mounts a volume with driver options"),
-        (
-            !devices.is_empty() || !device_cgroup_rules.is_empty(),
-            "has devices of its node",
-        ),
-        (!cap_add.is_empty(), "has added capabilities"),
-        (
-            *host_namespaces != HostNamespaces::default() || *network == NetworkMode::Host,
-            "shares a namespace with its node",
-        ),
-        (
-            matches!(network, NetworkMode::Service(_)),
-            "shares the network of another service",
-        ),
-        (has_own_profile, "has its own `security_opt`"),
-    ]
-    .into_iter()
-    .find_map(|(is_set, power)| is_set.then_some(power))
-}
 
 /// Returns the names of the named volumes that a task mounts. They may contain templates.
 pub fn volumes(template: &TaskTemplate) -> impl Iterator<Item = &str> {
@@ -91,7 +45,7 @@ impl Powers {
     /// Returns the volumes of the cluster's services, also those that a rollback would bring back.
     pub fn of_cluster(state: &State) -> Self {
         let mut powers = Self::default();
-        let services = state.services().values();
+        let services = state.services_with_power();
         powers.add(services.flat_map(|service| service.templates()));
         powers
     }
@@ -99,7 +53,7 @@ impl Powers {
     /// Adds the volumes of further services.
     pub fn add<'t>(&mut self, templates: impl IntoIterator<Item = &'t TaskTemplate>) {
         for template in templates {
-            if of_settings(template).is_some() {
+            if template.power().is_some() {
                 self.shared.extend(volumes(template).map(str::to_owned));
             }
             if let NetworkMode::Service(host) = &template.network_mode {
@@ -107,8 +61,7 @@ impl Powers {
                     network_mode: NetworkMode::None,
                     ..template.clone()
                 };
-                self.joined
-                    .extend(of_settings(&alone).map(|_| host.clone()));
+                self.joined.extend(alone.power().map(|_| host.clone()));
             }
         }
     }
@@ -118,7 +71,7 @@ impl Powers {
         let mounts_any = |names: &BTreeSet<String>| {
             volumes(template).any(|own| names.iter().any(|name| may_be_same(own, name)))
         };
-        of_settings(template).or_else(|| {
+        template.power().or_else(|| {
             if mounts_any(&self.with_options) {
                 Some("mounts a volume with driver options")
             } else if self.joined.contains(service) {
@@ -151,8 +104,9 @@ pub async fn volumes_with_options(control: &Control, node: &Node) -> Option<BTre
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::mount;
+    use crate::testing::{apply, mount, service, state_of};
     use api::model::Device;
+    use api::state::Op;
 
     fn with(change: impl FnOnce(&mut TaskTemplate)) -> TaskTemplate {
         let mut template = TaskTemplate::default();
@@ -188,7 +142,7 @@ mod tests {
             |t| t.container.security.unmask_paths = true,
         ];
         for (number, way) in ways.into_iter().enumerate() {
-            assert!(of_settings(&with(way)).is_some(), "way {number}");
+            assert!(with(way).power().is_some(), "way {number}");
         }
         let harmless = with(|t| {
             let sources = [
@@ -201,7 +155,33 @@ mod tests {
             t.container.security.no_new_privileges = true;
             t.network_mode = NetworkMode::None;
         });
-        assert_eq!(of_settings(&harmless), None);
+        assert_eq!(harmless.power(), None);
+    }
+
+    #[test]
+    fn a_service_has_power_while_a_rollback_can_bring_it_back() {
+        let mut agent = service(1, "agent");
+        let (id, harmless) = (agent.id, agent.spec.clone());
+        agent.spec.template.container.privileged = true;
+        let services = [agent, service(2, "web")];
+        let mut state = state_of(services.map(|new| Op::CreateService(Box::new(new))).into());
+        let with_power = |state: &State| Vec::from_iter(state.services_with_power().map(|s| s.id));
+        assert_eq!(with_power(&state), [id]);
+        let update = Op::UpdateService {
+            id,
+            spec: Box::new(harmless),
+            vips: state.services()[&id].vips.clone(),
+            at_revision: state.services()[&id].meta.revision,
+            update: None,
+        };
+        apply(&mut state, vec![update]);
+        assert_eq!(with_power(&state), [id]);
+        apply(&mut state, vec![Op::RemoveService(id)]);
+        apply(
+            &mut state,
+            vec![Op::CreateService(Box::new(service(1, "agent")))],
+        );
+        assert_eq!(with_power(&state), []);
     }
 
     #[test]

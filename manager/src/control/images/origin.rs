@@ -5,7 +5,6 @@
 //! that, the leader marks the time of each name from a worker, by turning it into one before 2001. Nodes of all releases
 //! keep this mark, and a marked name replaces none that a node has given itself.
 
-use crate::control::powers;
 use api::model::{ConstraintKey, NodeId, PinnedImage, Role, TaskTemplate};
 use api::state::State;
 
@@ -87,12 +86,12 @@ fn is_reserved(state: &State, name: &str) -> bool {
     let first = architectures.next();
     let is_mixed = architectures.any(|other| Some(other) != first);
     let name = key(name);
-    let services = state.services().values();
+    let services = state.services_with_power();
     let mut templates = services.flat_map(|service| service.templates());
     templates.any(|template| {
         let container = &template.container;
         (container.pinned_image.is_none() || is_mixed)
-            && powers::of_settings(template).is_some()
+            && template.power().is_some()
             && key(&container.image) == name
     })
 }

@@ -46,8 +46,7 @@ pub async fn put_service(
 async fn review(control: &Control, specs: &[&ServiceSpec]) -> Result<Vec<String>, Refusal> {
     let state = control.local.handle.read(State::clone);
     let may_differ = |spec: &&ServiceSpec| {
-        powers::of_settings(&spec.template).is_some()
-            || powers::volumes(&spec.template).next().is_some()
+        spec.template.power().is_some() || powers::volumes(&spec.template).next().is_some()
     };
     if are_workers_trusted(&state) && !specs.iter().any(may_differ) {
         return Ok(Vec::new());

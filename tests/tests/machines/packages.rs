@@ -233,7 +233,7 @@ fn install_takes_over_from_an_installation_by_hand_and_uninstall_keeps_volumes()
         let daemon = daemon_pid(machine)?;
         machine.ok("/opt/new/clusterd install; clusterd install")?;
         ensure!(daemon_pid(machine)? == daemon, "restarted without a reason");
-        // As a run that was interrupted after the copy leaves it.
+        // Simulates a run that was interrupted after it had copied the program.
         machine.ok("echo >>/opt/new/clusterd; install /opt/new/clusterd /usr/local/bin/")?;
         machine.ok("/opt/new/clusterd install")?;
         check_upgraded(machine, "/usr/local/bin/clusterd", &task)?;

@@ -1,6 +1,6 @@
 //! Packs the images of release 0.1.0 again, so that they can leave the node.
 //!
-//! That release kept no recipes, so the archives of its layers are lost. A new archive of the same files has another
+//! Release 0.1.0 kept no recipes, so the archives of its layers are lost. A new archive of the same files has another
 //! digest, and so the image gets another id. The store therefore keeps the *original* as it is, for containers, builds
 //! and lists, and adds a *copy* that archives, registries and other nodes get instead.
 //!

@@ -7,7 +7,7 @@ const SHT_GNU_VERNEED: usize = 0x6fff_fffe;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Needs {
-    /// As `uname -m` prints it.
+    /// Architecture, in the spelling of `uname -m`.
     pub arch: &'static str,
     /// Oldest C library that suffices; `None` for a static program.
     pub glibc: Option<Version>,

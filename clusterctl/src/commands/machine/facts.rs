@@ -45,7 +45,7 @@ pub struct Facts {
     /// SSH destination, which names the machine in messages.
     pub name: String,
     pub kernel: String,
-    /// As `uname -m` prints it.
+    /// Architecture, in the spelling of `uname -m`.
     pub arch: String,
     pub hostname: String,
     /// Differs even between machines that were cloned from one disk.

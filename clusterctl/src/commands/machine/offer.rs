@@ -18,7 +18,7 @@ pub enum Kind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Item {
     pub kind: Kind,
-    /// As `uname -m` prints it.
+    /// Architecture, in the spelling of `uname -m`.
     pub arch: String,
     pub path: PathBuf,
 }

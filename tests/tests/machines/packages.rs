@@ -127,6 +127,10 @@ fn check_upgraded(machine: Machine, program: &str, task: &str) -> Result<()> {
 
 /// Checks that only the state folder is left.
 fn check_removed(machine: Machine) -> Result<()> {
+    // clusterd-net checks once a second whether it has been dismissed.
+    wait_for("clusterd-net has ended", Duration::from_secs(30), || {
+        Ok(machine.run("pgrep -x clusterd-net")?.stdout.is_empty())
+    })?;
     let left = machine.run(&format!(
         "set +e; {TASK}; pgrep -a '^clusterd'
         ls -d /usr/bin/cluster* /usr/local/bin/cluster* /run/docker.sock /etc/systemd/system/clusterd*"

@@ -4,6 +4,7 @@ use crate::protocol::{
     API_VERSION, ApiError, Connection, DOCKER_VERSION, Request, Response, Result,
 };
 use crate::{Api, build, containers, image, networks, swarm, system, volumes};
+use docker_types::{Operation, Route};
 use futures_util::future::BoxFuture;
 use http::HeaderValue;
 use hyper::server::conn::http1;
@@ -38,28 +39,31 @@ pub fn serve(api: Arc<Api>, connection: Box<dyn Connection>) -> BoxFuture<'stati
 async fn route(api: Arc<Api>, request: http::Request<hyper::body::Incoming>) -> Result<Response> {
     tracing::debug!(method = %request.method(), path = request.uri().path(), "Docker API");
     let (method, path, request) = Request::parse(request)?;
-    let path: Vec<&str> = path.split('/').collect();
-    let (api, method, path) = (&api, method.as_str(), path.as_slice());
-    let answer: BoxFuture<'_, _> = match path {
-        ["containers" | "exec" | "commit", ..] => {
-            Box::pin(containers::route(api, method, path, request))
-        }
-        ["networks", network, action @ ("connect" | "disconnect")] if method == "POST" => {
-            Box::pin(containers::change_networks(api, network, action, request))
-        }
-        ["images" | "auth" | "distribution", ..] => {
-            Box::pin(image::route(api, method, path, request))
-        }
-        ["build" | "session" | "grpc", ..] => Box::pin(build::route(api, method, path, request)),
-        ["networks", ..] => Box::pin(networks::route(api, method, path, request)),
-        ["volumes", ..] => Box::pin(volumes::route(api, method, path, request)),
-        [
-            "swarm" | "nodes" | "services" | "tasks" | "secrets" | "configs",
-            ..,
-        ] => Box::pin(swarm::route(api, method, path, request)),
-        _ => Box::pin(system::route(api, method, path, request)),
+    let (route, name) = Route::find(method.as_str(), &path).ok_or_else(|| no_route(&path))?;
+    let api = &api;
+    let answer: BoxFuture<'_, _> = match route.operation {
+        Operation::Containers(op) => Box::pin(containers::route(api, op, name, request)),
+        Operation::Container(op) => Box::pin(containers::route_one(api, op, name, request)),
+        Operation::Image(op) => Box::pin(image::route(api, op, name, request)),
+        Operation::Build(op) => Box::pin(build::route(api, op, request)),
+        Operation::Network(op) => Box::pin(networks::route(api, op, name, request)),
+        Operation::Volume(op) => Box::pin(volumes::route(api, op, name, request)),
+        Operation::Membership(op) => Box::pin(swarm::route_membership(api, op, request)),
+        Operation::Swarm(op) => Box::pin(swarm::route(api, op, name, request)),
+        Operation::System(op) => Box::pin(system::route(api, op, name, request)),
     };
     answer.await
+}
+
+/// Returns the refusal of a request that is no operation.
+fn no_route(path: &str) -> ApiError {
+    match path.split('/').collect::<Vec<_>>().as_slice() {
+        ["plugins", ..] => ApiError::unsupported("clusterd does not support plugins"),
+        ["containers", _, "checkpoints", ..] => {
+            ApiError::unsupported("clusterd does not support checkpoints")
+        }
+        _ => ApiError::not_found("page not found"),
+    }
 }
 
 fn with_headers(mut response: Response) -> Response {

@@ -4,6 +4,7 @@ use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, refuse_unknown, response, time};
 use agent::shared::{ANONYMOUS_LABEL, VolumeInfo};
 use api::model::Labels;
+use docker_types::VolumeOp;
 use engine::Engine;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -22,24 +23,25 @@ struct Create {
 
 pub(crate) async fn route(
     api: &Api,
-    method: &str,
-    path: &[&str],
+    operation: VolumeOp,
+    name: &str,
     mut request: Request,
 ) -> Result<Response> {
-    let (engine, name) = (api.engine.clone(), path[1..].join("/"));
-    let answer = match (method, name.as_str()) {
-        ("GET", "") => spawn_blocking(move || list(&engine, &request)),
-        ("GET", _) => spawn_blocking(move || Ok(response::json(&describe(&engine.volume(&name)?)))),
-        ("POST", "create") => {
+    let (engine, name) = (api.engine.clone(), name.to_owned());
+    let answer = match operation {
+        VolumeOp::List => spawn_blocking(move || list(&engine, &request)),
+        VolumeOp::Inspect => {
+            spawn_blocking(move || Ok(response::json(&describe(&engine.volume(&name)?))))
+        }
+        VolumeOp::Create => {
             let body = request.json().await?;
             spawn_blocking(move || create(&engine, body))
         }
-        ("POST", "prune") => spawn_blocking(move || prune(&engine, &request)),
-        ("DELETE", _) => spawn_blocking(move || match engine.remove_volume(&name) {
+        VolumeOp::Prune => spawn_blocking(move || prune(&engine, &request)),
+        VolumeOp::Remove => spawn_blocking(move || match engine.remove_volume(&name) {
             Err(engine::Error::NotFound(_)) if request.flag("force") => Ok(response::no_content()),
             removed => Ok(removed.map(|_| response::no_content())?),
         }),
-        _ => return Err(ApiError::no_route()),
     };
     answer.await?
 }

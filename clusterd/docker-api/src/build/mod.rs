@@ -5,6 +5,7 @@ mod query;
 
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response};
+use docker_types::BuildOp;
 use host::NodeHost;
 use serde_json::json;
 use std::sync::Arc;
@@ -13,19 +14,17 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) async fn route(
     api: &Arc<Api>,
-    method: &str,
-    path: &[&str],
+    operation: BuildOp,
     request: Request,
 ) -> Result<Response> {
-    match (method, path) {
-        ("POST", ["build"]) if request.param("version") != Some("2") => build(api, request).await,
-        ("POST", ["build", "prune"]) => prune(api, request).await,
-        ("POST", ["build" | "session" | "grpc"] | ["build", "cancel"]) => {
+    match operation {
+        BuildOp::Build if request.param("version") != Some("2") => build(api, request).await,
+        BuildOp::Prune => prune(api, request).await,
+        BuildOp::Build | BuildOp::Session | BuildOp::Grpc | BuildOp::Cancel => {
             Err(ApiError::unsupported(
                 "clusterd does not serve BuildKit's protocol; set DOCKER_BUILDKIT=0, or use `clusterctl build`",
             ))
         }
-        _ => Err(ApiError::no_route()),
     }
 }
 

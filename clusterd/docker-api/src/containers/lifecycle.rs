@@ -48,57 +48,73 @@ pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> 
     ))
 }
 
-pub(super) async fn change(
+pub(super) async fn start(
     engine: &Engine,
     container: &Arc<Container>,
-    action: &str,
     request: Request,
 ) -> Result<Response> {
-    let signal = request
-        .param("signal")
-        .map(str::parse::<Signal>)
-        .transpose()
-        .map_err(ApiError::invalid)?;
-    // A negative time has no limit.
-    let grace = request.number::<i64>("t")?.map(|seconds| {
+    if request.param("checkpoint").is_some() {
+        return Err(ApiError::unsupported(
+            "clusterd does not support checkpoints",
+        ));
+    }
+    Ok(changed(engine.start(container).await?))
+}
+
+pub(super) async fn stop(
+    engine: &Engine,
+    container: &Arc<Container>,
+    request: Request,
+) -> Result<Response> {
+    let (signal, grace) = (signal(&request)?, grace(&request)?);
+    Ok(changed(engine.stop(container, signal, grace).await?))
+}
+
+pub(super) async fn restart(
+    engine: &Engine,
+    container: &Arc<Container>,
+    request: Request,
+) -> Result<Response> {
+    let (signal, grace) = (signal(&request)?, grace(&request)?);
+    engine.restart(container, signal, grace).await?;
+    Ok(response::no_content())
+}
+
+pub(super) async fn kill(
+    engine: &Engine,
+    container: &Arc<Container>,
+    request: Request,
+) -> Result<Response> {
+    let signal = signal(&request)?.unwrap_or(Signal::KILL);
+    if !engine.kill(container, signal).await? {
+        return Err(ApiError::conflict(format!(
+            "container {} is not running",
+            container.record().name
+        )));
+    }
+    Ok(response::no_content())
+}
+
+fn signal(request: &Request) -> Result<Option<Signal>> {
+    let signal = request.param("signal").map(str::parse);
+    signal.transpose().map_err(ApiError::invalid)
+}
+
+/// Returns the time between the stop signal and the kill. A negative time has no limit.
+fn grace(request: &Request) -> Result<Option<Duration>> {
+    let seconds = request.number::<i64>("t")?;
+    Ok(seconds.map(|seconds| {
         seconds
             .try_into()
             .map_or(Duration::MAX, Duration::from_secs)
-    });
-    let mut is_changed = true;
-    match action {
-        "start" if request.param("checkpoint").is_some() => {
-            return Err(ApiError::unsupported(
-                "clusterd does not support checkpoints",
-            ));
-        }
-        "start" => is_changed = engine.start(container).await?,
-        "stop" => is_changed = engine.stop(container, signal, grace).await?,
-        "restart" => engine.restart(container, signal, grace).await?,
-        "kill" => {
-            if !engine
-                .kill(container, signal.unwrap_or(Signal::KILL))
-                .await?
-            {
-                return Err(ApiError::conflict(format!(
-                    "container {} is not running",
-                    container.record().name
-                )));
-            }
-        }
-        "pause" | "unpause" => engine.set_paused(container, action == "pause").await?,
-        "rename" => {
-            engine
-                .rename(container, request.param("name").unwrap_or_default())
-                .await?
-        }
-        _ => return Err(ApiError::no_route()),
-    }
-    Ok(response::empty(if is_changed {
-        StatusCode::NO_CONTENT
-    } else {
-        StatusCode::NOT_MODIFIED
     }))
+}
+
+fn changed(is_changed: bool) -> Response {
+    match is_changed {
+        true => response::no_content(),
+        false => response::empty(StatusCode::NOT_MODIFIED),
+    }
 }
 
 /// Sends the headers at once: `docker run` waits for them before it starts the container.
@@ -185,19 +201,17 @@ struct Connect {
 }
 
 /// Serves `/networks/N/connect` and `/networks/N/disconnect`.
-pub(crate) async fn change_networks(
-    api: &Api,
-    network: &str,
-    action: &str,
-    mut request: Request,
-) -> Result<Response> {
+pub(super) async fn connect(api: &Api, network: &str, mut request: Request) -> Result<Response> {
     let body: Connect = request.json().await?;
     let container = api.engine.find(&body.container)?;
-    if action == "connect" {
-        let (endpoint, links) = body.endpoint_config.convert(network)?;
-        api.engine.connect(&container, endpoint, links).await?;
-    } else {
-        api.engine.disconnect(&container, network).await?;
-    }
+    let (endpoint, links) = body.endpoint_config.convert(network)?;
+    api.engine.connect(&container, endpoint, links).await?;
+    Ok(response::empty(StatusCode::OK))
+}
+
+pub(super) async fn disconnect(api: &Api, network: &str, mut request: Request) -> Result<Response> {
+    let body: Connect = request.json().await?;
+    let container = api.engine.find(&body.container)?;
+    api.engine.disconnect(&container, network).await?;
     Ok(response::empty(StatusCode::OK))
 }

@@ -12,69 +12,82 @@ mod logs;
 mod settings;
 mod stats;
 
-pub(crate) use lifecycle::change_networks;
 pub(crate) use list::summary;
 
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response};
+use docker_types::{ContainerOp, ContainersOp};
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
 pub(crate) async fn route(
     api: &Arc<Api>,
-    method: &str,
-    path: &[&str],
+    operation: ContainersOp,
+    name: &str,
     request: Request,
 ) -> Result<Response> {
+    use ContainersOp as Op;
     let (engine, shared) = (&api.engine, api.clone());
-    let (name, action) = match (method, path) {
-        ("GET", ["containers", "json"]) => {
-            return spawn_blocking(move || list::list(&shared, &request)).await?;
-        }
-        ("POST", ["containers", "create"]) => return lifecycle::create(api, request).await,
-        ("POST", ["containers", "prune"]) => return lifecycle::prune(engine, request).await,
-        ("POST", ["commit"]) => return files::commit(api, request).await,
-        ("POST", ["exec", id, "start"]) => return exec::start(engine, id, request).await,
-        ("POST", ["exec", id, "resize"]) => return exec::resize(engine, id, request).await,
-        ("GET", ["exec", id, "json"]) => return exec::inspect(engine, id),
-        (_, ["containers", _, "attach", "ws"]) => {
-            return Err(ApiError::unsupported(
-                "clusterd does not support attaching over a WebSocket; use exec",
-            ));
-        }
-        (_, ["containers", _, "checkpoints", ..]) => {
-            return Err(ApiError::unsupported(
-                "clusterd does not support checkpoints",
-            ));
-        }
-        // A name may begin with a slash.
-        ("DELETE", ["containers", name @ ..]) => (name.join("/"), ""),
-        (_, ["containers", name @ .., action]) => (name.join("/"), *action),
-        _ => return Err(ApiError::no_route()),
-    };
-    let container = engine.find(&name)?;
-    match (method, action) {
-        ("GET", "json") => Ok(spawn_blocking(move || {
+    match operation {
+        Op::List => spawn_blocking(move || list::list(&shared, &request)).await?,
+        Op::Create => lifecycle::create(api, request).await,
+        Op::Prune => lifecycle::prune(engine, request).await,
+        Op::Commit => files::commit(api, request).await,
+        Op::StartExec => exec::start(engine, name, request).await,
+        Op::ResizeExec => exec::resize(engine, name, request).await,
+        Op::InspectExec => exec::inspect(engine, name),
+        Op::Connect => lifecycle::connect(api, name, request).await,
+        Op::Disconnect => lifecycle::disconnect(api, name, request).await,
+    }
+}
+
+/// Answers a request about one container.
+pub(crate) async fn route_one(
+    api: &Arc<Api>,
+    operation: ContainerOp,
+    name: &str,
+    request: Request,
+) -> Result<Response> {
+    use ContainerOp as Op;
+    let (engine, shared) = (&api.engine, api.clone());
+    let container = engine.find(name)?;
+    match operation {
+        Op::Inspect => Ok(spawn_blocking(move || {
             response::json(&inspect::inspect(&shared, &container, request.flag("size")))
         })
         .await?),
-        ("GET", "logs") => logs::logs(engine, &container, request).await,
-        ("GET", "stats") => Ok(stats::stats(engine.clone(), container, &request)),
-        ("GET", "top") => stats::top(engine, &container, request).await,
-        ("GET", "changes") => files::changes(engine, &container).await,
-        ("GET", "export") => files::export(engine, &container).await,
-        ("GET" | "HEAD", "archive") => {
-            files::download(engine, &container, method == "GET", request).await
+        Op::Logs => logs::logs(engine, &container, request).await,
+        Op::Stats => Ok(stats::stats(engine.clone(), container, &request)),
+        Op::Top => stats::top(engine, &container, request).await,
+        Op::Changes => files::changes(engine, &container).await,
+        Op::Export => files::export(engine, &container).await,
+        Op::Download => files::download(engine, &container, true, request).await,
+        Op::Stat => files::download(engine, &container, false, request).await,
+        Op::Upload => files::upload(engine, &container, request).await,
+        Op::Attach => attach::attach(engine, &container, request).await,
+        Op::AttachWebSocket => Err(ApiError::unsupported(
+            "clusterd does not support attaching over a WebSocket; use exec",
+        )),
+        Op::Resize => attach::resize(engine, &container, &request),
+        Op::Forward => attach::forward(engine, &container, request).await,
+        Op::Exec => exec::create(engine, &container, request).await,
+        Op::Wait => lifecycle::wait(&container, &request),
+        Op::Update => lifecycle::update(engine, &container, request).await,
+        Op::Start => lifecycle::start(engine, &container, request).await,
+        Op::Stop => lifecycle::stop(engine, &container, request).await,
+        Op::Restart => lifecycle::restart(engine, &container, request).await,
+        Op::Kill => lifecycle::kill(engine, &container, request).await,
+        Op::Pause | Op::Unpause => {
+            engine
+                .set_paused(&container, operation == Op::Pause)
+                .await?;
+            Ok(response::no_content())
         }
-        ("PUT", "archive") => files::upload(engine, &container, request).await,
-        ("POST", "attach") => attach::attach(engine, &container, request).await,
-        ("POST", "resize") => attach::resize(engine, &container, &request),
-        ("POST", "forward") => attach::forward(engine, &container, request).await,
-        ("POST", "exec") => exec::create(engine, &container, request).await,
-        ("POST", "wait") => lifecycle::wait(&container, &request),
-        ("POST", "update") => lifecycle::update(engine, &container, request).await,
-        ("POST", _) => lifecycle::change(engine, &container, action, request).await,
-        ("DELETE", _) => lifecycle::remove(engine, &container, request).await,
-        _ => Err(ApiError::no_route()),
+        Op::Rename => {
+            let name = request.param("name").unwrap_or_default();
+            engine.rename(&container, name).await?;
+            Ok(response::no_content())
+        }
+        Op::Remove => lifecycle::remove(engine, &container, request).await,
     }
 }

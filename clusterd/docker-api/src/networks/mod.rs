@@ -6,21 +6,21 @@ mod remove;
 mod show;
 
 use crate::Api;
-use crate::protocol::{ApiError, Request, Response, Result};
+use crate::protocol::{Request, Response, Result};
+use docker_types::NetworkOp;
 use std::sync::Arc;
 
 pub(crate) async fn route(
     api: &Arc<Api>,
-    method: &str,
-    path: &[&str],
+    operation: NetworkOp,
+    name: &str,
     request: Request,
 ) -> Result<Response> {
-    match (method, path) {
-        ("GET", ["networks"]) => list::list(api, request).await,
-        ("GET", ["networks", name]) => list::inspect(api, name, request).await,
-        ("POST", ["networks", "create"]) => create::create(api, request).await,
-        ("POST", ["networks", "prune"]) => remove::prune(api, request).await,
-        ("DELETE", ["networks", name]) => remove::delete(api, name).await,
-        _ => Err(ApiError::no_route()),
+    match operation {
+        NetworkOp::List => list::list(api, request).await,
+        NetworkOp::Inspect => list::inspect(api, name, request).await,
+        NetworkOp::Create => create::create(api, request).await,
+        NetworkOp::Prune => remove::prune(api, request).await,
+        NetworkOp::Remove => remove::delete(api, name).await,
     }
 }

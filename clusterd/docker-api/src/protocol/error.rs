@@ -43,10 +43,6 @@ impl ApiError {
         Self::new(StatusCode::NOT_IMPLEMENTED, message)
     }
 
-    pub fn no_route() -> Self {
-        Self::not_found("page not found")
-    }
-
     pub fn into_response(self) -> Response {
         let mut response = response::json(&serde_json::json!({ "message": self.message }));
         *response.status_mut() = self.status;

@@ -135,23 +135,10 @@ fn split_version(path: &str) -> Result<(u32, &str)> {
     }
 }
 
-/// Converts JSON to a type. A field that is `null` counts as absent, as in Go.
+/// Converts JSON to a type, with the rules of [`docker_types::lenient`].
 pub(crate) fn typed<T: DeserializeOwned>(value: &Value) -> Result<T> {
-    serde_json::from_value(without_nulls(value))
+    docker_types::lenient::from_value(value)
         .map_err(|error| ApiError::invalid(format!("invalid request: {error}")))
-}
-
-fn without_nulls(value: &Value) -> Value {
-    match value {
-        Value::Object(fields) => {
-            let present = fields.iter().filter(|(_, value)| !value.is_null());
-            present
-                .map(|(key, value)| (key.clone(), without_nulls(value)))
-                .collect()
-        }
-        Value::Array(items) => items.iter().map(without_nulls).collect(),
-        other => other.clone(),
-    }
 }
 
 /// Refuses the fields of `object` that its type doesn't have, unless they are zero or empty. `#[serde(flatten)]` collects

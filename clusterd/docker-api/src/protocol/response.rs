@@ -5,7 +5,7 @@ use futures_util::StreamExt;
 use http::{HeaderValue, StatusCode, header::CONTENT_TYPE};
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Frame;
-use serde_json::Value;
+use serde::Serialize;
 use std::io::{self, BufWriter, Write};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -34,11 +34,18 @@ pub(crate) fn bytes(content_type: &'static str, body: Bytes) -> Response {
     )
 }
 
-pub(crate) fn json(value: &Value) -> Response {
-    bytes(JSON, format!("{value}\n").into())
+pub(crate) fn json(value: &impl Serialize) -> Response {
+    bytes(JSON, line(value))
 }
 
-pub(crate) fn created(value: &Value) -> Response {
+/// Returns a line of JSON. Keys are sorted, since Docker's types have maps without an order.
+pub(crate) fn line(value: &impl Serialize) -> Bytes {
+    // Only a map whose keys aren't text would fail, and no body has one.
+    let value = serde_json::to_value(value).unwrap_or_default();
+    format!("{value}\n").into()
+}
+
+pub(crate) fn created(value: &impl Serialize) -> Response {
     let mut response = json(value);
     *response.status_mut() = StatusCode::CREATED;
     response
@@ -91,8 +98,8 @@ impl BodySender {
     }
 
     /// Sends a line of JSON. Returns false if the client has disconnected.
-    pub async fn json(&self, value: &Value) -> bool {
-        self.send(format!("{value}\n").into()).await
+    pub async fn json(&self, value: &(impl Serialize + Sync)) -> bool {
+        self.send(line(value)).await
     }
 
     /// Waits until the client has disconnected.

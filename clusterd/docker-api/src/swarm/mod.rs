@@ -17,46 +17,59 @@ pub(crate) use events::cluster_events;
 pub(crate) use local_node::{info, ping_header};
 
 use crate::Api;
-use crate::protocol::{ApiError, Request, Response, Result};
+use crate::protocol::{Request, Response, Result};
 use api::model::PayloadKind;
+use docker_types::{MembershipOp, SwarmOp};
 use std::sync::Arc;
+
+pub(crate) async fn route_membership(
+    api: &Arc<Api>,
+    operation: MembershipOp,
+    request: Request,
+) -> Result<Response> {
+    match operation {
+        MembershipOp::Init => membership::init(api, request).await,
+        MembershipOp::Join => membership::join(api, request).await,
+        MembershipOp::Leave => membership::leave(api, request).await,
+        MembershipOp::Unlock => membership::unlock(api, request).await,
+    }
+}
 
 pub(crate) async fn route(
     api: &Arc<Api>,
-    method: &str,
-    path: &[&str],
+    operation: SwarmOp,
+    name: &str,
     request: Request,
 ) -> Result<Response> {
-    match (method, path) {
-        ("POST", ["swarm", "init"]) => return membership::init(api, request).await,
-        ("POST", ["swarm", "join"]) => return membership::join(api, request).await,
-        ("POST", ["swarm", "leave"]) => return membership::leave(api, request).await,
-        ("POST", ["swarm", "unlock"]) => return membership::unlock(api, request).await,
-        _ => local_node::check_active(api).await?,
-    }
-    match (method, path) {
-        ("GET", ["swarm"]) => cluster::inspect(api).await,
-        ("POST", ["swarm", "update"]) => cluster::update(api, request).await,
-        ("GET", ["swarm", "unlockkey"]) => cluster::unlock_key(api).await,
-        ("GET", ["nodes"]) => nodes::list(api, request).await,
-        ("GET", ["nodes", name]) => nodes::inspect(api, name).await,
-        ("POST", ["nodes", name, "update"]) => nodes::update(api, name, request).await,
-        ("DELETE", ["nodes", name]) => nodes::remove(api, name, request).await,
-        ("GET", ["services"]) => services::list(api, request).await,
-        ("POST", ["services", "create"]) => services::create(api, request).await,
-        ("GET", ["services", name]) => services::inspect(api, name).await,
-        ("POST", ["services", name, "update"]) => services::update(api, name, request).await,
-        ("DELETE", ["services", name]) => services::remove(api, name).await,
-        ("GET", ["services", name, "logs"]) => logs::of_service(api, name, request).await,
-        ("GET", ["tasks"]) => tasks::list(api, request).await,
-        ("GET", ["tasks", name]) => tasks::inspect(api, name).await,
-        ("GET", ["tasks", name, "logs"]) => logs::of_task(api, name, request).await,
-        (_, ["secrets", rest @ ..]) => {
-            payloads::route(api, PayloadKind::Secret, method, rest, request).await
-        }
-        (_, ["configs", rest @ ..]) => {
-            payloads::route(api, PayloadKind::Config, method, rest, request).await
-        }
-        _ => Err(ApiError::no_route()),
+    use PayloadKind::{Config, Secret};
+    use SwarmOp as Op;
+    local_node::check_active(api).await?;
+    match operation {
+        Op::Inspect => cluster::inspect(api).await,
+        Op::Update => cluster::update(api, request).await,
+        Op::UnlockKey => cluster::unlock_key(api).await,
+        Op::ListNodes => nodes::list(api, request).await,
+        Op::InspectNode => nodes::inspect(api, name).await,
+        Op::UpdateNode => nodes::update(api, name, request).await,
+        Op::RemoveNode => nodes::remove(api, name, request).await,
+        Op::ListServices => services::list(api, request).await,
+        Op::CreateService => services::create(api, request).await,
+        Op::InspectService => services::inspect(api, name).await,
+        Op::UpdateService => services::update(api, name, request).await,
+        Op::RemoveService => services::remove(api, name).await,
+        Op::ServiceLogs => logs::of_service(api, name, request).await,
+        Op::ListTasks => tasks::list(api, request).await,
+        Op::InspectTask => tasks::inspect(api, name).await,
+        Op::TaskLogs => logs::of_task(api, name, request).await,
+        Op::ListSecrets => payloads::list(api, Secret, request).await,
+        Op::CreateSecret => payloads::create(api, Secret, request).await,
+        Op::InspectSecret => payloads::inspect(api, Secret, name).await,
+        Op::UpdateSecret => payloads::update(api, Secret, name, request).await,
+        Op::RemoveSecret => payloads::delete(api, Secret, name).await,
+        Op::ListConfigs => payloads::list(api, Config, request).await,
+        Op::CreateConfig => payloads::create(api, Config, request).await,
+        Op::InspectConfig => payloads::inspect(api, Config, name).await,
+        Op::UpdateConfig => payloads::update(api, Config, name, request).await,
+        Op::RemoveConfig => payloads::delete(api, Config, name).await,
     }
 }

@@ -23,28 +23,18 @@ use tokio::time::{Instant, sleep};
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 const REMOVAL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) async fn route(
-    api: &Api,
-    kind: PayloadKind,
-    method: &str,
-    path: &[&str],
-    request: Request,
-) -> Result<Response> {
-    match (method, path) {
-        ("GET", []) => list(api, kind, request).await,
-        ("POST", ["create"]) => create(api, kind, request).await,
-        ("GET", [name]) => Ok(response::json(
-            &show(api, kind, &find(api, kind, name).await?).await?,
-        )),
-        ("POST", [name, "update"]) => update(api, kind, name, request).await,
-        ("DELETE", [name]) => match remove(api, kind, name).await {
-            // The leader collects the payloads of a stack while `docker stack rm` removes them by id.
-            Err(error) if is_missing(&error) && name.parse::<PayloadId>().is_ok() => {
-                Ok(response::no_content())
-            }
-            removed => removed.map(|()| response::no_content()),
-        },
-        _ => Err(ApiError::no_route()),
+pub(super) async fn inspect(api: &Api, kind: PayloadKind, name: &str) -> Result<Response> {
+    let payload = find(api, kind, name).await?;
+    Ok(response::json(&show(api, kind, &payload).await?))
+}
+
+pub(super) async fn delete(api: &Api, kind: PayloadKind, name: &str) -> Result<Response> {
+    match remove(api, kind, name).await {
+        // The leader collects the payloads of a stack while `docker stack rm` removes them by id.
+        Err(error) if is_missing(&error) && name.parse::<PayloadId>().is_ok() => {
+            Ok(response::no_content())
+        }
+        removed => removed.map(|()| response::no_content()),
     }
 }
 
@@ -97,7 +87,7 @@ async fn show(api: &Api, kind: PayloadKind, row: &PayloadRow) -> Result<Value> {
     Ok(with_meta(id, decode(row.meta)?, json!({"Spec": spec})))
 }
 
-async fn list(api: &Api, kind: PayloadKind, request: Request) -> Result<Response> {
+pub(super) async fn list(api: &Api, kind: PayloadKind, request: Request) -> Result<Response> {
     let filters = request.filters(&["id", "label", "name", "names"])?;
     let rows = get(api, kind, Vec::new()).await?;
     let newest: BTreeMap<&str, &PayloadRow> = rows.iter().map(|row| (name_of(row), row)).collect();
@@ -135,7 +125,7 @@ fn read(kind: PayloadKind, body: Value) -> Result<PayloadSpec> {
     })
 }
 
-async fn create(api: &Api, kind: PayloadKind, mut request: Request) -> Result<Response> {
+pub(super) async fn create(api: &Api, kind: PayloadKind, mut request: Request) -> Result<Response> {
     let spec = Some((&read(kind, request.value().await?)?).into());
     let row = api
         .control()
@@ -144,7 +134,7 @@ async fn create(api: &Api, kind: PayloadKind, mut request: Request) -> Result<Re
     Ok(response::created(&json!({"ID": id_of(row.get_ref())?})))
 }
 
-async fn update(
+pub(super) async fn update(
     api: &Api,
     kind: PayloadKind,
     name: &str,

@@ -5,22 +5,23 @@ mod info;
 
 use crate::protocol::{ApiError, Request, Response, Result, response};
 use crate::{Api, containers, image, swarm, volumes};
+use docker_types::SystemOp;
 use http::HeaderValue;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(crate) async fn route(
     api: &Arc<Api>,
-    method: &str,
-    path: &[&str],
+    operation: SystemOp,
+    name: &str,
     request: Request,
 ) -> Result<Response> {
-    match (method, path) {
-        ("GET" | "HEAD", ["_ping"]) => Ok(ping(api).await),
-        ("GET", ["version"]) => Ok(response::json(&info::version())),
-        ("GET", ["info"]) => Ok(response::json(&info::info(api).await)),
-        ("GET", ["events"]) => events::stream(api, &request).await,
-        ("GET", ["system", "df"]) => {
+    match operation {
+        SystemOp::Ping | SystemOp::PingHead => Ok(ping(api).await),
+        SystemOp::Version => Ok(response::json(&info::version())),
+        SystemOp::Info => Ok(response::json(&info::info(api).await)),
+        SystemOp::Events => events::stream(api, &request).await,
+        SystemOp::DiskUsage => {
             let (bytes, images) = image::disk_usage(api).await?;
             let api = api.clone();
             let mut usage = tokio::task::spawn_blocking(move || disk_usage(&api)).await?;
@@ -28,13 +29,8 @@ pub(crate) async fn route(
             usage["Images"] = images.into();
             Ok(response::json(&usage))
         }
-        ("GET", ["plugins"]) => Ok(response::json(&json!([]))),
-        ("GET", ["plugins", name @ .., "json"]) => Err(ApiError::not_found(format!(
-            "plugin {} not found",
-            name.join("/")
-        ))),
-        (_, ["plugins", ..]) => Err(ApiError::unsupported("clusterd does not support plugins")),
-        _ => Err(ApiError::no_route()),
+        SystemOp::ListPlugins => Ok(response::json(&json!([]))),
+        SystemOp::InspectPlugin => Err(ApiError::not_found(format!("plugin {name} not found"))),
     }
 }
 

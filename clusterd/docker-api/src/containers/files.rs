@@ -89,7 +89,7 @@ pub(super) async fn changes(engine: &Engine, container: &Container) -> Result<Re
     Ok(response::json(
         &changes
             .map(|(path, kind)| json!({ "Path": path.to_string_lossy(), "Kind": kind as u8 }))
-            .collect(),
+            .collect::<Vec<_>>(),
     ))
 }
 

@@ -69,7 +69,7 @@ pub(super) fn list(api: &Api, request: &Request) -> Result<Response> {
     let shown = chosen
         .take(limit.unwrap_or(usize::MAX))
         .map(|container| summary(api, &container, request.flag("size")));
-    Ok(response::json(&shown.collect()))
+    Ok(response::json(&shown.collect::<Vec<_>>()))
 }
 
 fn descends_from(api: &Api, image: &str, ancestor: &str) -> bool {

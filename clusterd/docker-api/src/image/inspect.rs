@@ -84,7 +84,7 @@ pub(super) async fn history(api: &Arc<Api>, name: String) -> Result<Response> {
             }
         }
         rows.reverse();
-        Ok(response::json(&rows.into()))
+        Ok(response::json(&rows))
     })
     .await
 }

@@ -48,7 +48,7 @@ pub(super) async fn list(api: &Arc<Api>, request: Request) -> Result<Response> {
             row["RepoDigests"] = json!(["<none>@<none>"]);
         }
     }
-    Ok(response::json(&rows.into()))
+    Ok(response::json(&rows))
 }
 
 /// Returns `LayersSize` and `Images` of `/system/df`.

@@ -167,7 +167,7 @@ pub(super) async fn search(api: &Arc<Api>, request: Request) -> Result<Response>
         entry["star_count"].as_u64().unwrap_or(0) >= stars
             && official.is_none_or(|wanted| entry["is_official"] == wanted)
     });
-    Ok(response::json(&found.into()))
+    Ok(response::json(&found))
 }
 
 /// Combines a name with the parameter `tag`, which may be a digest. Returns `None` if neither has one.

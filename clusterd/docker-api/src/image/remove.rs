@@ -16,7 +16,7 @@ pub(super) async fn remove(api: &Arc<Api>, name: String, request: Request) -> Re
         if !keep_steps {
             rows.extend(report_all(api, &api.images.prune(&steps, false, &in_use)?));
         }
-        Ok(response::json(&rows.into()))
+        Ok(response::json(&rows))
     })
     .await
 }

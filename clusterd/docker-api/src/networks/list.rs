@@ -39,7 +39,7 @@ pub(super) async fn list(api: &Api, request: Request) -> Result<Response> {
                 .is_none_or(|dangling| dangling != (network.in_use || network.is_predefined()))
     });
     Ok(response::json(
-        &networks.iter().map(show::network).collect(),
+        &networks.iter().map(show::network).collect::<Vec<_>>(),
     ))
 }
 

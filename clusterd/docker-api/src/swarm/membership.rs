@@ -38,7 +38,7 @@ pub(super) async fn init(api: &Api, mut request: Request) -> Result<Response> {
         };
         api.control().update_node(change).await?;
     }
-    Ok(response::json(&node.into()))
+    Ok(response::json(&node))
 }
 
 fn read_init(fields: &mut Fields) -> Result<InitRequest> {

@@ -36,7 +36,9 @@ pub(super) async fn list(api: &Api, request: Request) -> Result<Response> {
     let (nodes, ca) = tokio::try_join!(get(api, Vec::new()), cluster::ca(api))?;
     let chosen = nodes.iter().filter(|(node, _)| matches(node, &filters));
     Ok(response::json(
-        &chosen.map(|(node, row)| show(node, row, &ca)).collect(),
+        &chosen
+            .map(|(node, row)| show(node, row, &ca))
+            .collect::<Vec<_>>(),
     ))
 }
 

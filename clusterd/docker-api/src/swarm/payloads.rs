@@ -106,7 +106,7 @@ pub(super) async fn list(api: &Api, kind: PayloadKind, request: Request) -> Resu
             }
         }
     }
-    Ok(response::json(&shown.into()))
+    Ok(response::json(&shown))
 }
 
 fn read(kind: PayloadKind, body: Value) -> Result<PayloadSpec> {

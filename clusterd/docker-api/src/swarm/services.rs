@@ -63,7 +63,7 @@ pub(super) async fn list(api: &Api, request: Request) -> Result<Response> {
         }
         object
     });
-    Ok(response::json(&shown.collect()))
+    Ok(response::json(&shown.collect::<Vec<_>>()))
 }
 
 fn matches(service: &Service, filters: &Filters) -> bool {

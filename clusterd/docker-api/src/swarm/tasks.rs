@@ -67,7 +67,7 @@ pub(super) async fn list(api: &Api, request: Request) -> Result<Response> {
         (is_on_node && matches(task, row, service, &filters))
             .then(|| show(task, row, service, &networks))
     });
-    Ok(response::json(&shown.collect()))
+    Ok(response::json(&shown.collect::<Vec<_>>()))
 }
 
 fn matches(task: &Task, row: &TaskRow, service: &Service, filters: &Filters) -> bool {

@@ -5,7 +5,7 @@ use crate::process::ProcessId;
 use crate::spec::{CGROUP_PARENT, SHIMS_CGROUP};
 use std::collections::BTreeSet;
 use std::fs;
-use std::io;
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ pub(crate) fn of_process(pid: i32, name: &str) -> Vec<PathBuf> {
     let Ok(table) = fs::read_to_string(format!("/proc/{pid}/cgroup")) else {
         return Vec::new();
     };
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let mut mounts = MountTable::open();
     let mut found = Vec::new();
     for line in table.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
@@ -33,7 +33,8 @@ pub(crate) fn of_process(pid: i32, name: &str) -> Vec<PathBuf> {
         if Path::new(path).file_name().and_then(|n| n.to_str()) != Some(name) {
             continue;
         }
-        if let Some(dir) = mount_of(&mounts, controllers)
+        if let Some(dir) = mounts
+            .hierarchy(controllers)
             .map(|(root, point)| {
                 point.join(
                     Path::new(path)
@@ -88,6 +89,39 @@ pub(crate) fn leave_daemon() {
         });
         // A shim that stays in the daemon's cgroup works all the same.
         let _ = attempts.any(|done| done.is_ok());
+    }
+}
+
+/// This process's mounts, read only as far as needed: cgroups come early, and each container of the node adds lines.
+struct MountTable {
+    read: String,
+    rest: Option<BufReader<fs::File>>,
+}
+
+impl MountTable {
+    fn open() -> Self {
+        let file = fs::File::open("/proc/self/mountinfo").ok();
+        Self {
+            read: String::new(),
+            rest: file.map(|file| BufReader::with_capacity(2048, file)),
+        }
+    }
+
+    /// Does the same as [`mount_of`] for the whole table.
+    fn hierarchy(&mut self, controllers: &str) -> Option<(PathBuf, PathBuf)> {
+        let mut searched = 0;
+        loop {
+            if let Some(found) = mount_of(&self.read[searched..], controllers) {
+                return Some(found);
+            }
+            searched = self.read.len();
+            let mut line = Vec::new();
+            let count = self.rest.as_mut()?.read_until(b'\n', &mut line).ok()?;
+            if count == 0 {
+                return None;
+            }
+            self.read.push_str(&String::from_utf8_lossy(&line));
+        }
     }
 }
 
@@ -183,6 +217,19 @@ pub(crate) fn kill(cgroups: &[PathBuf]) -> usize {
         let _ = process.signal(libc::SIGKILL);
     }
     killed
+}
+
+/// Kills the processes that have outlived a container's first one, and removes the cgroups.
+pub(crate) fn kill_and_remove(cgroups: &[PathBuf]) -> Result<()> {
+    let until = Instant::now() + EXIT_TIMEOUT;
+    while kill(cgroups) > 0 && Instant::now() < until {
+        // A paused process handles no signal. Fails without a freezer.
+        let _ = freeze(cgroups, false);
+        std::thread::sleep(Duration::from_millis(1));
+    }
+    cgroups.iter().try_for_each(|dir| {
+        remove_tree(dir).context(|| format!("can't remove the cgroup {}", dir.display()))
+    })
 }
 
 /// Removes the cgroups with their children.

@@ -33,6 +33,9 @@ pub(crate) struct StartRecord {
     pub spec: ContainerSpec,
     /// Number of descriptors that the shim holds, from [`crate::shim_protocol::HELD_FROM`] on.
     pub held: usize,
+    /// The OCI configuration has hooks.
+    #[serde(default)]
+    pub has_hooks: bool,
     /// User of the container's first process.
     #[serde(default)]
     pub uid: u32,

@@ -95,6 +95,7 @@ impl Runtime {
         let start = StartRecord {
             spec,
             held: held.len(),
+            has_hooks: config.hooks().is_some(),
             uid: config.process().as_ref().map_or(0, |p| p.user().uid()),
             devices: DeviceFilter::new(&config).filter(|_| is_cgroup_v2()),
         };

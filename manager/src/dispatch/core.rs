@@ -116,7 +116,7 @@ impl Core {
         let (mut concerns_ingress, mut concerns_keys) = (false, false);
         let (mut concerns_retained, mut concerns_members) = (false, false);
         for event in events {
-            concerns_retained = concerns_retained || self.retained.concerns(event);
+            concerns_retained = concerns_retained || self.retained.concerns(event, state);
             batch.add(event, state);
             concerns_ingress |= ingress::concerns(event, state);
             concerns_keys |= encryption::concerns(event);

@@ -22,7 +22,7 @@ impl RetainedLists {
     }
 
     /// Returns true if an event may change a list.
-    pub fn concerns(&self, event: &Event) -> bool {
+    pub fn concerns(&self, event: &Event, state: &State) -> bool {
         fn images(service: &Service) -> BTreeSet<&str> {
             service
                 .templates()
@@ -34,22 +34,20 @@ impl RetainedLists {
                 .templates()
                 .any(|template| !template.container.mounts.is_empty())
         };
+        let adds_to_lists = |service: &Service| {
+            let is_missing = |image| self.0.values().any(|list| !list.images.contains(image));
+            has_mounts(service) || images(service).into_iter().any(is_missing)
+        };
         match event {
-            Event::Volume(..)
-            | Event::Service(_, _, None)
-            | Event::Stack(_, _, None)
-            | Event::Stack(_, None, _) => true,
+            Event::Volume(..) | Event::Service(_, _, None) | Event::Stack(_, _, None) => true,
+            // The services of a removed stack count again when it returns.
+            Event::Stack(_, None, Some(stack)) => state
+                .services_of_stack(&stack.name)
+                .any(|service| adds_to_lists(service)),
             Event::Service(_, Some(old), Some(new)) => {
                 has_mounts(old) || has_mounts(new) || images(old) != images(new)
             }
-            Event::Service(_, None, Some(new)) => {
-                has_mounts(new)
-                    || self.0.values().any(|list| {
-                        !list
-                            .images
-                            .contains(image_key(&new.spec.template.container))
-                    })
-            }
+            Event::Service(_, None, Some(new)) => adds_to_lists(new),
             Event::Node(_, Some(old), Some(new)) => {
                 old.description.volumes != new.description.volumes
             }

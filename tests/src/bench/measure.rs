@@ -28,6 +28,8 @@ pub const ROWS: [&str; 12] = [
 ];
 
 const LIMIT: Duration = Duration::from_secs(300);
+/// Time without requests after which a daemon counts as idle.
+const IDLE: Duration = Duration::from_secs(10);
 /// Number of durable writes by one client. Several clients send four times as many.
 const WRITES: usize = 1000;
 /// Number of runs of the throughput and name resolution measurements.
@@ -63,7 +65,23 @@ pub fn measure(
     mut found: impl FnMut(Option<Figure>) -> Result<()>,
 ) -> Result<()> {
     let name = system.name();
-    let idle = system.daemons_mib()?;
+    let busy = system.daemons_mib()?;
+    if rows.contains(&"memory") {
+        std::thread::sleep(IDLE);
+        let idle = system.daemons_mib()?;
+        found(Figure::of(
+            "memory-daemons-after-load-per-node",
+            name,
+            "MiB",
+            &busy,
+        ))?;
+        found(Figure::of(
+            "memory-daemons-idle-per-node",
+            name,
+            "MiB",
+            &idle,
+        ))?;
+    }
     // On both systems, a node's first task creates the network there. Do this before the measurements.
     deploy(system, "warm", NODES)?;
     remove(system, "warm")?;
@@ -81,12 +99,6 @@ pub fn measure(
             found(Figure::of("deploy-overlay-100", name, "s", &[seconds]))?;
         }
         if rows.contains(&"memory") {
-            found(Figure::of(
-                "memory-daemons-idle-per-node",
-                name,
-                "MiB",
-                &idle,
-            ))?;
             found(Figure::of(
                 "memory-daemons-at-100-per-node",
                 name,

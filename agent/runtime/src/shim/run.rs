@@ -116,12 +116,26 @@ fn supervise(dir: &ContainerDir, record: &StartRecord, status: StatusPipe) -> i3
     if let Err(error) = dir.write(EXIT, &exit) {
         eprintln!("clusterd shim: {}", with_causes(&error));
     }
-    let mut container = started.container;
-    if let Err(error) = container.delete(true) {
+    if let Err(error) = delete(dir, record, started) {
         // The daemon removes the rest when it deletes the container.
-        eprintln!("clusterd shim: {}", with_causes(&error));
+        eprintln!("clusterd shim: {error}");
     }
     0
+}
+
+/// Removes the cgroups and libcontainer's state of a container that has ended.
+fn delete(
+    dir: &ContainerDir,
+    record: &StartRecord,
+    mut started: StartedContainer,
+) -> Result<(), String> {
+    if record.has_hooks {
+        return started.container.delete(true).map_err(|e| with_causes(&e));
+    }
+    // libcontainer would search the node's mounts again for each controller.
+    cgroup::kill_and_remove(&started.running.cgroups).map_err(|e| with_causes(&e))?;
+    let state = dir.file(LIBCONTAINER_STATE);
+    std::fs::remove_dir_all(&state).map_err(|e| format!("can't remove {}: {e}", state.display()))
 }
 
 /// Keeps the container from inheriting the descriptors that the shim holds.

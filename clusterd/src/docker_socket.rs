@@ -2,7 +2,8 @@
 
 use crate::listen;
 use anyhow::{Result, bail};
-use docker_api::Api;
+use docker_api::Parts;
+use rpc::auth::Principal;
 use hyper_util::rt::TokioIo;
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use std::io::IoSlice;
@@ -29,11 +30,12 @@ pub fn daemon_channel(socket: &Path) -> Channel {
 }
 
 /// Accepts connections until `stop` is cancelled.
-pub async fn serve(api: Arc<Api>, listener: UnixListener, stop: CancellationToken) {
+pub async fn serve(parts: Arc<Parts>, listener: UnixListener, stop: CancellationToken) {
     while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
-        match accepted {
-            Ok((stream, _)) => drop(tokio::spawn(docker_api::serve(
-                api.clone(),
+        match accepted.and_then(|(stream, _)| Ok((stream.peer_cred()?, stream))) {
+            Ok((peer, stream)) => drop(tokio::spawn(docker_api::serve(
+                parts.clone(),
+                Principal::of_uid(peer.uid()),
                 Box::new(stream),
             ))),
             Err(error) => {

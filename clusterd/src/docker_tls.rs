@@ -2,7 +2,8 @@
 
 use crate::cli::DockerTls;
 use anyhow::{Context, Result, ensure};
-use docker_api::Api;
+use docker_api::Parts;
+use rpc::auth::Principal;
 use rpc::places::Places;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use rustls::server::WebPkiClientVerifier;
@@ -44,7 +45,7 @@ impl Listener {
     }
 
     /// Accepts connections until `stop` is cancelled.
-    pub async fn serve(self, api: Arc<Api>, stop: CancellationToken) {
+    pub async fn serve(self, parts: Arc<Parts>, stop: CancellationToken) {
         let places = Arc::new(Places::default());
         while let Some(accepted) = stop.run_until_cancelled(self.tcp.accept()).await {
             let Ok((stream, peer)) = accepted else {
@@ -52,7 +53,7 @@ impl Listener {
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
-            let (api, acceptor) = (api.clone(), self.acceptor.clone());
+            let (parts, acceptor) = (parts.clone(), self.acceptor.clone());
             let place = places.take(peer.ip()).await;
             tokio::spawn(async move {
                 let verified = tokio::select! {
@@ -61,7 +62,7 @@ impl Listener {
                 };
                 drop(place);
                 match verified {
-                    Ok(stream) => docker_api::serve(api, Box::new(stream)).await,
+                    Ok((principal, stream)) => docker_api::serve(parts, principal, Box::new(stream)).await,
                     Err(error) => {
                         tracing::debug!(%peer, %error, "refused a client of the Docker API")
                     }
@@ -71,7 +72,7 @@ impl Listener {
     }
 }
 
-async fn handshake(acceptor: &TlsAcceptor, stream: TcpStream) -> Result<TlsStream<TcpStream>> {
+async fn handshake(acceptor: &TlsAcceptor, stream: TcpStream) -> Result<(Principal, TlsStream<TcpStream>)> {
     rpc::tcp::set_low_latency(&stream);
     let stream = tokio::time::timeout(HANDSHAKE_BOUND, acceptor.accept(stream)).await??;
     let own = stream
@@ -85,7 +86,8 @@ async fn handshake(acceptor: &TlsAcceptor, stream: TcpStream) -> Result<TlsStrea
         rpc::identity::Identity::from_der(own).is_err(),
         "the certificate is a node's"
     );
-    Ok(stream)
+    let principal = Principal::of_certificate(own).context("the certificate can't be read")?;
+    Ok((principal, stream))
 }
 
 fn config(ca: &Path, cert: &Path, key: &Path) -> Result<ServerConfig> {

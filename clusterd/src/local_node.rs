@@ -22,6 +22,8 @@ pub struct LocalNode {
     pub images: distribution::Fetcher,
     /// Runs containers.
     pub engine: engine::Engine,
+    /// Parts that serve the Docker API, at the ends of tunnels.
+    pub docker: std::sync::Arc<docker_api::Parts>,
     /// Routes calls from the local socket to the managers.
     pub control: Control,
     /// Receives the reason when this manager's store has failed, which ends the daemon.

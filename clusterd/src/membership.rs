@@ -175,7 +175,7 @@ impl Membership {
                 known: agent.known_managers(),
                 addr: shared_identity.load().who.addr,
                 moves: local.moves.clone(),
-                docker_socket: local.paths.docker_socket(),
+                docker: local.docker.clone(),
                 state_dir: local.paths.state.clone(),
                 path_tester: agent.path_tester(),
             }),

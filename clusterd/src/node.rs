@@ -67,17 +67,16 @@ impl Node {
         cli: Cli,
         paths: Paths,
         problems: Vec<Problem>,
-        hostname: String,
-        images: distribution::Fetcher,
-        engine: engine::Engine,
+        docker: Arc<docker_api::Parts>,
     ) -> Self {
         let (moves_tx, moves) = mpsc::channel(1);
         let local = LocalNode {
             key_store: KeyStore::new(paths.keys()),
             paths,
-            hostname,
-            images,
-            engine,
+            hostname: docker.hostname.clone(),
+            images: docker.fetcher.clone(),
+            engine: docker.engine.clone(),
+            docker,
             control: Control::default(),
             failure: watch::channel(None).0,
             moves: moves_tx,
@@ -134,9 +133,9 @@ impl Node {
         self.local.images.clone()
     }
 
-    /// Returns the socket of the Docker API.
-    pub fn docker_socket(&self) -> std::path::PathBuf {
-        self.local.paths.docker_socket()
+    /// Returns the parts that serve the Docker API.
+    pub fn docker(&self) -> &Arc<docker_api::Parts> {
+        &self.local.docker
     }
 
     pub fn events(&self) -> engine::events::Events {

@@ -28,7 +28,7 @@ pub struct NodeService {
     pub addr: Ipv4Addr,
     /// Receives the new address.
     pub moves: mpsc::Sender<Ipv4Addr>,
-    pub docker_socket: PathBuf,
+    pub docker: Arc<docker_api::Parts>,
     pub state_dir: PathBuf,
     pub path_tester: PathTester,
 }
@@ -56,8 +56,7 @@ impl machine_server::Machine for NodeService {
         &self,
         request: Request<Streaming<TunnelData>>,
     ) -> Result<Response<tunnel::Output>, Status> {
-        tunnel::open(&self.docker_socket, request.into_inner())
-            .await
+        tunnel::open(&self.docker, request)
             .map(Response::new)
     }
 

@@ -95,16 +95,16 @@ pub async fn run(cli: Cli) -> Result<()> {
         events,
     })
     .await?;
-    let docker = Arc::new(docker_api::Api {
+    let docker = Arc::new(docker_api::Parts {
         builder: builder::Builder::open(&places.state.join("build"), images.clone()),
-        engine: engine.clone(),
-        images: images.clone(),
-        fetcher: fetcher.clone(),
+        engine,
+        images,
+        fetcher,
         daemon: docker_socket::daemon_channel(&socket),
-        hostname: hostname.clone(),
+        hostname,
         state_dir: places.state.clone(),
     });
-    let node = Arc::new(Node::new(cli, places, problems, hostname, fetcher, engine));
+    let node = Arc::new(Node::new(cli, places, problems, docker.clone()));
     let listener = listen::bind_unix(&socket).await?;
     let stop = CancellationToken::new();
     tokio::spawn(image_collector::run(

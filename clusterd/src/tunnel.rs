@@ -1,12 +1,14 @@
-//! End of a tunnel: connects the two streams of a call to this node's Docker socket.
+//! End of a tunnel: connects the two streams of a call to this node's Docker API.
 
 use api::proto::TunnelData;
 use futures_util::stream::{BoxStream, StreamExt};
-use std::path::Path;
+use docker_api::Parts;
+use rpc::auth::Principal;
+use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
 use tokio_util::io::ReaderStream;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 /// Largest piece of the output, in bytes.
 const PIECE_MAX: usize = 64 << 10;
@@ -14,17 +16,16 @@ const PIECE_MAX: usize = 64 << 10;
 /// Bytes from the Docker API.
 pub type Output = BoxStream<'static, Result<TunnelData, Status>>;
 
-/// Connects to the socket. Each direction ends independently of the other.
+/// Serves the Docker API to the call's principal. Each direction ends independently of the other.
 ///
 /// # Errors
-/// If the socket accepts no connection.
-pub async fn open(socket: &Path, mut input: Streaming<TunnelData>) -> Result<Output, Status> {
-    let stream = UnixStream::connect(socket).await.map_err(|error| {
-        Status::unavailable(format!(
-            "can't connect to {}: {error}; restart clusterd",
-            socket.display()
-        ))
-    })?;
+/// If there are no free file descriptors.
+pub fn open(docker: &Arc<Parts>, call: Request<Streaming<TunnelData>>) -> Result<Output, Status> {
+    let (stream, served) = UnixStream::pair()
+        .map_err(|error| Status::unavailable(format!("can't connect to the Docker API: {error}")))?;
+    let principal = Principal::of_call(&call);
+    tokio::spawn(docker_api::serve(docker.clone(), principal, Box::new(served)));
+    let mut input = call.into_inner();
     let (reader, mut writer) = stream.into_split();
     tokio::spawn(async move {
         // The API may answer before it has read a whole request. The rest is discarded, since a call whose input is

@@ -247,6 +247,7 @@ impl Manager {
             local: local.clone(),
             stale: false,
             worker: None,
+            principal: rpc::auth::Principal::of_node(None),
             overview: dispatch.overview(),
             turn: Arc::default(),
             stacks: Turns::default(),

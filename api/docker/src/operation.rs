@@ -1,15 +1,6 @@
 //! Table of all routes. A request that isn't in it reaches no endpoint.
 
-/// Consequence of an operation, which decides who may request it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
-    /// Changes nothing.
-    Read,
-    /// Changes nothing, but returns files or credentials.
-    Reveal,
-    /// Changes something, or runs a process.
-    Change,
-}
+use rpc::auth::Effect;
 
 /// Row of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

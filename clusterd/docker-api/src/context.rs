@@ -2,14 +2,19 @@
 
 use crate::protocol::credentials;
 use api::proto::{control_client::ControlClient, daemon_client::DaemonClient};
+use rpc::auth::Principal;
+use std::ops::Deref;
 use std::path::PathBuf;
+use std::sync::Arc;
+use tonic::Status;
+use tonic::service::{Interceptor, interceptor::InterceptedService};
 use tonic::transport::Channel;
 
 /// Largest accepted reply of a manager, in bytes.
 const MESSAGE_LIMIT: usize = 64 << 20;
 
 /// Parts of the node that the endpoints use.
-pub struct Api {
+pub struct Parts {
     pub builder: builder::Builder,
     pub engine: engine::Engine,
     pub images: images::Store,
@@ -19,6 +24,33 @@ pub struct Api {
     pub hostname: String,
     pub state_dir: PathBuf,
 }
+
+/// The node as one principal uses it.
+pub(crate) struct Api {
+    pub parts: Arc<Parts>,
+    pub principal: Principal,
+}
+
+impl Deref for Api {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.parts
+    }
+}
+
+/// Names a principal in each call.
+#[derive(Clone)]
+pub(crate) struct OnBehalf(Principal);
+
+impl Interceptor for OnBehalf {
+    fn call(&mut self, call: tonic::Request<()>) -> Result<tonic::Request<()>, Status> {
+        self.0.sign(call)
+    }
+}
+
+/// Channel to clusterd's own socket for one principal.
+pub(crate) type Signed = InterceptedService<Channel, OnBehalf>;
 
 impl Api {
     /// Returns an image of this node, or else of another node or its registry. `renew` pulls it in any case.
@@ -41,13 +73,17 @@ impl Api {
         self.fetcher.get(name, &auth, progress).await
     }
 
-    /// Returns a client for the cluster, with the rights of this node.
-    pub(crate) fn control(&self) -> ControlClient<Channel> {
-        ControlClient::new(self.daemon.clone()).max_decoding_message_size(MESSAGE_LIMIT)
+    /// Returns a client for the cluster, with the rights that both this node and the principal have.
+    pub(crate) fn control(&self) -> ControlClient<Signed> {
+        ControlClient::new(self.signed()).max_decoding_message_size(MESSAGE_LIMIT)
     }
 
     /// Returns a client for this node's membership.
-    pub(crate) fn daemon(&self) -> DaemonClient<Channel> {
-        DaemonClient::new(self.daemon.clone())
+    pub(crate) fn daemon(&self) -> DaemonClient<Signed> {
+        DaemonClient::new(self.signed())
+    }
+
+    fn signed(&self) -> Signed {
+        InterceptedService::new(self.parts.daemon.clone(), OnBehalf(self.principal.clone()))
     }
 }

@@ -20,6 +20,7 @@ mod swarm;
 mod system;
 mod volumes;
 
-pub use context::Api;
+use context::Api;
+pub use context::Parts;
 pub use protocol::Connection;
 pub use server::serve;

@@ -55,8 +55,7 @@ impl daemon_server::Daemon for Daemon {
         &self,
         request: Request<Streaming<TunnelData>>,
     ) -> Result<Response<tunnel::Output>, Status> {
-        tunnel::open(&self.0.docker_socket(), request.into_inner())
-            .await
+        tunnel::open(self.0.docker(), request)
             .map(Response::new)
     }
 

@@ -67,6 +67,8 @@ pub(crate) struct Control {
     pub stale: bool,
     /// Worker at which the call has entered the cluster. `None` for a manager.
     pub worker: Option<api::model::NodeId>,
+    /// User behind the call, or this node for the leader's own work.
+    pub principal: rpc::auth::Principal,
     /// Information about nodes that only the leader has.
     pub overview: Arc<Overview>,
     /// Serialises changes that allocate addresses, and changes that were refused once: computed from the same state,

@@ -8,7 +8,7 @@ use api::proto::machine_client::MachineClient;
 use futures_util::{StreamExt, future};
 use std::time::Duration;
 use tokio::time::timeout;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 /// Timeout of the caller's first message, and of the node's answer.
 const BOUND: Duration = Duration::from_secs(20);
@@ -30,7 +30,8 @@ pub async fn open(
     let mut client = MachineClient::new(control.local.dialer.unshared(&addr, node.id));
     // An error ends the input. The node notices when the call is dropped.
     let input = input.filter_map(|message| future::ready(message.ok()));
-    let why = match timeout(BOUND, client.tunnel(input)).await {
+    let call = control.principal.sign(Request::new(input))?;
+    let why = match timeout(BOUND, client.tunnel(call)).await {
         Ok(Ok(response)) => return Ok(Box::pin(response.into_inner())),
         Ok(Err(status)) if status.code() == Code::Unimplemented => {
             "its clusterd has no Docker API; upgrade it".to_owned()

@@ -9,7 +9,7 @@ use api::convert;
 use api::model::{Network, NodeId};
 use api::proto::{ListNetworksReply, ListNetworksRequest, ListNodesReply, ListNodesRequest};
 use api::state::{State, Tables};
-use rpc::auth::{Origin, OriginKind};
+use rpc::auth::{Origin, OriginKind, Principal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::{Request, Status};
@@ -27,6 +27,7 @@ impl Control {
         let worker = origin.filter(|origin| origin.kind == OriginKind::Worker);
         Self {
             worker: worker.and_then(|origin| origin.node),
+            principal: Principal::of_call(request),
             ..self.as_asked(request)
         }
     }

@@ -1,6 +1,6 @@
 //! Middleware that checks each call against the access table.
 
-use super::{CALLER_HEADER, Caller, Denied, Policy, decide};
+use super::{CALLER_HEADER, Caller, Denied, PRINCIPAL_HEADER, Policy, decide, identify};
 use crate::certificate::Certificate;
 use crate::clock::now;
 use futures_util::future::{Either, Ready, ready};
@@ -33,7 +33,8 @@ where
     Calls::new(AuthService { inner, policy })
 }
 
-/// Service behind the access check. Calls that pass carry their [`super::Origin`] and the [`Caller`] as extensions.
+/// Service behind the access check. Calls that pass carry their [`super::Origin`], their [`super::Principal`] and the
+/// [`Caller`] as extensions.
 #[derive(Clone)]
 struct AuthService<S> {
     inner: S,
@@ -59,10 +60,18 @@ where
             .headers()
             .get(CALLER_HEADER)
             .and_then(|value| value.to_str().ok());
-        let decision = decide(request.uri().path(), &caller, claim, &*self.policy);
+        let (path, policy) = (request.uri().path(), &*self.policy);
+        let decision = decide(path, &caller, claim, policy).and_then(|origin| {
+            let socket = request.extensions().get::<UdsConnectInfo>();
+            let uid = socket.and_then(|socket| Some(socket.peer_cred?.uid()));
+            let claim = request.headers().get(PRINCIPAL_HEADER);
+            Ok((origin, identify(path, &caller, uid, claim, policy)?))
+        });
         request.headers_mut().remove(CALLER_HEADER);
+        request.headers_mut().remove(PRINCIPAL_HEADER);
         match decision {
-            Ok(origin) => {
+            Ok((origin, principal)) => {
+                request.extensions_mut().insert(principal);
                 request.extensions_mut().insert(origin);
                 request.extensions_mut().insert(caller);
                 Either::Left(self.inner.call(request))

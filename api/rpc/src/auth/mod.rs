@@ -2,19 +2,22 @@
 //!
 //! Invariants: an RPC that isn't in the table is refused. A caller's rights follow only from its certificate, or from
 //! the file permissions of the local socket. The first caller named in a forwarded call is trusted only if a manager
-//! forwards it.
+//! forwards it. A call passes two checks: [`decide`] by the node that it comes from, and [`authorize`] by its user.
 
 mod layer;
 mod origin;
+mod principal;
 mod table;
 
 pub use layer::{Calls, guard};
 pub use origin::{CALLER_HEADER, Origin, OriginKind};
-pub use table::{Access, TABLE, access};
+pub use principal::{Effect, Forbidden, PRINCIPAL_HEADER, Principal, Rights, User, authorize};
+pub use table::{Access, TABLE, access, effect};
 
 use crate::identity::Identity;
 use crate::removed_node;
 use api::model::{NodeId, Role};
+use http::HeaderValue;
 use std::net::IpAddr;
 
 /// State of the node that a listener's access check depends on.
@@ -113,6 +116,56 @@ pub enum Denied {
         "this node is a worker, and sees only its own tasks (`--workers strict`): run it on a manager ({0})"
     )]
     StrictWorker(String),
+    /// The call names a principal that this release can't read.
+    #[error("this node can't read the caller's rights; upgrade its clusterd")]
+    UnknownPrincipal,
+    /// The call exceeds the rights of its principal.
+    #[error(transparent)]
+    Forbidden(#[from] Forbidden),
+}
+
+/// Returns the principal of a call that [`decide`] has allowed, if its rights include the call. `uid` is the peer of the
+/// local socket, and `claim` the header [`PRINCIPAL_HEADER`].
+///
+/// Root on this node and managers may name any principal. A worker may name only users of its own.
+///
+/// # Errors
+/// The reason for the refusal.
+pub fn identify(
+    path: &str,
+    caller: &Caller,
+    uid: Option<u32>,
+    claim: Option<&HeaderValue>,
+    policy: &dyn Policy,
+) -> Result<Principal, Denied> {
+    let claimed = || {
+        let read = claim.map(|claim| Principal::from_header(claim).ok_or(Denied::UnknownPrincipal));
+        read.transpose()
+    };
+    let principal = match caller {
+        Caller::Local => {
+            let own = uid.map_or(Principal::of_node(None), Principal::of_uid);
+            let mut principal = match uid {
+                Some(0) => claimed()?.unwrap_or(own),
+                _ => own,
+            };
+            principal.node = principal.node.or_else(|| Some(policy.me()?.node));
+            principal
+        }
+        Caller::Peer(peer, _) | Caller::Ended(peer, _) => {
+            let mut principal = claimed()?.unwrap_or(Principal::of_node(Some(peer.node)));
+            if role(peer, policy) == Role::Worker {
+                principal.node = Some(peer.node);
+            }
+            principal
+        }
+        Caller::Strange(_) | Caller::Unknown(_) => Principal::anonymous(),
+    };
+    // A join token authorises these calls.
+    if access(path) != Some(Access::Anyone) {
+        authorize(&principal, effect(path), path)?;
+    }
+    Ok(principal)
 }
 
 /// Returns the origin of a call if it is allowed. `claim` is the first caller that the call's header names.
@@ -139,6 +192,7 @@ pub fn decide(
                     | Access::ReadOwn
                     | Access::Exec
                     | Access::Inspect
+                    | Access::Tunnel
                     | Access::Operate
             ) {
                 return Err(Denied::NotLocal(path.to_owned()));
@@ -209,8 +263,8 @@ pub fn decide(
         Access::Exec if by_worker && !policy.worker_exec() => {
             Err(Denied::WorkerExec(policy.managers()))
         }
-        Access::Inspect | Access::Operate if by_worker => Err(Denied::Worker(policy.managers())),
-        Access::Read | Access::Inspect | Access::Operate | Access::Exec => Ok(origin),
+        Access::Inspect | Access::Tunnel | Access::Operate if by_worker => Err(Denied::Worker(policy.managers())),
+        Access::Read | Access::Inspect | Access::Tunnel | Access::Operate | Access::Exec => Ok(origin),
         Access::Manager | Access::AnyManager if is_manager => Ok(origin),
         Access::Manager | Access::AnyManager => Err(Denied::ManagersOnly(path.to_owned())),
         Access::Local if *caller == Caller::Local => Ok(origin),

@@ -1,5 +1,7 @@
 //! Access table of all RPCs.
 
+use super::Effect;
+
 /// Callers that may make a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
@@ -24,6 +26,8 @@ pub enum Access {
     Exec,
     /// Users on managers. The call changes nothing in the replicated state.
     Inspect,
+    /// Users on managers. The call changes nothing in the replicated state itself, but is root on another node.
+    Tunnel,
     /// Users on managers.
     Operate,
     /// Users of the node's own socket.
@@ -96,7 +100,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/RemoveBlob", Access::Operate),
     ("/clusterd.v1.Control/Logs", Access::ReadOwn),
     ("/clusterd.v1.Control/Exec", Access::Exec),
-    ("/clusterd.v1.Control/Tunnel", Access::Inspect),
+    ("/clusterd.v1.Control/Tunnel", Access::Tunnel),
     ("/clusterd.v1.Control/Backup", Access::Operate),
     ("/clusterd.v1.Control/NoteBackup", Access::Operate),
     ("/clusterd.v1.Control/ListBackups", Access::Read),
@@ -149,4 +153,15 @@ pub fn access(path: &str) -> Option<Access> {
         .iter()
         .find(|(known, _)| *known == path)
         .map(|(_, access)| *access)
+}
+
+/// Returns the consequence of a call. An unknown call counts as a change.
+#[must_use]
+pub fn effect(path: &str) -> Effect {
+    match (access(path), path.rsplit('/').next()) {
+        (Some(Access::Read | Access::ReadOwn), _)
+        | (Some(Access::Local), Some("GetInfo" | "ListImages" | "Diagnose")) => Effect::Read,
+        (Some(Access::Inspect), _) => Effect::Reveal,
+        _ => Effect::Change,
+    }
 }

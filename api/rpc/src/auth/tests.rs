@@ -270,3 +270,49 @@ fn strangers_and_removed_nodes_are_denied() {
     let strange = Caller::Strange("odd".into());
     assert!(decide("/clusterd.v1.Ca/GetRoot", &strange, None, &MANAGER).is_err());
 }
+
+fn reader() -> Principal {
+    Principal {
+        user: User::Uid(1000),
+        node: Some(NodeId(7)),
+        rights: Rights::ReadOnly,
+    }
+}
+
+#[test]
+fn a_read_only_principal_only_reads_by_any_way_in() {
+    let claim = reader().to_header();
+    for caller in [Caller::Local, peer(Role::Manager), peer(Role::Worker)] {
+        let is_allowed = |path: &&str| identify(path, &caller, Some(0), Some(&claim), &MANAGER).is_ok();
+        let paths = TABLE.iter().map(|(path, _)| *path).filter(is_allowed);
+        let verbs = ["Get", "List", "Inspect", "Events", "Logs", "Diagnose", "Issue"];
+        let allowed: Vec<_> = paths.filter_map(|path| path.rsplit('/').next()).collect();
+        for name in &allowed {
+            assert!(verbs.iter().any(|verb| name.starts_with(verb)), "{name}");
+        }
+        assert!(allowed.contains(&"ListServices"));
+        assert!(!allowed.contains(&"GetJoinTokens") && !allowed.contains(&"GetUnlockKey"));
+    }
+}
+
+#[test]
+fn only_root_and_managers_name_a_user_of_another_node() {
+    let (path, claim) = ("/clusterd.v1.Control/ListNodes", reader().to_header());
+    let found = |caller, uid| identify(path, &caller, uid, Some(&claim), &MANAGER).unwrap();
+    assert_eq!(found(Caller::Local, Some(0)), reader());
+    assert_eq!(found(peer(Role::Manager), None), reader());
+    assert_eq!(found(peer(Role::Worker), None).node, Some(NodeId(2)));
+    let member = found(Caller::Local, Some(1001));
+    assert_eq!((member.user, member.node), (User::Uid(1001), Some(NodeId(1))));
+    assert_eq!(found(Caller::Unknown(None), None), Principal::anonymous());
+}
+
+#[test]
+fn an_older_node_keeps_its_rights_and_unknown_rights_are_refused() {
+    let (path, caller) = ("/clusterd.v1.Control/Tunnel", peer(Role::Manager));
+    let older = identify(path, &caller, None, None, &MANAGER);
+    assert_eq!(older, Ok(Principal::of_node(Some(NodeId(2)))));
+    let later = HeaderValue::from_static("viewer;;uid=0");
+    let refused = identify(path, &caller, None, Some(&later), &MANAGER);
+    assert_eq!(refused, Err(Denied::UnknownPrincipal));
+}

@@ -13,7 +13,7 @@ mod switch;
 
 pub use switch::{Switch, Workers};
 
-use crate::auth::{Access, CALLER_HEADER, Caller, Origin, access};
+use crate::auth::{Access, CALLER_HEADER, Caller, Origin, PRINCIPAL_HEADER, Principal, access};
 use crate::dialer::{root_cause, was_not_sent};
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, Uri, request::Parts};
@@ -149,7 +149,7 @@ async fn forward_call(upstream: &dyn Upstream, mut parts: Parts, body: Body) -> 
     if parts.headers.contains_key(STALE_HEADER) {
         // `exec` counts as a read: it changes nothing that managers decide, and users need it most while there is no
         // leader.
-        let looks = [Access::Read, Access::ReadOwn, Access::Inspect, Access::Exec].map(Some);
+        let looks = [Access::Read, Access::ReadOwn, Access::Inspect, Access::Tunnel, Access::Exec].map(Some);
         if !looks.contains(&access(parts.uri.path())) {
             return only_reads().into_http();
         }
@@ -256,7 +256,7 @@ impl Call {
         Self {
             reads: matches!(
                 access(parts.uri.path()),
-                Some(Access::Read | Access::ReadOwn | Access::Inspect)
+                Some(Access::Read | Access::ReadOwn | Access::Inspect | Access::Tunnel)
             ),
             parts,
             replay: Replay::new(body),
@@ -351,6 +351,9 @@ fn rebuilt(parts: &Parts, body: Body) -> Request<Body> {
     if let Some(caller) = parts.extensions.get::<Caller>() {
         request.extensions_mut().insert(caller.clone());
     }
+    if let Some(principal) = parts.extensions.get::<Principal>() {
+        request.extensions_mut().insert(principal.clone());
+    }
     request
 }
 
@@ -368,6 +371,9 @@ fn outgoing(parts: &Parts, body: Body, leader: bool) -> Request<Body> {
         && let Ok(value) = HeaderValue::try_from(origin.to_string())
     {
         headers.insert(CALLER_HEADER, value);
+    }
+    if let Some(principal) = parts.extensions.get::<Principal>() {
+        headers.insert(PRINCIPAL_HEADER, principal.to_header());
     }
     if leader {
         headers.insert(HOP_HEADER, HeaderValue::from_static("1"));

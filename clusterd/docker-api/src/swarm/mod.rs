@@ -1,4 +1,4 @@
-//! Swarm's endpoints. They call the cluster through clusterd's own socket, so they have the rights of this node.
+//! Swarm's endpoints. They call the cluster through clusterd's own socket, so they have at most the rights of this node.
 
 mod cluster;
 mod events;

@@ -6,8 +6,8 @@ use api::model::TaskId;
 use api::proto::Assignments;
 use prost::Message;
 use std::collections::BTreeSet;
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -165,36 +165,11 @@ fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
 }
 
 pub(crate) fn replace_file_blocking(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
-    let temporary = path.with_extension("new");
-    let fail = |action, path: &Path| {
-        let path = path.to_owned();
-        move |source| StorageError::Io {
-            action,
-            path,
-            source,
-        }
-    };
-    let written = (|| {
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_data()
-    })();
-    if let Err(source) = written {
-        // Frees the space of the incomplete file, which matters on a full disk.
-        let _ = fs::remove_file(&temporary);
-        return Err(StorageError::Io {
-            action: "write",
-            path: temporary,
-            source,
-        });
-    }
-    fs::rename(&temporary, path).map_err(fail("replace", path))?;
-    if let Some(dir) = path.parent() {
-        File::open(dir)
-            .and_then(|d| d.sync_all())
-            .map_err(fail("sync", dir))?;
-    }
-    Ok(())
+    atomic_file::write(path, bytes).map_err(|source| StorageError::Io {
+        action: "write",
+        path: path.to_owned(),
+        source,
+    })
 }
 
 #[cfg(test)]
@@ -237,7 +212,7 @@ mod tests {
         let contained = |state: &SavedState| [1, 2].map(|task| state.may_contain(TaskId(task)));
         state.save_assignments(&with(1)).unwrap();
         assert_eq!(contained(&state), [true, false]);
-        let temporary = state.assignments_file().with_extension("new");
+        let temporary = atomic_file::draft_of(&state.assignments_file());
         std::os::unix::fs::symlink("/dev/full", &temporary).unwrap();
         state.save_assignments(&with(2)).unwrap_err();
         assert_eq!(contained(&state), [true, true]);
@@ -269,7 +244,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         fs::write(&path, "old").unwrap();
-        std::os::unix::fs::symlink("/dev/full", path.with_extension("new")).unwrap();
+        std::os::unix::fs::symlink("/dev/full", atomic_file::draft_of(&path)).unwrap();
         let error = replace_file(&path, b"x").unwrap_err();
         assert!(error.to_string().contains("can't write"), "{error}");
         assert_eq!(fs::read_to_string(&path).unwrap(), "old");

@@ -6,6 +6,7 @@
 //! - [`wire`]: conversions between the fields of the model and of protobuf messages.
 //! - [`convert`]: conversions of whole messages, and the bytes of the log and of snapshots.
 //! - [`compose`]: the reader of Compose files.
+//! - [`syntax`]: sizes, durations, ports, mounts and detach keys as users write them.
 //! - [`template`]: placeholders in the settings of services.
 //! - [`log_options`]: the options of logging drivers.
 //! - [`backup`]: the format of backup files.
@@ -22,5 +23,6 @@ pub mod proto;
 #[cfg(feature = "sabotage")]
 pub mod sabotage;
 pub mod state;
+pub mod syntax;
 pub mod template;
 pub mod wire;

@@ -222,16 +222,8 @@ fn size(text: &str) -> Result<Option<u64>, String> {
     if lower == "-1" {
         return Ok(None);
     }
-    let number = lower.trim_end_matches('b').trim_end_matches('i');
-    let (number, unit) = match number.as_bytes().last() {
-        Some(b'k') => (number.trim_end_matches('k'), 1e3),
-        Some(b'm') => (number.trim_end_matches('m'), 1e6),
-        Some(b'g') => (number.trim_end_matches('g'), 1e9),
-        _ => (number, 1.0),
-    };
-    match number.trim().parse::<f64>() {
-        // The largest size is far below the precision of the type.
-        Ok(number) if number > 0.0 && number * unit < 1e15 => Ok(Some((number * unit) as u64)),
+    match crate::syntax::size::decimal_bytes(&lower) {
+        Some(bytes @ 1..1_000_000_000_000_000) => Ok(Some(bytes)),
         _ => Err(format!(
             "{text:?} is not a size: use a number with k, m or g, such as 10m"
         )),

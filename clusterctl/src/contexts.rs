@@ -5,7 +5,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::PathBuf;
 
 /// Context of this machine's clusterd, which always exists.
@@ -71,11 +71,8 @@ impl Contexts {
         let mut contexts = Self::load()?;
         edit(&mut contexts)?;
         let write = || -> io::Result<()> {
-            let partial = folder.join("contexts.partial");
-            let mut file = File::create(&partial)?;
-            writeln!(file, "{}", serde_json::to_string_pretty(&contexts)?)?;
-            file.sync_all()?;
-            fs::rename(partial, folder.join(FILE))
+            let text = serde_json::to_string_pretty(&contexts)? + "\n";
+            atomic_file::write(&folder.join(FILE), text.as_bytes())
         };
         write().with_context(failed)
     }

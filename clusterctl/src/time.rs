@@ -49,16 +49,22 @@ fn largest_units(seconds: i64, units: usize) -> String {
     shown.join(" ")
 }
 
+/// Reads a duration as a Compose file does. Released versions also took jiff's spellings, such as `2 hours`.
+fn length(text: &str) -> Option<std::time::Duration> {
+    let spelled_out = || text.parse::<SignedDuration>().ok()?.try_into().ok();
+    let nanos = api::syntax::duration::nanos(text);
+    nanos
+        .map(std::time::Duration::from_nanos)
+        .or_else(spelled_out)
+}
+
 /// Parses a duration such as `30m`, `6h` or `1h30m` into milliseconds. Zero is allowed.
 ///
 /// # Errors
 /// If the text is not a duration, or is negative.
 pub fn parse_interval_ms(text: &str) -> Result<u64> {
-    match text
-        .parse::<SignedDuration>()
-        .map(|length| u64::try_from(length.as_millis()))
-    {
-        Ok(Ok(length)) => Ok(length),
+    match length(text).and_then(|length| u64::try_from(length.as_millis()).ok()) {
+        Some(length) => Ok(length),
         _ => bail!("invalid duration {text:?}: use a value such as 30m, 6h or 1h30m"),
     }
 }
@@ -80,11 +86,8 @@ pub fn format_timestamp(at_ms: i64) -> String {
 /// # Errors
 /// If the text is not such a duration.
 pub fn parse_duration(text: &str) -> Result<std::time::Duration> {
-    match text
-        .parse::<SignedDuration>()
-        .map(std::time::Duration::try_from)
-    {
-        Ok(Ok(length)) if !length.is_zero() => Ok(length),
+    match length(text) {
+        Some(length) if !length.is_zero() => Ok(length),
         _ => bail!("invalid duration {text:?}: use a value such as 90s, 1h30m or 720h"),
     }
 }
@@ -98,8 +101,8 @@ pub fn parse_time(text: &str, now: Timestamp) -> Result<i64> {
     if let Ok(at) = text.parse::<Timestamp>() {
         return Ok(at.as_millisecond().max(0));
     }
-    match text.parse::<SignedDuration>() {
-        Ok(back) if !back.is_negative() => Ok(now
+    match length(text) {
+        Some(back) => Ok(now
             .checked_sub(back)
             .map_or(0, |at| at.as_millisecond().max(0))),
         _ => bail!(
@@ -113,8 +116,7 @@ pub fn parse_time(text: &str, now: Timestamp) -> Result<i64> {
 /// # Errors
 /// If the text is not such a duration, or is longer than 49 days.
 pub fn parse_millis(text: &str) -> Result<u32> {
-    let span = text.parse::<SignedDuration>().ok();
-    match span.and_then(|span| u32::try_from(span.as_millis()).ok()) {
+    match length(text).and_then(|span| u32::try_from(span.as_millis()).ok()) {
         Some(ms) if ms > 0 => Ok(ms),
         _ => bail!("invalid duration {text:?}: use a value such as 1s or 500ms"),
     }

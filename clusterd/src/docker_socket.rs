@@ -3,9 +3,9 @@
 use crate::listen;
 use anyhow::{Result, bail};
 use docker_api::Parts;
-use rpc::auth::Principal;
 use hyper_util::rt::TokioIo;
 use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
+use rpc::auth::Principal;
 use std::io::IoSlice;
 use std::os::fd::{AsRawFd, FromRawFd};
 use std::os::unix::net::UnixDatagram;

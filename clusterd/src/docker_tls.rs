@@ -62,7 +62,9 @@ impl Listener {
                 };
                 drop(place);
                 match verified {
-                    Ok((principal, stream)) => docker_api::serve(parts, principal, Box::new(stream)).await,
+                    Ok((principal, stream)) => {
+                        docker_api::serve(parts, principal, Box::new(stream)).await
+                    }
                     Err(error) => {
                         tracing::debug!(%peer, %error, "refused a client of the Docker API")
                     }
@@ -72,7 +74,10 @@ impl Listener {
     }
 }
 
-async fn handshake(acceptor: &TlsAcceptor, stream: TcpStream) -> Result<(Principal, TlsStream<TcpStream>)> {
+async fn handshake(
+    acceptor: &TlsAcceptor,
+    stream: TcpStream,
+) -> Result<(Principal, TlsStream<TcpStream>)> {
     rpc::tcp::set_low_latency(&stream);
     let stream = tokio::time::timeout(HANDSHAKE_BOUND, acceptor.accept(stream)).await??;
     let own = stream

@@ -56,8 +56,7 @@ impl machine_server::Machine for NodeService {
         &self,
         request: Request<Streaming<TunnelData>>,
     ) -> Result<Response<tunnel::Output>, Status> {
-        tunnel::open(&self.docker, request)
-            .map(Response::new)
+        tunnel::open(&self.docker, request).map(Response::new)
     }
 
     async fn note_managers(

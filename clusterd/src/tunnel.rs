@@ -1,8 +1,8 @@
 //! End of a tunnel: connects the two streams of a call to this node's Docker API.
 
 use api::proto::TunnelData;
-use futures_util::stream::{BoxStream, StreamExt};
 use docker_api::Parts;
+use futures_util::stream::{BoxStream, StreamExt};
 use rpc::auth::Principal;
 use std::sync::Arc;
 use tokio::io::AsyncWriteExt;
@@ -21,10 +21,15 @@ pub type Output = BoxStream<'static, Result<TunnelData, Status>>;
 /// # Errors
 /// If there are no free file descriptors.
 pub fn open(docker: &Arc<Parts>, call: Request<Streaming<TunnelData>>) -> Result<Output, Status> {
-    let (stream, served) = UnixStream::pair()
-        .map_err(|error| Status::unavailable(format!("can't connect to the Docker API: {error}")))?;
+    let (stream, served) = UnixStream::pair().map_err(|error| {
+        Status::unavailable(format!("can't connect to the Docker API: {error}"))
+    })?;
     let principal = Principal::of_call(&call);
-    tokio::spawn(docker_api::serve(docker.clone(), principal, Box::new(served)));
+    tokio::spawn(docker_api::serve(
+        docker.clone(),
+        principal,
+        Box::new(served),
+    ));
     let mut input = call.into_inner();
     let (reader, mut writer) = stream.into_split();
     tokio::spawn(async move {

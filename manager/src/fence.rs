@@ -23,8 +23,8 @@ use raft_store::{Handle, Peer};
 use rpc::dialer::{Dialer, root_cause, was_not_sent};
 use rpc::removed_node::{GONE_FOR_GOOD, GONE_KEY};
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -181,7 +181,9 @@ impl Fence {
         );
         loop {
             let (mark, by) = (self.mark.clone(), by.clone());
-            match tokio::task::spawn_blocking(move || write(&mark, &by)).await {
+            match tokio::task::spawn_blocking(move || atomic_file::write(&mark, by.as_bytes()))
+                .await
+            {
                 Ok(Err(error)) => {
                     tracing::error!("the removal can't be stored on disk, trying again: {error}");
                 }
@@ -276,19 +278,6 @@ pub(crate) fn is_for_good(status: &Status) -> bool {
     told.is_some_and(|told| told.as_bytes() == GONE_FOR_GOOD.as_bytes())
 }
 
-/// Replaces the file atomically.
-fn write(mark: &Path, by: &str) -> io::Result<()> {
-    let half = mark.with_extension("half");
-    let mut file = File::create(&half)?;
-    file.write_all(by.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&half, mark)?;
-    match mark.parent() {
-        Some(dir) => File::open(dir)?.sync_all(),
-        None => Ok(()),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -327,7 +316,7 @@ mod tests {
         fence.open();
         assert_eq!(fence.outside().as_deref(), Some("192.0.2.2:2377"));
         assert!(fence.check().is_err());
-        write(&fence.mark, "192.0.2.2:2377").unwrap();
+        atomic_file::write(&fence.mark, b"192.0.2.2:2377").unwrap();
         let again = Fence::look(dir.path()).unwrap();
         assert_eq!(again.outside().as_deref(), Some("192.0.2.2:2377"));
         again.open();

@@ -8,8 +8,8 @@ use api::model::ContainerSpec;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::PathBuf;
 
 /// A container at one time.
@@ -236,21 +236,11 @@ impl Record {
     /// Replaces the file as a whole. Waits for the disk, unless a reboot removes the container anyway.
     pub(crate) fn save(&self, dir: &TaskDir) -> Result<()> {
         let path = Self::path(dir);
-        let temporary = path.with_extension("new");
-        let sync = |file: File| {
-            if self.config.auto_remove {
-                Ok(())
-            } else {
-                file.sync_all()
-            }
+        let options = match self.config.auto_remove {
+            true => atomic_file::Options::UNTIL_REBOOT,
+            false => atomic_file::Options::DURABLE,
         };
-        let write = || {
-            let mut file = File::create(&temporary)?;
-            file.write_all(&serde_json::to_vec(self)?)?;
-            sync(file)?;
-            fs::rename(&temporary, &path)?;
-            sync(File::open(dir.path())?)
-        };
+        let write = || options.write(&path, &serde_json::to_vec(self)?);
         write().map_err(Error::io("write", &path))
     }
 }

@@ -8,7 +8,7 @@ use crate::process::ProcessId;
 use crate::spec::ContainerSpec;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::path::{Path, PathBuf};
 
@@ -112,15 +112,7 @@ impl ContainerDir {
             path: path.clone(),
             source,
         })?;
-        let temporary = self.file(&format!("{name}.new"));
-        let write = || {
-            let mut file = File::create(&temporary)?;
-            file.write_all(&bytes)?;
-            file.sync_data()?;
-            fs::rename(&temporary, &path)?;
-            File::open(&self.0)?.sync_all()
-        };
-        write().context(|| format!("can't write {}", path.display()))
+        atomic_file::write(&path, &bytes).context(|| format!("can't write {}", path.display()))
     }
 }
 

@@ -96,10 +96,9 @@ pub(crate) fn read_renewal(run_dir: &Path) -> Option<BootMs> {
 /// Writes the last renewal of the node's lease, for the shims to read.
 pub(crate) fn write_renewal(run_dir: &Path, at: BootMs) -> Result<()> {
     let path = lease_file(run_dir);
-    let temporary = path.with_extension("new");
-    // Not synced: the file is on a tmpfs and only valid until the next boot.
-    fs::write(&temporary, at.to_string())
-        .and_then(|()| fs::rename(&temporary, &path))
+    // The file is on a tmpfs.
+    atomic_file::Options::UNTIL_REBOOT
+        .write(&path, at.to_string().as_bytes())
         .context(|| format!("can't write {}", path.display()))
 }
 

@@ -4,8 +4,7 @@ use api::model::Labels;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::Path;
 
 /// Name of the file in the volume's directory.
@@ -38,14 +37,9 @@ impl VolumeRecord {
 
     /// Writes the file.
     pub fn save(&self, dir: &Path) -> io::Result<()> {
-        let temporary = dir.join("volume.json.new");
         // The options may contain the password of a share.
-        let mut options = fs::OpenOptions::new();
-        let options = options.write(true).create(true).truncate(true).mode(0o600);
-        let mut file = options.open(&temporary)?;
-        file.write_all(&serde_json::to_vec_pretty(self)?)?;
-        file.sync_data()?;
-        fs::rename(&temporary, dir.join(FILE))
+        let private = atomic_file::Options::DURABLE.mode(0o600);
+        private.write(&dir.join(FILE), &serde_json::to_vec_pretty(self)?)
     }
 
     /// Removes the file.

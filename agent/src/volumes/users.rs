@@ -23,10 +23,7 @@ impl VolumeUser {
         if fs::read(&path).is_ok_and(|saved| saved == bytes) {
             return Ok(());
         }
-        let temporary = path.with_extension("new");
-        fs::write(&temporary, bytes)?;
-        fs::File::open(&temporary)?.sync_data()?;
-        fs::rename(temporary, path)
+        atomic_file::write(&path, &bytes)
     }
 
     /// Reads the file and removes it. Returns `None` if there is none.

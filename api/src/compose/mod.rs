@@ -49,6 +49,7 @@ mod tests;
 pub use error::{ComposeError, Position, Warning};
 pub use payloads::too_much;
 pub use service::build::Build;
+pub(crate) use yaml::shorten;
 
 use crate::model::StackSpec;
 use field::Report;

@@ -150,7 +150,7 @@ impl Value {
 }
 
 /// Returns a text for messages, cut off after 60 characters.
-pub(super) fn shorten(text: &str) -> String {
+pub(crate) fn shorten(text: &str) -> String {
     const MOST: usize = 60;
     let mut out: String = text.chars().take(MOST).collect();
     if out.len() < text.len() {

@@ -8,17 +8,26 @@ use docker_types::{Operation, Route};
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, StatusCode};
 use hyper::body::Incoming;
-use rpc::auth::{Principal, authorize};
 use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
+use rpc::auth::{Principal, authorize};
 use std::convert::Infallible;
 use std::sync::Arc;
 
 /// Answers the requests of a connection until it ends.
 // Boxed, so that the endpoints are compiled with this crate.
-pub fn serve(parts: Arc<Parts>, principal: Principal, connection: Box<dyn Connection>) -> BoxFuture<'static, ()> {
-    let api = Arc::new(Api { parts, principal: principal.clone() });
-    serve_with(principal, connection, move |call| dispatch(api.clone(), call))
+pub fn serve(
+    parts: Arc<Parts>,
+    principal: Principal,
+    connection: Box<dyn Connection>,
+) -> BoxFuture<'static, ()> {
+    let api = Arc::new(Api {
+        parts,
+        principal: principal.clone(),
+    });
+    serve_with(principal, connection, move |call| {
+        dispatch(api.clone(), call)
+    })
 }
 
 /// A request that its principal may make.
@@ -66,7 +75,11 @@ fn admit(principal: &Principal, request: http::Request<Incoming>) -> Result<Call
     let (route, name) = Route::find(method.as_str(), &path).ok_or_else(|| no_route(&path))?;
     authorize(principal, route.effect, format_args!("{method} /{path}"))
         .map_err(|refusal| ApiError::new(StatusCode::FORBIDDEN, refusal))?;
-    Ok(Call { operation: route.operation, name: name.to_owned(), request })
+    Ok(Call {
+        operation: route.operation,
+        name: name.to_owned(),
+        request,
+    })
 }
 
 async fn dispatch(api: Arc<Api>, call: Call) -> Result<Response> {
@@ -127,7 +140,8 @@ mod tests {
             async { Ok(response::no_content()) }
         }));
         let (method, path) = (route.method, route.path_of("web"));
-        let request = format!("{method} /v1.44{path} HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n");
+        let request =
+            format!("{method} /v1.44{path} HTTP/1.1\r\nHost: docker\r\nConnection: close\r\n\r\n");
         client.write_all(request.as_bytes()).await.unwrap();
         let mut reply = String::new();
         client.read_to_string(&mut reply).await.unwrap();
@@ -140,9 +154,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_read_only_principal_is_refused_on_each_route_that_does_more_than_read() {
-        let reader = Principal { rights: Rights::ReadOnly, ..Principal::of_uid(1000) };
+        let reader = Principal {
+            rights: Rights::ReadOnly,
+            ..Principal::of_uid(1000)
+        };
         for route in ROUTES {
-            assert!(reaches_endpoints(Principal::of_uid(0), route).await, "{route:?}");
+            assert!(
+                reaches_endpoints(Principal::of_uid(0), route).await,
+                "{route:?}"
+            );
             let is_allowed = reaches_endpoints(reader.clone(), route).await;
             assert_eq!(is_allowed, route.effect == Effect::Read, "{route:?}");
         }

@@ -55,8 +55,7 @@ impl daemon_server::Daemon for Daemon {
         &self,
         request: Request<Streaming<TunnelData>>,
     ) -> Result<Response<tunnel::Output>, Status> {
-        tunnel::open(self.0.docker(), request)
-            .map(Response::new)
+        tunnel::open(self.0.docker(), request).map(Response::new)
     }
 
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitReply>, Status> {

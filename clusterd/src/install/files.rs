@@ -1,8 +1,8 @@
 //! Replaces and removes installed files.
 
 use anyhow::{Context, Result};
-use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, ErrorKind, Write};
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
@@ -20,25 +20,17 @@ pub fn replace(path: &Path, content: &[u8], mode: u32) -> Result<bool> {
     if is_current {
         return Ok(false);
     }
-    let temporary = path.with_added_extension("new");
     let write = || -> io::Result<()> {
         let folder = path.parent().ok_or(ErrorKind::InvalidInput)?;
         DirBuilder::new()
             .recursive(true)
             .mode(0o755)
             .create(folder)?;
-        let mut file = File::create(&temporary)?;
-        file.write_all(content)?;
-        file.set_permissions(Permissions::from_mode(mode))?;
-        file.sync_all()?;
-        // A program can't be started while it is open for writing.
-        drop(file);
-        fs::rename(&temporary, path)?;
-        File::open(folder)?.sync_all()
+        atomic_file::Options::DURABLE
+            .mode(mode)
+            .write(path, content)
     };
-    write()
-        .inspect_err(|_| drop(fs::remove_file(&temporary)))
-        .with_context(|| format!("can't write {}", path.display()))?;
+    write().with_context(|| format!("can't write {}", path.display()))?;
     Ok(true)
 }
 

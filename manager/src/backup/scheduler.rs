@@ -8,9 +8,9 @@ use api::proto::BackupKdf;
 use api::state::{Op, State, Transaction};
 use raft_store::{Handle, ProposeError};
 use rpc::now;
-use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::DirBuilder;
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -177,29 +177,10 @@ async fn remove(paths: Vec<String>) {
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("/"));
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    let half = path.with_extension("part");
-    let written = (|| {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&half)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        if std::fs::read(&half)? != bytes {
-            return Err(io::Error::other(
-                "the file was read back with other content",
-            ));
-        }
-        std::fs::rename(&half, path)?;
-        File::open(dir)?.sync_all()
-    })();
-    if written.is_err() {
-        // Free the space on a full disk.
-        let _ = std::fs::remove_file(&half);
-    }
-    written
+    atomic_file::Options::DURABLE
+        .mode(0o600)
+        .read_back()
+        .write(path, bytes)
 }
 
 /// Returns a schedule for this passphrase. Blocks for as long as the key derivation takes.

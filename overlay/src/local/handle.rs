@@ -345,11 +345,7 @@ impl LocalNetworks {
             self.wait_for_overlay(&net).await?;
         }
         let path = self.netns(&net.id).with_extension("json");
-        let save = || {
-            let draft = path.with_extension("new");
-            fs::write(&draft, serde_json::to_vec(&*net)?)?;
-            fs::rename(&draft, &path)
-        };
+        let save = || atomic_file::Options::UNTIL_REBOOT.write(&path, &serde_json::to_vec(&*net)?);
         save().map_err(Error::io(format!("writing {}", path.display())))
     }
 

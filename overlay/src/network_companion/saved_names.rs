@@ -5,8 +5,8 @@ use crate::{Error, Network, NetworkId, View, linux::blocking};
 use std::{
     collections::BTreeMap,
     fs,
-    io::{self, BufReader, BufWriter, Write},
-    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    io::{self, BufReader},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -47,17 +47,9 @@ fn save(path: &Path, networks: &Networks) -> io::Result<()> {
             _ => Ok(()),
         };
     }
-    let draft = path.with_extension("new");
-    let file = fs::File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
+    atomic_file::Options::UNTIL_REBOOT
         .mode(0o600)
-        .open(&draft)?;
-    let mut file = BufWriter::new(file);
-    serde_json::to_writer(&mut file, networks)?;
-    file.flush()?;
-    fs::rename(&draft, path)
+        .write(path, &serde_json::to_vec(networks)?)
 }
 
 /// Writes the latest networks in the background.

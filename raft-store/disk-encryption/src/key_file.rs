@@ -13,7 +13,6 @@ use crate::format::{self, Content, ReadError, WrappingKey, derive_wrapping_key};
 use crate::{DataKey, KEY};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use zeroize::Zeroizing;
@@ -95,12 +94,6 @@ fn damaged(path: &Path, why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-fn unfinished(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".new");
-    name.into()
-}
-
 fn sync_parent(path: &Path) -> io::Result<()> {
     let above = path.parent().filter(|above| !above.as_os_str().is_empty());
     let above = above.unwrap_or(Path::new("."));
@@ -112,24 +105,11 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 /// Replaces a file as a whole. Overwrites the former content before its space is freed, as far as a disk supports that,
 /// because it may contain an outdated key.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let new = unfinished(path);
     let before = OpenOptions::new().write(true).open(path).ok();
-    let written = (|| {
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&new)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&new, path)
-    })();
-    if let Err(error) = written {
-        let _ = fs::remove_file(&new);
-        return Err(path_error(error, "write", path));
-    }
-    sync_parent(path)?;
+    let private = atomic_file::Options::DURABLE.mode(0o600);
+    private
+        .write(path, bytes)
+        .map_err(|error| path_error(error, "write", path))?;
     if let Some(before) = before {
         wipe(before).map_err(|e| path_error(e, "overwrite the former content of", path))?;
     }
@@ -164,9 +144,9 @@ impl KeyFile {
     /// # Errors
     /// When the file can't be read, is damaged, or has a newer format.
     pub fn open(path: &Path) -> io::Result<KeyFileState> {
-        match fs::remove_file(unfinished(path)) {
+        match fs::remove_file(atomic_file::draft_of(path)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(path_error(error, "remove", &unfinished(path)));
+                return Err(path_error(error, "remove", &atomic_file::draft_of(path)));
             }
             _ => {}
         }
@@ -368,9 +348,9 @@ mod tests {
         fs::hard_link(&path, &other_name).unwrap();
         file.follow(1, Some(&[1; KEY])).unwrap();
         assert_eq!(fs::read(&other_name).unwrap(), vec![0; former.len()]);
-        fs::write(unfinished(&path), "half").unwrap();
+        fs::write(atomic_file::draft_of(&path), "half").unwrap();
         locked(&path);
-        assert!(!unfinished(&path).exists());
+        assert!(!atomic_file::draft_of(&path).exists());
         fs::remove_file(&other_name).unwrap();
         fs::hard_link(&path, &other_name).unwrap();
         remove(&path).unwrap();
@@ -405,9 +385,9 @@ mod tests {
         let (dir, path) = temporary();
         let file = KeyFile::create(&path).unwrap();
         // The temporary file can't be created.
-        fs::create_dir(unfinished(&path)).unwrap();
+        fs::create_dir(atomic_file::draft_of(&path)).unwrap();
         assert!(file.follow(1, Some(&[1; KEY])).is_err());
-        fs::remove_dir(unfinished(&path)).unwrap();
+        fs::remove_dir(atomic_file::draft_of(&path)).unwrap();
         assert!(!file.needs_unlock_key() && !open(&path).needs_unlock_key());
         drop(dir);
     }

@@ -3,7 +3,7 @@
 use super::types::NetworkInfo;
 use crate::{Error, Result};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 /// Reads all networks. Logs and skips damaged files.
@@ -25,14 +25,10 @@ fn read(path: &Path) -> io::Result<NetworkInfo> {
 
 /// Writes a network and waits for the disk. Calls must not overlap.
 pub(super) fn save(dir: &Path, network: &NetworkInfo) -> Result<()> {
-    let (draft, path) = (dir.join("draft"), dir.join(format!("{}.json", network.id)));
+    let path = dir.join(format!("{}.json", network.id));
     let write = || {
         fs::create_dir_all(dir)?;
-        let mut file = File::create(&draft)?;
-        file.write_all(&serde_json::to_vec(network)?)?;
-        file.sync_all()?;
-        fs::rename(&draft, &path)?;
-        File::open(dir)?.sync_all()
+        atomic_file::write(&path, &serde_json::to_vec(network)?)
     };
     write().map_err(Error::io("write", &path))
 }

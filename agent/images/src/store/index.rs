@@ -1,8 +1,8 @@
 //! Index of the stored images, kept in one file. Files of the store that the index doesn't refer to are garbage.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -136,20 +136,9 @@ impl Index {
             synced.delete(*id);
         }
         let path = dir.join(FILE);
-        let temp = dir.join("index.json.new");
         let bytes =
             serde_json::to_vec(&synced).map_err(|error| Error::io("write", &path)(error.into()))?;
-        let written = File::create(&temp).and_then(|mut file| {
-            file.write_all(&bytes)?;
-            file.sync_all()
-        });
-        if let Err(error) = written {
-            let _ = fs::remove_file(&temp);
-            return Err(Error::io("write", &path)(error));
-        }
-        fs::rename(&temp, &path)
-            .and_then(|()| File::open(dir)?.sync_all())
-            .map_err(Error::io("write", &path))
+        atomic_file::write(&path, &bytes).map_err(Error::io("write", &path))
     }
 
     /// Finds an image by name, name with a digest, id, or prefix of an id.

@@ -263,8 +263,12 @@ pub fn decide(
         Access::Exec if by_worker && !policy.worker_exec() => {
             Err(Denied::WorkerExec(policy.managers()))
         }
-        Access::Inspect | Access::Tunnel | Access::Operate if by_worker => Err(Denied::Worker(policy.managers())),
-        Access::Read | Access::Inspect | Access::Tunnel | Access::Operate | Access::Exec => Ok(origin),
+        Access::Inspect | Access::Tunnel | Access::Operate if by_worker => {
+            Err(Denied::Worker(policy.managers()))
+        }
+        Access::Read | Access::Inspect | Access::Tunnel | Access::Operate | Access::Exec => {
+            Ok(origin)
+        }
         Access::Manager | Access::AnyManager if is_manager => Ok(origin),
         Access::Manager | Access::AnyManager => Err(Denied::ManagersOnly(path.to_owned())),
         Access::Local if *caller == Caller::Local => Ok(origin),

@@ -56,7 +56,9 @@ pub struct Principal {
 
 /// Refusal of an operation that exceeds a principal's rights.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{principal} has read-only access, which doesn't include {operation}; ask an administrator of the cluster")]
+#[error(
+    "{principal} has read-only access, which doesn't include {operation}; ask an administrator of the cluster"
+)]
 pub struct Forbidden {
     principal: Principal,
     operation: String,
@@ -66,7 +68,11 @@ pub struct Forbidden {
 ///
 /// # Errors
 /// If the effect exceeds the principal's rights.
-pub fn authorize(principal: &Principal, effect: Effect, operation: impl fmt::Display) -> Result<(), Forbidden> {
+pub fn authorize(
+    principal: &Principal,
+    effect: Effect,
+    operation: impl fmt::Display,
+) -> Result<(), Forbidden> {
     match (principal.rights, effect) {
         (Rights::All, _) | (Rights::ReadOnly, Effect::Read) => Ok(()),
         (Rights::ReadOnly, Effect::Reveal | Effect::Change) => Err(Forbidden {
@@ -142,12 +148,16 @@ impl Principal {
         let node = self.node.map(|node| node.to_string()).unwrap_or_default();
         let user = match &self.user {
             User::Uid(uid) => format!("uid={uid}"),
-            User::Certificate(subject) => format!("certificate={}", utf8_percent_encode(subject, NON_ALPHANUMERIC)),
+            User::Certificate(subject) => format!(
+                "certificate={}",
+                utf8_percent_encode(subject, NON_ALPHANUMERIC)
+            ),
             User::Node => "node=".to_owned(),
             User::Anonymous => "anonymous=".to_owned(),
         };
         // The text is printable ASCII. An empty value would be refused by the receiver.
-        HeaderValue::try_from(format!("{rights};{node};{user}")).unwrap_or(HeaderValue::from_static(""))
+        HeaderValue::try_from(format!("{rights};{node};{user}"))
+            .unwrap_or(HeaderValue::from_static(""))
     }
 
     /// Reads the header's value. Returns `None` for rights and users of a later release, too.
@@ -165,7 +175,9 @@ impl Principal {
         };
         let user = match parts.next()?.split_once('=')? {
             ("uid", uid) => User::Uid(uid.parse().ok()?),
-            ("certificate", subject) => User::Certificate(percent_decode_str(subject).decode_utf8().ok()?.into_owned()),
+            ("certificate", subject) => {
+                User::Certificate(percent_decode_str(subject).decode_utf8().ok()?.into_owned())
+            }
             ("node", "") => User::Node,
             ("anonymous", "") => User::Anonymous,
             _ => return None,
@@ -182,7 +194,8 @@ impl fmt::Display for Principal {
             User::Node => f.write_str("clusterd"),
             User::Anonymous => f.write_str("an anonymous client"),
         }?;
-        self.node.map_or(Ok(()), |node| write!(f, " on node {node}"))
+        self.node
+            .map_or(Ok(()), |node| write!(f, " on node {node}"))
     }
 }
 
@@ -207,7 +220,11 @@ mod tests {
     #[test]
     fn unknown_rights_are_not_read_as_any_known_ones() {
         for text in ["", "all", "viewer;;uid=0", "all;x;uid=0", "all;;token=1"] {
-            assert_eq!(Principal::from_header(&HeaderValue::from_static(text)), None, "{text}");
+            assert_eq!(
+                Principal::from_header(&HeaderValue::from_static(text)),
+                None,
+                "{text}"
+            );
         }
     }
 }

@@ -283,9 +283,12 @@ fn reader() -> Principal {
 fn a_read_only_principal_only_reads_by_any_way_in() {
     let claim = reader().to_header();
     for caller in [Caller::Local, peer(Role::Manager), peer(Role::Worker)] {
-        let is_allowed = |path: &&str| identify(path, &caller, Some(0), Some(&claim), &MANAGER).is_ok();
+        let is_allowed =
+            |path: &&str| identify(path, &caller, Some(0), Some(&claim), &MANAGER).is_ok();
         let paths = TABLE.iter().map(|(path, _)| *path).filter(is_allowed);
-        let verbs = ["Get", "List", "Inspect", "Events", "Logs", "Diagnose", "Issue"];
+        let verbs = [
+            "Get", "List", "Inspect", "Events", "Logs", "Diagnose", "Issue",
+        ];
         let allowed: Vec<_> = paths.filter_map(|path| path.rsplit('/').next()).collect();
         for name in &allowed {
             assert!(verbs.iter().any(|verb| name.starts_with(verb)), "{name}");
@@ -303,7 +306,10 @@ fn only_root_and_managers_name_a_user_of_another_node() {
     assert_eq!(found(peer(Role::Manager), None), reader());
     assert_eq!(found(peer(Role::Worker), None).node, Some(NodeId(2)));
     let member = found(Caller::Local, Some(1001));
-    assert_eq!((member.user, member.node), (User::Uid(1001), Some(NodeId(1))));
+    assert_eq!(
+        (member.user, member.node),
+        (User::Uid(1001), Some(NodeId(1)))
+    );
     assert_eq!(found(Caller::Unknown(None), None), Principal::anonymous());
 }
 

@@ -149,7 +149,14 @@ async fn forward_call(upstream: &dyn Upstream, mut parts: Parts, body: Body) -> 
     if parts.headers.contains_key(STALE_HEADER) {
         // `exec` counts as a read: it changes nothing that managers decide, and users need it most while there is no
         // leader.
-        let looks = [Access::Read, Access::ReadOwn, Access::Inspect, Access::Tunnel, Access::Exec].map(Some);
+        let looks = [
+            Access::Read,
+            Access::ReadOwn,
+            Access::Inspect,
+            Access::Tunnel,
+            Access::Exec,
+        ]
+        .map(Some);
         if !looks.contains(&access(parts.uri.path())) {
             return only_reads().into_http();
         }

@@ -1,6 +1,5 @@
 //! `image:`, a reference `[registry[:port]/]repository[:tag][@digest]` as in Docker's registries, and the keys about it.
 
-use crate::compose::duration;
 use crate::compose::field::{Field, Report};
 use crate::compose::keys;
 use crate::compose::yaml::shorten;
@@ -47,7 +46,7 @@ pub(super) fn pull_policy(report: &mut Report<'_>, key: &Field<'_>) -> PullPolic
         "never" => PullPolicy::Never,
         other => {
             let every = other.strip_prefix("every_");
-            if every.and_then(duration::parse).is_none() {
+            if every.and_then(crate::syntax::duration::millis).is_none() {
                 report.refuse(
                     key,
                     format!(

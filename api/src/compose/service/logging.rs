@@ -2,7 +2,6 @@
 
 use crate::compose::field::{Field, Report};
 use crate::compose::keys::{self, LOGGING};
-use crate::compose::quantity;
 use crate::compose::yaml::shorten;
 use crate::model::LogSettings;
 use std::collections::BTreeMap;
@@ -119,7 +118,8 @@ fn read_options(
 
 /// Refuses an invalid size or number of files.
 fn check(report: &mut Report<'_>, entry: &Field<'_>, value: &str) {
-    let is_size = || value == "-1" || quantity::parse_bytes(value).is_some_and(|bytes| bytes > 0);
+    let is_size =
+        || value == "-1" || crate::syntax::size::bytes(value).is_some_and(|bytes| bytes > 0);
     let is_count = || value.parse::<u16>().is_ok_and(|files| files > 0);
     let shown = shorten(value);
     if entry.key == "max-size" && !is_size() {

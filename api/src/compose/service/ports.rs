@@ -4,6 +4,7 @@ use crate::compose::field::{Field, Report};
 use crate::compose::keys::{self, PORT};
 use crate::compose::yaml::{Value, shorten};
 use crate::model::{IngressPort, Protocol, PublishedPort};
+use crate::syntax::port::{self, Mapping};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -60,23 +61,10 @@ pub(super) fn read(report: &mut Report<'_>, field: &Field<'_>) -> Ports {
 /// The ports of one item, and whether they use the ingress mode.
 type Read = Option<(Vec<IngressPort>, bool)>;
 
-/// First and last port.
-type Range = (u16, u16);
-
-/// One item as written, in either form.
-#[derive(Debug, Clone, Copy)]
-struct Written<'a> {
-    /// Address of the node; empty for all.
-    host: &'a str,
-    published: Option<Range>,
-    target: Range,
-    protocol: Protocol,
-}
-
 /// Returns the published ports of an item, or the reason why there are none. A port without a published one gets 0, for
 /// which the managers choose a port.
-fn publish(written: Written<'_>) -> Result<Vec<IngressPort>, &'static str> {
-    let Written {
+fn publish(written: Mapping<'_>) -> Result<Vec<IngressPort>, &'static str> {
+    let Mapping {
         host,
         published,
         target,
@@ -124,83 +112,24 @@ fn short(report: &mut Report<'_>, item: &Field<'_>) -> Read {
 fn parse(text: &str) -> Result<Vec<IngressPort>, (String, String)> {
     let shown = shorten(text);
     let usage = || "write PUBLISHED:TARGET, such as \"8080:80\" or \"53:53/udp\"".to_owned();
-    let (numbers, protocol) = match text.split_once('/') {
-        None => (text, Protocol::Tcp),
-        Some((numbers, name)) => {
-            let protocol = find_protocol(name).ok_or_else(|| unknown_protocol(name))?;
-            (numbers, protocol)
-        }
-    };
-    let (left, target) = match numbers.rsplit_once(':') {
-        Some((left, target)) => (left, target),
-        None => ("", numbers),
-    };
-    let (host, published) = match left.rsplit_once(':') {
-        Some((host, published)) => (host, published),
-        None => ("", left),
-    };
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    if !host.is_empty() && host.parse::<IpAddr>().is_err() {
-        return Err((format!("{shown:?} is not a port mapping"), usage()));
-    }
-    let published = match published {
-        "" => None,
-        text => Some(range(text).map_err(|problem| (problem, usage()))?),
-    };
-    let target = range(target).map_err(|problem| (problem, usage()))?;
-    let written = Written {
-        host,
-        published,
-        target,
-        protocol,
-    };
+    let written = Mapping::parse(text).map_err(|error| match error {
+        port::Error::Protocol(name) => unknown_protocol(&name),
+        other => (other.to_string(), usage()),
+    })?;
     publish(written).map_err(|reason| (format!("{shown:?}: {reason}"), cure(written).to_owned()))
 }
 
 /// Returns the cure for an item that can't be published.
-fn cure(written: Written<'_>) -> &'static str {
+fn cure(written: Mapping<'_>) -> &'static str {
     match written.host {
         "" => "write as many published ports as target ports",
         _ => "use an IPv4 address, or none for all addresses",
     }
 }
 
-fn find_protocol(name: &str) -> Option<Protocol> {
-    match name.to_ascii_lowercase().as_str() {
-        "tcp" | "" => Some(Protocol::Tcp),
-        "udp" => Some(Protocol::Udp),
-        "sctp" => Some(Protocol::Sctp),
-        _ => None,
-    }
-}
-
 fn unknown_protocol(name: &str) -> (String, String) {
     let problem = format!("the protocol {:?} is not supported", shorten(name));
     (problem, "use tcp, udp or sctp".into())
-}
-
-/// Returns first and last port of `80` or `80-82`.
-fn range(text: &str) -> Result<Range, String> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    let port = |text: &str| {
-        let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-        let number = if digits {
-            text.parse::<u16>().ok()
-        } else {
-            None
-        };
-        number
-            .filter(|n| *n > 0)
-            .ok_or_else(|| format!("{:?} is not a port from 1 to 65535", shorten(text)))
-    };
-    let (first, last) = (port(first)?, port(last)?);
-    if first <= last {
-        Ok((first, last))
-    } else {
-        Err(format!(
-            "the range {first}-{last} starts with the larger port"
-        ))
-    }
 }
 
 /// Reads the long form: `{target: 80, published: 8080, protocol: tcp, mode: host}`.
@@ -220,8 +149,8 @@ fn long(report: &mut Report<'_>, item: &Field<'_>) -> Read {
             "published" => {
                 published = match &key.node.value {
                     Value::Text(text) if text.is_empty() => None,
-                    Value::Text(text) if text.contains('-') => range(text)
-                        .map_err(|problem| report.refuse(&key, problem))
+                    Value::Text(text) if text.contains('-') => port::range(text)
+                        .map_err(|problem| report.refuse(&key, problem.to_string()))
                         .ok(),
                     _ => key.number(report, 1, u16::MAX).map(|port| (port, port)),
                 };
@@ -229,7 +158,7 @@ fn long(report: &mut Report<'_>, item: &Field<'_>) -> Read {
             }
             "protocol" => {
                 let name = key.text(report, "tcp or udp").unwrap_or_default();
-                protocol = find_protocol(name);
+                protocol = port::protocol(name);
                 if protocol.is_none() {
                     let (problem, cure) = unknown_protocol(name);
                     report.refuse_with(&key, problem, cure);
@@ -260,7 +189,7 @@ fn long(report: &mut Report<'_>, item: &Field<'_>) -> Read {
         );
     }
     let target = target.filter(|_| is_valid)?;
-    let written = Written {
+    let written = Mapping {
         host,
         published,
         target: (target, target),

@@ -3,7 +3,6 @@
 use crate::compose::duration;
 use crate::compose::field::{Field, Report};
 use crate::compose::keys::{self, UPDATE};
-use crate::compose::quantity;
 use crate::model::{FailureAction, UpdateOrder, UpdatePolicy};
 
 /// Reads the settings.
@@ -52,7 +51,7 @@ fn permille(report: &mut Report<'_>, key: &Field<'_>) -> u32 {
     let Some(text) = key.scalar(report, what) else {
         return 0;
     };
-    let permille = quantity::scale(&text, 1000).filter(|n| *n <= 1000);
+    let permille = crate::syntax::size::scale(&text, 1000).filter(|n| *n <= 1000);
     if permille.is_none() {
         report.expected(key, what);
     }

@@ -5,6 +5,7 @@ use crate::commands::payload;
 use anyhow::{Context, Result, bail};
 use api::compose::{self, Input, Warning};
 use api::model::StackService;
+use api::syntax::mount::MountOption;
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
@@ -249,30 +250,22 @@ fn port(text: &str) -> Result<Value> {
 
 /// Reads `type=volume,source=data,target=/data,readonly`.
 fn mount(text: &str) -> Result<Value> {
-    let mut mount = json!({"type": "volume"});
-    for (key, value) in pairs(text) {
-        let is_on = || json!(!matches!(value, "false" | "0"));
-        let (place, value) = match key {
-            "type" => ("type", json!(value)),
-            "source" | "src" => ("source", json!(value)),
-            "target" | "dst" | "destination" => ("target", json!(value)),
-            "readonly" | "ro" => ("read_only", is_on()),
-            "consistency" => continue,
-            "bind-propagation" => ("bind.propagation", json!(value)),
-            "volume-nocopy" => ("volume.nocopy", is_on()),
-            "volume-subpath" => ("volume.subpath", json!(value)),
-            "tmpfs-size" => ("tmpfs.size", json!(value)),
-            // An octal number.
-            "tmpfs-mode" => match u32::from_str_radix(value, 8) {
-                Ok(mode) => ("tmpfs.mode", json!(mode)),
-                Err(_) => bail!("mount {text:?}: {value:?} is not an octal number, such as 1770"),
-            },
-            _ => bail!(
-                "mount {text:?}: unknown key {key:?}; use type, source, target, readonly, bind-propagation, volume-nocopy, \
-                 volume-subpath, tmpfs-size, tmpfs-mode"
-            ),
-        };
-        set(&mut mount, place, value);
+    let written: MountOption = text
+        .parse()
+        .map_err(|error| anyhow::anyhow!("mount {text:?}: {error}"))?;
+    let mut mount = json!({"type": written.kind, "target": written.target});
+    for (place, value) in [
+        ("source", json!(written.source)),
+        ("read_only", json!(written.read_only)),
+        ("bind.propagation", json!(written.bind_propagation)),
+        ("volume.nocopy", json!(written.volume_nocopy)),
+        ("volume.subpath", json!(written.volume_subpath)),
+        ("tmpfs.size", json!(written.tmpfs_bytes)),
+        ("tmpfs.mode", json!(written.tmpfs_mode)),
+    ] {
+        if !value.is_null() {
+            set(&mut mount, place, value);
+        }
     }
     Ok(mount)
 }

@@ -67,14 +67,10 @@ impl KeyPair {
     /// # Errors
     /// If the file can't be written.
     pub fn save(&self, path: &Path) -> Result<()> {
-        let error = || Error::io(format!("writing {}", path.display()));
-        let new = path.with_extension("new");
-        let _ = fs::remove_file(&new);
-        let mut options = fs::OpenOptions::new();
-        let file = options.write(true).create_new(true).mode(0o600).open(&new);
-        file.and_then(|mut file| file.write_all(&self.private.to_bytes()))
-            .map_err(error())?;
-        fs::rename(&new, path).map_err(error())
+        atomic_file::Options::UNTIL_REBOOT
+            .mode(0o600)
+            .write(path, &self.private.to_bytes())
+            .map_err(Error::io(format!("writing {}", path.display())))
     }
 }
 

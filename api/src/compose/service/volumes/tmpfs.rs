@@ -3,7 +3,6 @@
 use super::{add, check_target};
 use crate::compose::field::{Field, Report};
 use crate::compose::keys;
-use crate::compose::quantity;
 use crate::compose::yaml::shorten;
 use crate::model::{Mount, MountOptions, MountSource};
 
@@ -75,7 +74,7 @@ fn is_known(option: &str) -> bool {
     match option.split_once('=') {
         Some(("size", size)) => {
             let percent = size.strip_suffix('%').map(|n| n.parse::<u8>().is_ok());
-            percent.unwrap_or_else(|| quantity::parse_bytes(size).is_some())
+            percent.unwrap_or_else(|| crate::syntax::size::bytes(size).is_some())
         }
         Some((name, value)) => {
             let digits = !value.is_empty() && value.bytes().all(|b| b.is_ascii_digit());

@@ -165,6 +165,15 @@ fn add_disk(facts: &mut MachineFacts, state_dir: &Path) {
     }
 }
 
+/// Returns the dockerd of this machine if it belongs to a Swarm, which by default uses this UDP port too. Both would then
+/// use the same network ids, and neither would notice.
+pub fn swarm_on(port: u16) -> Option<String> {
+    const GOSSIP_PORT: u16 = 7_946;
+    let holder = linux::port_user(Protocol::Tcp, GOSSIP_PORT)?;
+    (port == DataPath::default().port && holder.starts_with("dockerd "))
+        .then(|| format!("the Swarm of {holder}"))
+}
+
 fn used_ports(ports: &Ports) -> Vec<UsedPort> {
     let used = |purpose: PortUse, port: u16, holder| UsedPort {
         purpose: purpose.into(),
@@ -175,13 +184,14 @@ fn used_ports(ports: &Ports) -> Vec<UsedPort> {
         |purpose, protocol, port| Some(used(purpose, port, linux::port_user(protocol, port)?));
     let control = |port: &u16| find(PortUse::Control, Protocol::Tcp, *port);
     let encrypted = |path: DataPath| find(PortUse::Encrypted, Protocol::Udp, path.encrypted_port());
+    let swarm = |port| Some(used(PortUse::DataPath, port, swarm_on(port)?));
     let found = match ports {
         Ports::Unused(port) => {
             let path = DataPath::default();
             // Links of VXLAN share their port, and belong to no process.
             let vxlan = find(PortUse::DataPath, Protocol::Udp, path.port);
             let vxlan = vxlan.filter(|used| used.holder != UNKNOWN_HOLDER);
-            vec![control(port), vxlan, encrypted(path)]
+            vec![control(port), swarm(path.port).or(vxlan), encrypted(path)]
         }
         Ports::Control(port) => vec![control(port)],
         Ports::Member(tester) => {
@@ -189,7 +199,10 @@ fn used_ports(ports: &Ports) -> Vec<UsedPort> {
             let vxlan = find(PortUse::DataPath, Protocol::Udp, port);
             let vxlan =
                 vxlan.filter(|used| used.holder != UNKNOWN_HOLDER || tester.is_port_taken());
-            vec![vxlan, encrypted(DataPath { port, gateway_pool })]
+            vec![
+                swarm(port).or(vxlan),
+                encrypted(DataPath { port, gateway_pool }),
+            ]
         }
         Ports::Unknown => Vec::new(),
     };

@@ -231,6 +231,16 @@ impl Node {
         self.check_machine()?;
         let place = self.wished_address(&request.advertise_addr, None)?;
         let spec = init_options::cluster_spec(&request)?;
+        // A port that the user has named is taken as it is: the Swarm may have another one.
+        if request.data_path_port == 0
+            && let Some(swarm) = rpc::blocking(|| checks::swarm_on(spec.data_path_port))
+        {
+            bail!(
+                "{swarm} uses port {}/udp by default, so tasks on different nodes wouldn't reach each other; \
+                 give --data-path-port 4791",
+                spec.data_path_port
+            );
+        }
         if let Some(pool) = spec.gateway_pool {
             Machine::read()?.check_gateway_pool(pool)?;
         }

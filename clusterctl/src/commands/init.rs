@@ -30,9 +30,9 @@ pub struct Args {
     /// Prefix length of each network's subnet
     #[arg(long, value_name = "BITS", default_value_t = 20)]
     subnet_prefix: u32,
-    /// UDP port on which nodes exchange the packets of containers; encrypted networks use the next one
-    #[arg(long, value_name = "PORT", default_value_t = api::model::DATA_PATH_PORT, value_parser = clap::value_parser!(u16).range(1..))]
-    data_path_port: u16,
+    /// UDP port on which nodes exchange the packets of containers; encrypted networks use the next one [default: 4789]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    data_path_port: Option<u16>,
     /// Subnet for the link between each node and its tasks [default: one that the node has no route to]
     #[arg(long, value_name = "CIDR")]
     gateway_pool: Option<String>,
@@ -89,7 +89,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         replace_after_ms: args.timing.replace_after,
         auto_rebalance: args.timing.auto_rebalance.unwrap_or(false),
         strict_workers: args.workers == Workers::Strict,
-        data_path_port: args.data_path_port.into(),
+        data_path_port: args.data_path_port.map_or(0, u32::from),
         gateway_pool: args.gateway_pool.unwrap_or_default(),
     };
     let made = client.daemon().init(request).await?.into_inner();

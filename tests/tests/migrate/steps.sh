@@ -68,6 +68,8 @@ task=$(docker ps -q -f name=shop_web)
 docker exec "$task" sh -c 'echo order >/data/index.html'
 
 # Beside Docker
+refusal=$(clusterctl init --advertise-addr "$address" 2>&1 || true)
+grep -- 'the Swarm of dockerd.*--data-path-port' <<<"$refusal"
 clusterctl init --advertise-addr "$address" --data-path-port 4791
 clusterctl deploy --check -c docker-compose.yml blog
 docker save busybox:1 | clusterctl load

@@ -5,8 +5,6 @@ use data_encoding::BASE64;
 use gotatun::x25519::{PublicKey as Point, StaticSecret};
 use std::{
     fmt, fs,
-    io::Write as _,
-    os::unix::fs::OpenOptionsExt as _,
     path::Path,
     time::{Duration, SystemTime},
 };

@@ -205,10 +205,7 @@ async fn create(
         advertise_addr: address.unwrap_or_default(),
         address_pool: text(args.address_pool),
         gateway_pool: text(args.gateway_pool),
-        data_path_port: args
-            .data_path_port
-            .unwrap_or(api::model::DATA_PATH_PORT)
-            .into(),
+        data_path_port: args.data_path_port.map_or(0, u32::from),
         autolock: args.autolock,
         strict_workers: args.workers != Some(Workers::Open),
         ..InitRequest::default()

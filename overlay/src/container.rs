@@ -1,10 +1,11 @@
 //! Network settings of a node's own container, which is no task.
 
 use crate::{
+    MacAddr,
     ids::{NetworkId, TaskId},
     task::{Protocol, PublishedPort},
 };
-use ipnet::Ipv4Net;
+use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -31,6 +32,21 @@ pub struct ContainerLink {
     pub addr: Ipv4Addr,
     /// Names of the container on this network. The first is the answer to a reverse lookup.
     pub names: Vec<String>,
+    #[serde(default)]
+    pub options: LinkOptions,
+}
+
+/// Settings that most links don't have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LinkOptions {
+    /// Absent for the one that follows from the IPv4 address.
+    pub mac: Option<MacAddr>,
+    /// IPv6 address, with the prefix length of its subnet.
+    pub addr6: Option<Ipv6Net>,
+    pub link_local: Vec<IpAddr>,
+    /// Names of other containers, each with a further name by which this container resolves it.
+    pub peer_aliases: Vec<(String, String)>,
 }
 
 /// A network, as far as a link to it depends on it.
@@ -107,6 +123,12 @@ impl PortBinding {
 }
 
 impl ContainerLink {
+    /// Returns the MAC address of the container's interface.
+    #[must_use]
+    pub fn mac(&self) -> MacAddr {
+        self.options.mac.unwrap_or(MacAddr::of(self.addr))
+    }
+
     /// Returns true for a link to a network of this node alone.
     #[must_use]
     pub fn is_local(&self) -> bool {

@@ -46,8 +46,7 @@ impl Engine {
             "none" => config.network = NetworkMode::None,
             _ => config.endpoints.push(EndpointRequest {
                 network,
-                aliases: Vec::new(),
-                addr: None,
+                ..EndpointRequest::default()
             }),
         }
         let id = names::random_id();

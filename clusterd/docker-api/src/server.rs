@@ -1,7 +1,7 @@
 //! Serves a connection, and passes each request to its section.
 
 use crate::protocol::{
-    API_VERSION, ApiError, Connection, DOCKER_VERSION, Request, Response, Result,
+    API_VERSION, ApiError, Connection, DOCKER_VERSION, Request, Response, Result, escape_targets,
 };
 use crate::{Api, build, containers, image, networks, swarm, system, volumes};
 use docker_types::{Operation, Route};
@@ -28,7 +28,7 @@ pub fn serve(api: Arc<Api>, connection: Box<dyn Connection>) -> BoxFuture<'stati
     Box::pin(async move {
         let served = http1::Builder::new()
             .title_case_headers(true)
-            .serve_connection(TokioIo::new(connection), service)
+            .serve_connection(TokioIo::new(escape_targets(connection)), service)
             .with_upgrades();
         if let Err(error) = served.await {
             tracing::debug!(%error, "a connection to the Docker API failed");

@@ -1,25 +1,13 @@
 //! Endpoints for this node's volumes.
 
 use crate::Api;
-use crate::protocol::{ApiError, Request, Response, Result, refuse_unknown, response, time};
+use crate::protocol::{ApiError, Request, Response, Result, response, time};
 use agent::shared::{ANONYMOUS_LABEL, VolumeInfo};
-use api::model::Labels;
 use docker_types::VolumeOp;
+use docker_types::models::{Volume, VolumeCreateOptions, VolumePruneResponse, VolumeScopeEnum};
+use docker_types::system::Volumes;
 use engine::Engine;
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
 use tokio::task::spawn_blocking;
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Create {
-    name: String,
-    driver: String,
-    driver_opts: Labels,
-    labels: Labels,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
 
 pub(crate) async fn route(
     api: &Api,
@@ -40,22 +28,26 @@ pub(crate) async fn route(
         VolumeOp::Prune => spawn_blocking(move || prune(&engine, &request)),
         VolumeOp::Remove => spawn_blocking(move || match engine.remove_volume(&name) {
             Err(engine::Error::NotFound(_)) if request.flag("force") => Ok(response::no_content()),
+            Err(engine::Error::Conflict(cause)) => Err(ApiError::conflict(format!(
+                "remove {name}: volume is in use - {cause}"
+            ))),
             removed => Ok(removed.map(|_| response::no_content())?),
         }),
     };
     answer.await?
 }
 
-pub(crate) fn describe(volume: &VolumeInfo) -> Value {
-    json!({
-        "Name": volume.name,
-        "Driver": "local",
-        "Scope": "local",
-        "Mountpoint": volume.mountpoint.to_string_lossy(),
-        "CreatedAt": time::format_ms(volume.record.created_at),
-        "Labels": volume.record.labels,
-        "Options": volume.record.driver_opts,
-    })
+pub(crate) fn describe(volume: &VolumeInfo) -> Volume {
+    Volume {
+        name: volume.name.clone(),
+        driver: "local".into(),
+        scope: Some(VolumeScopeEnum::LOCAL),
+        mountpoint: volume.mountpoint.display().to_string(),
+        created_at: Some(time::format_ms(volume.record.created_at)),
+        labels: volume.record.labels.clone().into_iter().collect(),
+        options: volume.record.driver_opts.clone().into_iter().collect(),
+        ..Volume::default()
+    }
 }
 
 pub(crate) fn check_driver(driver: &str) -> Result<()> {
@@ -80,17 +72,27 @@ fn list(engine: &Engine, request: &Request) -> Result<Response> {
             && dangling
                 .is_none_or(|dangling| dangling == engine.volumes().is_dangling(&volume.name))
     });
-    let volumes: Value = volumes.iter().map(describe).collect();
-    Ok(response::json(
-        &json!({ "Volumes": volumes, "Warnings": null }),
-    ))
+    Ok(response::json(&Volumes {
+        volumes: volumes.iter().map(describe).collect(),
+        warnings: None,
+    }))
 }
 
-fn create(engine: &Engine, body: Create) -> Result<Response> {
-    refuse_unknown("Volume", &body.rest)?;
-    check_driver(&body.driver)?;
-    let name = Some(body.name.as_str()).filter(|name| !name.is_empty());
-    let name = engine.create_volume(name, body.labels, body.driver_opts)?;
+fn create(engine: &Engine, body: VolumeCreateOptions) -> Result<Response> {
+    if body
+        .cluster_volume_spec
+        .is_some_and(|spec| spec != Default::default())
+    {
+        return Err(ApiError::invalid(
+            "clusterd does not support Volume.ClusterVolumeSpec; leave it out, and the volume stays on this node",
+        ));
+    }
+    check_driver(&body.driver.unwrap_or_default())?;
+    let name = engine.create_volume(
+        body.name.as_deref().filter(|name| !name.is_empty()),
+        body.labels.into_iter().flatten().collect(),
+        body.driver_opts.into_iter().flatten().collect(),
+    )?;
     Ok(response::created(&describe(&engine.volume(&name)?)))
 }
 
@@ -111,7 +113,8 @@ fn prune(engine: &Engine, request: &Request) -> Result<Response> {
             }
         }
     }
-    Ok(response::json(
-        &json!({ "VolumesDeleted": removed, "SpaceReclaimed": bytes }),
-    ))
+    Ok(response::json(&VolumePruneResponse {
+        volumes_deleted: Some(removed),
+        space_reclaimed: bytes.try_into().ok(),
+    }))
 }

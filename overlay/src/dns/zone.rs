@@ -44,6 +44,8 @@ pub struct NetZone {
     unready: HashMap<Ipv4Addr, Service>,
     subnet: Ipv4Net,
     subnet6: Option<Ipv6Net>,
+    /// IPv6 addresses on a local network, which needn't follow from the IPv4 addresses.
+    addrs6: HashMap<Ipv4Addr, Ipv6Addr>,
 }
 
 /// Zone that the first query builds. During a deploy, most zones are replaced before that.
@@ -121,6 +123,8 @@ impl NetZone {
                 zone.reverse
                     .insert(link.addr, format!("{name}.{}", network.name));
             }
+            zone.addrs6
+                .extend(link.options.addr6.map(|addr6| (link.addr, addr6.addr())));
             for name in &link.names {
                 zone.add(name, None, &[link.addr]);
             }
@@ -192,6 +196,8 @@ pub struct Client {
     own: BTreeSet<String>,
     /// Names in lower case that apply on one network only, with the task's address there.
     aliases: BTreeSet<(String, Ipv4Addr)>,
+    /// Names of other containers, each with a further name, in lower case.
+    peer_aliases: BTreeSet<(String, String)>,
     networks: Vec<(NetworkId, Ipv4Addr)>,
     stack: Option<String>,
 }
@@ -212,6 +218,7 @@ impl Client {
         own.remove("");
         Self {
             own,
+            peer_aliases: BTreeSet::new(),
             aliases: task
                 .networks
                 .iter()
@@ -232,6 +239,12 @@ impl Client {
         Self {
             own: [container.hostname.to_ascii_lowercase()].into(),
             aliases: BTreeSet::new(),
+            peer_aliases: container
+                .links
+                .iter()
+                .flat_map(|link| &link.options.peer_aliases)
+                .map(|(peer, alias)| (peer.to_ascii_lowercase(), alias.to_ascii_lowercase()))
+                .collect(),
             networks: container
                 .links
                 .iter()
@@ -253,6 +266,16 @@ impl Client {
                 .iter()
                 .filter_map(|(id, addr)| Some((zones.get(id)?, *addr)))
         };
+        let peers = self.peer_aliases.iter().filter(|(_, alias)| *alias == name);
+        let linked: BTreeSet<_> = peers
+            .filter_map(|(peer, _)| {
+                networks().find_map(|(zone, addr)| zone.lookup(peer, None, addr))
+            })
+            .flatten()
+            .collect();
+        if !linked.is_empty() {
+            return Lookup::Addresses(linked.into_iter().collect());
+        }
         for (zone, addr) in networks() {
             if let Some(addrs) = zone.lookup(&name, self.stack.as_deref(), addr) {
                 return Lookup::Addresses(addrs);
@@ -292,7 +315,8 @@ impl Client {
     pub fn ipv6(&self, zones: &Zones, addr: Ipv4Addr) -> Option<Ipv6Addr> {
         let mut zones = self.networks.iter().filter_map(|(id, _)| zones.get(id));
         let zone = zones.find(|zone| zone.subnet.contains(&addr))?;
-        Some(ipv6_of(zone.subnet6?, addr))
+        let derived = zone.subnet6.map(|subnet| ipv6_of(subnet, addr));
+        derived.or_else(|| zone.addrs6.get(&addr).copied())
     }
 
     /// Looks up the name of an address on this task's networks.

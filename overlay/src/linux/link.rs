@@ -248,7 +248,7 @@ pub async fn create_link(
 
 /// Enables IPv6 on a link and sets its address, which is usable at once: it follows from a unique IPv4 address, so there is
 /// no need to search for duplicates.
-async fn set_ipv6_addr(rtnl: &Rtnl, ns: &Ns, name: &str, addr: Ipv6Net) -> Result<()> {
+pub(super) async fn set_ipv6_addr(rtnl: &Rtnl, ns: &Ns, name: &str, addr: Ipv6Net) -> Result<()> {
     ns.run(|| {
         for (parameter, value) in [
             ("accept_dad", "0"),

@@ -1,16 +1,19 @@
-//! Bridges of local networks, in the host's namespace.
+//! Bridges of local networks, in the host's namespace, and the rarer settings of their containers' interfaces.
 
 use super::{
-    link::{add, index, set_addr},
+    link::{add, index, set_addr, set_ipv6_addr},
+    netns::Ns,
     read::links,
     rtnl::Rtnl,
+    sysctl::set_sysctl,
 };
 use crate::{
     Error, Result,
-    plan::{LOCAL_PREFIX, mac_of},
+    plan::{LOCAL_PREFIX, Mac, mac_of},
 };
-use ipnet::Ipv4Net;
-use rtnetlink::{LinkBridge, LinkBridgePort};
+use ipnet::{Ipv4Net, Ipv6Net};
+use rtnetlink::{LinkBridge, LinkBridgePort, LinkUnspec};
+use std::net::IpAddr;
 
 /// Creates or completes a bridge with the gateway's address.
 ///
@@ -49,4 +52,31 @@ pub async fn local_link_names(rtnl: &Rtnl) -> Result<Vec<String>> {
     Ok(names
         .filter(|name| name.starts_with(LOCAL_PREFIX))
         .collect())
+}
+
+/// Adds a link-local address to a container's interface. `rtnl` is a connection to `ns`.
+///
+/// # Errors
+/// The kernel's refusal.
+pub async fn add_link_local(rtnl: &Rtnl, ns: &Ns, name: &str, addr: IpAddr) -> Result<()> {
+    match addr {
+        IpAddr::V4(addr) => set_addr(rtnl, name, Ipv4Net::new_assert(addr, 16)).await,
+        IpAddr::V6(addr) => set_ipv6_addr(rtnl, ns, name, Ipv6Net::new_assert(addr, 64)).await,
+    }
+}
+
+/// Sends an interface's MAC address to its neighbours, which may have cached another for its IP addresses.
+///
+/// # Errors
+/// The kernel's refusal.
+pub async fn announce_mac(rtnl: &Rtnl, ns: &Ns, name: &str, mac: Mac) -> Result<()> {
+    ns.run(|| {
+        set_sysctl(&format!("ipv4/conf/{name}/arp_notify"), "1");
+        set_sysctl(&format!("ipv6/conf/{name}/ndisc_notify"), "1");
+        Ok(())
+    })?;
+    // Setting the address notifies the neighbours even if it is the same.
+    let message = LinkUnspec::new_with_index(index(rtnl, name).await?).address(mac.to_vec());
+    let done = rtnl.link().set(message.build()).execute().await;
+    done.map_err(Error::netlink(format!("setting the MAC address of {name}")))
 }

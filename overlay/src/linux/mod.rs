@@ -34,7 +34,9 @@ pub use link::{
     link_exists, restore_route, route_veth, set_addr, set_fdb, set_gateway_route, set_mtu,
     set_neigh,
 };
-pub use local_bridge::{create_local_bridge, enable_hairpin, local_link_names};
+pub use local_bridge::{
+    add_link_local, announce_mac, create_local_bridge, enable_hairpin, local_link_names,
+};
 pub use loopback::loopback_up;
 pub use netns::{Ns, mounted_ids};
 pub use nftables::{

@@ -9,10 +9,11 @@ use crate::{
         zone::Client,
     },
     linux::{
-        Ns, PortReservation, ResolverSockets, Rtnl, configure_container_netns, create_link,
-        delete_link, enable_hairpin, route_veth, set_gateway_route, set_mtu,
+        Ns, PortReservation, ResolverSockets, Rtnl, add_link_local, announce_mac,
+        configure_container_netns, create_link, delete_link, enable_hairpin, route_veth,
+        set_gateway_route, set_mtu,
     },
-    plan::{LinkState, PeerNs, local_bridge, local_veth, mac_of},
+    plan::{LinkState, PeerNs, local_bridge, local_veth},
 };
 use ipnet::Ipv4Net;
 use std::{os::fd::OwnedFd, path::Path, sync::Arc};
@@ -116,10 +117,10 @@ impl Sandbox {
         let state = LinkState {
             peer_ns: PeerNs::Host,
             peer: local_veth(link.addr),
-            mac: mac_of(link.addr),
+            mac: link.mac().0,
             mtu: network.mtu.unwrap_or_else(|| host.mtu()),
             addr: Ipv4Net::new(link.addr, prefix_len).ok(),
-            addr6: None,
+            addr6: link.options.addr6,
         };
         create_link(
             &host.rtnl,
@@ -130,6 +131,12 @@ impl Sandbox {
             &state,
         )
         .await?;
+        for addr in &link.options.link_local {
+            add_link_local(rtnl, &self.ns, &link.interface, *addr).await?;
+        }
+        if link.options.mac.is_some() {
+            announce_mac(rtnl, &self.ns, &link.interface, state.mac).await?;
+        }
         if bridge.is_none() {
             route_veth(&host.rtnl, &state.peer, network.gateway.addr(), link.addr).await?;
             host.configure_link(state.peer).await?;

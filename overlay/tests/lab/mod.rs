@@ -259,6 +259,7 @@ impl Node {
                 },
                 addr: ip(addr),
                 names: vec![name.clone()],
+                options: Default::default(),
             }],
             name,
             ports: ports.iter().map(|port| (*port).into()).collect(),

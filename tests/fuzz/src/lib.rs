@@ -22,6 +22,7 @@ pub type Target = (&'static str, fn(&[u8]));
 pub const TARGETS: &[Target] = &[
     ("transaction", transaction),
     ("tables", tables),
+    ("docker", docker),
     ("assignments", assignments),
     ("statuses", statuses),
     ("control", control),
@@ -123,6 +124,11 @@ pub fn raft(bytes: &[u8]) {
     if let Ok(message) = proto::TransferLeaderRequest::decode(bytes) {
         let _ = wire::read_transfer_request(&message);
     }
+}
+
+/// Converts the JSON of a request to the Docker Engine API.
+pub fn docker(bytes: &[u8]) {
+    docker_api::fuzzing::request(bytes);
 }
 
 /// Parses a join token.

@@ -11,6 +11,7 @@ impl Engine {
     pub(super) fn add_link(
         &self,
         link: &Link,
+        own_name: &str,
         own: &Sandbox,
         spec: &mut ContainerSpec,
     ) -> Result<()> {
@@ -51,7 +52,8 @@ impl Engine {
         let mut names = vec![alias];
         if is_default_network {
             names.extend([&other.name].into_iter().filter(|name| *name != alias));
-            spec.env.splice(..0, variables(alias, &other, addr));
+            spec.env
+                .splice(..0, variables(own_name, alias, &other, addr));
         }
         spec.extra_hosts
             .extend(names.into_iter().map(|name| HostEntry {
@@ -62,7 +64,7 @@ impl Engine {
     }
 }
 
-fn variables(alias: &str, other: &Record, addr: Ipv4Addr) -> Vec<String> {
+fn variables(own_name: &str, alias: &str, other: &Record, addr: Ipv4Addr) -> Vec<String> {
     let mut ports: Vec<_> = other
         .config
         .exposed
@@ -85,6 +87,7 @@ fn variables(alias: &str, other: &Record, addr: Ipv4Addr) -> Vec<String> {
             format!("{key}_PROTO={}", port.protocol),
         ]);
     }
+    entries.push(format!("NAME=/{own_name}/{alias}"));
     let env = other
         .config
         .spec

@@ -25,7 +25,7 @@ impl Engine {
         };
         if container.status().is_active() {
             return Err(Error::Conflict(format!(
-                "cannot remove container {}: container is running; stop it first, or use --force",
+                "cannot remove container \"/{}\": container is running: stop the container before removing or force remove",
                 container.record().name
             )));
         }

@@ -75,7 +75,7 @@ impl Engine {
         let mut launch = record.launch(&container.dir);
         if let Some(sandbox) = &sandbox {
             for link in &record.config.links {
-                self.add_link(link, sandbox, &mut launch.spec)?;
+                self.add_link(link, &record.name, sandbox, &mut launch.spec)?;
             }
         }
         let health = health_probe(&launch.spec, &launch.image).map(|_| HealthState::default());

@@ -105,10 +105,11 @@ fn record_of(running: RunningTask) -> Record {
     for endpoint in endpoints {
         config.endpoints.push(EndpointRequest {
             network: endpoint.network_name.clone(),
-            aliases: Vec::new(),
             addr: Some(endpoint.addr.addr()),
+            ..EndpointRequest::default()
         });
         sandbox.endpoints.push(Endpoint {
+            addr6: None,
             network_id: endpoint.network.to_string(),
             network_name: endpoint.network_name,
             addr: endpoint.addr.addr(),

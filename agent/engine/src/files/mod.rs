@@ -110,8 +110,15 @@ impl Engine {
             )?)
         };
         let image = blocking(commit).await;
-        if is_paused {
-            self.runtime().set_paused(&container.id, false)?;
+        // A container that was just ending has no cgroup to thaw.
+        if is_paused
+            && let Err(error) = self.runtime().set_paused(&container.id, false)
+            && self
+                .runtime()
+                .processes(&container.id)
+                .is_ok_and(|pids| !pids.is_empty())
+        {
+            return Err(error.into());
         }
         image.inspect(|_| self.publish(container, "commit", &[]))
     }

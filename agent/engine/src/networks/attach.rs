@@ -2,9 +2,10 @@
 
 use super::handle::Networks;
 use super::table::WantedLink;
-use super::types::{AttachRequest, Driver, Sandbox, UPLINK};
+use super::types::{AttachRequest, Driver, NetworkSettings, Sandbox, UPLINK};
 use crate::{Error, Result};
 use overlay::{ContainerLink, ContainerNet, TaskId};
+use std::cmp::Reverse;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
@@ -108,20 +109,28 @@ impl Networks {
             .get_or_try_init(|| self.place_predefined())
             .await?;
         let mut wanted = Vec::new();
-        for endpoint in &request.endpoints {
+        let mut endpoints: Vec<_> = request.endpoints.iter().collect();
+        // The first local link gets the default route.
+        endpoints.sort_by_key(|endpoint| Reverse(endpoint.options.gateway_priority));
+        for endpoint in endpoints {
             let text = endpoint.network.as_str();
             let joined = net
                 .links
                 .iter()
                 .find(|link| link.network.name == text || link.network.id.as_str() == text);
-            let network = match joined {
-                Some(link) => link.network.clone(),
-                None => self.find(text).await?.segment()?,
+            let (network, settings) = match joined {
+                Some(link) => (link.network.clone(), NetworkSettings::default()),
+                None => {
+                    let found = self.find(text).await?;
+                    (found.segment()?, found.settings)
+                }
             };
             wanted.push(WantedLink {
                 network,
                 addr: endpoint.addr,
                 names: request.names(endpoint),
+                options: endpoint.options.clone(),
+                settings,
             });
         }
         self.0.cluster.claim(&net.id, &mut wanted).await?;

@@ -129,7 +129,7 @@ impl Networks {
     }
 
     /// Creates a local network and returns its id. Its bridge comes with the first container.
-    pub async fn create(&self, settings: NetworkSettings) -> Result<String> {
+    pub async fn create(&self, mut settings: NetworkSettings) -> Result<String> {
         let _changing = self.0.changing.lock().await;
         self.check_name(&settings.spec.name).await?;
         let mut taken = self.taken().await?;
@@ -140,12 +140,16 @@ impl Networks {
                 own.contains(entry) || entry.0.prefix_len() >= subnet.prefix_len().min(16)
             });
         }
+        let gateway = Some(subnets::gateway(&settings, &taken)?);
+        if settings.spec.ipv6 && settings.spec.subnet6.is_none() {
+            settings.spec.subnet6 = Some(subnets::local_subnet6(rand::random()));
+        }
         let network = NetworkInfo {
             id: data_encoding::HEXLOWER.encode(&rand::random::<[u8; 32]>()),
             name: settings.spec.name.clone(),
             driver: Driver::Bridge,
             created: Timestamp::now(),
-            gateway: Some(subnets::gateway(&settings, &taken)?),
+            gateway,
             settings,
             in_use: false,
         };

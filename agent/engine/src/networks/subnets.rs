@@ -2,9 +2,9 @@
 
 use super::types::NetworkSettings;
 use crate::{Error, Result};
-use ipnet::Ipv4Net;
+use ipnet::{Ipv4Net, Ipv6Net};
 use overlay::plan::gateway_of;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Subnet of the default network if it is free, as in Docker.
 pub(super) const DEFAULT_SUBNET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(172, 17, 0, 0), 16);
@@ -16,6 +16,8 @@ const POOLS: [Ipv4Net; 3] = [
 ];
 /// A bridge has at most 1023 ports.
 const PREFIX_LEN: u8 = 22;
+/// Smallest MTU of a link with IPv6, in bytes.
+const IPV6_MTU_MIN: u32 = 1280;
 const NAME_LEN_MAX: usize = 253;
 
 /// Subnets in use, each with its user for error messages.
@@ -71,20 +73,16 @@ pub(super) fn gateway(settings: &NetworkSettings, taken: &Taken) -> Result<Ipv4N
 
 fn check(settings: &NetworkSettings) -> Result<(), String> {
     let spec = &settings.spec;
-    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_.- ".contains(c);
     if spec.name.len() > NAME_LEN_MAX
         || !spec.name.starts_with(|c: char| c.is_ascii_alphanumeric())
         || !spec.name.chars().all(is_allowed)
     {
         return Err(format!(
-            "a name has up to {NAME_LEN_MAX} characters of [a-zA-Z0-9][a-zA-Z0-9_.-]"
+            "a name has up to {NAME_LEN_MAX} characters of [a-zA-Z0-9][a-zA-Z0-9_. -]"
         ));
     }
-    if spec.ipv6 || spec.subnet6.is_some() {
-        return Err(
-            "only overlay networks can have IPv6; leave out EnableIPv6 and IPv6 subnets".into(),
-        );
-    }
+    check_ipv6(settings)?;
     if spec.internal && settings.separates {
         return Err("an internal network can't have enable_icc=false; use the network none".into());
     }
@@ -109,6 +107,42 @@ fn check(settings: &NetworkSettings) -> Result<(), String> {
         return Err(format!("{addr} is not a host address of {subnet}"));
     }
     match spec.ip_range.filter(|range| !subnet.contains(range)) {
+        Some(range) => Err(format!("IP range {range} is not inside {subnet}")),
+        None => Ok(()),
+    }
+}
+
+/// Returns a unique local /64 for a network that names no IPv6 subnet.
+pub(super) fn local_subnet6(random: u64) -> Ipv6Net {
+    let prefix = 0xfd << 56 | random >> 8;
+    Ipv6Net::new_assert(Ipv6Addr::from(u128::from(prefix) << 64), 64)
+}
+
+fn check_ipv6(settings: &NetworkSettings) -> Result<(), String> {
+    let spec = &settings.spec;
+    if spec.ipv6 && spec.mtu.is_some_and(|mtu| mtu < IPV6_MTU_MIN) {
+        return Err(format!("IPv6 needs an MTU of at least {IPV6_MTU_MIN}"));
+    }
+    let Some(subnet) = spec.subnet6 else {
+        return match settings.gateway6.is_some() || settings.ip_range6.is_some() {
+            true => Err("an IPv6 gateway and an IPv6 range need an IPv6 subnet".into()),
+            false => Ok(()),
+        };
+    };
+    let first = subnet.network();
+    if !(8..=126).contains(&subnet.prefix_len())
+        || first.is_multicast()
+        || first.is_unicast_link_local()
+        || first.is_unspecified()
+    {
+        return Err(format!(
+            "subnet {subnet} is unusable; use unicast addresses, from a /8 to a /126"
+        ));
+    }
+    if let Some(addr) = settings.gateway6.filter(|addr| !subnet.contains(addr)) {
+        return Err(format!("{addr} is not a host address of {subnet}"));
+    }
+    match settings.ip_range6.filter(|range| !subnet.contains(range)) {
         Some(range) => Err(format!("IP range {range} is not inside {subnet}")),
         None => Ok(()),
     }

@@ -1,7 +1,8 @@
 //! The local networks, and the links and addresses of the running containers. Pure.
 
+use super::link_options::Neighbours;
 use super::subnets::{self, Taken};
-use super::types::{NetworkInfo, UPLINK};
+use super::types::{EndpointOptions, NetworkInfo, NetworkSettings, UPLINK};
 use crate::{Error, Result};
 use overlay::{ContainerLink, ContainerNet, Segment, SegmentKind, TaskId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -16,6 +17,9 @@ pub(super) struct WantedLink {
     /// Absent for any free address.
     pub addr: Option<Ipv4Addr>,
     pub names: Vec<String>,
+    pub options: EndpointOptions,
+    /// Settings of the network. A link that exists already needs none.
+    pub settings: NetworkSettings,
 }
 
 #[derive(Default)]
@@ -82,6 +86,8 @@ impl Table {
                 network: uplink.segment()?,
                 addr: None,
                 names: Vec::new(),
+                options: EndpointOptions::default(),
+                settings: uplink.settings.clone(),
             });
         }
         let mut links: Vec<ContainerLink> = Vec::new();
@@ -95,12 +101,12 @@ impl Table {
                     other.network.name, wanted.network.name
                 )));
             }
-            let (interface, addr) = match net
+            let (interface, addr, options) = match net
                 .links
                 .iter()
                 .find(|old| old.network.id == wanted.network.id)
             {
-                Some(old) => (old.interface.clone(), old.addr),
+                Some(old) => (old.interface.clone(), old.addr, old.options.clone()),
                 None => {
                     let is_free = |name: &String| {
                         net.links
@@ -111,10 +117,14 @@ impl Table {
                     let interface = (0..u16::MAX)
                         .map(|number| format!("eth{number}"))
                         .find(is_free);
-                    (
-                        interface.unwrap_or_default(),
-                        self.address(&net.id, &wanted)?,
-                    )
+                    let addr = self.address(&net.id, &wanted)?;
+                    let neighbours = Neighbours {
+                        network: &wanted.network,
+                        settings: &wanted.settings,
+                        links: self.links_on(wanted.network.id.as_str()).collect(),
+                    };
+                    let options = neighbours.options(&wanted.options, addr)?;
+                    (interface.unwrap_or_default(), addr, options)
                 }
             };
             links.push(ContainerLink {
@@ -122,6 +132,7 @@ impl Table {
                 network: wanted.network,
                 addr,
                 names: wanted.names,
+                options,
             });
         }
         net.links = links;
@@ -207,6 +218,8 @@ mod tests {
             network: network.segment()?,
             addr: last.map(|last| Ipv4Addr::new(10, 5, 0, last)),
             names: vec![],
+            options: EndpointOptions::default(),
+            settings: network.settings.clone(),
         };
         table.networks.insert(network.name.clone(), network);
         let mut net = ContainerNet {

@@ -2,12 +2,12 @@
 
 use crate::{Error, Result};
 use api::model::{Labels, NetworkSpec};
-use ipnet::Ipv4Net;
+use ipnet::{Ipv4Net, Ipv6Net};
 use jiff::Timestamp;
-use overlay::{ContainerLink, ContainerNet, PortBinding, Segment, SegmentKind};
+use overlay::{ContainerLink, ContainerNet, MacAddr, PortBinding, Segment, SegmentKind};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 
 /// Network of containers that name none.
@@ -50,6 +50,12 @@ pub struct NetworkSettings {
     pub spec: NetworkSpec,
     /// Absent for the subnet's first address.
     pub gateway: Option<Ipv4Addr>,
+    /// IPv6 address that no container gets. IPv6 has no route to the outside.
+    #[serde(default)]
+    pub gateway6: Option<Ipv6Addr>,
+    /// Part of the IPv6 subnet from which containers get their addresses.
+    #[serde(default)]
+    pub ip_range6: Option<Ipv6Net>,
     /// Keeps the network's containers from reaching each other.
     pub separates: bool,
     /// Driver options and names of reserved addresses, only to be shown again.
@@ -159,6 +165,24 @@ pub struct EndpointRequest {
     pub aliases: Vec<String>,
     /// Absent for any free address.
     pub addr: Option<Ipv4Addr>,
+    #[serde(default)]
+    pub options: EndpointOptions,
+}
+
+/// Settings that few containers have on a network.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EndpointOptions {
+    /// Absent for any free address.
+    pub addr6: Option<Ipv6Addr>,
+    pub mac: Option<MacAddr>,
+    pub link_local: Vec<IpAddr>,
+    /// Other containers, each with a name that resolves to it in this container.
+    pub links: Vec<(String, String)>,
+    /// The local network with the highest number has the default route and the published ports.
+    pub gateway_priority: i64,
+    /// Driver options, only to be shown again.
+    pub driver_opts: Labels,
 }
 
 /// Network of a running container.
@@ -196,6 +220,9 @@ pub struct Endpoint {
     /// Unspecified on an overlay network.
     pub gateway: Ipv4Addr,
     pub mac: String,
+    /// IPv6 address, with the prefix length of its subnet.
+    #[serde(default)]
+    pub addr6: Option<Ipv6Net>,
 }
 
 impl From<&ContainerLink> for Endpoint {
@@ -209,9 +236,8 @@ impl From<&ContainerLink> for Endpoint {
                 true => link.network.gateway.addr(),
                 false => Ipv4Addr::UNSPECIFIED,
             },
-            mac: overlay::plan::mac_of(link.addr)
-                .map(|byte| format!("{byte:02x}"))
-                .join(":"),
+            mac: link.mac().to_string(),
+            addr6: link.options.addr6,
         }
     }
 }

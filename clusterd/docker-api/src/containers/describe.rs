@@ -2,23 +2,24 @@
 
 use crate::Api;
 use api::model::MountSource;
-use engine::networks::{Endpoint, PortBinding};
-use engine::{Container, NetworkMode, Record};
-use serde_json::{Value, json};
+use docker_types::container::MountPoint;
+use docker_types::endpoint::{Endpoint, FixedAddresses};
+use engine::networks::{EndpointRequest, PortBinding};
+use engine::{Container, NetworkMode, Record, Status};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-pub(super) fn network_mode(record: &Record) -> String {
-    match &record.config.network {
-        NetworkMode::Host => "host".to_owned(),
-        NetworkMode::None => "none".to_owned(),
-        NetworkMode::Container(id) => format!("container:{id}"),
-        NetworkMode::Own => {
-            let requested = record.config.request["HostConfig"]["NetworkMode"].as_str();
-            requested
-                .filter(|mode| !mode.is_empty())
-                .unwrap_or("default")
-                .to_owned()
-        }
+/// First version of the API in which a container's aliases are only those that the user has chosen.
+const OWN_ALIASES_SINCE: u32 = 45;
+
+pub(super) fn status(status: Status) -> &'static str {
+    match status {
+        Status::Created => "created",
+        Status::Running => "running",
+        Status::Paused => "paused",
+        Status::Restarting => "restarting",
+        Status::Exited => "exited",
+        Status::Removed => "removing",
     }
 }
 
@@ -45,92 +46,128 @@ pub(super) fn port_name(port: &PortBinding) -> String {
     format!("{}/{}", port.target, port.protocol)
 }
 
-pub(super) fn host_addr(port: &PortBinding) -> Ipv4Addr {
-    port.host_addr.unwrap_or(Ipv4Addr::UNSPECIFIED)
+pub(super) fn host_addr(port: &PortBinding) -> String {
+    port.host_addr.unwrap_or(Ipv4Addr::UNSPECIFIED).to_string()
+}
+
+fn text(value: Option<impl ToString>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
 }
 
 /// Returns a container's addresses on a network. They are empty while it doesn't run.
-pub(super) fn addresses(record: &Record, network: &str) -> Value {
+pub(super) fn addresses(record: &Record, network: &str) -> Endpoint {
     let mut endpoints = record
         .state
         .sandbox
         .iter()
         .flat_map(|sandbox| &sandbox.endpoints);
-    let endpoint = endpoints.find(|endpoint| endpoint.network_name == network);
-    let text = |get: &dyn Fn(&Endpoint) -> String| {
-        endpoint
-            .map(get)
-            .filter(|text| text != "0.0.0.0")
-            .unwrap_or_default()
+    let Some(endpoint) = endpoints.find(|endpoint| endpoint.network_name == network) else {
+        return Endpoint::default();
     };
-    json!({
-        "NetworkID": text(&|endpoint| endpoint.network_id.clone()),
-        "EndpointID": text(&|_| record.id.clone()),
-        "IPAddress": text(&|endpoint| endpoint.addr.to_string()),
-        "IPPrefixLen": endpoint.map_or(0, |endpoint| endpoint.prefix_len),
-        "Gateway": text(&|endpoint| endpoint.gateway.to_string()),
-        "MacAddress": text(&|endpoint| endpoint.mac.clone()),
-        "GlobalIPv6Address": "",
-        "GlobalIPv6PrefixLen": 0,
-        "IPv6Gateway": "",
-    })
-}
-
-pub(super) fn networks(record: &Record) -> Value {
-    if matches!(record.config.network, NetworkMode::Host | NetworkMode::None) {
-        return json!({ network_mode(record): addresses(record, "") });
+    let known = |addr: Ipv4Addr| text(Some(addr).filter(|addr| !addr.is_unspecified()));
+    Endpoint {
+        network_id: endpoint.network_id.clone(),
+        endpoint_id: record.id.clone(),
+        ip_address: known(endpoint.addr),
+        ip_prefix_len: endpoint.prefix_len,
+        gateway: known(endpoint.gateway),
+        mac_address: endpoint.mac.clone(),
+        global_ipv6_address: text(endpoint.addr6.map(|addr| addr.addr())),
+        global_ipv6_prefix_len: endpoint.addr6.map_or(0, |addr| addr.prefix_len()),
+        ..Endpoint::default()
     }
-    let networks = record.config.endpoints.iter().map(|endpoint| {
-        let mut shown = addresses(record, &endpoint.network);
-        let mut aliases: Vec<&str> = endpoint
-            .aliases
-            .iter()
-            .map(String::as_str)
-            .filter(|alias| *alias != record.short_id())
-            .collect();
-        aliases.push(record.short_id());
-        shown["Aliases"] = json!((endpoint.network != "bridge").then_some(aliases));
-        shown["IPAMConfig"] = json!(endpoint.addr.map(|addr| json!({ "IPv4Address": addr })));
-        shown["Links"] = Value::Null;
-        shown["DriverOpts"] = Value::Null;
-        if let (true, Some(id)) = (
-            shown["NetworkID"] == "",
-            record.config.network_ids.get(&endpoint.network),
-        ) {
-            shown["NetworkID"] = json!(id);
-        }
-        (endpoint.network.clone(), shown)
-    });
-    networks.collect()
 }
 
-pub(super) fn mounts(api: &Api, record: &Record) -> Value {
+pub(super) fn networks(record: &Record, version: u32) -> BTreeMap<String, Endpoint> {
+    let only = |name: &str| [(name.to_owned(), Endpoint::default())].into();
+    match record.config.network {
+        NetworkMode::Host => only("host"),
+        NetworkMode::None => only("none"),
+        _ => {
+            let endpoints = record.config.endpoints.iter();
+            endpoints
+                .map(|own| (own.network.clone(), endpoint(record, own, version)))
+                .collect()
+        }
+    }
+}
+
+fn endpoint(record: &Record, own: &EndpointRequest, version: u32) -> Endpoint {
+    let (mut shown, options) = (addresses(record, &own.network), &own.options);
+    if shown.network_id.is_empty() {
+        shown.network_id = text(record.config.network_ids.get(&own.network));
+        shown.mac_address = text(options.mac);
+    }
+    let fixed = FixedAddresses {
+        ipv4_address: text(own.addr),
+        ipv6_address: text(options.addr6),
+        link_local_ips: options.link_local.iter().map(ToString::to_string).collect(),
+    };
+    let links = options
+        .links
+        .iter()
+        .map(|(container, alias)| format!("{container}:{alias}"));
+    let mut aliases = own.aliases.clone();
+    if own.network != "bridge" {
+        let mut names = vec![record.name.clone()];
+        let others = aliases.iter().map(String::as_str);
+        for name in others.chain([record.short_id(), record.hostname()]) {
+            add_new(&mut names, name);
+        }
+        shown.dns_names = Some(names);
+        if version < OWN_ALIASES_SINCE {
+            add_new(&mut aliases, record.short_id());
+        }
+    }
+    Endpoint {
+        ipam_config: (fixed != FixedAddresses::default()).then_some(fixed),
+        links: (!options.links.is_empty()).then(|| links.collect()),
+        aliases: (!aliases.is_empty()).then_some(aliases),
+        driver_opts: (!options.driver_opts.is_empty()).then(|| options.driver_opts.clone()),
+        gw_priority: options.gateway_priority,
+        ..shown
+    }
+}
+
+fn add_new(names: &mut Vec<String>, name: &str) {
+    if !names.iter().any(|known| known == name) {
+        names.push(name.to_owned());
+    }
+}
+
+pub(super) fn mounts(api: &Api, record: &Record) -> Vec<MountPoint> {
     let mounts = record.config.spec.mounts.iter().filter_map(|mount| {
-        let mut shown = match &mount.source {
-            MountSource::Volume(name) => {
-                let source = api.engine.volumes().mountpoint(name);
-                json!({ "Type": "volume", "Name": name, "Driver": "local", "Source": source.to_string_lossy() })
-            }
-            MountSource::Bind(path) => json!({ "Type": "bind", "Source": path }),
-            MountSource::Anonymous | MountSource::Tmpfs(_) => return None,
+        let propagation = mount.options.propagation.as_deref();
+        let common = MountPoint {
+            destination: mount.target.clone(),
+            is_writable: !mount.read_only,
+            mode: if mount.read_only { "ro" } else { "rw" }.into(),
+            propagation: text(propagation),
+            ..MountPoint::default()
         };
-        shown["Destination"] = json!(mount.target);
-        shown["RW"] = json!(!mount.read_only);
-        shown["Mode"] = json!(if mount.read_only { "ro" } else { "rw" });
-        shown["Propagation"] = json!(mount.options.propagation.as_deref().unwrap_or_default());
-        Some(shown)
+        match &mount.source {
+            MountSource::Volume(name) => Some(MountPoint {
+                kind: "volume".into(),
+                name: name.clone(),
+                driver: "local".into(),
+                source: api.engine.volumes().mountpoint(name).display().to_string(),
+                ..common
+            }),
+            MountSource::Bind(path) => Some(MountPoint {
+                kind: "bind".into(),
+                source: path.clone(),
+                propagation: propagation.unwrap_or("rprivate").into(),
+                ..common
+            }),
+            MountSource::Anonymous | MountSource::Tmpfs(_) => None,
+        }
     });
     mounts.collect()
 }
 
-/// Adds the size of a container's own files, and that with its image. Blocks.
-pub(super) fn add_sizes(api: &Api, container: &Container, shown: &mut Value) {
+/// Returns the size of a container's own files, and that with its image, in bytes. Blocks.
+pub(super) fn sizes(api: &Api, container: &Container) -> (u64, u64) {
     let own = agent::shared::directory_size(&container.dir.upper()).unwrap_or(0);
-    let image = api
-        .images
-        .list()
-        .into_iter()
-        .find(|image| image.id.to_string() == container.record().image_id);
-    shown["SizeRw"] = json!(own);
-    shown["SizeRootFs"] = json!(own + image.map_or(0, |image| image.size_bytes));
+    let image = api.images.describe(&container.record().image_id);
+    (own, own + image.map_or(0, |image| image.size_bytes))
 }

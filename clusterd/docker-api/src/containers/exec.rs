@@ -3,38 +3,15 @@
 use super::attach;
 use super::detach_keys::DetachKeys;
 use super::logs::OutputFormat;
-use crate::protocol::{Request, Response, Result, refuse_unknown, response};
+use crate::protocol::{ApiError, Request, Response, Result, response};
+use docker_types::exec::{Create, Details, Process, Start};
+use docker_types::models::IdResponse;
 use engine::{Container, Engine, ExecRequest, ExecState};
 use http::StatusCode;
 use runtime::{ExecSpec, TerminalSize};
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
 
-/// Body of `create` and of `start`.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Body {
-    cmd: Vec<String>,
-    env: Vec<String>,
-    user: String,
-    working_dir: String,
-    tty: Option<bool>,
-    console_size: Option<[u16; 2]>,
-    attach_stdin: bool,
-    attach_stdout: bool,
-    attach_stderr: bool,
-    detach: bool,
-    #[serde(alias = "detachKeys")]
-    detach_keys: String,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
-
-impl Body {
-    fn size(&self) -> Option<TerminalSize> {
-        self.console_size
-            .map(|[rows, columns]| TerminalSize { rows, columns })
-    }
+fn size(console_size: Option<[u16; 2]>) -> Option<TerminalSize> {
+    console_size.map(|[rows, columns]| TerminalSize { rows, columns })
 }
 
 pub(super) async fn create(
@@ -42,20 +19,21 @@ pub(super) async fn create(
     container: &Container,
     mut request: Request,
 ) -> Result<Response> {
-    let mut body: Body = request.json().await?;
-    // Some clients repeat the container's id. All processes of a privileged container are privileged.
-    let is_privileged = container.record().config.spec.privileged;
-    body.rest.retain(|key, _| {
-        !(["Container", "containerId"].contains(&key.as_str())
-            || (is_privileged && key == "Privileged"))
-    });
-    refuse_unknown("Exec", &body.rest)?;
+    let mut body: Create = request.json().await?;
+    // All processes of a privileged container are privileged.
+    if body.privileged && !container.record().config.spec.privileged {
+        return Err(ApiError::invalid(
+            "clusterd does not support Exec.Privileged; leave it out, or create the container with --privileged",
+        ));
+    }
     DetachKeys::parse(&body.detach_keys)?;
     // `-e NAME` of a variable that the client doesn't have.
     body.env.retain(|entry| entry.contains('='));
     let exec = ExecRequest {
         spec: ExecSpec {
-            terminal: (body.tty == Some(true)).then(|| body.size().unwrap_or_default()),
+            terminal: body
+                .tty
+                .then(|| size(body.console_size).unwrap_or_default()),
             args: body.cmd,
             env: body.env,
             cwd: (!body.working_dir.is_empty()).then(|| body.working_dir.into()),
@@ -67,15 +45,16 @@ pub(super) async fn create(
         stderr: body.attach_stderr,
         detach_keys: body.detach_keys,
     };
-    Ok(response::created(
-        &json!({ "Id": engine.create_exec(container, exec)? }),
-    ))
+    let id = engine.create_exec(container, exec)?;
+    Ok(response::created(&IdResponse { id }))
 }
 
 pub(super) async fn start(engine: &Engine, id: &str, mut request: Request) -> Result<Response> {
-    let body: Body = request.json().await?;
+    let body: Start = request.json().await?;
     let exec = &engine.find_exec(id)?.1.request;
-    let streams = engine.start_exec(id, body.detach, body.size()).await?;
+    let streams = engine
+        .start_exec(id, body.detach, size(body.console_size))
+        .await?;
     if body.detach {
         return Ok(response::empty(StatusCode::OK));
     }
@@ -111,21 +90,22 @@ pub(super) fn inspect(engine: &Engine, id: &str) -> Result<Response> {
         ExecState::Exited { code, .. } => (None, Some(code)),
     };
     let request = &exec.request;
-    Ok(response::json(&json!({
-        "ID": id,
-        "ContainerID": container.id,
-        "Running": pid.is_some(),
-        "Pid": pid.unwrap_or(0),
-        "ExitCode": exit_code,
-        "OpenStdin": request.stdin,
-        "OpenStdout": request.stdout,
-        "OpenStderr": request.stderr,
-        "ProcessConfig": {
-            "entrypoint": request.spec.args.first(),
-            "arguments": request.spec.args.get(1..),
-            "tty": request.spec.terminal.is_some(),
-            "user": request.user,
-            "privileged": container.record().config.spec.privileged,
+    let mut args = request.spec.args.iter().cloned();
+    Ok(response::json(&Details {
+        id: id.to_owned(),
+        container_id: container.id.clone(),
+        running: pid.is_some(),
+        pid: pid.unwrap_or(0),
+        exit_code,
+        open_stdin: request.stdin,
+        open_stdout: request.stdout,
+        open_stderr: request.stderr,
+        process_config: Process {
+            entrypoint: args.next().unwrap_or_default(),
+            arguments: args.collect(),
+            tty: request.spec.terminal.is_some(),
+            user: request.user.clone(),
+            privileged: container.record().config.spec.privileged,
         },
-    })))
+    }))
 }

@@ -1,18 +1,21 @@
 //! Endpoints that create, change and remove containers.
 
-use super::settings::{self, EndpointSettings, Update};
-use crate::Api;
+use super::settings::{self, Update};
 use crate::protocol::{ApiError, Request, Response, Result, response};
+use crate::{Api, volumes};
+use docker_types::endpoint::Connect;
+use docker_types::models::{
+    ContainerCreateResponse, ContainerPruneResponse, ContainerUpdateResponse, ContainerWaitResponse,
+};
 use engine::{Container, Engine, WaitFor};
 use http::StatusCode;
 use runtime::Signal;
-use serde::Deserialize;
-use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> {
-    let config = settings::config(request.value().await?, &|name| {
+    let body = settings::read(&request.value().await?)?;
+    let config = settings::config(&body, &|name| {
         api.engine.find(name).ok().map(|other| other.record())
     })?;
     // After a failure the image is missing, and the client pulls it.
@@ -34,18 +37,29 @@ pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> 
             config.spec.image
         )));
     }
+    // A volume driver matters only to a container with volumes, which may be those of its image.
+    if let Err(error) = volumes::check_driver(&body.host_config.volume_driver)
+        && let Ok(image) = api.images.get(&config.spec.image)
+        && !(image.config.volumes.is_empty() && config.volumes.is_empty())
+    {
+        return Err(error);
+    }
     let has_ports = !config.ports.is_empty();
     let record = api
         .engine
         .create(request.param("name"), config)
         .await?
         .record();
-    let warning = (has_ports && record.config.ports.is_empty()).then_some(
-        "Published ports are discarded, because the container has no network of its own",
-    );
-    Ok(response::created(
-        &json!({ "Id": record.id, "Warnings": warning.as_slice() }),
-    ))
+    let mut warnings = settings::warnings(&body);
+    if has_ports && record.config.ports.is_empty() {
+        warnings.push(
+            "Published ports are discarded, because the container has no network of its own".into(),
+        );
+    }
+    Ok(response::created(&ContainerCreateResponse {
+        id: record.id.clone(),
+        warnings,
+    }))
 }
 
 pub(super) async fn start(
@@ -88,7 +102,7 @@ pub(super) async fn kill(
     let signal = signal(&request)?.unwrap_or(Signal::KILL);
     if !engine.kill(container, signal).await? {
         return Err(ApiError::conflict(format!(
-            "container {} is not running",
+            "cannot kill container: {0}: container {0} is not running",
             container.record().name
         )));
     }
@@ -132,7 +146,10 @@ pub(super) fn wait(container: &Container, request: &Request) -> Result<Response>
     let (body, response) = response::stream(response::JSON);
     tokio::spawn(async move {
         tokio::select! {
-            code = ended => body.json(&json!({ "StatusCode": code })).await,
+            code = ended => {
+                let reply = ContainerWaitResponse { status_code: code.into(), error: None };
+                body.json(&reply).await
+            }
             () = body.closed() => false,
         }
     });
@@ -144,11 +161,12 @@ pub(super) async fn update(
     container: &Container,
     mut request: Request,
 ) -> Result<Response> {
-    let update = Update::parse(request.value().await?)?;
+    let update = Update::new(request.json().await?)?;
+    let warnings = Some(update.warnings());
     engine
         .update(container, |config| update.apply(config))
         .await?;
-    Ok(response::json(&json!({ "Warnings": [] })))
+    Ok(response::json(&ContainerUpdateResponse { warnings }))
 }
 
 pub(super) async fn remove(
@@ -156,13 +174,31 @@ pub(super) async fn remove(
     container: &Container,
     request: Request,
 ) -> Result<Response> {
-    if request.flag("link") {
-        return Err(ApiError::unsupported(
-            "clusterd can't remove a link; create the container anew without it",
-        ));
-    }
     engine
         .remove(container, request.flag("force"), request.flag("v"))
+        .await?;
+    Ok(response::no_content())
+}
+
+/// Removes the link `CONTAINER/ALIAS`. A running container keeps the name until it starts again.
+pub(super) async fn remove_link(engine: &Engine, path: &str) -> Result<Response> {
+    let (name, alias) = path.trim_start_matches('/').split_once('/').ok_or_else(|| {
+        ApiError::conflict("Conflict, cannot remove the default link name of the container; write CONTAINER/ALIAS")
+    })?;
+    let container = engine.find(name)?;
+    if !container
+        .record()
+        .config
+        .links
+        .iter()
+        .any(|link| link.alias == alias)
+    {
+        return Err(ApiError::not_found(format!("No such container: {path}")));
+    }
+    engine
+        .update(&container, |config| {
+            config.links.retain(|link| link.alias != alias)
+        })
         .await?;
     Ok(response::no_content())
 }
@@ -188,23 +224,17 @@ pub(super) async fn prune(engine: &Engine, request: Request) -> Result<Response>
         removed.push(record.id.clone());
         bytes += size.unwrap_or(0);
     }
-    Ok(response::json(
-        &json!({ "ContainersDeleted": removed, "SpaceReclaimed": bytes }),
-    ))
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Connect {
-    container: String,
-    endpoint_config: EndpointSettings,
+    Ok(response::json(&ContainerPruneResponse {
+        containers_deleted: Some(removed),
+        space_reclaimed: bytes.try_into().ok(),
+    }))
 }
 
 /// Serves `/networks/N/connect` and `/networks/N/disconnect`.
 pub(super) async fn connect(api: &Api, network: &str, mut request: Request) -> Result<Response> {
     let body: Connect = request.json().await?;
     let container = api.engine.find(&body.container)?;
-    let (endpoint, links) = body.endpoint_config.convert(network)?;
+    let (endpoint, links) = settings::endpoint(network, &body.endpoint_config)?;
     api.engine.connect(&container, endpoint, links).await?;
     Ok(response::empty(StatusCode::OK))
 }

@@ -1,12 +1,13 @@
 //! `/containers/json`.
 
 use super::describe;
+use super::settings::read_back;
 use crate::Api;
-use crate::protocol::{ApiError, Filters, Request, Response, Result, response};
+use crate::protocol::{API_VERSION, ApiError, Filters, Request, Response, Result, response};
 use api::model::MountSource;
+use docker_types::container::{Port, Summary, SummaryNetworks};
 use engine::{Container, HealthStatus, Record, State, Status};
 use jiff::Timestamp;
-use serde_json::{Value, json};
 
 const FILTERS: [&str; 14] = [
     "ancestor", "before", "exited", "expose", "health", "id", "is-task", "label", "name",
@@ -68,8 +69,8 @@ pub(super) fn list(api: &Api, request: &Request) -> Result<Response> {
     });
     let shown = chosen
         .take(limit.unwrap_or(usize::MAX))
-        .map(|container| summary(api, &container, request.flag("size")));
-    Ok(response::json(&shown.collect()))
+        .map(|container| summary(api, &container, request.flag("size"), request.version));
+    Ok(response::json(&shown.collect::<Vec<_>>()))
 }
 
 fn descends_from(api: &Api, image: &str, ancestor: &str) -> bool {
@@ -99,24 +100,15 @@ fn matches(filters: &Filters, record: &Record) -> bool {
         })
     };
     let has_network = |wanted: &str| {
-        let networks = describe::networks(record);
-        networks
-            .as_object()
-            .into_iter()
-            .flatten()
-            .any(|(name, shown)| {
-                name == wanted
-                    || shown["NetworkID"]
-                        .as_str()
-                        .is_some_and(|id| id.starts_with(wanted))
-            })
+        let mut networks = describe::networks(record, API_VERSION).into_iter();
+        networks.any(|(name, shown)| name == wanted || shown.network_id.starts_with(wanted))
     };
     let has_volume = |wanted: &str| {
         spec.mounts.iter().any(|mount| mount.target == wanted || matches!(&mount.source, MountSource::Volume(source) | MountSource::Bind(source) if source == wanted))
     };
     filters.labels(&spec.labels)
         && filters.any("id", |id| record.id.starts_with(id))
-        && filters.any("status", |status| json!(state.status) == status)
+        && filters.any("status", |status| describe::status(state.status) == status)
         && filters.any("exited", |code| {
             state.status == Status::Exited && code.parse() == Ok(state.exit_code)
         })
@@ -134,15 +126,18 @@ fn matches(filters: &Filters, record: &Record) -> bool {
 }
 
 /// Returns a container's entry in the list. Blocks if `with_sizes` is true.
-pub(crate) fn summary(api: &Api, container: &Container, with_sizes: bool) -> Value {
+pub(crate) fn summary(api: &Api, container: &Container, with_sizes: bool, version: u32) -> Summary {
     let record = container.record();
     let ports = describe::ports(&record).into_iter().map(|port| {
-        let mut shown = json!({ "PrivatePort": port.target, "Type": port.protocol });
-        if port.host_port != 0 {
-            shown["IP"] = json!(describe::host_addr(&port));
-            shown["PublicPort"] = json!(port.host_port);
+        let public_port = Some(port.host_port).filter(|number| *number != 0);
+        Port {
+            ip: public_port
+                .map(|_| describe::host_addr(&port))
+                .unwrap_or_default(),
+            private_port: port.target,
+            public_port,
+            protocol: port.protocol.to_string(),
         }
-        shown
     });
     let words = record.args().into_iter().map(|word| {
         if word.contains(' ') {
@@ -151,25 +146,26 @@ pub(crate) fn summary(api: &Api, container: &Container, with_sizes: bool) -> Val
             word.to_owned()
         }
     });
-    let mut shown = json!({
-        "Id": record.id,
-        "Names": [format!("/{}", record.name)],
-        "Image": record.config.spec.image,
-        "ImageID": record.image_id,
-        "Command": words.collect::<Vec<_>>().join(" "),
-        "Created": record.created.as_second(),
-        "Ports": ports.collect::<Value>(),
-        "Labels": record.config.spec.labels,
-        "State": record.state.status,
-        "Status": status_text(&record.state, Timestamp::now()),
-        "HostConfig": { "NetworkMode": describe::network_mode(&record) },
-        "NetworkSettings": { "Networks": describe::networks(&record) },
-        "Mounts": describe::mounts(api, &record),
-    });
-    if with_sizes {
-        describe::add_sizes(api, container, &mut shown);
+    let (size_rw, size_root_fs) = with_sizes.then(|| describe::sizes(api, container)).unzip();
+    Summary {
+        id: record.id.clone(),
+        names: vec![format!("/{}", record.name)],
+        image: record.config.spec.image.clone(),
+        image_id: record.image_id.clone(),
+        command: words.collect::<Vec<_>>().join(" "),
+        created: record.created.as_second(),
+        ports: ports.collect(),
+        labels: record.config.spec.labels.clone(),
+        state: describe::status(record.state.status).into(),
+        status: status_text(&record.state, Timestamp::now()),
+        host_config: read_back::summary(&record.config),
+        network_settings: SummaryNetworks {
+            networks: describe::networks(&record, version),
+        },
+        mounts: describe::mounts(api, &record),
+        size_rw,
+        size_root_fs,
     }
-    shown
 }
 
 fn status_text(state: &State, now: Timestamp) -> String {

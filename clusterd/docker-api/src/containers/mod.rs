@@ -1,6 +1,7 @@
 //! Endpoints for containers and their exec processes.
 
 mod attach;
+mod commit;
 mod describe;
 mod detach_keys;
 mod exec;
@@ -9,7 +10,7 @@ mod inspect;
 mod lifecycle;
 mod list;
 mod logs;
-mod settings;
+pub(crate) mod settings;
 mod stats;
 
 pub(crate) use list::summary;
@@ -32,7 +33,7 @@ pub(crate) async fn route(
         Op::List => spawn_blocking(move || list::list(&shared, &request)).await?,
         Op::Create => lifecycle::create(api, request).await,
         Op::Prune => lifecycle::prune(engine, request).await,
-        Op::Commit => files::commit(api, request).await,
+        Op::Commit => commit::commit(api, request).await,
         Op::StartExec => exec::start(engine, name, request).await,
         Op::ResizeExec => exec::resize(engine, name, request).await,
         Op::InspectExec => exec::inspect(engine, name),
@@ -50,10 +51,13 @@ pub(crate) async fn route_one(
 ) -> Result<Response> {
     use ContainerOp as Op;
     let (engine, shared) = (&api.engine, api.clone());
+    if operation == Op::Remove && request.flag("link") {
+        return lifecycle::remove_link(engine, name).await;
+    }
     let container = engine.find(name)?;
     match operation {
         Op::Inspect => Ok(spawn_blocking(move || {
-            response::json(&inspect::inspect(&shared, &container, request.flag("size")))
+            response::json(&inspect::inspect(&shared, &container, &request))
         })
         .await?),
         Op::Logs => logs::logs(engine, &container, request).await,

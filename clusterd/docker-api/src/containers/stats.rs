@@ -2,9 +2,14 @@
 
 use crate::machine;
 use crate::protocol::{ApiError, Request, Response, Result, response, time};
+use docker_types::models::{
+    ContainerBlkioStatEntry, ContainerBlkioStats, ContainerCpuStats, ContainerCpuUsage,
+    ContainerMemoryStats, ContainerNetworkStats, ContainerPidsStats, ContainerStatsResponse,
+    ContainerTopResponse,
+};
 use engine::{Container, Engine, Record, Status};
 use runtime::Usage;
-use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,14 +21,17 @@ pub(super) fn stats(engine: Engine, container: Arc<Container>, request: &Request
     let mut skips = !is_stream && !request.flag("one-shot") && container.status().has_process();
     let (body, response) = response::stream(response::JSON);
     tokio::spawn(async move {
-        let mut previous = json!({ "read": time::NEVER, "cpu_stats": cpu(&Usage::default(), 0) });
+        let mut previous = ContainerStatsResponse {
+            read: Some(time::NEVER.into()),
+            cpu_stats: Some(cpu(&Usage::default(), 0)),
+            ..ContainerStatsResponse::default()
+        };
         loop {
             let mut current = sample(
                 &container.record(),
                 engine.runtime().usage(&container.id).ok(),
             );
-            current["preread"] = previous["read"].take();
-            current["precpu_stats"] = previous["cpu_stats"].take();
+            (current.preread, current.precpu_stats) = (previous.read, previous.cpu_stats);
             if !skips
                 && (!body.json(&current).await
                     || !is_stream
@@ -38,15 +46,21 @@ pub(super) fn stats(engine: Engine, container: Arc<Container>, request: &Request
     response
 }
 
-fn cpu(usage: &Usage, machine_ns: u64) -> Value {
-    json!({
-        "cpu_usage": { "total_usage": usage.cpu_ns, "usage_in_usermode": usage.cpu_user_ns, "usage_in_kernelmode": usage.cpu_kernel_ns },
-        "system_cpu_usage": machine_ns,
-        "online_cpus": machine::cores(),
-    })
+fn cpu(usage: &Usage, machine_ns: u64) -> ContainerCpuStats {
+    ContainerCpuStats {
+        cpu_usage: Some(ContainerCpuUsage {
+            total_usage: Some(usage.cpu_ns),
+            usage_in_usermode: Some(usage.cpu_user_ns),
+            usage_in_kernelmode: Some(usage.cpu_kernel_ns),
+            percpu_usage: None,
+        }),
+        system_cpu_usage: Some(machine_ns),
+        online_cpus: machine::cores().try_into().ok(),
+        throttling_data: None,
+    }
 }
 
-fn sample(record: &Record, usage: Option<Usage>) -> Value {
+fn sample(record: &Record, usage: Option<Usage>) -> ContainerStatsResponse {
     let limit = usage.as_ref().map_or(0, |usage| {
         usage
             .memory_bytes_max
@@ -54,40 +68,67 @@ fn sample(record: &Record, usage: Option<Usage>) -> Value {
             .min(machine::memory_bytes())
     });
     let usage = usage.unwrap_or_default();
-    let disk = |op, bytes| json!({ "major": 0, "minor": 0, "op": op, "value": bytes });
+    let disk = |op: &str, bytes| ContainerBlkioStatEntry {
+        major: Some(0),
+        minor: Some(0),
+        op: Some(op.into()),
+        value: Some(bytes),
+    };
     let links = record
         .state
         .sandbox
         .as_ref()
         .map(|_| machine::text(&format!("/proc/{}/net/dev", record.state.pid)));
-    json!({
-        "id": record.id,
-        "name": format!("/{}", record.name),
-        "read": time::format(jiff::Timestamp::now()),
-        "cpu_stats": cpu(&usage, machine::cpu_ns()),
-        "memory_stats": { "usage": usage.memory_bytes, "limit": limit, "stats": usage.memory_details },
-        "blkio_stats": { "io_service_bytes_recursive": [disk("read", usage.read_bytes), disk("write", usage.written_bytes)] },
-        "pids_stats": { "current": usage.processes },
-        "networks": networks(&links.unwrap_or_default()),
-    })
+    ContainerStatsResponse {
+        id: Some(record.id.clone()),
+        name: Some(format!("/{}", record.name)),
+        read: Some(time::format(jiff::Timestamp::now())),
+        cpu_stats: Some(cpu(&usage, machine::cpu_ns())),
+        blkio_stats: Some(ContainerBlkioStats {
+            io_service_bytes_recursive: Some(vec![
+                disk("read", usage.read_bytes),
+                disk("write", usage.written_bytes),
+            ]),
+            ..ContainerBlkioStats::default()
+        }),
+        memory_stats: Some(ContainerMemoryStats {
+            usage: Some(usage.memory_bytes),
+            limit: Some(limit),
+            stats: Some(usage.memory_details.into_iter().collect()),
+            ..ContainerMemoryStats::default()
+        }),
+        pids_stats: Some(ContainerPidsStats {
+            current: Some(usage.processes),
+            limit: None,
+        }),
+        networks: Some(networks(&links.unwrap_or_default())),
+        ..ContainerStatsResponse::default()
+    }
 }
 
 /// Parses `/proc/PID/net/dev`.
-fn networks(table: &str) -> Value {
+fn networks(table: &str) -> HashMap<String, ContainerNetworkStats> {
     let links = table
         .lines()
         .filter_map(|line| line.trim().split_once(':'))
         .filter(|(name, _)| *name != "lo");
-    let counters = |row: &str| -> Value {
-        let keys = "rx_bytes rx_packets rx_errors rx_dropped - - - - tx_bytes tx_packets tx_errors tx_dropped".split(' ');
-        keys.zip(
-            row.split_whitespace()
-                .map(|number| number.parse::<u64>().unwrap_or(0)),
-        )
-        .filter(|(key, _)| *key != "-")
-        .collect()
+    let counters = |row: &str| {
+        let column = |index| row.split_whitespace().nth(index)?.parse().ok();
+        ContainerNetworkStats {
+            rx_bytes: column(0),
+            rx_packets: column(1),
+            rx_errors: column(2),
+            rx_dropped: column(3),
+            tx_bytes: column(8),
+            tx_packets: column(9),
+            tx_errors: column(10),
+            tx_dropped: column(11),
+            ..ContainerNetworkStats::default()
+        }
     };
-    links.map(|(name, row)| (name, counters(row))).collect()
+    links
+        .map(|(name, row)| (name.to_owned(), counters(row)))
+        .collect()
 }
 
 /// Runs the node's `ps`, whose options the client chooses, and keeps the rows of the container's processes.
@@ -111,11 +152,13 @@ pub(super) async fn top(
         ))
     })?;
     let text = String::from_utf8_lossy(&output.stdout);
-    let mut rows = text
-        .lines()
-        .map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let mut rows = text.lines().map(|line| {
+        line.split_whitespace()
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    });
     let titles = rows.next().unwrap_or_default();
-    let column = titles.iter().position(|title| *title == "PID");
+    let column = titles.iter().position(|title| title == "PID");
     let column = column.ok_or_else(|| {
         ApiError::invalid(format!(
             "`ps {args}` prints no column PID; use options such as -ef or aux"
@@ -124,9 +167,10 @@ pub(super) async fn top(
     let own = rows.filter_map(|row| {
         let (first, command) = row.split_at_checked(titles.len() - 1)?;
         pids.contains(&row.get(column)?.parse().ok()?)
-            .then(|| Value::from([first, &[&command.join(" ")]].concat()))
+            .then(|| [first, &[command.join(" ")]].concat())
     });
-    Ok(response::json(
-        &json!({ "Titles": titles, "Processes": own.collect::<Value>() }),
-    ))
+    Ok(response::json(&ContainerTopResponse {
+        processes: Some(own.collect()),
+        titles: Some(titles),
+    }))
 }

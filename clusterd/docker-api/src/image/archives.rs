@@ -1,12 +1,14 @@
 //! `docker load`, `save` and `import`.
 
+use super::config_file::{ConfigFile, HistoryEntry};
 use super::names::{repo_tags, requested};
 use super::store::{blocking, publish};
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response};
+use docker_types::{container::Config, progress::Message};
 use images::{LoadOptions, no_progress};
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 use std::io::{self, Read};
 use std::sync::Arc;
 
@@ -32,11 +34,8 @@ pub(super) async fn load(api: &Arc<Api>, request: Request) -> Result<Response> {
                     .map(|name| format!("Loaded image: {name}\n")),
             );
         }
-        let messages: String = lines
-            .iter()
-            .map(|line| format!("{}\r\n", json!({ "stream": line })))
-            .collect();
-        Ok(response::bytes(response::JSON, messages.into()))
+        let messages: Vec<_> = lines.into_iter().map(Message::stream).collect();
+        Ok(response::lines(&messages))
     })
     .await
 }
@@ -70,22 +69,24 @@ pub(super) async fn import(api: &Arc<Api>, request: Request) -> Result<Response>
             api.images.tag(&id.to_string(), &name)?;
         }
         publish(api, "import", id, None);
-        Ok(response::json(&json!({ "status": id })))
+        Ok(response::json(&Message::status(id.to_string())))
     })
     .await
 }
 
 fn imported_config(request: &Request) -> Result<Value> {
-    let (now, comment) = (
-        Timestamp::now(),
-        request.param("message").unwrap_or("Imported from -"),
-    );
-    let mut config = json!({
-        "created": now,
-        "comment": comment,
-        "config": {},
-        "history": [{ "created": now, "comment": comment }],
-    });
+    let entry = HistoryEntry {
+        created: Some(Timestamp::now().to_string()),
+        comment: Some(request.param("message").unwrap_or("Imported from -").into()),
+        ..HistoryEntry::default()
+    };
+    let mut config = ConfigFile {
+        created: entry.created.clone(),
+        comment: entry.comment.clone(),
+        config: Some(Config::default()),
+        history: Some(vec![entry]),
+        ..ConfigFile::default()
+    };
     if let Some(platform) = request.param("platform") {
         let parts: Vec<&str> = platform.split('/').collect();
         if parts[0] != "linux" || parts.len() > 3 {
@@ -93,13 +94,12 @@ fn imported_config(request: &Request) -> Result<Value> {
                 "platform {platform} is not supported; write linux/ARCHITECTURE[/VARIANT]"
             )));
         }
-        for (key, part) in ["os", "architecture", "variant"].into_iter().zip(parts) {
-            config[key] = part.into();
-        }
+        let part = |index: usize| parts.get(index).map(|part| (*part).to_owned());
+        (config.os, config.architecture, config.variant) = (part(0), part(1), part(2));
     }
-    builder::apply_changes(&mut config, &request.params("changes"))
-        .map_err(|error| ApiError::invalid(format!("invalid change: {error}")))?;
-    Ok(config)
+    let mut file = Value::Object(Map::new());
+    config.write(&mut file, &request.params("changes"))?;
+    Ok(file)
 }
 
 /// Runs `work` with the request's body on a blocking thread.

@@ -4,10 +4,10 @@ use super::names::{repo_digests, repo_tags, repository};
 use super::store::{blocking, created, labels};
 use crate::Api;
 use crate::protocol::{ApiError, Filters, Request, Response, Result, response};
+use docker_types::image::Summary;
 use images::{Digest, ImageId, ImageInfo};
 use jiff::Timestamp;
 use regex::Regex;
-use serde_json::{Value, json};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,17 +42,17 @@ pub(super) async fn list(api: &Arc<Api>, request: Request) -> Result<Response> {
     if request.version < EMPTY_NAMES_SINCE {
         for row in rows
             .iter_mut()
-            .filter(|row| row["RepoTags"][0].is_null() && row["RepoDigests"][0].is_null())
+            .filter(|row| row.repo_tags.is_empty() && row.repo_digests.is_empty())
         {
-            row["RepoTags"] = json!(["<none>:<none>"]);
-            row["RepoDigests"] = json!(["<none>@<none>"]);
+            row.repo_tags.push("<none>:<none>".into());
+            row.repo_digests.push("<none>@<none>".into());
         }
     }
-    Ok(response::json(&rows.into()))
+    Ok(response::json(&rows))
 }
 
 /// Returns `LayersSize` and `Images` of `/system/df`.
-pub(crate) async fn disk_usage(api: &Arc<Api>) -> Result<(u64, Vec<Value>)> {
+pub(crate) async fn disk_usage(api: &Arc<Api>) -> Result<(u64, Vec<Summary>)> {
     blocking(api, |api| {
         Ok((
             api.images.size_bytes(),
@@ -63,7 +63,7 @@ pub(crate) async fn disk_usage(api: &Arc<Api>) -> Result<(u64, Vec<Value>)> {
 }
 
 /// Describes the selected images, newest first.
-fn summaries(api: &Api, selection: &Selection) -> Result<Vec<Value>> {
+fn summaries(api: &Api, selection: &Selection) -> Result<Vec<Summary>> {
     let Selection {
         all,
         filters,
@@ -113,21 +113,24 @@ fn summaries(api: &Api, selection: &Selection) -> Result<Vec<Value>> {
             && let Some(labels) = labels(api, image.id)?
             && filters.labels(&labels)
         {
-            rows.push(json!({
-                "Id": image.id,
-                "ParentId": image.parent.as_ref().map(ImageId::to_string).unwrap_or_default(),
-                "RepoTags": tags,
-                "RepoDigests": digests,
-                "Created": created(image).as_second(),
-                "Size": image.size_bytes,
-                "VirtualSize": image.size_bytes,
-                "SharedSize": shared_bytes(image, &users),
-                "Labels": labels,
-                "Containers": in_use.iter().filter(|id| **id == image.id).count(),
-                // Additions to Docker's fields, for `clusterctl image ls`.
-                "ManifestDigest": image.manifest_digest,
-                "LayerCount": image.layers,
-            }));
+            rows.push(Summary {
+                id: image.id.to_string(),
+                parent_id: image
+                    .parent
+                    .as_ref()
+                    .map(ImageId::to_string)
+                    .unwrap_or_default(),
+                repo_tags: tags,
+                repo_digests: digests,
+                created: created(image).as_second(),
+                size: image.size_bytes,
+                virtual_size: image.size_bytes,
+                shared_size: shared_bytes(image, &users),
+                labels,
+                containers: in_use.iter().filter(|id| **id == image.id).count(),
+                manifest_digest: image.manifest_digest.to_string(),
+                layer_count: image.layers,
+            });
         }
     }
     Ok(rows)

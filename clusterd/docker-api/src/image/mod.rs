@@ -1,9 +1,11 @@
 //! Endpoints of the section `image`.
 
 mod archives;
+mod config_file;
 mod inspect;
 mod list;
 mod names;
+mod platform;
 mod registry;
 mod remove;
 mod store;
@@ -14,7 +16,9 @@ use crate::protocol::{Request, Response, Result};
 use docker_types::ImageOp;
 use std::sync::Arc;
 
+pub(crate) use config_file::{ConfigFile, HistoryEntry};
 pub(crate) use list::disk_usage;
+pub(crate) use names::requested as requested_name;
 pub(crate) use transfer::message as progress_message;
 
 pub(crate) async fn route(
@@ -24,6 +28,7 @@ pub(crate) async fn route(
     request: Request,
 ) -> Result<Response> {
     let name = name.to_owned();
+    platform::check(api, operation, &name, &request).await?;
     match operation {
         ImageOp::List => list::list(api, request).await,
         ImageOp::SaveAll => {

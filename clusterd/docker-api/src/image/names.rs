@@ -21,7 +21,7 @@ pub(super) async fn tag(api: &Arc<Api>, name: String, request: Request) -> Resul
 }
 
 /// Returns the new name in the parameters `repo` and `tag`.
-pub(super) fn requested(request: &Request) -> Result<Option<Reference>> {
+pub(crate) fn requested(request: &Request) -> Result<Option<Reference>> {
     let Some(repo) = request.param("repo") else {
         return Ok(None);
     };

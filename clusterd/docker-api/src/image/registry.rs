@@ -6,9 +6,15 @@ use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, credentials, response};
 use api::model::{registry_at, registry_of};
 use distribution::auth_of;
+use docker_types::image::Credentials;
+use docker_types::lenient;
+use docker_types::models::{
+    DistributionInspect, ImageSearchResponseItem, OciDescriptor, OciPlatform, SystemAuthResponse,
+};
+use docker_types::progress::{Bytes, Message, Outcome};
 use http::StatusCode;
 use images::{Auth, Digest, Platform, PullOptions, Pushed, Reference};
-use serde_json::{Value, json};
+use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,13 +40,22 @@ pub(super) async fn pull(api: &Arc<Api>, request: Request) -> Result<Response> {
         ))
     })?;
     let (api, auth, options) = (api.clone(), auth(&request), options(api, &request, &name));
-    let title = json!({ "status": format!("Pulling from {}", name.repository()), "id": name.tag().unwrap_or_default() });
+    let title = Message {
+        id: Some(name.tag().unwrap_or_default().into()),
+        ..Message::status(format!("Pulling from {}", name.repository()))
+    };
     transfer::respond(title, |progress| async move {
         let pulled = api.fetcher.pull(&name, &auth, &options, &progress).await;
         let pulled = pulled.map_err(|error| match error {
             // The status 401 would make `docker pull` prompt for a password.
             distribution::Error::Store(images::Error::Unauthorized { .. }) => {
-                ApiError::not_found(format!("pull access denied: {error}"))
+                ApiError::not_found(format!(
+                    "pull access denied for {}, repository does not exist or may require 'docker login': {error}",
+                    repository(&name.familiar())
+                ))
+            }
+            distribution::Error::Store(error @ images::Error::NotInRegistry { .. }) => {
+                ApiError::not_found(format!("manifest for {} not found: manifest unknown: {}", name.familiar(), error.full()))
             }
             other => other.into(),
         })?;
@@ -56,8 +71,8 @@ pub(super) async fn pull(api: &Arc<Api>, request: Request) -> Result<Response> {
             (None, None) => "Using the image of another node".to_owned(),
         };
         Ok(vec![
-            json!({ "status": source }),
-            json!({ "status": format!("Status: {result} for {}", name.familiar()) }),
+            Message::status(source),
+            Message::status(format!("Status: {result} for {}", name.familiar())),
         ])
     })
     .await
@@ -78,19 +93,31 @@ pub(super) async fn push(api: &Arc<Api>, image: String, request: Request) -> Res
     api.images
         .describe(&names.first().unwrap_or(&any).familiar())?;
     let (api, auth, options) = (api.clone(), auth(&request), options(api, &request, &any));
-    let title = json!({ "status": format!("The push refers to repository [{}]", whole(&any)) });
+    let title = Message::status(format!("The push refers to repository [{}]", whole(&any)));
     transfer::respond(title, |progress| async move {
         let mut lines = Vec::new();
         for name in names {
-            let Pushed { digest, size } = match api.images.push(&name, &auth, &options, &progress).await {
-                Ok(pushed) => pushed,
-                // Sent in the stream, because the status 401 makes `docker push` prompt for a password.
-                Err(error) => return Ok([lines, transfer::outcome(Err(error.into()))].concat()),
-            };
+            let Pushed { digest, size } =
+                match api.images.push(&name, &auth, &options, &progress).await {
+                    Ok(pushed) => pushed,
+                    // Sent in the stream, because the status 401 makes `docker push` prompt for a password.
+                    Err(error) => return Ok([lines, transfer::outcome(Err(error.into()))].concat()),
+                };
             publish(&api, "push", &name);
             let tag = name.tag().unwrap_or_default();
-            lines.push(json!({ "status": format!("{tag}: digest: {digest} size: {size}") }));
-            lines.push(json!({ "progressDetail": {}, "aux": { "Tag": tag, "Digest": digest, "Size": size } }));
+            lines.push(Message::status(format!(
+                "{tag}: digest: {digest} size: {size}"
+            )));
+            lines.push(Message {
+                progress_detail: Some(Bytes::default()),
+                aux: Some(Outcome {
+                    id: None,
+                    tag: Some(tag.into()),
+                    digest: Some(digest.to_string()),
+                    size: Some(size),
+                }),
+                ..Message::default()
+            });
         }
         Ok(lines)
     })
@@ -98,13 +125,14 @@ pub(super) async fn push(api: &Arc<Api>, image: String, request: Request) -> Res
 }
 
 pub(super) async fn login(api: &Arc<Api>, mut request: Request) -> Result<Response> {
-    let config = request.value().await?;
-    let auth = credentials::parse(&config).map(auth_of).unwrap_or_default();
-    let registry = registry_at(credentials::field(&config, "serveraddress"));
-    match images::login(registry, &auth, api.fetcher.options()).await {
-        Ok(()) => Ok(response::json(
-            &json!({ "Status": "Login Succeeded", "IdentityToken": "" }),
-        )),
+    let given: Credentials = request.json().await?;
+    let registry = registry_at(&given.server_address).to_owned();
+    let auth = credentials::convert(given).map(auth_of).unwrap_or_default();
+    match images::login(&registry, &auth, api.fetcher.options()).await {
+        Ok(()) => Ok(response::json(&SystemAuthResponse {
+            status: "Login Succeeded".into(),
+            identity_token: Some(String::new()),
+        })),
         Err(
             error @ images::Error::RegistryCall {
                 is_denied: true, ..
@@ -131,11 +159,29 @@ pub(super) async fn inspect(api: &Arc<Api>, name: String, request: Request) -> R
     let image = found.map_err(|_| {
         ApiError::internal(format!("registry {} does not answer", reference.registry()))
     })??;
-    let root: Value = serde_json::from_slice(&image.root).unwrap_or_default();
-    Ok(response::json(&json!({
-        "Descriptor": { "mediaType": root["mediaType"].as_str().unwrap_or_default(), "digest": Digest::of(&image.root), "size": image.root.len() },
-        "Platforms": image.platforms,
-    })))
+    let root: Manifest = serde_json::from_slice(&image.root).unwrap_or_default();
+    let platforms = image.platforms.into_iter().map(|platform| OciPlatform {
+        os: Some(platform.os),
+        architecture: Some(platform.architecture),
+        variant: platform.variant,
+        ..OciPlatform::default()
+    });
+    Ok(response::json(&DistributionInspect {
+        descriptor: OciDescriptor {
+            media_type: Some(root.media_type),
+            digest: Some(Digest::of(&image.root).to_string()),
+            size: image.root.len().try_into().ok(),
+            ..OciDescriptor::default()
+        },
+        platforms: platforms.collect(),
+    }))
+}
+
+/// Manifest or index of an image in a registry.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Manifest {
+    media_type: String,
 }
 
 pub(super) async fn search(api: &Arc<Api>, request: Request) -> Result<Response> {
@@ -155,7 +201,7 @@ pub(super) async fn search(api: &Arc<Api>, request: Request) -> Result<Response>
         .first()
         .map_or(Ok(0), |text| text.parse());
     let stars = stars.map_err(|_| ApiError::invalid("invalid filter 'stars'; use a number"))?;
-    let mut found = images::search(
+    let found = images::search(
         registry,
         term,
         limit,
@@ -163,11 +209,14 @@ pub(super) async fn search(api: &Arc<Api>, request: Request) -> Result<Response>
         api.fetcher.options(),
     )
     .await?;
-    found.retain(|entry| {
-        entry["star_count"].as_u64().unwrap_or(0) >= stars
-            && official.is_none_or(|wanted| entry["is_official"] == wanted)
+    let entries = found
+        .iter()
+        .filter_map(|entry| lenient::from_value(entry).ok());
+    let chosen = entries.filter(|entry: &ImageSearchResponseItem| {
+        entry.star_count.unwrap_or(0) >= stars
+            && official.is_none_or(|wanted| entry.is_official.unwrap_or(false) == wanted)
     });
-    Ok(response::json(&found.into()))
+    Ok(response::json(&chosen.collect::<Vec<_>>()))
 }
 
 /// Combines a name with the parameter `tag`, which may be a digest. Returns `None` if neither has one.

@@ -3,8 +3,8 @@
 use super::store::{blocking, created, labels, publish};
 use crate::Api;
 use crate::protocol::{Request, Response, Result, response};
+use docker_types::models::{ImageDeleteResponseItem as Row, ImagePruneResponse};
 use images::{ImageId, Pruned, Removed};
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(super) async fn remove(api: &Arc<Api>, name: String, request: Request) -> Result<Response> {
@@ -16,7 +16,7 @@ pub(super) async fn remove(api: &Arc<Api>, name: String, request: Request) -> Re
         if !keep_steps {
             rows.extend(report_all(api, &api.images.prune(&steps, false, &in_use)?));
         }
-        Ok(response::json(&rows.into()))
+        Ok(response::json(&rows))
     })
     .await
 }
@@ -38,29 +38,35 @@ pub(super) async fn prune(api: &Arc<Api>, request: Request) -> Result<Response> 
         let pruned = api
             .images
             .prune(&candidates, named, &api.engine.images_in_use())?;
-        Ok(response::json(&json!({
-            "ImagesDeleted": report_all(api, &pruned),
-            "SpaceReclaimed": pruned.freed_bytes,
-        })))
+        Ok(response::json(&ImagePruneResponse {
+            images_deleted: Some(report_all(api, &pruned)),
+            space_reclaimed: pruned.freed_bytes.try_into().ok(),
+        }))
     })
     .await
 }
 
 /// Publishes the events of a removal, and returns its rows of the response.
-fn report(api: &Api, id: ImageId, removed: &Removed) -> Vec<Value> {
+fn report(api: &Api, id: ImageId, removed: &Removed) -> Vec<Row> {
     let mut rows = Vec::new();
     for name in &removed.untagged {
         publish(api, "untag", id, Some(&name.familiar()));
-        rows.push(json!({ "Untagged": name.familiar() }));
+        rows.push(Row {
+            untagged: Some(name.familiar()),
+            deleted: None,
+        });
     }
     if let Some(id) = removed.deleted {
         publish(api, "delete", id, None);
-        rows.push(json!({ "Deleted": id }));
+        rows.push(Row {
+            untagged: None,
+            deleted: Some(id.to_string()),
+        });
     }
     rows
 }
 
-fn report_all(api: &Api, pruned: &Pruned) -> Vec<Value> {
+fn report_all(api: &Api, pruned: &Pruned) -> Vec<Row> {
     pruned
         .removed
         .iter()

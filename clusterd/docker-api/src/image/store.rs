@@ -1,5 +1,6 @@
 //! Access to the image store from endpoints: threads, errors and events.
 
+use super::config_file::ConfigFile;
 use crate::Api;
 use crate::protocol::{ApiError, Result};
 use http::StatusCode;
@@ -19,9 +20,13 @@ impl From<Error> for ApiError {
             Error::BadReference { .. } | Error::AmbiguousId { .. } | Error::Invalid { .. } => {
                 StatusCode::BAD_REQUEST
             }
-            Error::InUse { .. } | Error::SeveralNames { .. } | Error::NoRecipe { .. } => {
-                StatusCode::CONFLICT
+            Error::InUse { id, .. } | Error::SeveralNames { id, .. } => {
+                return Self::conflict(format!(
+                    "conflict: unable to delete {id}: {}",
+                    error.full()
+                ));
             }
+            Error::NoRecipe { .. } => StatusCode::CONFLICT,
             Error::Unauthorized { .. } => StatusCode::UNAUTHORIZED,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
@@ -59,8 +64,12 @@ pub(super) fn created(image: &ImageInfo) -> Timestamp {
 pub(super) fn labels(api: &Api, id: ImageId) -> Result<Option<BTreeMap<String, String>>> {
     match api.images.config_json(id) {
         Err(Error::NotFound { .. }) => Ok(None),
-        file => Ok(Some(
-            serde_json::from_value(file?["config"]["Labels"].clone()).unwrap_or_default(),
-        )),
+        file => {
+            // An invalid file must not hide the other images of a list.
+            let config = ConfigFile::read(&file?).unwrap_or_default().config;
+            Ok(Some(
+                config.and_then(|config| config.labels).unwrap_or_default(),
+            ))
+        }
     }
 }

@@ -1,8 +1,8 @@
 //! Reports a pull or push as a stream of Docker's progress messages.
 
 use crate::protocol::{Response, Result, response};
+use docker_types::progress::{Bytes, Message};
 use images::{Phase, Progress, ProgressFn};
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -15,11 +15,11 @@ const HEADERS_BOUND: Duration = Duration::from_secs(45);
 /// Runs a transfer that returns its last messages. An error before the first report becomes the response's status.
 /// The transfer stops when the client disconnects.
 pub(super) async fn respond<F>(
-    title: Value,
+    title: Message,
     transfer: impl FnOnce(ProgressFn) -> F,
 ) -> Result<Response>
 where
-    F: Future<Output = Result<Vec<Value>>> + Send + 'static,
+    F: Future<Output = Result<Vec<Message>>> + Send + 'static,
 {
     let (sender, mut reports) = mpsc::channel(QUEUE_LEN);
     let mut work = tokio::spawn(transfer(Arc::new(move |report| {
@@ -54,22 +54,27 @@ where
 }
 
 /// Returns the last messages of a transfer, or its error as one.
-pub(super) fn outcome(result: Result<Vec<Value>>) -> Vec<Value> {
-    result.unwrap_or_else(|error| {
-        vec![json!({ "errorDetail": { "message": error.message }, "error": error.message })]
-    })
+pub(super) fn outcome(result: Result<Vec<Message>>) -> Vec<Message> {
+    result.unwrap_or_else(|error| vec![Message::error(&error.message)])
 }
 
-pub(crate) fn message(report: &Progress) -> Value {
-    let bytes = json!({ "current": report.done_bytes, "total": report.total_bytes });
+pub(crate) fn message(report: &Progress) -> Message {
+    let bytes = Bytes {
+        current: Some(report.done_bytes),
+        total: report.total_bytes,
+    };
     let (status, detail) = match report.phase {
         Phase::Reading | Phase::Downloading => ("Downloading", bytes),
-        Phase::Done => ("Pull complete", json!({})),
+        Phase::Done => ("Pull complete", Bytes::default()),
         Phase::Compressing => ("Preparing", bytes),
         Phase::Uploading => ("Pushing", bytes),
-        Phase::Uploaded => ("Pushed", json!({})),
-        Phase::Present => ("Layer already exists", json!({})),
-        Phase::Mounted => ("Mounted from another repository", json!({})),
+        Phase::Uploaded => ("Pushed", Bytes::default()),
+        Phase::Present => ("Layer already exists", Bytes::default()),
+        Phase::Mounted => ("Mounted from another repository", Bytes::default()),
     };
-    json!({ "status": status, "progressDetail": detail, "id": report.object })
+    Message {
+        id: Some(report.object.clone()),
+        progress_detail: Some(detail),
+        ..Message::status(status)
+    }
 }

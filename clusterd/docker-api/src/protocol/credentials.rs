@@ -3,58 +3,46 @@
 use super::request::Request;
 use api::model::{RegistryAuth, registry_at, registry_of};
 use data_encoding::{BASE64, BASE64URL_NOPAD};
-use serde_json::Value;
+use docker_types::{image::Credentials, lenient};
+use serde::de::DeserializeOwned;
+use std::collections::BTreeMap;
 
 /// Returns the credentials in `X-Registry-Auth`. Like Docker, takes an unreadable header for none.
 pub(crate) fn of_request(request: &Request) -> Option<RegistryAuth> {
-    parse(&decode(request.header("x-registry-auth")?)?)
+    convert(decode(request.header("x-registry-auth")?)?)
 }
 
 /// Returns the credentials for an image from a build's `X-Registry-Config`.
 pub(crate) fn for_image(header: &str, image: &str) -> Option<RegistryAuth> {
-    let all = decode(header)?;
-    let entries = all.as_object()?.iter();
-    entries
+    decode::<BTreeMap<String, Credentials>>(header)?
+        .into_iter()
         .filter(|(address, _)| registry_at(address) == registry_of(image))
-        .find_map(|(_, entry)| parse(entry))
+        .find_map(|(_, entry)| convert(entry))
 }
 
-/// Returns the credentials in Docker's `AuthConfig`, unless it is empty.
-pub(crate) fn parse(config: &Value) -> Option<RegistryAuth> {
-    let joined = BASE64
-        .decode(field(config, "auth").as_bytes())
-        .unwrap_or_default();
+/// Converts credentials, unless they are empty.
+pub(crate) fn convert(given: Credentials) -> Option<RegistryAuth> {
+    let joined = BASE64.decode(given.auth.as_bytes()).unwrap_or_default();
     let joined = String::from_utf8_lossy(&joined);
     let (username, password) = joined
         .split_once(':')
-        .unwrap_or((field(config, "username"), field(config, "password")));
+        .unwrap_or((&given.username, &given.password));
     let auth = RegistryAuth {
         username: username.into(),
         password: password.into(),
-        identity_token: field(config, "identitytoken").into(),
-        registry_token: field(config, "registrytoken").into(),
+        identity_token: given.identity_token,
+        registry_token: given.registry_token,
     };
     (auth != RegistryAuth::default()).then_some(auth)
 }
 
-/// Returns a text of an `AuthConfig`. Clients differ in the case of the keys.
-pub(crate) fn field<'a>(config: &'a Value, name: &str) -> &'a str {
-    let found = config
-        .as_object()
-        .into_iter()
-        .flatten()
-        .find(|(key, _)| key.eq_ignore_ascii_case(name));
-    found
-        .and_then(|(_, value)| value.as_str())
-        .unwrap_or_default()
-}
-
-fn decode(header: &str) -> Option<Value> {
+fn decode<T: DeserializeOwned>(header: &str) -> Option<T> {
     let text = header
         .trim_end_matches('=')
         .replace('+', "-")
         .replace('/', "_");
-    serde_json::from_slice(&BASE64URL_NOPAD.decode(text.as_bytes()).ok()?).ok()
+    let json = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
+    lenient::from_value(&serde_json::from_slice(&json).ok()?).ok()
 }
 
 #[cfg(test)]

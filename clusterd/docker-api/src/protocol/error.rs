@@ -1,6 +1,7 @@
 //! Errors as a status and a message.
 
 use super::response::{self, Response};
+use docker_types::models::ErrorResponse;
 use http::StatusCode;
 use std::fmt::Display;
 use tonic::Code;
@@ -44,7 +45,9 @@ impl ApiError {
     }
 
     pub fn into_response(self) -> Response {
-        let mut response = response::json(&serde_json::json!({ "message": self.message }));
+        let mut response = response::json(&ErrorResponse {
+            message: self.message,
+        });
         *response.status_mut() = self.status;
         response
     }

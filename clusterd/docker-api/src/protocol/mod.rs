@@ -2,6 +2,7 @@
 
 pub(crate) mod credentials;
 mod error;
+mod escape;
 mod filters;
 mod request;
 pub(crate) mod response;
@@ -9,10 +10,11 @@ pub(crate) mod time;
 pub(crate) mod upgrade;
 
 pub(crate) use error::{ApiError, Result};
+pub(crate) use escape::escape_targets;
 pub(crate) use filters::Filters;
 pub(crate) use request::{API_VERSION, API_VERSION_MIN, Request, refuse_unknown, typed};
 pub(crate) use response::Response;
 pub use upgrade::Connection;
 
 /// Release of Docker that has the API's newest version. Clients choose features by it.
-pub(crate) const DOCKER_VERSION: &str = "25.0.0";
+pub(crate) const DOCKER_VERSION: &str = "28.3.0";

@@ -13,7 +13,7 @@ use std::str::FromStr;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
 /// Newest version of the API, as the number after "1.".
-pub(crate) const API_VERSION: u32 = 44;
+pub(crate) const API_VERSION: u32 = 51;
 pub(crate) const API_VERSION_MIN: u32 = 24;
 /// Largest JSON body, in bytes.
 const JSON_LIMIT: usize = 4 << 20;

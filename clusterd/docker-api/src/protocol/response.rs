@@ -51,6 +51,18 @@ pub(crate) fn created(value: &impl Serialize) -> Response {
     response
 }
 
+/// Returns a response with a chunk for each line of JSON. docker-py parses each chunk as one value.
+pub(crate) fn lines(values: &[impl Serialize]) -> Response {
+    let frames: Vec<io::Result<_>> = values
+        .iter()
+        .map(|value| Ok(Frame::data(line(value))))
+        .collect();
+    with_type(
+        JSON,
+        StreamBody::new(futures_util::stream::iter(frames)).boxed_unsync(),
+    )
+}
+
 /// Returns a response whose headers are sent at once, and the sender of its body.
 pub(crate) fn stream(content_type: &'static str) -> (BodySender, Response) {
     let (sender, pieces) = mpsc::channel(QUEUE_LEN);

@@ -1,5 +1,6 @@
 //! Requests after which the connection carries raw bytes in both directions.
 
+use super::escape::Escaping;
 use super::response::{self, Response};
 use http::{HeaderValue, StatusCode, header};
 use hyper::upgrade::OnUpgrade;
@@ -58,6 +59,9 @@ pub(crate) async fn connection(upgrade: OnUpgrade) -> Option<impl Connection> {
 
 fn has_unread_output(connection: &dyn Any) -> bool {
     let mut unread: libc::c_int = 0;
+    if let Some(escaping) = connection.downcast_ref::<Escaping>() {
+        return has_unread_output(escaping.inner());
+    }
     if let Some(socket) = connection.downcast_ref::<UnixStream>() {
         // SAFETY: the socket is open, and the request writes one integer.
         unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut unread) };

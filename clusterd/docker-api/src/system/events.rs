@@ -2,10 +2,10 @@
 
 use crate::protocol::{Filters, Request, Response, Result, response};
 use crate::{Api, swarm};
+use docker_types::system::{self, Actor};
 use engine::events::Event;
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
-use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_stream::wrappers::BroadcastStream;
@@ -98,19 +98,20 @@ fn matches(filters: &Filters, event: &Event) -> bool {
             .all(|kind| filters.any(kind, |value| names(kind, value)))
 }
 
-fn describe(event: &Event) -> Value {
-    let mut shown = json!({
-        "Type": event.kind,
-        "Action": event.action,
-        "Actor": { "ID": event.id, "Attributes": event.attributes },
-        "scope": scope(event),
-        "time": event.at.as_second(),
-        "timeNano": i64::try_from(event.at.as_nanosecond()).unwrap_or(0),
-    });
-    if matches!(event.kind, "container" | "image") {
-        shown["status"] = json!(event.action);
-        shown["id"] = json!(event.id);
-        shown["from"] = json!(event.attributes.get("image"));
+fn describe(event: &Event) -> system::Event {
+    let has_old_fields = matches!(event.kind, "container" | "image");
+    system::Event {
+        kind: event.kind.into(),
+        action: event.action.clone(),
+        actor: Actor {
+            id: event.id.clone(),
+            attributes: event.attributes.clone(),
+        },
+        scope: scope(event).into(),
+        time: event.at.as_second(),
+        time_nano: i64::try_from(event.at.as_nanosecond()).unwrap_or(0),
+        status: has_old_fields.then(|| event.action.clone()),
+        id: has_old_fields.then(|| event.id.clone()),
+        from: has_old_fields.then(|| event.attributes.get("image").cloned().unwrap_or_default()),
     }
-    shown
 }

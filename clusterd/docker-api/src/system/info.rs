@@ -2,31 +2,84 @@
 
 use crate::protocol::{API_VERSION, API_VERSION_MIN, DOCKER_VERSION, time};
 use crate::{Api, machine, swarm};
+use docker_types::models::{
+    PluginsInfo, RegistryServiceConfig, Runtime, SystemInfo, SystemInfoCgroupDriverEnum,
+    SystemInfoCgroupVersionEnum, SystemVersion, SystemVersionComponents, SystemVersionPlatform,
+};
 use engine::Status;
-use serde_json::{Value, json};
+use serde::Serialize;
 use std::env::consts::ARCH;
 
-pub(super) fn version() -> Value {
-    let version = env!("CARGO_PKG_VERSION");
-    let mut shown = json!({
-        "ApiVersion": format!("1.{API_VERSION}"),
-        "MinAPIVersion": format!("1.{API_VERSION_MIN}"),
-        "Os": "linux",
-        "Arch": images::Platform::host().architecture,
-        "KernelVersion": machine::kernel(),
-        "GitCommit": "",
-        "GoVersion": "",
-    });
-    shown["Components"] = json!([
-        { "Name": "Engine", "Version": DOCKER_VERSION, "Details": shown },
-        { "Name": "clusterd", "Version": version },
-    ]);
-    shown["Version"] = json!(DOCKER_VERSION);
-    shown["Platform"] = json!({ "Name": format!("clusterd {version}") });
-    shown
+pub(super) fn version() -> SystemVersion {
+    let own = env!("CARGO_PKG_VERSION");
+    let (newest, oldest) = (format!("1.{API_VERSION}"), format!("1.{API_VERSION_MIN}"));
+    let (arch, kernel) = (images::Platform::host().architecture, machine::kernel());
+    let details = [
+        ("ApiVersion", newest.as_str()),
+        ("MinAPIVersion", &oldest),
+        ("Os", "linux"),
+        ("Arch", &arch),
+        ("KernelVersion", &kernel),
+        ("GitCommit", ""),
+        ("GoVersion", ""),
+    ];
+    let engine = SystemVersionComponents {
+        name: "Engine".into(),
+        version: DOCKER_VERSION.into(),
+        details: Some(
+            details
+                .map(|(key, value)| (key.into(), value.into()))
+                .into(),
+        ),
+    };
+    let clusterd = SystemVersionComponents {
+        name: "clusterd".into(),
+        version: own.into(),
+        details: None,
+    };
+    SystemVersion {
+        platform: Some(SystemVersionPlatform {
+            name: format!("clusterd {own}"),
+        }),
+        components: Some(vec![engine, clusterd]),
+        version: text(DOCKER_VERSION),
+        api_version: Some(newest),
+        min_api_version: Some(oldest),
+        os: text("linux"),
+        arch: Some(arch),
+        kernel_version: Some(kernel),
+        git_commit: text(""),
+        go_version: text(""),
+        ..SystemVersion::default()
+    }
 }
 
-pub(super) async fn info(api: &Api) -> Value {
+fn text(text: &str) -> Option<String> {
+    Some(text.to_owned())
+}
+
+fn texts(texts: &[&str]) -> Option<Vec<String>> {
+    Some(texts.iter().map(|text| (*text).to_owned()).collect())
+}
+
+/// Reply of `/info`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Info<S> {
+    #[serde(flatten)]
+    node: SystemInfo,
+    swarm: S,
+}
+
+pub(super) async fn info(api: &Api) -> impl Serialize {
+    let swarm = swarm::info(api).await;
+    Info {
+        node: node(api),
+        swarm,
+    }
+}
+
+fn node(api: &Api) -> SystemInfo {
     let containers = api.engine.containers();
     let count = |status| {
         containers
@@ -35,60 +88,77 @@ pub(super) async fn info(api: &Api) -> Value {
             .count()
     };
     let (running, paused) = (count(Status::Running), count(Status::Paused));
-    let (swarm, is_v2) = (swarm::info(api).await, runtime::is_cgroup_v2());
-    let mut info = json!({
-        "ID": format!("{}:{}", api.hostname, machine::text("/etc/machine-id")),
-        "Name": api.hostname,
-        "ServerVersion": DOCKER_VERSION,
-        "Containers": containers.len(),
-        "ContainersRunning": running,
-        "ContainersPaused": paused,
-        "ContainersStopped": containers.len().saturating_sub(running + paused),
-        "Images": api.images.list().len(),
-        "Driver": "overlay2",
-        "DriverStatus": [],
-        "DockerRootDir": api.state_dir.to_string_lossy(),
-        "LoggingDriver": "json-file",
-        "CgroupDriver": "cgroupfs",
-        "CgroupVersion": if is_v2 { "2" } else { "1" },
-        "OomKillDisable": !is_v2,
-        "Plugins": {
-            "Volume": ["local"],
-            "Network": ["bridge", "host", "null", "overlay"],
-            "Log": ["journald", "json-file", "syslog"],
-            "Authorization": null,
-        },
-        "Runtimes": { "runc": { "path": "clusterd" } },
-        "DefaultRuntime": "runc",
-        "SecurityOptions": ["name=seccomp,profile=builtin"],
-        "IndexServerAddress": "https://index.docker.io/v1/",
-        "RegistryConfig": { "IndexConfigs": {}, "InsecureRegistryCIDRs": ["127.0.0.0/8"], "Mirrors": mirrors(api) },
-        "OSType": "linux",
-        "OperatingSystem": machine::distribution(),
-        "KernelVersion": machine::kernel(),
-        "Architecture": ARCH,
-        "NCPU": machine::cores(),
-        "MemTotal": machine::memory_bytes(),
-        "SystemTime": time::format(jiff::Timestamp::now()),
-        "Labels": [],
-        "Debug": false,
-        "ExperimentalBuild": false,
-        "Warnings": [],
-        "Swarm": swarm,
-    });
-    let features = "MemoryLimit SwapLimit CpuCfsPeriod CpuCfsQuota CPUShares CPUSet PidsLimit IPv4Forwarding BridgeNfIptables \
-                    BridgeNfIp6tables LiveRestoreEnabled";
-    for feature in features.split(' ') {
-        info[feature] = json!(true);
+    let number = |count: usize| i64::try_from(count).ok();
+    let is_v2 = runtime::is_cgroup_v2();
+    let mirrors = api.fetcher.options().mirrors.iter();
+    let runtime = Runtime {
+        path: text("clusterd"),
+        ..Runtime::default()
+    };
+    SystemInfo {
+        id: Some(format!(
+            "{}:{}",
+            api.hostname,
+            machine::text("/etc/machine-id")
+        )),
+        name: text(&api.hostname),
+        server_version: text(DOCKER_VERSION),
+        containers: number(containers.len()),
+        containers_running: number(running),
+        containers_paused: number(paused),
+        containers_stopped: number(containers.len().saturating_sub(running + paused)),
+        images: number(api.images.list().len()),
+        driver: text("overlay2"),
+        driver_status: Some(Vec::new()),
+        docker_root_dir: Some(api.state_dir.display().to_string()),
+        logging_driver: text("json-file"),
+        cgroup_driver: Some(SystemInfoCgroupDriverEnum::CGROUPFS),
+        cgroup_version: Some(match is_v2 {
+            true => SystemInfoCgroupVersionEnum::_2,
+            false => SystemInfoCgroupVersionEnum::_1,
+        }),
+        oom_kill_disable: Some(!is_v2),
+        plugins: Some(PluginsInfo {
+            volume: texts(&["local"]),
+            network: texts(&["bridge", "host", "null", "overlay"]),
+            log: texts(&["journald", "json-file", "syslog"]),
+            authorization: texts(&[]),
+        }),
+        runtimes: Some([("runc".into(), runtime)].into()),
+        default_runtime: text("runc"),
+        security_options: texts(&["name=seccomp,profile=builtin"]),
+        index_server_address: text("https://index.docker.io/v1/"),
+        registry_config: Some(RegistryServiceConfig {
+            index_configs: Some(Default::default()),
+            insecure_registry_cidrs: texts(&["127.0.0.0/8"]),
+            mirrors: Some(
+                mirrors
+                    .map(|mirror| mirror.url.as_str().to_owned())
+                    .collect(),
+            ),
+        }),
+        os_type: text("linux"),
+        operating_system: Some(machine::distribution()),
+        kernel_version: Some(machine::kernel()),
+        architecture: text(ARCH),
+        ncpu: number(machine::cores()),
+        mem_total: machine::memory_bytes().try_into().ok(),
+        system_time: Some(time::format(jiff::Timestamp::now())),
+        labels: texts(&[]),
+        warnings: texts(&[]),
+        debug: Some(false),
+        experimental_build: Some(false),
+        memory_limit: Some(true),
+        swap_limit: Some(true),
+        cpu_cfs_period: Some(true),
+        cpu_cfs_quota: Some(true),
+        cpu_shares: Some(true),
+        cpu_set: Some(true),
+        pids_limit: Some(true),
+        ipv4_forwarding: Some(true),
+        bridge_nf_iptables: Some(true),
+        bridge_nf_ip6tables: Some(true),
+        live_restore_enabled: Some(true),
+        ..SystemInfo::default()
     }
-    info
-}
-
-fn mirrors(api: &Api) -> Vec<&str> {
-    api.fetcher
-        .options()
-        .mirrors
-        .iter()
-        .map(|mirror| mirror.url.as_str())
-        .collect()
 }

@@ -6,8 +6,9 @@ mod info;
 use crate::protocol::{ApiError, Request, Response, Result, response};
 use crate::{Api, containers, image, swarm, volumes};
 use docker_types::SystemOp;
+use docker_types::models::{Plugin, Volume, VolumeUsageData};
+use docker_types::system::DiskUsage;
 use http::HeaderValue;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(crate) async fn route(
@@ -21,15 +22,8 @@ pub(crate) async fn route(
         SystemOp::Version => Ok(response::json(&info::version())),
         SystemOp::Info => Ok(response::json(&info::info(api).await)),
         SystemOp::Events => events::stream(api, &request).await,
-        SystemOp::DiskUsage => {
-            let (bytes, images) = image::disk_usage(api).await?;
-            let api = api.clone();
-            let mut usage = tokio::task::spawn_blocking(move || disk_usage(&api)).await?;
-            usage["LayersSize"] = bytes.into();
-            usage["Images"] = images.into();
-            Ok(response::json(&usage))
-        }
-        SystemOp::ListPlugins => Ok(response::json(&json!([]))),
+        SystemOp::DiskUsage => Ok(response::json(&disk_usage(api, &request).await?)),
+        SystemOp::ListPlugins => Ok(response::json(&Vec::<Plugin>::new())),
         SystemOp::InspectPlugin => Err(ApiError::not_found(format!("plugin {name} not found"))),
     }
 }
@@ -48,17 +42,50 @@ async fn ping(api: &Api) -> Response {
     response
 }
 
-fn disk_usage(api: &Api) -> Value {
+/// Measures the kinds of objects in the parameter `type`, or all.
+async fn disk_usage(api: &Arc<Api>, request: &Request) -> Result<DiskUsage> {
+    const KINDS: [&str; 4] = ["container", "image", "volume", "build-cache"];
+    let kinds = request.params("type");
+    if let Some(kind) = kinds.iter().find(|kind| !KINDS.contains(kind)) {
+        return Err(ApiError::invalid(format!(
+            "unknown object type: {kind}; use one of: {}",
+            KINDS.join(", ")
+        )));
+    }
+    let wants = |kind| kinds.is_empty() || kinds.contains(&kind);
+    let mut usage = DiskUsage::default();
+    if wants("image") {
+        (usage.layers_size, usage.images) = image::disk_usage(api).await?;
+    }
+    let (with_containers, with_volumes) = (wants("container"), wants("volume"));
+    let (api, version) = (api.clone(), request.version);
+    let measure = move || {
+        if with_containers {
+            let all = api.engine.containers().into_iter();
+            usage.containers = all
+                .map(|container| containers::summary(&api, &container, true, version))
+                .collect();
+        }
+        if with_volumes {
+            usage.volumes = volume_usage(&api);
+        }
+        usage
+    };
+    Ok(tokio::task::spawn_blocking(measure).await?)
+}
+
+/// Blocks.
+fn volume_usage(api: &Api) -> Vec<Volume> {
     let store = api.engine.volumes();
-    let volumes = store.list(&[]).into_iter().map(|volume| {
-        let mut shown = volumes::describe(&volume);
-        shown["UsageData"] = json!({ "Size": volume.size.map_or(json!(-1), Value::from), "RefCount": store.users(&volume.name).len() });
-        shown
+    let volumes = store.list(&[]).into_iter().map(|volume| Volume {
+        usage_data: Some(VolumeUsageData {
+            size: volume
+                .size
+                .and_then(|size| size.try_into().ok())
+                .unwrap_or(-1),
+            ref_count: store.users(&volume.name).len().try_into().unwrap_or(-1),
+        }),
+        ..volumes::describe(&volume)
     });
-    let all = api.engine.containers().into_iter();
-    json!({
-        "Containers": all.map(|container| containers::summary(api, &container, true)).collect::<Value>(),
-        "Volumes": volumes.collect::<Value>(),
-        "BuildCache": [],
-    })
+    volumes.collect()
 }

@@ -1,95 +1,52 @@
 //! `-v`, `--mount`, `--tmpfs` and `--volumes-from`.
 
-use super::{Find, given};
-use crate::protocol::{ApiError, Result, refuse_unknown};
+use super::{Find, given, or_empty, unsupported};
+use crate::protocol::{ApiError, Result};
 use crate::volumes::check_driver;
-use api::model::{Labels, Mount, MountOptions, MountSource};
-use serde::Deserialize;
-use serde_json::{Map, Value};
+use api::model::{Mount, MountOptions, MountSource};
+use docker_types::host_config::HostConfig;
+use docker_types::models::{self, MountTypeEnum};
 use std::path::Path;
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct MountSettings {
-    binds: Vec<String>,
-    mounts: Vec<LongMount>,
-    tmpfs: Labels,
-    volumes_from: Vec<String>,
-    volume_driver: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct LongMount {
-    r#type: String,
-    source: String,
-    target: String,
-    read_only: bool,
-    bind_options: Options,
-    volume_options: Options,
-    tmpfs_options: Options,
-}
-
-/// Options of all types of mounts.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Options {
-    propagation: String,
-    create_mountpoint: bool,
-    no_copy: bool,
-    subpath: String,
-    labels: Labels,
-    driver_config: Driver,
-    size_bytes: u64,
-    mode: u32,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Driver {
-    name: String,
-    options: Labels,
-}
-
-impl MountSettings {
-    pub fn convert(self, find: Find<'_>) -> Result<Vec<Mount>> {
-        check_driver(&self.volume_driver)?;
-        let given = self
-            .binds
-            .iter()
-            .map(|text| short(text))
-            .chain(self.mounts.into_iter().map(long));
-        let mut mounts = given.collect::<Result<Vec<_>>>()?;
-        for (target, options) in &self.tmpfs {
-            mounts.push(plain(
-                MountSource::Tmpfs(options.split_terminator(',').map(str::to_owned).collect()),
-                target,
-            ));
-        }
-        for from in &self.volumes_from {
-            let (name, mode) = from.split_once(':').unwrap_or((from, "rw"));
-            let other = find(name).ok_or_else(|| {
-                ApiError::invalid(format!("--volumes-from: No such container: {name}"))
-            })?;
-            for mount in &other.config.spec.mounts {
-                let is_shared =
-                    matches!(mount.source, MountSource::Bind(_) | MountSource::Volume(_));
-                if is_shared
-                    && !mounts
-                        .iter()
-                        .any(|own| Path::new(&own.target) == Path::new(&mount.target))
-                {
-                    mounts.push(Mount {
-                        read_only: mount.read_only || mode.split(',').any(|word| word == "ro"),
-                        ..mount.clone()
-                    });
-                }
+pub(super) fn convert(host: &HostConfig, find: Find<'_>) -> Result<Vec<Mount>> {
+    let binds = host.binds.iter().flatten().map(|text| short(text));
+    let mut mounts = binds.collect::<Result<Vec<_>>>()?;
+    // The driver applies to volumes only, and `Mounts` name their own.
+    if mounts
+        .iter()
+        .any(|mount| !matches!(mount.source, MountSource::Bind(_)))
+    {
+        check_driver(&host.volume_driver)?;
+    }
+    for mount in or_empty(&host.mounts) {
+        mounts.push(long(mount)?);
+    }
+    for (target, options) in host.tmpfs.iter().flatten() {
+        let options = options.split_terminator(',').map(str::to_owned);
+        mounts.push(plain(MountSource::Tmpfs(options.collect()), target));
+    }
+    for from in host.volumes_from.iter().flatten() {
+        let (name, mode) = from.split_once(':').unwrap_or((from, "rw"));
+        let other = find(name).ok_or_else(|| {
+            ApiError::invalid(format!(
+                "No such container: {name}, which --volumes-from names"
+            ))
+        })?;
+        for mount in &other.config.spec.mounts {
+            let is_shared = matches!(mount.source, MountSource::Bind(_) | MountSource::Volume(_));
+            if is_shared
+                && !mounts
+                    .iter()
+                    .any(|own| Path::new(&own.target) == Path::new(&mount.target))
+            {
+                mounts.push(Mount {
+                    read_only: mount.read_only || mode.split(',').any(|word| word == "ro"),
+                    ..mount.clone()
+                });
             }
         }
-        Ok(mounts)
     }
+    Ok(mounts)
 }
 
 fn plain(source: MountSource, target: &str) -> Mount {
@@ -145,42 +102,60 @@ fn short(text: &str) -> Result<Mount> {
     Ok(mount)
 }
 
-fn long(mount: LongMount) -> Result<Mount> {
-    let (source, options) = match mount.r#type.as_str() {
-        "bind" => (host_path(&mount.source)?, mount.bind_options),
-        "volume" => (
-            given(mount.source).map_or(MountSource::Anonymous, MountSource::Volume),
-            mount.volume_options,
-        ),
-        "tmpfs" => {
-            let size = given(mount.tmpfs_options.size_bytes).map(|bytes| format!("size={bytes}"));
-            let mode = given(mount.tmpfs_options.mode).map(|mode| format!("mode={mode:o}"));
-            (
-                MountSource::Tmpfs(size.into_iter().chain(mode).collect()),
-                mount.tmpfs_options,
-            )
+fn long(mount: models::Mount) -> Result<Mount> {
+    let (source, mut options) = (mount.source.unwrap_or_default(), MountOptions::default());
+    let source = match mount.typ.unwrap_or(MountTypeEnum::EMPTY) {
+        MountTypeEnum::BIND => {
+            let bind = mount.bind_options.unwrap_or_default();
+            if bind.non_recursive == Some(true) {
+                return Err(unsupported("HostConfig.Mounts.BindOptions.NonRecursive"));
+            }
+            if bind.read_only_force_recursive == Some(true) {
+                return Err(unsupported(
+                    "HostConfig.Mounts.BindOptions.ReadOnlyForceRecursive",
+                ));
+            }
+            options.propagation = bind.propagation.and_then(|mode| given(mode.to_string()));
+            options.create_source = bind.create_mountpoint == Some(true);
+            host_path(&source)?
+        }
+        MountTypeEnum::VOLUME => {
+            let volume = mount.volume_options.unwrap_or_default();
+            let driver = volume.driver_config.unwrap_or_default();
+            check_driver(&driver.name.unwrap_or_default())?;
+            options.subpath = volume.subpath.and_then(given);
+            options.no_copy = volume.no_copy == Some(true);
+            options.labels = volume.labels.into_iter().flatten().collect();
+            options.driver_opts = driver.options.into_iter().flatten().collect();
+            given(source).map_or(MountSource::Anonymous, MountSource::Volume)
+        }
+        MountTypeEnum::TMPFS => {
+            let tmpfs = mount.tmpfs_options.unwrap_or_default();
+            let size = tmpfs
+                .size_bytes
+                .and_then(given)
+                .map(|bytes| format!("size={bytes}"));
+            let mode = tmpfs
+                .mode
+                .and_then(given)
+                .map(|mode| format!("mode={mode:o}"));
+            let others = tmpfs
+                .options
+                .into_iter()
+                .flatten()
+                .map(|words| words.join("="));
+            MountSource::Tmpfs(size.into_iter().chain(mode).chain(others).collect())
         }
         other => {
             return Err(ApiError::invalid(format!(
-                "clusterd does not support mounts of type {other:?}; use bind, volume or tmpfs"
+                "clusterd does not support mounts of type \"{other}\"; use bind, volume or tmpfs"
             )));
         }
     };
-    refuse_unknown("HostConfig.Mounts", &options.rest)?;
-    check_driver(&options.driver_config.name)?;
-    let options = MountOptions {
-        subpath: given(options.subpath),
-        no_copy: options.no_copy,
-        propagation: given(options.propagation),
-        create_source: options.create_mountpoint,
-        project: None,
-        labels: options.labels,
-        driver_opts: options.driver_config.options,
-    };
     Ok(Mount {
         source,
-        target: mount.target,
-        read_only: mount.read_only,
+        target: mount.target.unwrap_or_default(),
+        read_only: mount.read_only == Some(true),
         options,
     })
 }

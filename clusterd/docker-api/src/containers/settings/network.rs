@@ -1,134 +1,159 @@
 //! Networks, published ports and name resolution of a container.
 
-use super::given;
-use crate::protocol::{ApiError, Result, refuse_unknown};
+use super::{given, or_empty, unsupported};
+use crate::protocol::{ApiError, Result};
 use api::model::{DnsSettings, HostEntry};
-use engine::networks::{EndpointRequest, PortBinding};
+use docker_types::container::Create;
+use docker_types::endpoint::Endpoint;
+use docker_types::host_config::HostPort;
+use engine::networks::{EndpointOptions, EndpointRequest, MacAddr, PortBinding};
 use engine::{Config, Link, NetworkMode};
-use serde::Deserialize;
-use serde_json::{Map, Value};
-use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
+use std::str::FromStr;
 
-/// The part of `HostConfig` that concerns the network.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct NetworkSettings {
-    network_mode: String,
-    port_bindings: BTreeMap<String, Vec<HostPort>>,
-    publish_all_ports: bool,
-    links: Vec<String>,
-    extra_hosts: Vec<String>,
-    dns: Vec<String>,
-    dns_search: Vec<String>,
-    dns_options: Vec<String>,
+/// Prefix of the driver options that change a container's interface: its name and its kernel parameters.
+const INTERFACE_OPTIONS: &str = "com.docker.network.endpoint.";
+
+/// Converts the settings on one network. Also returns the links on the default network, which aren't names in DNS.
+pub(crate) fn endpoint(network: &str, settings: &Endpoint) -> Result<(EndpointRequest, Vec<Link>)> {
+    let (fixed, driver_opts) = (
+        or_empty(&settings.ipam_config),
+        or_empty(&settings.driver_opts),
+    );
+    if let Some(key) = driver_opts
+        .keys()
+        .find(|key| key.starts_with(INTERFACE_OPTIONS))
+    {
+        return Err(unsupported(&format!("the driver option {key}")));
+    }
+    let mut endpoint = EndpointRequest {
+        network: network_name(network).to_owned(),
+        aliases: or_empty(&settings.aliases),
+        addr: address(&fixed.ipv4_address)?,
+        options: EndpointOptions {
+            addr6: optional("IPv6 address", &fixed.ipv6_address)?,
+            mac: mac(&settings.mac_address)?,
+            link_local: fixed
+                .link_local_ips
+                .iter()
+                .map(|text| link_local(text))
+                .collect::<Result<_>>()?,
+            links: Vec::new(),
+            gateway_priority: settings.gw_priority,
+            driver_opts,
+        },
+    };
+    let of_default_network = add_links(&mut endpoint, &settings.links);
+    Ok((endpoint, of_default_network))
 }
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct HostPort {
-    #[serde(alias = "HostIP")]
-    host_ip: String,
-    host_port: String,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(super) struct NetworkingConfig {
-    endpoints_config: BTreeMap<String, EndpointSettings>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(crate) struct EndpointSettings {
-    aliases: Vec<String>,
-    links: Vec<String>,
-    #[serde(rename = "IPAMConfig")]
-    ipam: Ipam,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Ipam {
-    #[serde(rename = "IPv4Address")]
-    addr: String,
-    #[serde(flatten)]
-    rest: Map<String, Value>,
-}
-
-impl EndpointSettings {
-    pub fn convert(mut self, network: &str) -> Result<(EndpointRequest, Vec<Link>)> {
-        // Clients that replace a container send back the state of its endpoints.
-        if self.rest.get("EndpointID").is_some_and(|id| id != "") {
-            self.rest.remove("MacAddress");
+/// Adds links to an endpoint, or returns them if that is on the default network.
+fn add_links(endpoint: &mut EndpointRequest, texts: &Option<Vec<String>>) -> Vec<Link> {
+    let links = links(&or_empty(texts));
+    if endpoint.network == "bridge" {
+        return links;
+    }
+    for Link { container, alias } in links {
+        let pair = (container, alias);
+        if !endpoint.options.links.contains(&pair) {
+            endpoint.options.links.push(pair);
         }
-        for key in "NetworkID EndpointID Gateway IPAddress IPPrefixLen DNSNames".split(' ') {
-            self.rest.remove(key);
+    }
+    Vec::new()
+}
+
+pub(super) fn apply(request: &Create, config: &mut Config) -> Result<()> {
+    let host = &request.host_config;
+    let first = network_name(&host.network_mode);
+    if request.config.network_disabled {
+        config.network = NetworkMode::None;
+    } else if let Some(owner) = first.strip_prefix("container:") {
+        config.network = NetworkMode::Container(owner.to_owned());
+    } else {
+        add_endpoints(request, config)?;
+    }
+    config.publish_all = host.publish_all_ports;
+    for (port, hosts) in &host.port_bindings {
+        let any = hosts.is_empty().then(HostPort::default);
+        for host in hosts.iter().cloned().chain(any) {
+            config.ports.push(binding(port, host)?);
         }
-        refuse_unknown("EndpointConfig", &self.rest)?;
-        refuse_unknown("IPAMConfig", &self.ipam.rest)?;
-        let endpoint = EndpointRequest {
-            network: network_name(network).to_owned(),
-            aliases: self.aliases,
-            addr: address(&self.ipam.addr)?,
-        };
-        Ok((endpoint, links(&self.links)))
+    }
+    // Clients name a port once for each version of IP.
+    config.ports.dedup();
+    config.spec.dns = DnsSettings {
+        servers: or_empty(&host.dns),
+        search: or_empty(&host.dns_search),
+        options: or_empty(&host.dns_options),
+    };
+    for entry in host.extra_hosts.iter().flatten() {
+        let parts = entry
+            .split_once(['=', ':'])
+            .filter(|_| !entry.contains(char::is_control));
+        let (name, address) = parts.ok_or_else(|| {
+            ApiError::invalid(format!("invalid --add-host {entry:?}; write NAME:ADDRESS"))
+        })?;
+        config.spec.extra_hosts.push(HostEntry {
+            name: name.to_owned(),
+            address: address.to_owned(),
+        });
+    }
+    Ok(())
+}
+
+fn add_endpoints(request: &Create, config: &mut Config) -> Result<()> {
+    let mode = &request.host_config.network_mode;
+    for (network, settings) in &request.networking_config.endpoints_config {
+        let (endpoint, links) = endpoint(network, settings)?;
+        config.endpoints.push(endpoint);
+        config.links.extend(links);
+    }
+    let first = network_name(mode);
+    if config.endpoints.is_empty() || first == mode {
+        // The engine keeps the first of two endpoints on one network, which the request may name by id and by name.
+        config
+            .endpoints
+            .sort_by_key(|endpoint| endpoint.network != first);
+        config
+            .endpoints
+            .push(endpoint(first, &Endpoint::default())?.0);
+    }
+    if let Some(main) = config.endpoints.first_mut() {
+        main.options.mac = main.options.mac.or(mac(&request.config.mac_address)?);
+        config
+            .links
+            .extend(add_links(main, &request.host_config.links));
+    }
+    Ok(())
+}
+
+/// Parses a field for which an empty text means absent.
+fn optional<T: FromStr>(kind: &str, text: &str) -> Result<Option<T>> {
+    let parsed = given(text).map(str::parse).transpose();
+    parsed.map_err(|_| {
+        ApiError::invalid(format!(
+            "invalid {kind} {text:?}; correct it, or leave it out"
+        ))
+    })
+}
+
+fn mac(text: &str) -> Result<Option<MacAddr>> {
+    optional("unicast MAC address", text)
+}
+
+fn link_local(text: &str) -> Result<IpAddr> {
+    match text.parse() {
+        Ok(IpAddr::V4(addr)) if addr.is_link_local() => Ok(addr.into()),
+        Ok(IpAddr::V6(addr)) if addr.is_unicast_link_local() => Ok(addr.into()),
+        _ => Err(ApiError::invalid(format!(
+            "invalid link-local IP address {text:?}; use one in 169.254.0.0/16 or fe80::/10"
+        ))),
     }
 }
 
-impl NetworkSettings {
-    pub fn apply(self, config: &mut Config, networks: NetworkingConfig) -> Result<()> {
-        config.links.extend(links(&self.links));
-        for (network, settings) in networks.endpoints_config {
-            let (endpoint, links) = settings.convert(&network)?;
-            config.endpoints.push(endpoint);
-            config.links.extend(links);
-        }
-        let first = network_name(&self.network_mode);
-        if let Some(owner) = first.strip_prefix("container:") {
-            config.network = NetworkMode::Container(owner.to_owned());
-            config.endpoints.clear();
-        } else if config.endpoints.is_empty() || first == self.network_mode {
-            // The engine keeps the first of two endpoints on one network.
-            config
-                .endpoints
-                .sort_by_key(|endpoint| endpoint.network != first);
-            config
-                .endpoints
-                .push(EndpointSettings::default().convert(first)?.0);
-        }
-        config.publish_all = self.publish_all_ports;
-        for (port, mut hosts) in self.port_bindings {
-            if hosts.is_empty() {
-                hosts.push(HostPort::default());
-            }
-            for host in hosts {
-                config.ports.push(binding(&port, host)?);
-            }
-        }
-        // Clients name a port once for each version of IP.
-        config.ports.dedup();
-        config.spec.dns = DnsSettings {
-            servers: self.dns,
-            search: self.dns_search,
-            options: self.dns_options,
-        };
-        for entry in self.extra_hosts {
-            let parts = entry
-                .split_once(['=', ':'])
-                .filter(|_| !entry.contains(char::is_control));
-            let (name, address) = parts.ok_or_else(|| {
-                ApiError::invalid(format!("invalid --add-host {entry:?}; write NAME:ADDRESS"))
-            })?;
-            config.spec.extra_hosts.push(HostEntry {
-                name: name.to_owned(),
-                address: address.to_owned(),
-            });
-        }
-        Ok(())
-    }
+/// Returns a link on the default network as Docker shows it.
+pub(crate) fn link_text(owner: &str, link: &Link) -> String {
+    format!("/{}:/{owner}/{}", link.container, link.alias)
 }
 
 fn network_name(name: &str) -> &str {

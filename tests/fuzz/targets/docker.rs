@@ -1,0 +1,4 @@
+//! See [`fuzz::docker`].
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzz::docker(bytes));

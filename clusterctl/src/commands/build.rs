@@ -136,7 +136,7 @@ pub async fn send(engine: &Engine, build: &Build, is_quiet: bool) -> Result<Stri
     dockerfile::parse(&dockerfile::decode(&dockerfile)).with_context(|| path.to_string())?;
     let archive = context::Archive::new(&build.context, &build.dockerfile, dockerfile)?;
     let request = engine
-        .post("/build")
+        .request(docker_types::BuildOp::Build)
         .query("dockerfile", &archive.dockerfile_name)
         .query("buildargs", json!(build.args))
         .query("labels", json!(build.labels))
@@ -151,10 +151,8 @@ pub async fn send(engine: &Engine, build: &Build, is_quiet: bool) -> Result<Stri
         .header("x-registry-config", &crate::credentials::header_for_build())
         .tar_written(move |out| archive.write(out));
     let results = request.send().await?.print_progress(is_quiet).await?;
-    let id = results.iter().find_map(|result| result["ID"].as_str());
-    Ok(id
-        .context("the node ended the build without an image")?
-        .into())
+    let id = results.into_iter().find_map(|result| result.id);
+    id.context("the node ended the build without an image")
 }
 
 fn default_dockerfile(context: &Path) -> PathBuf {

@@ -5,7 +5,7 @@ use crate::credentials::{self, ConfigFile};
 use crate::{output, passphrase};
 use anyhow::{Result, bail, ensure};
 use api::model::{DEFAULT_REGISTRY, registry_at};
-use serde_json::json;
+use docker_types::{ImageOp, image::Credentials};
 use std::io::{IsTerminal, stdin};
 
 /// Log in to a registry
@@ -52,10 +52,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         !username.is_empty() && !password.is_empty(),
         "the user name or the password for {registry} is empty"
     );
-    let account = json!({ "username": username, "password": password, "serveraddress": registry });
+    let account = Credentials {
+        username: username.clone(),
+        password: password.clone(),
+        server_address: registry.to_owned(),
+        ..Credentials::default()
+    };
     client
         .engine(None)
-        .post("/auth")
+        .request(ImageOp::Login)
         .json(&account)
         .send()
         .await?;

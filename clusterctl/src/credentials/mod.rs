@@ -10,7 +10,7 @@ pub use config_file::ConfigFile;
 use anyhow::{Context, Result};
 use api::model::{RegistryAuth, ServiceSpec, registry_of};
 use data_encoding::BASE64URL;
-use serde_json::{Value, json};
+use docker_types::image::Credentials;
 use std::collections::BTreeMap;
 use std::io::Read;
 
@@ -46,18 +46,21 @@ pub fn for_image(image: &str) -> Option<RegistryAuth> {
 
 /// Returns the header `X-Registry-Auth`.
 pub fn header(auth: Option<RegistryAuth>) -> String {
-    BASE64URL.encode(to_json(&auth.unwrap_or_default()).to_string().as_bytes())
+    encode(&convert(auth))
 }
 
 /// Returns the header `X-Registry-Config`, which has the credentials of all registries.
 pub fn header_for_build() -> String {
-    let mut all = json!({});
+    let mut all = BTreeMap::new();
     if let Some(file) = or_warn(ConfigFile::read()) {
         for registry in file.registries() {
-            all[registry] = to_json(&or_warn(file.get(registry)).flatten().unwrap_or_default());
+            all.insert(
+                registry.to_owned(),
+                convert(or_warn(file.get(registry)).flatten()),
+            );
         }
     }
-    BASE64URL.encode(all.to_string().as_bytes())
+    encode(&all)
 }
 
 /// Reads a password from standard input, without its line ending.
@@ -70,13 +73,20 @@ pub fn password_from_stdin() -> Result<String> {
         .to_owned())
 }
 
-fn to_json(auth: &RegistryAuth) -> Value {
-    json!({
-        "username": auth.username,
-        "password": auth.password,
-        "identitytoken": auth.identity_token,
-        "registrytoken": auth.registry_token,
-    })
+fn convert(auth: Option<RegistryAuth>) -> Credentials {
+    let auth = auth.unwrap_or_default();
+    Credentials {
+        username: auth.username,
+        password: auth.password,
+        identity_token: auth.identity_token,
+        registry_token: auth.registry_token,
+        ..Credentials::default()
+    }
+}
+
+fn encode(value: &impl serde::Serialize) -> String {
+    // Credentials consist of texts, which can't fail.
+    BASE64URL.encode(&serde_json::to_vec(value).unwrap_or_default())
 }
 
 fn or_warn<T>(result: Result<T>) -> Option<T> {

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! let engine = client.engine(node);
-//! let images: Value = engine.get("/images/json").query("all", true).send().await?.json().await?;
-//! engine.post("/images/load").tar(file).send().await?.print_progress(false).await?;
+//! let images: Vec<Summary> = engine.request(ImageOp::List).query("all", true).send().await?.json().await?;
+//! engine.request_for(ImageOp::Push, "app:1").send().await?.print_progress(false).await?;
 //! ```
 
 mod progress;
@@ -12,9 +12,9 @@ mod response;
 mod tunnel;
 
 pub use request::Request;
-pub use response::has_status;
+pub use response::{has_status, typed};
 
-use http::Method;
+use docker_types::Operation;
 use tonic::transport::Channel;
 use tunnel::Route;
 
@@ -34,20 +34,13 @@ impl Engine {
         self.0.connect().await
     }
 
-    /// Starts a request. The path has neither version nor query, and is not yet percent-encoded.
-    pub fn request(&self, method: Method, path: &str) -> Request {
-        Request::new(self.0.clone(), method, path)
+    /// Starts a request whose path names no object.
+    pub fn request(&self, operation: impl Into<Operation>) -> Request {
+        self.request_for(operation, "")
     }
 
-    pub fn get(&self, path: &str) -> Request {
-        self.request(Method::GET, path)
-    }
-
-    pub fn post(&self, path: &str) -> Request {
-        self.request(Method::POST, path)
-    }
-
-    pub fn delete(&self, path: &str) -> Request {
-        self.request(Method::DELETE, path)
+    /// Starts a request about the object with this name or id.
+    pub fn request_for(&self, operation: impl Into<Operation>, name: &str) -> Request {
+        Request::new(self.0.clone(), operation.into(), name)
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::output;
 use crate::progress::Progress;
-use serde_json::Value;
+use docker_types::progress::Message;
 use std::collections::BTreeMap;
 use std::io::Write;
 
@@ -14,7 +14,7 @@ pub struct Printer {
 }
 
 impl Printer {
-    pub fn print(&mut self, message: &Value) {
+    pub fn print(&mut self, message: &Message) {
         if let Some(text) = self.update(message) {
             self.spinner = None;
             // A closed stderr is no reason to fail.
@@ -33,19 +33,19 @@ impl Printer {
     }
 
     /// Records a message's byte counts, and returns the text to print for it.
-    fn update(&mut self, message: &Value) -> Option<String> {
-        if let Some(text) = message["stream"].as_str() {
+    fn update(&mut self, message: &Message) -> Option<String> {
+        if let Some(text) = &message.stream {
             self.layers.clear();
             return Some(text.to_owned());
         }
-        let status = message["status"].as_str()?;
-        let Some(id) = message["id"].as_str() else {
+        let status = message.status.as_ref()?;
+        let Some(id) = &message.id else {
             return Some(format!("{status}\n"));
         };
-        let detail = &message["progressDetail"];
-        let is_new = match detail["current"].as_u64() {
+        let detail = message.progress_detail.clone().unwrap_or_default();
+        let is_new = match detail.current {
             Some(done) => {
-                let total = detail["total"].as_u64().unwrap_or(0);
+                let total = detail.total.unwrap_or(0);
                 self.layers.insert(id.to_owned(), (done, total)).is_none()
             }
             None => {
@@ -69,7 +69,7 @@ mod tests {
         let messages = [at(1), at(2), json!({"id": "a", "status": "Pull complete"})];
         let text: String = messages
             .iter()
-            .filter_map(|message| printer.update(message))
+            .filter_map(|message| printer.update(&crate::engine::typed(message).unwrap()))
             .collect();
         assert_eq!(text, "a: Downloading\na: Pull complete\n");
         assert!(printer.layers.is_empty());

@@ -4,19 +4,20 @@ use super::response::Response;
 use super::tunnel::Route;
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use docker_types::Operation;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use http::Method;
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Frame;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde::Serialize;
 use std::fmt::Display;
 use std::io::{self, BufWriter, Write};
 use tokio::io::AsyncRead;
 use tokio_util::io::{ReaderStream, SyncIoBridge};
 
+/// Version that the nodes of all releases serve.
 const API_VERSION: &str = "1.44";
 /// Largest piece of a body, in bytes.
 const PIECE_MAX: usize = 64 << 10;
@@ -36,16 +37,14 @@ pub struct Request {
 }
 
 impl Request {
-    pub(super) fn new(route: Route, method: Method, path: &str) -> Self {
+    pub(super) fn new(route: Route, operation: Operation, name: &str) -> Self {
+        let name = utf8_percent_encode(name, ENCODED_IN_PATH).to_string();
         Self {
             route,
             head: http::Request::builder()
-                .method(method)
+                .method(operation.route().method)
                 .header("host", "clusterd"),
-            uri: format!(
-                "/v{API_VERSION}{}",
-                utf8_percent_encode(path, ENCODED_IN_PATH)
-            ),
+            uri: format!("/v{API_VERSION}{}", operation.route().path_of(&name)),
             body: UnsyncBoxBody::default(),
         }
     }
@@ -67,14 +66,19 @@ impl Request {
             .fold(self, |request, value| request.query(key, value))
     }
 
+    /// Adds a parameter whose value is JSON.
+    pub fn query_json(self, key: &str, value: &impl Serialize) -> Self {
+        self.query(key, to_json(value))
+    }
+
     pub fn header(mut self, name: &str, value: &str) -> Self {
         self.head = self.head.header(name, value);
         self
     }
 
     /// Sets a body of JSON.
-    pub fn json(mut self, value: &Value) -> Self {
-        self.body = Full::from(value.to_string())
+    pub fn json(mut self, value: &impl Serialize) -> Self {
+        self.body = Full::from(to_json(value))
             .map_err(io::Error::other)
             .boxed_unsync();
         self.header("content-type", "application/json")
@@ -136,4 +140,9 @@ impl Request {
             .map(TokioIo::new)
             .context("the node opened no stream")
     }
+}
+
+fn to_json(value: &impl Serialize) -> String {
+    // Only a map whose keys aren't text would fail, and no request has one.
+    serde_json::to_string(value).unwrap_or_default()
 }

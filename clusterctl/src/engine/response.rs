@@ -2,6 +2,8 @@
 
 use super::progress::Printer;
 use anyhow::{Context, Result, anyhow, bail};
+use docker_types::progress::{Message, Outcome};
+use docker_types::{lenient, models::ErrorResponse};
 use futures_util::TryStreamExt;
 use http::StatusCode;
 use http_body_util::BodyExt;
@@ -12,6 +14,8 @@ use std::io;
 use std::pin::Pin;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, Lines};
 use tokio_util::io::StreamReader;
+
+const INVALID: &str = "the node's response is invalid";
 
 type Reader = Pin<Box<dyn AsyncBufRead + Send>>;
 
@@ -44,10 +48,10 @@ impl Response {
         if !status.is_client_error() && !status.is_server_error() {
             return Ok(Self(response));
         }
-        let body: Value = Self(response).json().await.unwrap_or_default();
-        let message = body["message"]
-            .as_str()
-            .map_or_else(|| format!("the node answered {status}"), str::to_owned);
+        let message = match Self(response).json().await {
+            Ok(ErrorResponse { message }) => message,
+            Err(_) => format!("the node answered {status}"),
+        };
         Err(Refusal { status, message }.into())
     }
 
@@ -55,10 +59,15 @@ impl Response {
         self.0.headers().get(name)?.to_str().ok()
     }
 
-    /// Reads the body as one JSON value.
+    /// Reads the body into a type. Fields of a newer node are skipped, and those that an older one lacks are empty.
     pub async fn json<T: DeserializeOwned>(self) -> Result<T> {
+        typed(&self.value().await?)
+    }
+
+    /// Reads the body with all its fields, to print it.
+    pub async fn value(self) -> Result<Value> {
         let body = self.0.into_body().collect().await.map_err(root_cause)?;
-        serde_json::from_slice(&body.to_bytes()).context("the node's response is invalid")
+        serde_json::from_slice(&body.to_bytes()).context(INVALID)
     }
 
     /// Returns the body. Reading fails if it is incomplete.
@@ -69,7 +78,7 @@ impl Response {
         ))
     }
 
-    /// Reads the body as one JSON value per line.
+    /// Reads the body as one message per line.
     pub fn messages(self) -> Messages {
         Messages(self.reader().lines())
     }
@@ -78,32 +87,36 @@ impl Response {
     ///
     /// # Errors
     /// The error that the stream reports.
-    pub async fn print_progress(self, is_quiet: bool) -> Result<Vec<Value>> {
+    pub async fn print_progress(self, is_quiet: bool) -> Result<Vec<Outcome>> {
         let (mut messages, mut printer, mut aux) =
             (self.messages(), Printer::default(), Vec::new());
         while let Some(message) = messages.next().await? {
-            aux.extend(message.get("aux").cloned());
             if !is_quiet {
                 printer.print(&message);
             }
+            aux.extend(message.aux);
         }
         Ok(aux)
     }
 }
 
-/// Stream of JSON values.
+/// Converts a node's JSON to a type.
+pub fn typed<T: DeserializeOwned>(value: &Value) -> Result<T> {
+    lenient::from_value(value).context(INVALID)
+}
+
+/// Stream of progress messages.
 pub struct Messages(Lines<Reader>);
 
 impl Messages {
-    /// Returns the next value. A value with the key `error` is returned as an error.
-    pub async fn next(&mut self) -> Result<Option<Value>> {
+    /// Returns the next message, or its error.
+    pub async fn next(&mut self) -> Result<Option<Message>> {
         while let Some(line) = self.0.next_line().await? {
             if line.trim().is_empty() {
                 continue;
             }
-            let message: Value =
-                serde_json::from_str(&line).context("the node's response is invalid")?;
-            if let Some(error) = message["error"].as_str() {
+            let message: Message = typed(&serde_json::from_str(&line).context(INVALID)?)?;
+            if let Some(error) = &message.error {
                 bail!("{error}");
             }
             return Ok(Some(message));

@@ -55,6 +55,23 @@ fn docker_py_runs_fifty_containers_at_once_and_terminals_work() {
 }
 
 #[test]
+fn requests_of_other_tools_work_as_with_dockerd() {
+    on_node(|node| {
+        let script = |part| {
+            shell(
+                node,
+                &format!(r#"/usr/bin/python3 "$FOLDER/tools.py" {part}"#),
+            )
+        };
+        script("first")?;
+        node.kill()?;
+        node.start()?;
+        prints(node, "docker ps -qf name=^db$ | wc -l", "1")?;
+        script("after-restart").map(drop)
+    });
+}
+
+#[test]
 fn docker_compose_starts_keeps_replaces_and_removes_a_project() {
     on_node(|node| {
         let compose = |words: &str| {

@@ -5,7 +5,7 @@ use super::streams::{self, End, KeysArg, Signals, Streams};
 use crate::client::Client;
 use crate::exit::Interrupted;
 use anyhow::Result;
-use serde_json::Value;
+use docker_types::{ContainerOp, models::ContainerWaitResponse};
 
 /// Number of signals after which the command ends without the container.
 const SIGNALS_MAX: usize = 3;
@@ -47,7 +47,7 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
 
 pub fn streams_of(container: &Container, wants_input: bool, keys: KeysArg) -> Streams {
     Streams {
-        has_input: wants_input && container.details["Config"]["OpenStdin"] == true,
+        has_input: wants_input && container.details.config.open_stdin,
         has_terminal: container.has_terminal(),
         keys: keys.detach_keys,
     }
@@ -63,12 +63,12 @@ pub async fn start(container: &Container, streams: &Streams, mut signals: Signal
 
 async fn follow(container: &Container, streams: &Streams, starts: bool) -> Result<u8> {
     let condition = match starts {
-        _ if container.details["HostConfig"]["AutoRemove"] == true => "removed",
+        _ if container.details.host_config.auto_remove => "removed",
         true => "next-exit",
         false => "not-running",
     };
     let attach = container
-        .post("attach")
+        .request(ContainerOp::Attach)
         .query("stream", true)
         .query("stdin", streams.has_input)
         .query("stdout", true)
@@ -77,17 +77,23 @@ async fn follow(container: &Container, streams: &Streams, starts: bool) -> Resul
     // Both come before the start, so that a container that ends at once loses neither output nor exit code.
     let (connection, exit) = tokio::try_join!(
         attach.upgrade(),
-        container.post("wait").query("condition", condition).send()
+        container
+            .request(ContainerOp::Wait)
+            .query("condition", condition)
+            .send()
     )?;
     if starts {
-        container.post("start").send().await?;
+        container.request(ContainerOp::Start).send().await?;
     }
     match streams
-        .copy(connection, || container.post("resize"))
+        .copy(connection, || container.request(ContainerOp::Resize))
         .await?
     {
         End::Detached => Ok(0),
-        End::Exited => streams::exit_code(&exit.json::<Value>().await?["StatusCode"]),
+        End::Exited => {
+            let ended: ContainerWaitResponse = exit.json().await?;
+            streams::exit_code(Some(ended.status_code))
+        }
     }
 }
 
@@ -103,7 +109,12 @@ async fn pass_signals(
             break;
         }
         // Fails if the container doesn't run, which the output shows. A slow node must not delay the next signal.
-        tokio::spawn(container.post("kill").query("signal", signal).send());
+        tokio::spawn(
+            container
+                .request(ContainerOp::Kill)
+                .query("signal", signal)
+                .send(),
+        );
     }
     Interrupted(format!(
         "container {0} keeps running; stop it with `clusterctl stop {0}`",

@@ -4,8 +4,9 @@ use super::find::{Container, NodeArg};
 use crate::client::Client;
 use crate::engine::has_status;
 use anyhow::{Context, Result, bail, ensure};
-use http::{Method, StatusCode};
-use serde::Deserialize;
+use docker_types::ContainerOp;
+use docker_types::container::{PATH_STAT_HEADER, PathStat};
+use http::StatusCode;
 use std::fs;
 use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
@@ -64,36 +65,22 @@ fn copy_name(path: &str) -> &str {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Stat {
-    /// Bits of Go's `FileMode`.
-    mode: u32,
-    link_target: String,
-}
-
-impl Stat {
-    async fn get(container: &Container, path: &str) -> Result<Option<Self>> {
-        let response = match container
-            .request(Method::HEAD, "archive")
-            .query("path", path)
-            .send()
-            .await
-        {
-            Err(error) if has_status(&error, StatusCode::NOT_FOUND) => return Ok(None),
-            response => response?,
-        };
-        let header = response
-            .header("x-docker-container-path-stat")
-            .context("the node didn't describe the file")?;
-        Ok(Some(serde_json::from_slice(
-            &data_encoding::BASE64.decode(header.as_bytes())?,
-        )?))
-    }
-
-    fn is_dir(&self) -> bool {
-        self.mode & (1 << 31) != 0
-    }
+async fn stat(container: &Container, path: &str) -> Result<Option<PathStat>> {
+    let response = match container
+        .request(ContainerOp::Stat)
+        .query("path", path)
+        .send()
+        .await
+    {
+        Err(error) if has_status(&error, StatusCode::NOT_FOUND) => return Ok(None),
+        response => response?,
+    };
+    let header = response
+        .header(PATH_STAT_HEADER)
+        .context("the node didn't describe the file")?;
+    Ok(Some(serde_json::from_slice(
+        &data_encoding::BASE64.decode(header.as_bytes())?,
+    )?))
 }
 
 /// Returns a path in the container, or the target of its link, with the file there.
@@ -101,10 +88,10 @@ async fn resolve(
     container: &Container,
     path: &str,
     follows: bool,
-) -> Result<(String, Option<Stat>)> {
-    match Stat::get(container, path).await? {
+) -> Result<(String, Option<PathStat>)> {
+    match stat(container, path).await? {
         Some(link) if follows && !link.link_target.is_empty() => {
-            let stat = Stat::get(container, &link.link_target).await?;
+            let stat = stat(container, &link.link_target).await?;
             Ok((link.link_target, stat))
         }
         stat => Ok((path.to_owned(), stat)),
@@ -114,7 +101,7 @@ async fn resolve(
 async fn upload(container: &Container, path: &str, args: &Args) -> Result<()> {
     let put = |folder: &str| {
         container
-            .request(Method::PUT, "archive")
+            .request(ContainerOp::Upload)
             .query("path", folder)
             .query("copyUIDGID", args.archive)
             .query("noOverwriteDirNonDir", true)
@@ -157,7 +144,7 @@ async fn download(container: &Container, source: &str, args: &Args) -> Result<()
     let get = async |path: &str| {
         anyhow::Ok(
             container
-                .get("archive")
+                .request(ContainerOp::Download)
                 .query("path", path)
                 .send()
                 .await?

@@ -4,9 +4,10 @@ use super::find::Container;
 use super::streams::{self, End, Signals, Streams};
 use super::values;
 use crate::exit::Interrupted;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use api::proto::ExecStart;
-use serde_json::{Value, json};
+use docker_types::exec::{Create, Details, Start};
+use docker_types::{ContainerOp, ContainersOp, models::IdResponse};
 
 /// Runs a command and returns its exit code.
 pub async fn run(container: &Container, start: &ExecStart, has_input: bool) -> Result<u8> {
@@ -17,26 +18,25 @@ pub async fn run(container: &Container, start: &ExecStart, has_input: bool) -> R
     };
     let (engine, mut signals) = (&container.node.engine, Signals::catch()?);
     let command = async {
-        let path = create(container, start, has_input).await?;
-        let connection = engine
-            .post(&format!("{path}/start"))
-            .json(&json!({}))
+        let id = create(container, start, has_input).await?;
+        let request = |operation| engine.request_for(operation, &id);
+        let connection = request(ContainersOp::StartExec)
+            .json(&Start::default())
             .upgrade()
             .await?;
         if streams
-            .copy(connection, || engine.post(&format!("{path}/resize")))
+            .copy(connection, || request(ContainersOp::ResizeExec))
             .await?
             == End::Detached
         {
             return Ok(0);
         }
-        let state: Value = engine
-            .get(&format!("{path}/json"))
+        let details: Details = request(ContainersOp::InspectExec)
             .send()
             .await?
             .json()
             .await?;
-        streams::exit_code(&state["ExitCode"])
+        streams::exit_code(details.exit_code.map(i64::from))
     };
     tokio::select! {
         code = command => code,
@@ -47,37 +47,36 @@ pub async fn run(container: &Container, start: &ExecStart, has_input: bool) -> R
 
 /// Starts a command in the background.
 pub async fn start(container: &Container, start: &ExecStart) -> Result<()> {
-    let path = create(container, start, false).await?;
-    let request = container.node.engine.post(&format!("{path}/start"));
-    request
-        .json(&json!({ "Detach": true }))
-        .send()
-        .await
-        .map(drop)
+    let id = create(container, start, false).await?;
+    let request = container
+        .node
+        .engine
+        .request_for(ContainersOp::StartExec, &id);
+    let body = Start {
+        detach: true,
+        ..Start::default()
+    };
+    request.json(&body).send().await.map(drop)
 }
 
-/// Returns the path of the new process in the API.
+/// Returns the id of the new process.
 async fn create(container: &Container, start: &ExecStart, has_input: bool) -> Result<String> {
-    let body = json!({
-        "Cmd": start.args,
-        "Env": start.env,
-        "User": start.user,
-        "WorkingDir": start.working_dir,
-        "Tty": start.terminal.is_some(),
-        "ConsoleSize": start.terminal.map(|size| [size.rows, size.columns]),
-        "AttachStdin": has_input,
-        "AttachStdout": true,
-        "AttachStderr": true,
-    });
-    let created: Value = container
-        .post("exec")
-        .json(&body)
-        .send()
-        .await?
-        .json()
-        .await?;
-    Ok(format!(
-        "/exec/{}",
-        created["Id"].as_str().context("the node sent no id")?
-    ))
+    let cells = |count| u16::try_from(count).unwrap_or(u16::MAX);
+    let body = Create {
+        cmd: start.args.clone(),
+        env: start.env.clone(),
+        user: start.user.clone(),
+        working_dir: start.working_dir.clone(),
+        tty: start.terminal.is_some(),
+        console_size: start
+            .terminal
+            .map(|size| [size.rows, size.columns].map(cells)),
+        attach_stdin: has_input,
+        attach_stdout: true,
+        attach_stderr: true,
+        ..Create::default()
+    };
+    let request = container.request(ContainerOp::Exec).json(&body);
+    let created: IdResponse = request.send().await?.json().await?;
+    Ok(created.id)
 }

@@ -6,12 +6,13 @@ use super::nodes::{Node, OtherNodes, PARALLEL_MAX};
 use crate::client::Client;
 use crate::commands::rows::TaskRow;
 use crate::commands::tasks;
-use crate::engine::{Request, has_status};
+use crate::engine::{Request, has_status, typed};
 use crate::{exit, output};
 use anyhow::{Context, Result, bail};
 use api::proto::ListTasksRequest;
+use docker_types::{ContainerOp, container::Details};
 use futures_util::{StreamExt, stream};
-use http::{Method, StatusCode};
+use http::StatusCode;
 use serde_json::Value;
 use tonic::{Code, Status};
 
@@ -30,7 +31,9 @@ pub struct Container {
     pub id: String,
     pub name: String,
     /// Response of `inspect`.
-    pub details: Value,
+    pub details: Details,
+    /// The same with the fields of a newer node, to print it.
+    pub json: Value,
 }
 
 impl Container {
@@ -39,52 +42,40 @@ impl Container {
         if text.is_empty() || text.contains('/') {
             return Ok(None);
         }
-        let details: Value = match node
+        let json = match node
             .engine
-            .get(&format!("/containers/{text}/json"))
+            .request_for(ContainerOp::Inspect, text)
             .send()
             .await
         {
             Err(error) if has_status(&error, StatusCode::NOT_FOUND) => return Ok(None),
-            response => response?.json().await?,
+            response => response?.value().await?,
         };
-        let id = details["Id"]
-            .as_str()
-            .context("the node sent a container without an id")?
-            .to_owned();
-        let name = details["Name"]
-            .as_str()
-            .unwrap_or(text)
-            .trim_start_matches('/')
-            .to_owned();
+        let details: Details = typed(&json)?;
         Ok(Some(Self {
             node,
-            id,
-            name,
+            id: details.id.clone(),
+            name: details.name.trim_start_matches('/').to_owned(),
             details,
+            json,
         }))
     }
 
-    pub fn request(&self, method: Method, action: &str) -> Request {
-        self.node
-            .engine
-            .request(method, &format!("/containers/{}/{action}", self.id))
-    }
-
-    pub fn get(&self, action: &str) -> Request {
-        self.request(Method::GET, action)
-    }
-
-    pub fn post(&self, action: &str) -> Request {
-        self.request(Method::POST, action)
+    pub fn request(&self, operation: ContainerOp) -> Request {
+        self.node.engine.request_for(operation, &self.id)
     }
 
     pub fn has_terminal(&self) -> bool {
-        self.details["Config"]["Tty"] == true
+        self.details.config.tty
+    }
+
+    fn is_task(&self) -> bool {
+        let labels = self.details.config.labels.as_ref();
+        labels.is_some_and(|labels| labels.contains_key(TASK_LABEL))
     }
 
     pub fn check_running(&self) -> Result<()> {
-        if self.details["State"]["Running"] != true {
+        if !self.details.state.running {
             bail!(
                 "container {0} is not running; start it with `clusterctl start {0}`",
                 self.name
@@ -183,7 +174,7 @@ impl NodeArg {
             .ok()
             .flatten();
         if let Some(local) = local
-            && local.details["Config"]["Labels"][TASK_LABEL].is_null()
+            && !local.is_task()
             && (local.is_named_by(text) || !OtherNodes::get(client).await?.has_cluster)
         {
             return by_node(local).await;

@@ -5,7 +5,8 @@ use crate::client::Client;
 use crate::commands::Errors;
 use crate::output::{self, JsonArg};
 use anyhow::Result;
-use serde_json::json;
+use serde::Serialize;
+use serde_json::Value;
 
 /// Show the details of containers or tasks, as `docker inspect` does
 #[derive(Debug, clap::Args)]
@@ -22,12 +23,31 @@ pub struct Args {
     names: Vec<String>,
 }
 
+/// The node's reply, and the node.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Shown {
+    #[serde(flatten)]
+    details: Value,
+    node: NodeName,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeName {
+    name: String,
+}
+
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let (mut found, mut errors) = (Vec::new(), Errors::default());
     for name in &args.names {
-        errors.add(args.node.find(client, name).await.map(|mut container| {
-            container.details["Node"] = json!({ "Name": container.node.hostname });
-            found.push(container.details);
+        errors.add(args.node.find(client, name).await.map(|container| {
+            found.push(Shown {
+                details: container.json,
+                node: NodeName {
+                    name: container.node.hostname,
+                },
+            });
         }));
     }
     output::json(&found)?;

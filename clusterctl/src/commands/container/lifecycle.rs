@@ -9,6 +9,7 @@ use crate::commands::Errors;
 use crate::engine::Request;
 use crate::output;
 use anyhow::{Result, bail};
+use docker_types::ContainerOp;
 use futures_util::{StreamExt, stream};
 
 #[derive(Debug, clap::Args)]
@@ -61,7 +62,7 @@ pub async fn start(client: &Client, args: StartArgs) -> Result<u8> {
     if !args.attach && !args.interactive {
         // In order, since a container may depend on an earlier one.
         args.targets
-            .send(client, 1, |container| container.post("start"))
+            .send(client, 1, |container| container.request(ContainerOp::Start))
             .await?;
         return Ok(0);
     }
@@ -92,11 +93,11 @@ pub struct StopArgs {
     targets: Targets,
 }
 
-/// `action` is `stop` or `restart`.
-pub async fn stop(client: &Client, args: StopArgs, action: &str) -> Result<()> {
+/// Stops or restarts containers.
+pub async fn stop(client: &Client, args: StopArgs, operation: ContainerOp) -> Result<()> {
     let request = |container: &Container| {
         container
-            .post(action)
+            .request(operation)
             .query_each("t", args.timeout)
             .query_each("signal", &args.signal)
     };
@@ -115,7 +116,11 @@ pub struct KillArgs {
 }
 
 pub async fn kill(client: &Client, args: KillArgs) -> Result<()> {
-    let request = |container: &Container| container.post("kill").query("signal", &args.signal);
+    let request = |container: &Container| {
+        container
+            .request(ContainerOp::Kill)
+            .query("signal", &args.signal)
+    };
     args.targets.send(client, PARALLEL_MAX, request).await
 }
 
@@ -135,10 +140,7 @@ pub struct RemoveArgs {
 
 pub async fn remove(client: &Client, args: RemoveArgs) -> Result<()> {
     let request = |container: &Container| {
-        let request = container
-            .node
-            .engine
-            .delete(&format!("/containers/{}", container.id));
+        let request = container.request(ContainerOp::Remove);
         request.query("force", args.force).query("v", args.volumes)
     };
     args.targets.send(client, PARALLEL_MAX, request).await

@@ -6,6 +6,7 @@ use crate::client::Client;
 use crate::commands::logs::{self, Selection};
 use crate::time::parse_time;
 use anyhow::Result;
+use docker_types::ContainerOp;
 
 /// Fetch the logs of a container, a task or a service
 #[derive(Debug, clap::Args)]
@@ -38,7 +39,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 
 async fn print(container: &Container, selection: &Selection) -> Result<()> {
     let mut request = container
-        .get("logs")
+        .request(ContainerOp::Logs)
         .query("stdout", true)
         .query("stderr", true)
         .query("follow", selection.follow)

@@ -19,6 +19,7 @@ mod values;
 
 use crate::client::Client;
 use anyhow::Result;
+use docker_types::ContainerOp;
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
@@ -51,8 +52,8 @@ pub async fn run(client: &Client, command: Command) -> Result<u8> {
         Command::Start(args) => return lifecycle::start(client, args).await,
         Command::Attach(args) => return attach::run(client, args).await,
         Command::Ps(args) => ps::run(client, args).await?,
-        Command::Stop(args) => lifecycle::stop(client, args, "stop").await?,
-        Command::Restart(args) => lifecycle::stop(client, args, "restart").await?,
+        Command::Stop(args) => lifecycle::stop(client, args, ContainerOp::Stop).await?,
+        Command::Restart(args) => lifecycle::stop(client, args, ContainerOp::Restart).await?,
         Command::Kill(args) => lifecycle::kill(client, args).await?,
         Command::Rm(args) => lifecycle::remove(client, args).await?,
         Command::Logs(args) => logs::run(client, args).await?,

@@ -4,6 +4,7 @@ use super::find::{Container, NodeArg};
 use crate::client::Client;
 use crate::{exit, output};
 use anyhow::{Context, Result, bail};
+use docker_types::ContainerOp;
 use futures_util::{StreamExt, stream};
 use std::net::IpAddr;
 use tokio::net::{TcpListener, TcpStream};
@@ -85,7 +86,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 async fn forward(mut local: TcpStream, container: &Container, port: u16) -> Result<()> {
     local.set_nodelay(true)?;
     let mut remote = container
-        .post("forward")
+        .request(ContainerOp::Forward)
         .query("port", port)
         .upgrade()
         .await?;

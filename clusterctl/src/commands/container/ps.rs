@@ -9,10 +9,14 @@ use crate::output::{self, FormatArg, short_id};
 use crate::time::ago;
 use anyhow::{Context, Result};
 use api::proto::ListTasksRequest;
+use docker_types::ContainersOp;
+use docker_types::container::{Port, Summary};
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
+
+/// Values by key.
+pub type Filters<'a> = BTreeMap<&'a str, Vec<&'a str>>;
 
 /// List the containers and tasks of all nodes
 #[derive(Debug, clap::Args)]
@@ -58,34 +62,27 @@ pub struct Row {
 }
 
 impl Row {
-    fn of_container(node: &Node, summary: &Value) -> Self {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let port = |port: &Value| {
-            let target = format!("{}/{}", port["PrivatePort"], text(&port["Type"]));
-            match port["PublicPort"].as_u64() {
-                Some(published) => format!("{}:{published}->{target}", text(&port["IP"])),
+    fn of_container(node: &Node, summary: Summary) -> Self {
+        let port = |port: &Port| {
+            let target = format!("{}/{}", port.private_port, port.protocol);
+            match port.public_port {
+                Some(published) => format!("{}:{published}->{target}", port.ip),
                 None => target,
             }
         };
-        let id = text(&summary["Id"]);
         Self {
-            name: short_name(&text(&summary["Names"][0]), &id),
-            id,
+            name: short_name(
+                summary.names.first().map_or("", String::as_str),
+                &summary.id,
+            ),
+            id: summary.id,
             node: node.hostname.clone(),
-            image: text(&summary["Image"]),
-            is_task: summary["Labels"][TASK_LABEL].is_string(),
-            created_at: summary["Created"]
-                .as_i64()
-                .unwrap_or(0)
-                .saturating_mul(1000),
-            state: text(&summary["State"]),
-            status: text(&summary["Status"]),
-            ports: summary["Ports"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(port)
-                .collect(),
+            image: summary.image,
+            is_task: summary.labels.contains_key(TASK_LABEL),
+            created_at: summary.created.saturating_mul(1000),
+            state: summary.state,
+            status: summary.status,
+            ports: summary.ports.iter().map(port).collect(),
         }
     }
 
@@ -112,14 +109,13 @@ pub fn short_name(name: &str, id: &str) -> String {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let mut filters = BTreeMap::<_, Vec<_>>::new();
+    let mut filters = Filters::new();
     for filter in &args.filter {
         let (key, value) = filter
             .split_once('=')
             .with_context(|| format!("invalid filter {filter:?}: use KEY=VALUE"))?;
         filters.entry(key).or_default().push(value);
     }
-    let filters = json!(filters);
     let first = Node::get(client, args.node.as_deref()).await?;
     let mut rows = list(&first, args.all, &filters).await?;
     let others = match args.node {
@@ -156,15 +152,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 }
 
 /// Returns the containers of one node.
-pub async fn list(node: &Node, all: bool, filters: &Value) -> Result<Vec<Row>> {
+pub async fn list(node: &Node, all: bool, filters: &Filters<'_>) -> Result<Vec<Row>> {
     let request = node
         .engine
-        .get("/containers/json")
+        .request(ContainersOp::List)
         .query("all", all)
-        .query("filters", filters);
-    let summaries: Vec<Value> = request.send().await?.json().await?;
+        .query_json("filters", filters);
+    let summaries: Vec<Summary> = request.send().await?.json().await?;
     Ok(summaries
-        .iter()
+        .into_iter()
         .map(|summary| Row::of_container(node, summary))
         .collect())
 }

@@ -11,8 +11,9 @@ use crate::engine::has_status;
 use crate::exit::WithCode;
 use crate::{credentials, output, terminal};
 use anyhow::{Context, Result};
+use docker_types::container::{Config, Words};
+use docker_types::{ContainerOp, ContainersOp, ImageOp, models::ContainerCreateResponse};
 use http::StatusCode;
-use serde_json::{Value, json};
 
 /// Create and start a container, on any node
 #[derive(Debug, clap::Args)]
@@ -83,26 +84,26 @@ async fn create_and_start(client: &Client, args: Args) -> Result<u8> {
     };
     streams.check("leave out -t to pass it to the container")?;
     let (image, command) = args.words.split_first().context("the image is missing")?;
-    let mut body = args.settings.to_json()?;
-    body["Image"] = json!(image);
-    body["Cmd"] = json!((!command.is_empty()).then_some(command));
-    for (key, value) in [
-        ("Tty", args.tty),
-        ("OpenStdin", args.interactive),
-        ("StdinOnce", streams.has_input),
-        ("AttachStdin", streams.has_input),
-        ("AttachStdout", !args.detach),
-        ("AttachStderr", !args.detach),
-    ] {
-        body[key] = json!(value);
-    }
+    let mut body = args.settings.to_request()?;
+    body.config = Config {
+        image: image.clone(),
+        cmd: (!command.is_empty()).then(|| Words(command.to_vec())),
+        tty: args.tty,
+        open_stdin: args.interactive,
+        stdin_once: streams.has_input,
+        attach_stdin: streams.has_input,
+        attach_stdout: !args.detach,
+        attach_stderr: !args.detach,
+        ..body.config
+    };
     let size = terminal::size();
-    body["HostConfig"]["ConsoleSize"] = json!([size.rows, size.columns]);
+    body.host_config.console_size =
+        [size.rows, size.columns].map(|count| count.try_into().unwrap_or(u16::MAX));
 
     let node = Node::get(client, args.node.as_deref()).await?;
     if needs_pull(&node, image, args.pull).await? {
         node.engine
-            .post("/images/create")
+            .request(ImageOp::Create)
             .query("fromImage", with_tag(image))
             .header(
                 "x-registry-auth",
@@ -115,23 +116,16 @@ async fn create_and_start(client: &Client, args: Args) -> Result<u8> {
     }
     let create = node
         .engine
-        .post("/containers/create")
+        .request(ContainersOp::Create)
         .query_each("name", &args.name);
-    let created: Value = create.json(&body).send().await?.json().await?;
-    for warning in created["Warnings"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str)
-    {
-        output::note(warning);
-    }
-    let container = Container::on_node(node, created["Id"].as_str().unwrap_or_default()).await?;
+    let created: ContainerCreateResponse = create.json(&body).send().await?.json().await?;
+    created.warnings.iter().for_each(output::note);
+    let container = Container::on_node(node, &created.id).await?;
     let container = container.context("the container was removed before its start")?;
     if !args.detach {
         return attach::start(&container, &streams, Signals::catch()?).await;
     }
-    container.post("start").send().await?;
+    container.request(ContainerOp::Start).send().await?;
     output::line(&container.id).map(|()| 0)
 }
 
@@ -141,7 +135,7 @@ async fn needs_pull(node: &Node, image: &str, policy: Pull) -> Result<bool> {
     }
     match node
         .engine
-        .get(&format!("/images/{image}/json"))
+        .request_for(ImageOp::Inspect, image)
         .send()
         .await
     {

@@ -2,7 +2,12 @@
 
 use super::values;
 use anyhow::{Context, Result};
-use serde_json::{Value, json};
+use docker_types::container::{Config, Create, Texts, Words, set_of};
+use docker_types::endpoint::{Endpoint, FixedAddresses, NetworkingConfig};
+use docker_types::host_config::{
+    DeviceMapping, HostConfig, HostPort, LogConfig, RestartPolicy, Ulimit,
+};
+use docker_types::models::{HealthConfig, Mount};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -14,7 +19,7 @@ pub struct Settings {
     rm: bool,
     /// Restart policy: no, always, unless-stopped or on-failure[:COUNT]
     #[arg(long, value_parser = values::restart, value_name = "POLICY")]
-    restart: Option<Value>,
+    restart: Option<RestartPolicy>,
     /// Set an environment variable; without a value, pass on your own
     #[arg(long, short, value_name = "KEY[=VALUE]")]
     env: Vec<String>,
@@ -80,7 +85,7 @@ pub struct Settings {
     volume: Vec<String>,
     /// Add a mount; keys: type, source, target, readonly, volume-nocopy, bind-propagation, tmpfs-size
     #[arg(long, value_parser = values::mount, value_name = "KEY=VALUE,...")]
-    mount: Vec<Value>,
+    mount: Vec<Mount>,
     /// Mount the volumes of another container of the node
     #[arg(long, value_name = "CONTAINER")]
     volumes_from: Vec<String>,
@@ -107,7 +112,7 @@ pub struct Settings {
     shm_size: Option<u64>,
     /// Set a resource limit
     #[arg(long, value_parser = values::ulimit, value_name = "NAME=SOFT[:HARD]")]
-    ulimit: Vec<Value>,
+    ulimit: Vec<Ulimit>,
     /// Give the container all capabilities and devices
     #[arg(long)]
     privileged: bool,
@@ -119,7 +124,7 @@ pub struct Settings {
     cap_drop: Vec<String>,
     /// Add a device of the node
     #[arg(long, value_parser = values::device, value_name = "PATH[:TARGET][:rwm]")]
-    device: Vec<Value>,
+    device: Vec<DeviceMapping>,
     /// Set a security option, such as no-new-privileges
     #[arg(long, value_name = "OPTION")]
     security_opt: Vec<String>,
@@ -157,101 +162,111 @@ pub struct Settings {
 
 impl Settings {
     /// Returns the body of a request that creates the container, without image, command and streams.
-    pub fn to_json(&self) -> Result<Value> {
+    pub fn to_request(&self) -> Result<Create> {
         let anonymous = self.volume.iter().filter(|volume| !volume.contains(':'));
-        Ok(without_unset(json!({
-            "User": self.user,
-            "WorkingDir": self.workdir,
-            "Hostname": self.hostname,
-            "StopSignal": self.stop_signal,
-            "StopTimeout": self.stop_timeout,
-            "Env": self.environment()?,
-            "Labels": pairs(&self.label, '='),
-            "Entrypoint": self.entrypoint.as_slice(),
-            "ExposedPorts": set(self.ports().into_keys()),
-            "Volumes": set(anonymous),
-            "Healthcheck": self.health_check(),
-            "HostConfig": self.host_config(),
-            "NetworkingConfig": { "EndpointsConfig": self.endpoints() },
-        })))
-    }
-
-    fn host_config(&self) -> Value {
-        let binds: Vec<_> = self
-            .volume
-            .iter()
-            .filter(|volume| volume.contains(':'))
-            .collect();
-        without_unset(json!({
-            "AutoRemove": self.rm,
-            "RestartPolicy": self.restart,
-            "GroupAdd": self.group_add,
-            "Init": self.init,
-            "PublishAllPorts": self.publish_all,
-            "Links": self.link,
-            "ExtraHosts": self.add_host,
-            "Dns": self.dns,
-            "DnsSearch": self.dns_search,
-            "Mounts": self.mount,
-            "VolumesFrom": self.volumes_from,
-            "ReadonlyRootfs": self.read_only,
-            "Memory": self.memory,
-            "NanoCpus": self.cpus,
-            "CpuShares": self.cpu_shares,
-            "PidsLimit": self.pids_limit,
-            "ShmSize": self.shm_size,
-            "Ulimits": self.ulimit,
-            "Privileged": self.privileged,
-            "CapAdd": self.cap_add,
-            "CapDrop": self.cap_drop,
-            "Devices": self.device,
-            "SecurityOpt": self.security_opt,
-            "PidMode": self.pid,
-            "IpcMode": self.ipc,
-            "Binds": binds,
-            "NetworkMode": self.network.first(),
-            "PortBindings": self.ports(),
-            "Tmpfs": pairs(&self.tmpfs, ':'),
-            "Sysctls": pairs(&self.sysctl, '='),
-            "LogConfig": { "Type": "", "Config": pairs(&self.log_opt, '=') },
-        }))
-    }
-
-    fn health_check(&self) -> Value {
-        let test = match &self.health_cmd {
-            Some(command) => json!(["CMD-SHELL", command]),
-            None => json!(self.no_healthcheck.then_some(["NONE"])),
+        let config = Config {
+            user: text(&self.user),
+            working_dir: text(&self.workdir),
+            hostname: text(&self.hostname),
+            stop_signal: text(&self.stop_signal),
+            stop_timeout: self.stop_timeout.map(i64::from),
+            env: given(self.environment()?),
+            labels: given(pairs(&self.label, '=')),
+            entrypoint: self.entrypoint.clone().map(|program| Words(vec![program])),
+            exposed_ports: given(set_of(self.ports().keys())),
+            volumes: given(set_of(anonymous)),
+            healthcheck: given(self.health_check()),
+            ..Config::default()
         };
-        without_unset(json!({
-            "Test": test,
-            "Interval": self.health_interval,
-            "Timeout": self.health_timeout,
-            "StartPeriod": self.health_start_period,
-            "Retries": self.health_retries,
-        }))
+        Ok(Create {
+            config,
+            host_config: self.host_config(),
+            networking_config: NetworkingConfig {
+                endpoints_config: self.endpoints(),
+            },
+        })
     }
 
-    fn ports(&self) -> BTreeMap<&String, Vec<&Value>> {
+    fn host_config(&self) -> HostConfig {
+        let binds = self.volume.iter().filter(|volume| volume.contains(':'));
+        HostConfig {
+            auto_remove: self.rm,
+            restart_policy: self.restart.clone().unwrap_or_default(),
+            group_add: given(self.group_add.clone()),
+            init: given(self.init),
+            publish_all_ports: self.publish_all,
+            links: given(self.link.clone()),
+            extra_hosts: given(self.add_host.clone()),
+            dns: given(self.dns.clone()),
+            dns_search: given(self.dns_search.clone()),
+            mounts: given(self.mount.clone()),
+            volumes_from: given(self.volumes_from.clone()),
+            readonly_rootfs: self.read_only,
+            memory: self.memory.unwrap_or(0),
+            nano_cpus: self.cpus.unwrap_or(0),
+            cpu_shares: self.cpu_shares.unwrap_or(0).into(),
+            pids_limit: self.pids_limit.map(i64::from),
+            shm_size: self.shm_size.unwrap_or(0),
+            ulimits: given(self.ulimit.clone()),
+            privileged: self.privileged,
+            cap_add: given(self.cap_add.clone()),
+            cap_drop: given(self.cap_drop.clone()),
+            devices: given(self.device.clone()),
+            security_opt: given(self.security_opt.clone()),
+            pid_mode: text(&self.pid),
+            ipc_mode: text(&self.ipc),
+            binds: given(binds.cloned().collect()),
+            network_mode: self.network.first().cloned().unwrap_or_default(),
+            port_bindings: self.ports(),
+            tmpfs: given(pairs(&self.tmpfs, ':')),
+            sysctls: given(pairs(&self.sysctl, '=')),
+            log_config: LogConfig {
+                driver: String::new(),
+                config: pairs(&self.log_opt, '='),
+            },
+            ..HostConfig::default()
+        }
+    }
+
+    fn health_check(&self) -> HealthConfig {
+        let nanos =
+            |nanos: Option<u64>| nanos.map(|nanos| i64::try_from(nanos).unwrap_or(i64::MAX));
+        HealthConfig {
+            test: match &self.health_cmd {
+                Some(command) => Some(vec!["CMD-SHELL".into(), command.clone()]),
+                None => self.no_healthcheck.then(|| vec!["NONE".into()]),
+            },
+            interval: nanos(self.health_interval),
+            timeout: nanos(self.health_timeout),
+            start_period: nanos(self.health_start_period),
+            start_interval: None,
+            retries: self.health_retries.map(i64::from),
+        }
+    }
+
+    fn ports(&self) -> BTreeMap<String, Vec<HostPort>> {
         let mut ports = BTreeMap::<_, Vec<_>>::new();
-        for (port, binding) in self.publish.iter().flatten() {
+        for (port, binding) in self.publish.iter().flatten().cloned() {
             ports.entry(port).or_default().push(binding);
         }
         ports
     }
 
-    fn endpoints(&self) -> Value {
-        let mut endpoints = set(self.network.iter());
-        if let Some(first) = self.network.first() {
-            let address = self.ip.map(|ip| json!({ "IPv4Address": ip }));
-            endpoints[first] =
-                without_unset(json!({ "Aliases": self.network_alias, "IPAMConfig": address }));
-        }
+    fn endpoints(&self) -> BTreeMap<String, Endpoint> {
+        let first = Endpoint {
+            aliases: given(self.network_alias.clone()),
+            ipam_config: self.ip.map(|ip| FixedAddresses {
+                ipv4_address: ip.to_string(),
+                ..FixedAddresses::default()
+            }),
+            ..Endpoint::default()
+        };
         // `NetworkMode` is enough for one network without settings.
-        if self.network.len() > 1 {
-            endpoints
-        } else {
-            without_unset(endpoints)
+        if self.network.len() == 1 && first == Endpoint::default() {
+            return BTreeMap::new();
         }
+        let settings = std::iter::once(first).chain(std::iter::repeat_with(Endpoint::default));
+        self.network.iter().cloned().zip(settings).collect()
     }
 
     /// Returns the variables of the files and options. Of several with one name, the last counts.
@@ -286,23 +301,20 @@ impl Settings {
     }
 }
 
-fn pairs(texts: &[String], separator: char) -> Value {
-    texts
+fn pairs(texts: &[String], separator: char) -> Texts {
+    let pairs = texts
         .iter()
-        .map(|text| text.split_once(separator).unwrap_or((text, "")))
+        .map(|text| text.split_once(separator).unwrap_or((text, "")));
+    pairs
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .collect()
 }
 
-/// Returns a set as the API writes it: an object whose values are empty.
-fn set<'a>(keys: impl Iterator<Item = &'a String>) -> Value {
-    keys.map(|key| (key, json!({}))).collect()
+fn text(value: &Option<String>) -> String {
+    value.clone().unwrap_or_default()
 }
 
-/// Removes the fields of options that were not given, so that the image's settings apply.
-fn without_unset(mut object: Value) -> Value {
-    let unset = [Value::Null, json!([]), json!({})];
-    if let Some(fields) = object.as_object_mut() {
-        fields.retain(|_, value| !unset.contains(value));
-    }
-    object
+/// Returns `None` for an option that was not given, so that the image's setting applies.
+fn given<T: Default + PartialEq>(value: T) -> Option<T> {
+    (value != T::default()).then_some(value)
 }

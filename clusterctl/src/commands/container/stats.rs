@@ -9,10 +9,11 @@ use crate::engine::has_status;
 use crate::exit;
 use crate::output::{self, Format, FormatArg, bytes};
 use anyhow::Result;
+use docker_types::ContainerOp;
+use docker_types::models::{ContainerCpuStats, ContainerStatsResponse};
 use futures_util::{StreamExt, stream};
 use http::StatusCode;
 use serde::Serialize;
-use serde_json::{Value, json};
 use std::io::{IsTerminal, Write, stdout};
 use std::time::Duration;
 
@@ -57,43 +58,50 @@ struct Row {
 }
 
 impl Row {
-    fn new(node: &str, id: &str, sample: &Value) -> Self {
-        let number = |path: &str| sample.pointer(path).and_then(Value::as_u64);
-        let count = |path: &str| number(path).unwrap_or(0);
-        let increase = |key: &str| {
-            count(&format!("/cpu_stats/{key}"))
-                .saturating_sub(count(&format!("/precpu_stats/{key}"))) as f64
+    fn new(node: &str, id: &str, sample: ContainerStatsResponse) -> Self {
+        let (cpu, earlier) = (
+            sample.cpu_stats.unwrap_or_default(),
+            sample.precpu_stats.unwrap_or_default(),
+        );
+        let increase = |time: fn(&ContainerCpuStats) -> Option<u64>| {
+            time(&cpu)
+                .unwrap_or(0)
+                .saturating_sub(time(&earlier).unwrap_or(0)) as f64
         };
-        let share = increase("cpu_usage/total_usage") / increase("system_cpu_usage").max(1.0);
+        let share = increase(|cpu| cpu.cpu_usage.as_ref()?.total_usage)
+            / increase(|cpu| cpu.system_cpu_usage).max(1.0);
+        let memory = sample.memory_stats.unwrap_or_default();
+        let details = memory.stats.unwrap_or_default();
         // Cache that the kernel can drop doesn't count, as in `docker stats`. The first name is that of cgroup v1.
-        let cache = number("/memory_stats/stats/total_inactive_file")
-            .unwrap_or(count("/memory_stats/stats/inactive_file"));
-        let network = |key: &str| {
-            let links = sample["networks"].as_object().into_iter().flatten();
-            links.filter_map(|(_, link)| link[key].as_u64()).sum()
-        };
+        let cache = details
+            .get("total_inactive_file")
+            .or(details.get("inactive_file"));
+        let links = sample.networks.unwrap_or_default();
+        let disks = sample
+            .blkio_stats
+            .and_then(|disks| disks.io_service_bytes_recursive);
         let disk = |op: &str| {
-            let entries = sample["blkio_stats"]["io_service_bytes_recursive"]
-                .as_array()
-                .into_iter()
-                .flatten();
-            entries
-                .filter(|entry| entry["op"] == op)
-                .filter_map(|entry| entry["value"].as_u64())
-                .sum()
+            let entries = disks
+                .iter()
+                .flatten()
+                .filter(|entry| entry.op.as_deref() == Some(op));
+            entries.filter_map(|entry| entry.value).sum()
         };
         Self {
             id: id.to_owned(),
-            name: ps::short_name(sample["name"].as_str().unwrap_or(id), id),
+            name: ps::short_name(sample.name.as_deref().unwrap_or(id), id),
             node: node.to_owned(),
-            cpu_percent: share * count("/cpu_stats/online_cpus") as f64 * 100.0,
-            memory_bytes: count("/memory_stats/usage").saturating_sub(cache),
-            memory_bytes_max: count("/memory_stats/limit"),
-            received_bytes: network("rx_bytes"),
-            sent_bytes: network("tx_bytes"),
+            cpu_percent: share * f64::from(cpu.online_cpus.unwrap_or(0)) * 100.0,
+            memory_bytes: memory
+                .usage
+                .unwrap_or(0)
+                .saturating_sub(cache.copied().unwrap_or(0)),
+            memory_bytes_max: memory.limit.unwrap_or(0),
+            received_bytes: links.values().filter_map(|link| link.rx_bytes).sum(),
+            sent_bytes: links.values().filter_map(|link| link.tx_bytes).sum(),
             read_bytes: disk("read"),
             written_bytes: disk("write"),
-            processes: count("/pids_stats/current"),
+            processes: sample.pids_stats.and_then(|pids| pids.current).unwrap_or(0),
         }
     }
 
@@ -163,7 +171,7 @@ async fn running(
     if only_on.is_none() {
         nodes.extend(OtherNodes::get(client).await?.up);
     }
-    let list = |node| async move { (node, ps::list(node, false, &json!({})).await) };
+    let list = |node| async move { (node, ps::list(node, false, &ps::Filters::new()).await) };
     let (mut lists, mut found) = (
         stream::iter(&nodes).map(list).buffered(PARALLEL_MAX),
         Vec::new(),
@@ -179,15 +187,15 @@ async fn running(
 async fn measure(node: &Node, id: &str) -> Result<Option<Row>> {
     let sample = match node
         .engine
-        .get(&format!("/containers/{id}/stats"))
+        .request_for(ContainerOp::Stats, id)
         .query("stream", false)
         .send()
         .await
     {
         Err(error) if has_status(&error, StatusCode::NOT_FOUND) => None,
-        response => response?.messages().next().await?,
+        response => Some(response?.json().await?),
     };
-    Ok(sample.map(|sample| Row::new(&node.hostname, id, &sample)))
+    Ok(sample.map(|sample| Row::new(&node.hostname, id, sample)))
 }
 
 #[cfg(test)]
@@ -196,13 +204,13 @@ mod tests {
 
     #[test]
     fn cpu_counts_per_core_and_memory_without_cache() {
-        let sample = json!({
+        let sample = serde_json::json!({
             "precpu_stats": { "cpu_usage": { "total_usage": 100 }, "system_cpu_usage": 1000 },
             "cpu_stats": { "cpu_usage": { "total_usage": 250 }, "system_cpu_usage": 1400, "online_cpus": 4 },
             "memory_stats": { "usage": 900, "limit": 2000, "stats": { "inactive_file": 200 } },
         });
         assert_eq!(
-            Row::new("node1", "a", &sample).cells()[2..4],
+            Row::new("node1", "a", crate::engine::typed(&sample).unwrap()).cells()[2..4],
             ["150.0%", "700 B / 2.0 kB"]
         );
     }

@@ -164,8 +164,8 @@ impl Signals {
 }
 
 /// Returns a process's exit code from a response. A value that doesn't fit into one byte is reported as 255.
-pub fn exit_code(code: &serde_json::Value) -> Result<u8> {
-    match code.as_i64() {
+pub fn exit_code(code: Option<i64>) -> Result<u8> {
+    match code {
         Some(code) => Ok(u8::try_from(code).unwrap_or(255)),
         None => bail!("the connection to the node was lost before the command ended"),
     }

@@ -4,8 +4,8 @@ use super::find::NodeArg;
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
 use anyhow::Result;
-use serde::Deserialize;
-use serde_json::Value;
+use docker_types::{ContainerOp, models::ContainerTopResponse};
+use std::collections::BTreeMap;
 
 /// List the processes of a container or task
 #[derive(Debug, clap::Args)]
@@ -22,33 +22,27 @@ pub struct Args {
     ps_options: Vec<String>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Table {
-    titles: Vec<String>,
-    processes: Vec<Vec<String>>,
-}
-
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let container = args.node.find(client, &args.container).await?;
     let options = (!args.ps_options.is_empty()).then(|| args.ps_options.join(" "));
-    let table: Table = container
-        .get("top")
+    let table: ContainerTopResponse = container
+        .request(ContainerOp::Top)
         .query_each("ps_args", options)
         .send()
         .await?
         .json()
         .await?;
-    let header: Vec<&str> = table.titles.iter().map(String::as_str).collect();
+    let processes = table.processes.unwrap_or_default();
+    let header: Vec<&str> = table.titles.iter().flatten().map(String::as_str).collect();
     if args.format.format == Format::Table {
-        return output::list(Format::Table, &table.processes, &header, Vec::clone);
+        return output::list(Format::Table, &processes, &header, Vec::clone);
     }
     let object = |row: Vec<String>| {
         header
             .iter()
             .map(|title| title.to_lowercase())
             .zip(row)
-            .collect::<Value>()
+            .collect::<BTreeMap<_, _>>()
     };
-    output::json(&table.processes.into_iter().map(object).collect::<Value>())
+    output::json(&processes.into_iter().map(object).collect::<Vec<_>>())
 }

@@ -1,7 +1,8 @@
 //! Parsers for the values of options, in docker's syntax. clap adds the option and its value to an error.
 
 use anyhow::{Context, Result, bail, ensure};
-use serde_json::{Value, json};
+use docker_types::host_config::{DeviceMapping, HostPort, RestartPolicy, Ulimit};
+use docker_types::models::{Mount, MountTypeEnum};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
@@ -34,7 +35,7 @@ pub fn detach_keys(text: &str) -> Result<DetachKeys> {
 }
 
 /// Ports of a container, such as `80/tcp`, each with its binding on the node.
-pub type Ports = Vec<(String, Value)>;
+pub type Ports = Vec<(String, HostPort)>;
 
 pub fn ports(text: &str) -> Result<Ports> {
     let (text, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
@@ -67,7 +68,10 @@ pub fn ports(text: &str) -> Result<Ports> {
             .map(|port| port.to_string());
         (
             format!("{target}/{protocol}"),
-            json!({ "HostIp": ip, "HostPort": port.unwrap_or_default() }),
+            HostPort {
+                host_ip: ip.to_owned(),
+                host_port: port.unwrap_or_default(),
+            },
         )
     };
     Ok(targets.map(bind).collect())
@@ -112,11 +116,14 @@ pub fn nanoseconds(text: &str) -> Result<u64> {
     Ok(u64::from(crate::time::parse_millis(text)?) * 1_000_000)
 }
 
-pub fn restart(text: &str) -> Result<Value> {
+pub fn restart(text: &str) -> Result<RestartPolicy> {
     let (name, count) = text.split_once(':').unwrap_or((text, "0"));
     match (name, count.parse::<u32>()) {
         ("no" | "always" | "unless-stopped", Ok(count @ 0)) | ("on-failure", Ok(count)) => {
-            Ok(json!({ "Name": name, "MaximumRetryCount": count }))
+            Ok(RestartPolicy {
+                name: name.to_owned(),
+                maximum_retry_count: count,
+            })
         }
         _ => bail!("use no, always, unless-stopped or on-failure[:COUNT]"),
     }
@@ -137,41 +144,64 @@ fn source(text: &str) -> Result<String> {
     }
 }
 
-pub fn mount(text: &str) -> Result<Value> {
-    let mut mount = json!({ "Type": "volume" });
+pub fn mount(text: &str) -> Result<Mount> {
+    let mut mount = Mount {
+        typ: Some(MountTypeEnum::VOLUME),
+        ..Mount::default()
+    };
     for part in text.split(',') {
         let (key, value) = part.split_once('=').unwrap_or((part, ""));
         let flag = || match value {
-            "" | "true" | "1" => Ok(json!(true)),
-            "false" | "0" => Ok(json!(false)),
+            "" | "true" | "1" => Ok(Some(true)),
+            "false" | "0" => Ok(Some(false)),
             _ => bail!("{key} must be true or false"),
         };
         match key {
-            "type" => mount["Type"] = json!(value),
-            "source" | "src" => mount["Source"] = json!(source(value)?),
-            "target" | "destination" | "dst" => mount["Target"] = json!(value),
-            "readonly" | "ro" => mount["ReadOnly"] = flag()?,
-            "volume-nocopy" => mount["VolumeOptions"]["NoCopy"] = flag()?,
-            "bind-propagation" => mount["BindOptions"]["Propagation"] = json!(value),
-            "tmpfs-size" => mount["TmpfsOptions"]["SizeBytes"] = json!(size(value)?),
+            "type" => {
+                mount.typ = Some(
+                    value
+                        .parse()
+                        .ok()
+                        .context("type must be bind, volume or tmpfs")?,
+                )
+            }
+            "source" | "src" => mount.source = Some(source(value)?),
+            "target" | "destination" | "dst" => mount.target = Some(value.to_owned()),
+            "readonly" | "ro" => mount.read_only = flag()?,
+            "volume-nocopy" => mount.volume_options.get_or_insert_default().no_copy = flag()?,
+            "bind-propagation" => {
+                let mode = value
+                    .parse()
+                    .ok()
+                    .context("bind-propagation must be [r]private, [r]shared or [r]slave")?;
+                mount.bind_options.get_or_insert_default().propagation = Some(mode);
+            }
+            "tmpfs-size" => {
+                mount.tmpfs_options.get_or_insert_default().size_bytes =
+                    Some(size(value)?.try_into()?)
+            }
             _ => bail!("the key {key:?} is not supported"),
         }
     }
-    ensure!(mount["Target"].is_string(), "target=PATH is missing");
+    ensure!(mount.target.is_some(), "target=PATH is missing");
     Ok(mount)
 }
 
-pub fn ulimit(text: &str) -> Result<Value> {
+pub fn ulimit(text: &str) -> Result<Ulimit> {
     let (name, limits) = text.split_once('=').unwrap_or((text, ""));
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
     let number = |text: &str| {
         text.parse::<i64>()
             .context("use a limit such as nofile=1024:4096")
     };
-    Ok(json!({ "Name": name, "Soft": number(soft)?, "Hard": number(hard)? }))
+    Ok(Ulimit {
+        name: name.to_owned(),
+        soft: number(soft)?,
+        hard: number(hard)?,
+    })
 }
 
-pub fn device(text: &str) -> Result<Value> {
+pub fn device(text: &str) -> Result<DeviceMapping> {
     let (path, target, access) = match text.split(':').collect::<Vec<_>>()[..] {
         [path] => (path, path, "rwm"),
         [path, target] if target.starts_with('/') => (path, target, "rwm"),
@@ -179,16 +209,29 @@ pub fn device(text: &str) -> Result<Value> {
         [path, target, access] => (path, target, access),
         _ => bail!("use PATH[:TARGET][:rwm]"),
     };
-    Ok(json!({ "PathOnHost": path, "PathInContainer": target, "CgroupPermissions": access }))
+    Ok(DeviceMapping {
+        path_on_host: path.to_owned(),
+        path_in_container: target.to_owned(),
+        cgroup_permissions: access.to_owned(),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn ports_have_an_optional_address_and_ranges() {
-        let bound = |port: &str, ip, on| (port.to_owned(), json!({ "HostIp": ip, "HostPort": on }));
+        let bound = |port: &str, ip: &str, on: &str| {
+            (
+                port.to_owned(),
+                HostPort {
+                    host_ip: ip.into(),
+                    host_port: on.into(),
+                },
+            )
+        };
         assert_eq!(ports("80").unwrap(), [bound("80/tcp", "", "")]);
         assert_eq!(
             ports("[::1]::53/udp").unwrap(),
@@ -221,7 +264,7 @@ mod tests {
     #[test]
     fn a_mount_needs_a_target_and_known_keys() {
         let expected = json!({ "Type": "volume", "Source": "a", "Target": "/b", "ReadOnly": true });
-        assert_eq!(mount("src=a,dst=/b,ro").unwrap(), expected);
+        assert_eq!(json!(mount("src=a,dst=/b,ro").unwrap()), expected);
         for wrong in ["src=a", "dst=/b,ro=maybe", "dst=/b,colour=red"] {
             assert!(mount(wrong).is_err(), "{wrong}");
         }

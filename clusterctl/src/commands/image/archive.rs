@@ -4,7 +4,7 @@ use crate::engine::Request;
 use crate::output;
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
-use serde_json::Value;
+use docker_types::progress::Message;
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
@@ -31,7 +31,7 @@ pub fn open(path: Option<&Path>) -> Result<(String, File)> {
 }
 
 /// Sends an archive as the request's body, and returns the node's messages.
-pub async fn upload(request: Request, path: Option<&Path>) -> Result<Vec<Value>> {
+pub async fn upload(request: Request, path: Option<&Path>) -> Result<Vec<Message>> {
     let (name, file) = open(path)?;
     let (mut progress, mut sent) = (Progress::start(), 0);
     let counted = InspectReader::new(tokio::fs::File::from_std(file), move |piece| {

@@ -5,7 +5,8 @@ use crate::client::Client;
 use crate::output::{self, FormatArg};
 use crate::time::ago;
 use anyhow::Result;
-use serde::{Deserialize, Serialize};
+use docker_types::{ImageOp, image};
+use serde::Serialize;
 
 /// Show the steps that made an image, newest first
 #[derive(Debug, clap::Args)]
@@ -28,11 +29,16 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = args
         .node
         .engine(client)
-        .get(&format!("/images/{}/history", args.image));
-    let mut steps: Vec<Step> = request.send().await?.json().await?;
-    for step in &mut steps {
-        step.created_at = step.created_at.saturating_mul(1000);
-    }
+        .request_for(ImageOp::History, &args.image);
+    let steps: Vec<image::Step> = request.send().await?.json().await?;
+    let steps = steps.into_iter().map(|step| Step {
+        id: step.id,
+        created_at: step.created.saturating_mul(1000),
+        created_by: step.created_by,
+        size: step.size,
+        comment: step.comment,
+    });
+    let steps: Vec<Step> = steps.collect();
     let now = jiff::Timestamp::now();
     let header = ["ID", "CREATED", "CREATED BY", "SIZE", "COMMENT"];
     output::list(args.format.format, &steps, &header, |step| {
@@ -58,12 +64,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 /// Length at which a command is cut.
 const COMMAND_CHARS: usize = 60;
 
-#[derive(Deserialize, Serialize)]
-#[serde(rename_all(deserialize = "PascalCase"))]
+/// A step as `--format json` prints it.
+#[derive(Serialize)]
 struct Step {
     id: String,
-    /// Received in seconds since 1970, printed in milliseconds.
-    #[serde(alias = "Created")]
+    /// Milliseconds since 1970.
     created_at: i64,
     created_by: String,
     size: u64,

@@ -5,6 +5,7 @@ use super::node::NodeArg;
 use crate::client::Client;
 use crate::output;
 use anyhow::{Context, Result};
+use docker_types::ImageOp;
 use std::path::PathBuf;
 
 /// Make an image from a tar archive of a file system
@@ -32,14 +33,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = args
         .node
         .engine(client)
-        .post("/images/create")
+        .request(ImageOp::Create)
         .query("fromSrc", "-")
         .query_each("repo", args.name)
         .query_each("changes", args.change)
         .query_each("message", args.message);
     let messages = archive::upload(request, Some(&args.file)).await?;
-    let id = messages
-        .last()
-        .and_then(|message| message["status"].as_str());
+    let id = messages.last().and_then(|message| message.status.as_ref());
     output::line(id.context("the node returned no image id")?)
 }

@@ -5,7 +5,7 @@ use crate::client::Client;
 use crate::commands::Errors;
 use crate::output::{self, JsonArg};
 use anyhow::Result;
-use serde_json::Value;
+use docker_types::ImageOp;
 
 /// Show the details of images as JSON, in Docker's format
 #[derive(Debug, clap::Args)]
@@ -24,10 +24,10 @@ pub struct Args {
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let engine = args.node.engine(client);
-    let (mut found, mut errors) = (Vec::<Value>::new(), Errors::default());
+    let (mut found, mut errors) = (Vec::new(), Errors::default());
     for name in &args.images {
-        match engine.get(&format!("/images/{name}/json")).send().await {
-            Ok(response) => found.push(response.json().await?),
+        match engine.request_for(ImageOp::Inspect, name).send().await {
+            Ok(response) => found.push(response.value().await?),
             Err(error) => errors.add(Err(error)),
         }
     }

@@ -8,6 +8,7 @@ use crate::progress::Progress;
 use anyhow::{Context, Result};
 use api::proto::load_image_input::Input;
 use api::proto::{Image, ImageProgress, LoadImageInput};
+use docker_types::ImageOp;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use tokio::sync::mpsc;
@@ -33,9 +34,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     if !args.node.is_set() {
         return load_here(client, path).await;
     }
-    for message in archive::upload(args.node.engine(client).post("/images/load"), path).await? {
-        if let Some((_, name)) = message["stream"]
-            .as_str()
+    for message in archive::upload(args.node.engine(client).request(ImageOp::Load), path).await? {
+        if let Some((_, name)) = message
+            .stream
+            .as_ref()
             .and_then(|line| line.split_once(": "))
         {
             output::line(format!("loaded {}", name.trim_end()))?;

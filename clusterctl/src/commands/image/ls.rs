@@ -7,7 +7,8 @@ use crate::output::{self, FormatArg, bytes};
 use crate::time::ago;
 use anyhow::Result;
 use api::proto::ListImagesRequest;
-use serde::{Deserialize, Serialize};
+use docker_types::{ImageOp, image::Summary};
+use serde::Serialize;
 
 /// List images
 #[derive(Debug, clap::Args)]
@@ -105,18 +106,8 @@ async fn from_daemon(client: &Client) -> Result<Vec<ImageRow>> {
 }
 
 async fn from_engine(engine: &Engine, all: bool) -> Result<Vec<ImageRow>> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Summary {
-        id: String,
-        repo_tags: Vec<String>,
-        manifest_digest: String,
-        size: u64,
-        created: i64,
-        layer_count: u32,
-    }
     let images: Vec<Summary> = engine
-        .get("/images/json")
+        .request(ImageOp::List)
         .query("all", all)
         .send()
         .await?
@@ -128,7 +119,7 @@ async fn from_engine(engine: &Engine, all: bool) -> Result<Vec<ImageRow>> {
         digest: image.manifest_digest,
         size: image.size,
         created_at: image.created.saturating_mul(1000),
-        layers: image.layer_count,
+        layers: image.layer_count.try_into().unwrap_or(u32::MAX),
     });
     Ok(rows.collect())
 }

@@ -5,7 +5,7 @@ use super::rm::print_removed;
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
 use anyhow::{Context, Result, bail};
-use serde_json::{Value, json};
+use docker_types::{ImageOp, models::ImagePruneResponse};
 use std::collections::BTreeMap;
 
 /// Remove unnamed images that no container uses
@@ -46,16 +46,16 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = args
         .node
         .engine(client)
-        .post("/images/prune")
-        .query("filters", json!(filters));
-    let pruned: Value = request.send().await?.json().await?;
+        .request(ImageOp::Prune)
+        .query_json("filters", &filters);
+    let pruned: ImagePruneResponse = request.send().await?.json().await?;
     if args.format.format == Format::Json {
         return output::json(&pruned);
     }
-    print_removed(&pruned["ImagesDeleted"])?;
+    print_removed(&pruned.images_deleted.unwrap_or_default())?;
     output::line(format!(
         "freed {}",
-        output::bytes(pruned["SpaceReclaimed"].as_u64().unwrap_or(0))
+        output::bytes(pruned.space_reclaimed.unwrap_or(0).unsigned_abs())
     ))
 }
 

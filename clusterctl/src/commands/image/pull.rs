@@ -5,7 +5,8 @@ use super::transfer::{TransferArgs, with_tag};
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
 use anyhow::Result;
-use serde_json::{Value, json};
+use docker_types::{ImageOp, image::Details};
+use serde::Serialize;
 
 /// Download an image from a registry or from other nodes
 #[derive(Debug, clap::Args)]
@@ -27,24 +28,28 @@ pub struct Args {
     image: String,
 }
 
+/// Output of `--format json`.
+#[derive(Serialize)]
+struct Pulled<'a> {
+    digest: Option<&'a str>,
+    id: &'a str,
+    name: &'a str,
+}
+
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let (engine, name) = (args.node.engine(client), with_tag(&args.image));
     let request = engine
-        .post("/images/create")
+        .request(ImageOp::Create)
         .query("fromImage", &name)
         .query_each("platform", args.platform);
     args.transfer.send(request, &name).await?;
-    let image: Value = engine
-        .get(&format!("/images/{name}/json"))
+    let image: Details = engine
+        .request_for(ImageOp::Inspect, &name)
         .send()
         .await?
         .json()
         .await?;
-    let published = image["RepoDigests"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
+    let published = image.repo_digests.iter().map(String::as_str);
     let mut digests = [name.as_str()]
         .into_iter()
         .chain(published)
@@ -52,10 +57,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let digest =
         digests.find_map(|(repository, digest)| name.contains(repository).then_some(digest));
     match args.format.format {
-        Format::Json => output::json(&json!({ "name": name, "id": image["Id"], "digest": digest })),
-        Format::Table => output::line(format!(
-            "pulled {name} ({})",
-            digest.or(image["Id"].as_str()).unwrap_or_default()
-        )),
+        Format::Json => output::json(&Pulled {
+            digest,
+            id: &image.id,
+            name: &name,
+        }),
+        Format::Table => output::line(format!("pulled {name} ({})", digest.unwrap_or(&image.id))),
     }
 }

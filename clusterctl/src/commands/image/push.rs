@@ -5,7 +5,8 @@ use super::transfer::{TransferArgs, with_tag};
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
 use anyhow::{Context, Result};
-use serde_json::json;
+use docker_types::ImageOp;
+use serde::Serialize;
 
 /// Upload an image to the registry in its name
 #[derive(Debug, clap::Args)]
@@ -24,18 +25,22 @@ pub struct Args {
     image: String,
 }
 
+/// Output of `--format json`.
+#[derive(Serialize)]
+struct Pushed {
+    digest: String,
+    name: String,
+}
+
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let name = with_tag(&args.image);
-    let request = args
-        .node
-        .engine(client)
-        .post(&format!("/images/{name}/push"));
+    let request = args.node.engine(client).request_for(ImageOp::Push, &name);
     let results = args.transfer.send(request, &name).await?;
-    let digest = results.iter().find_map(|result| result["Digest"].as_str());
+    let digest = results.into_iter().find_map(|result| result.digest);
     let digest =
         digest.with_context(|| format!("the push of {name} was interrupted; repeat it"))?;
     match args.format.format {
-        Format::Json => output::json(&json!({ "name": name, "digest": digest })),
+        Format::Json => output::json(&Pushed { digest, name }),
         Format::Table => output::line(format!("pushed {name} ({digest})")),
     }
 }

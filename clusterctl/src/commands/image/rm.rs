@@ -6,8 +6,8 @@ use crate::commands::Errors;
 use crate::engine::{Engine, has_status};
 use crate::output;
 use anyhow::{Result, bail};
+use docker_types::{ImageOp, models::ImageDeleteResponseItem};
 use http::StatusCode;
-use serde_json::Value;
 
 /// Remove images that no container uses
 #[derive(Debug, clap::Args)]
@@ -36,7 +36,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 
 async fn remove(engine: &Engine, name: &str, force: bool) -> Result<()> {
     match engine
-        .delete(&format!("/images/{name}"))
+        .request_for(ImageOp::Remove, name)
         .query("force", force)
         .send()
         .await
@@ -44,16 +44,16 @@ async fn remove(engine: &Engine, name: &str, force: bool) -> Result<()> {
         Err(error) if has_status(&error, StatusCode::NOT_FOUND) => {
             bail!("no image `{name}` on the node; list its images with `clusterctl image ls`")
         }
-        response => print_removed(&response?.json().await?),
+        response => print_removed(&response?.json::<Vec<_>>().await?),
     }
 }
 
 /// Prints the Docker API's list of removed names and images.
-pub(super) fn print_removed(rows: &Value) -> Result<()> {
-    for row in rows.as_array().into_iter().flatten() {
-        for key in ["Untagged", "Deleted"] {
-            if let Some(name) = row[key].as_str() {
-                output::line(format!("{} {name}", key.to_lowercase()))?;
+pub(super) fn print_removed(rows: &[ImageDeleteResponseItem]) -> Result<()> {
+    for row in rows {
+        for (action, name) in [("untagged", &row.untagged), ("deleted", &row.deleted)] {
+            if let Some(name) = name {
+                output::line(format!("{action} {name}"))?;
             }
         }
     }

@@ -6,6 +6,7 @@ use crate::exit::Interrupted;
 use crate::output;
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
+use docker_types::ImageOp;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -37,7 +38,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = args
         .node
         .engine(client)
-        .get("/images/get")
+        .request(ImageOp::SaveAll)
         .query_each("names", args.images);
     let archive = request.send().await?.reader();
     match path {

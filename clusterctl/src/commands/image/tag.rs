@@ -3,6 +3,7 @@
 use super::node::NodeArg;
 use crate::client::Client;
 use anyhow::Result;
+use docker_types::ImageOp;
 
 /// Give an image another name
 #[derive(Debug, clap::Args)]
@@ -22,6 +23,6 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = args
         .node
         .engine(client)
-        .post(&format!("/images/{}/tag", args.source));
+        .request_for(ImageOp::Tag, &args.source);
     request.query("repo", args.target).send().await.map(drop)
 }

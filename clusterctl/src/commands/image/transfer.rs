@@ -4,7 +4,7 @@ use crate::credentials;
 use crate::engine::Request;
 use anyhow::Result;
 use api::model::RegistryAuth;
-use serde_json::Value;
+use docker_types::progress::Outcome;
 
 #[derive(Debug, clap::Args)]
 pub struct TransferArgs {
@@ -24,7 +24,7 @@ pub struct TransferArgs {
 
 impl TransferArgs {
     /// Sends the request with the credentials for the image, shows its progress, and returns its results.
-    pub async fn send(self, request: Request, image: &str) -> Result<Vec<Value>> {
+    pub async fn send(self, request: Request, image: &str) -> Result<Vec<Outcome>> {
         let password = self
             .password_stdin
             .then(credentials::password_from_stdin)

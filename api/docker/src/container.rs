@@ -120,6 +120,13 @@ impl Create {
     }
 }
 
+/// Reply of `/commit` and `/containers/X/exec`. The reference's `IdResponse` would write the key in lower case.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Created {
+    pub id: String,
+}
+
 /// Reply of `/containers/X/json`. Its `config` and `host_config` are valid parts of a [`Create`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]

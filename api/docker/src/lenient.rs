@@ -142,7 +142,10 @@ fn fields_of<'a>(value: &'a Value, known: &'static [&'static str]) -> Result<Ent
         let exact = fields.get(*key).filter(|value| !value.is_null());
         Some((*key, exact.or_else(|| Some(other_case()?.1))?))
     });
-    Ok(Entries::new(present))
+    // A field's aliases are among the known keys, and may differ from its name in case only.
+    let mut present: Vec<_> = present.collect();
+    present.dedup_by(|a, b| a.0.eq_ignore_ascii_case(b.0));
+    Ok(Entries::new(present.into_iter()))
 }
 
 struct Items<'a>(std::iter::Enumerate<std::slice::Iter<'a, Value>>);
@@ -226,6 +229,12 @@ mod tests {
         let spec: ServiceSpec =
             from_value(&json!({"NAME": "a", "Name": "b", "name": "c"})).unwrap();
         assert_eq!(spec.name.as_deref(), Some("b"));
+    }
+
+    #[test]
+    fn an_alias_in_another_case_is_the_same_field() {
+        let created: crate::models::IdResponse = from_value(&json!({"Id": "a"})).unwrap();
+        assert_eq!(created.id, "a");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::exit::Interrupted;
 use anyhow::Result;
 use api::proto::ExecStart;
 use docker_types::exec::{Create, Details, Start};
-use docker_types::{ContainerOp, ContainersOp, models::IdResponse};
+use docker_types::{ContainerOp, ContainersOp, container::Created};
 
 /// Runs a command and returns its exit code.
 pub async fn run(container: &Container, start: &ExecStart, has_input: bool) -> Result<u8> {
@@ -77,6 +77,6 @@ async fn create(container: &Container, start: &ExecStart, has_input: bool) -> Re
         ..Create::default()
     };
     let request = container.request(ContainerOp::Exec).json(&body);
-    let created: IdResponse = request.send().await?.json().await?;
+    let created: Created = request.send().await?.json().await?;
     Ok(created.id)
 }

@@ -4,8 +4,7 @@ use super::settings::read_back;
 use crate::Api;
 use crate::image::{self, ConfigFile, HistoryEntry};
 use crate::protocol::{Request, Response, Result, response, time};
-use docker_types::container::Config;
-use docker_types::models::IdResponse;
+use docker_types::container::{Config, Created};
 use tokio::task::spawn_blocking;
 
 pub(super) async fn commit(api: &Api, mut request: Request) -> Result<Response> {
@@ -40,7 +39,7 @@ pub(super) async fn commit(api: &Api, mut request: Request) -> Result<Response> 
         let images = api.images.clone();
         spawn_blocking(move || images.tag(&id.to_string(), &name)).await??;
     }
-    Ok(response::created(&IdResponse { id: id.to_string() }))
+    Ok(response::created(&Created { id: id.to_string() }))
 }
 
 /// Completes the request's settings with those of the container.

@@ -4,8 +4,8 @@ use super::attach;
 use super::detach_keys::DetachKeys;
 use super::logs::OutputFormat;
 use crate::protocol::{ApiError, Request, Response, Result, response};
+use docker_types::container::Created;
 use docker_types::exec::{Create, Details, Process, Start};
-use docker_types::models::IdResponse;
 use engine::{Container, Engine, ExecRequest, ExecState};
 use http::StatusCode;
 use runtime::{ExecSpec, TerminalSize};
@@ -46,7 +46,7 @@ pub(super) async fn create(
         detach_keys: body.detach_keys,
     };
     let id = engine.create_exec(container, exec)?;
-    Ok(response::created(&IdResponse { id }))
+    Ok(response::created(&Created { id }))
 }
 
 pub(super) async fn start(engine: &Engine, id: &str, mut request: Request) -> Result<Response> {

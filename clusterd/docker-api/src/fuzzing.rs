@@ -3,6 +3,7 @@
 use crate::containers::settings::{self, read_back};
 use crate::protocol::{Filters, credentials, time};
 use docker_types::container::Create;
+use docker_types::host_config::HostConfig;
 
 /// Converts bytes as the body of a new container, and as the parameters and headers that have a syntax of their own.
 ///
@@ -24,8 +25,16 @@ pub fn request(bytes: &[u8]) {
         && let Ok(config) = settings::read(&body).and_then(|request| convert(&request))
     {
         let shown = successor(&config);
-        let again = convert(&shown).map(|config| successor(&config).host_config);
-        assert_eq!(again.map_err(|error| error.message), Ok(shown.host_config));
+        // `HostConfig` has the links of the default network, which the successor may not be on.
+        let without_links = |host| HostConfig {
+            links: None,
+            ..host
+        };
+        let again = convert(&shown).map(|config| without_links(successor(&config).host_config));
+        assert_eq!(
+            again.map_err(|error| error.message),
+            Ok(without_links(shown.host_config))
+        );
     }
 }
 

@@ -49,9 +49,10 @@ def images() -> None:
 
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(commit_while_ending, range(12)))
-    sh(f"docker tag {IMAGE} busybox:2")
+    sh(f"docker tag {IMAGE} busybox:2; docker tag {IMAGE} not-saved")
     archive = subprocess.run(["docker", "save", IMAGE, "busybox:2"], check=True, stdout=subprocess.PIPE).stdout
     assert [line["stream"] for line in api.load_image(archive)] == ["Loaded image: busybox:1\n", "Loaded image: busybox:2\n"]
+    assert "not a tar archive" in next(api.load_image(b"abc"))["error"]
     refusal = curl('/images/busybox:2?platforms={"os":"linux","architecture":"s390x"}', "-X", "DELETE")
     assert "does not provide the specified platform" in refusal["message"], refusal
     assert api.inspect_image("busybox:2")["Config"]["Cmd"]

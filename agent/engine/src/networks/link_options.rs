@@ -38,7 +38,8 @@ impl Neighbours<'_> {
         let subnet6 = self.settings.spec.subnet6;
         options.addr6 =
             subnet6.map(|subnet| Ipv6Net::new_assert(ipv6_of(subnet, addr), subnet.prefix_len()));
-        if wanted.mac.is_some_and(|mac| !self.is_copied(mac))
+        // A MAC address that follows from an IPv4 address was copied from `inspect`, not chosen.
+        if wanted.mac.is_some_and(|mac| mac.origin().is_none())
             || wanted
                 .addr6
                 .is_some_and(|wanted| options.addr6.is_none_or(|own| own.addr() != wanted))
@@ -100,6 +101,10 @@ impl Neighbours<'_> {
             let link = self.links.iter().find(|(_, link)| has_it(link));
             let is_gateway = addr == subnet.network() || Some(addr) == gateway;
             link.map(|(name, _)| *name)
+                .or(settings
+                    .reserved6
+                    .contains(&addr)
+                    .then_some("a reservation"))
                 .or(is_gateway.then_some("the gateway"))
         };
         let chosen = match wanted.map(|wanted| (wanted, holder(wanted))) {

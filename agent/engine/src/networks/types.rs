@@ -56,6 +56,9 @@ pub struct NetworkSettings {
     /// Part of the IPv6 subnet from which containers get their addresses.
     #[serde(default)]
     pub ip_range6: Option<Ipv6Net>,
+    /// Further IPv6 addresses that no container gets.
+    #[serde(default)]
+    pub reserved6: Vec<Ipv6Addr>,
     /// Keeps the network's containers from reaching each other.
     pub separates: bool,
     /// Driver options and names of reserved addresses, only to be shown again.

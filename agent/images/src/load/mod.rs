@@ -31,6 +31,8 @@ pub struct LoadOptions {
     pub limits: Limits,
     /// Additional name for the image. Only for an archive with one image.
     pub name: Option<Reference>,
+    /// Returns each image with only the names that the archive gives it.
+    pub only_loaded_names: bool,
 }
 
 impl Store {
@@ -117,7 +119,15 @@ fn load_source(
     }
     // Removed before the sync, which would wait for the files of unused layers.
     drop(source);
-    inner.commit(records)
+    let names: BTreeSet<_> = records
+        .iter()
+        .flat_map(|(_, record)| record.references.clone())
+        .collect();
+    let mut images = inner.commit(records)?;
+    for image in images.iter_mut().filter(|_| options.only_loaded_names) {
+        image.references.retain(|name| names.contains(name));
+    }
+    Ok(images)
 }
 
 /// Finds all images of a source and their names.

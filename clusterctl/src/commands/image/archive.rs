@@ -38,9 +38,14 @@ pub async fn upload(request: Request, path: Option<&Path>) -> Result<Vec<Message
         sent += piece.len() as u64;
         progress.show_on_terminal(&format!("sent {}", output::bytes(sent)));
     });
-    let mut messages = request.tar(counted).send().await.context(name)?.messages();
+    let mut messages = request
+        .tar(counted)
+        .send()
+        .await
+        .with_context(|| name.clone())?
+        .messages();
     let mut all = Vec::new();
-    while let Some(message) = messages.next().await? {
+    while let Some(message) = messages.next().await.with_context(|| name.clone())? {
         all.push(message);
     }
     Ok(all)

@@ -3,6 +3,7 @@
 use super::config_file::{ConfigFile, HistoryEntry};
 use super::names::{repo_tags, requested};
 use super::store::{blocking, publish};
+use super::transfer;
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response};
 use docker_types::{container::Config, progress::Message};
@@ -17,27 +18,32 @@ const OBJECT: &str = "archive";
 /// Bytes of a refused archive that are still read. A client that can't finish sending may not show the response.
 const DISCARD_BYTES_MAX: u64 = 1 << 30;
 
+/// Sends an error as a message of the stream, where clients expect it.
 pub(super) async fn load(api: &Arc<Api>, request: Request) -> Result<Response> {
     with_body(api, request, |api, body| {
-        let mut lines = Vec::new();
-        for image in api
-            .images
-            .load(OBJECT, body, &LoadOptions::default(), &no_progress())?
-        {
-            publish(api, "load", image.id, None);
-            if image.references.is_empty() {
-                lines.push(format!("Loaded image ID: {}\n", image.id));
-            }
-            lines.extend(
-                repo_tags(&image)
-                    .iter()
-                    .map(|name| format!("Loaded image: {name}\n")),
-            );
-        }
-        let messages: Vec<_> = lines.into_iter().map(Message::stream).collect();
-        Ok(response::lines(&messages))
+        Ok(response::lines(&transfer::outcome(load_images(api, body))))
     })
     .await
+}
+
+fn load_images(api: &Api, archive: impl Read + Send) -> Result<Vec<Message>> {
+    let options = LoadOptions {
+        only_loaded_names: true,
+        ..LoadOptions::default()
+    };
+    let mut lines = Vec::new();
+    for image in api.images.load(OBJECT, archive, &options, &no_progress())? {
+        publish(api, "load", image.id, None);
+        if image.references.is_empty() {
+            lines.push(format!("Loaded image ID: {}\n", image.id));
+        }
+        lines.extend(
+            repo_tags(&image)
+                .iter()
+                .map(|name| format!("Loaded image: {name}\n")),
+        );
+    }
+    Ok(lines.into_iter().map(Message::stream).collect())
 }
 
 pub(super) async fn save(api: &Arc<Api>, names: Vec<String>) -> Result<Response> {

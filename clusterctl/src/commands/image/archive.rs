@@ -4,7 +4,7 @@ use crate::engine::Request;
 use crate::output;
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
-use serde_json::Value;
+use docker_types::progress::Message;
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::AsFd;
@@ -31,16 +31,21 @@ pub fn open(path: Option<&Path>) -> Result<(String, File)> {
 }
 
 /// Sends an archive as the request's body, and returns the node's messages.
-pub async fn upload(request: Request, path: Option<&Path>) -> Result<Vec<Value>> {
+pub async fn upload(request: Request, path: Option<&Path>) -> Result<Vec<Message>> {
     let (name, file) = open(path)?;
     let (mut progress, mut sent) = (Progress::start(), 0);
     let counted = InspectReader::new(tokio::fs::File::from_std(file), move |piece| {
         sent += piece.len() as u64;
         progress.show_on_terminal(&format!("sent {}", output::bytes(sent)));
     });
-    let mut messages = request.tar(counted).send().await.context(name)?.messages();
+    let mut messages = request
+        .tar(counted)
+        .send()
+        .await
+        .with_context(|| name.clone())?
+        .messages();
     let mut all = Vec::new();
-    while let Some(message) = messages.next().await? {
+    while let Some(message) = messages.next().await.with_context(|| name.clone())? {
         all.push(message);
     }
     Ok(all)

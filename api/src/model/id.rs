@@ -1,6 +1,7 @@
 //! Ids: 128 random bits, written as 25 lower-case characters in base 36, like Swarm's.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use sha2::{Digest, Sha256};
 use std::fmt;
 use std::str::FromStr;
 
@@ -105,6 +106,15 @@ impl NodeId {
     }
 }
 
+impl TaskId {
+    /// Returns the id of the task's container: 64 hexadecimal digits, like Docker's.
+    #[must_use]
+    pub fn container_id(self) -> String {
+        let digest = Sha256::digest(write(self.0));
+        digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -124,6 +134,14 @@ mod tests {
                 prop_assert_eq!(id.to_string(), text);
             }
         }
+    }
+
+    #[test]
+    fn the_id_of_a_tasks_container_is_the_same_in_each_release() {
+        assert_eq!(
+            TaskId(7).container_id(),
+            "ff86ba62a7637ee4523dd3c2070096695dcb2a2a0ae122ff8674182b83257f40"
+        );
     }
 
     #[test]

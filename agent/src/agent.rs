@@ -49,7 +49,7 @@ pub struct Config {
     /// Volumes of this node.
     pub volumes: Volumes,
     /// Receives the tasks that run.
-    pub observer: TaskObserver,
+    pub observer: Arc<dyn TaskObserver>,
     /// Opens connections to managers.
     pub connect: Connect,
     /// Creates the first message of a session.

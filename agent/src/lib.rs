@@ -20,6 +20,7 @@
 mod agent;
 mod agent_service;
 mod assignments;
+mod cdi;
 mod container;
 mod data_collector;
 mod data_path;
@@ -33,6 +34,7 @@ mod members;
 mod node_context;
 mod node_report;
 mod overlay_view;
+mod owner;
 mod payloads;
 mod project_files;
 mod reconciler;

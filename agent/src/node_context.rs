@@ -26,7 +26,7 @@ pub(crate) struct NodeContext {
     pub hostname: String,
     pub statuses: Arc<StatusOutbox>,
     pub lease: Arc<LeaseHolder>,
-    pub observer: TaskObserver,
+    pub observer: Arc<dyn TaskObserver>,
     pub start_queue: StartQueue,
     pub payloads: Payloads,
     /// Parent of the tasks' directories.

@@ -1,4 +1,4 @@
-//! Volumes, free disk space and network of this node, which the managers receive with its description.
+//! Volumes, devices, free disk space and network of this node, which the managers receive with its description.
 
 use crate::data_path::Findings;
 use crate::overlay_view;
@@ -33,6 +33,7 @@ pub struct NodeReport {
     removed: Vec<CopyId>,
     slots: Vec<String>,
     shares: Vec<String>,
+    devices: Vec<String>,
     paths: BTreeMap<String, PathKind>,
     low_disk_bytes: Option<u64>,
     network: overlay::Report,
@@ -67,7 +68,7 @@ impl NodeReport {
                 .collect(),
             // Read after the names, so that no removed volume is missing in both.
             removed: volumes.retention().removed(),
-            paths: path_kinds(&volumes.retention().list().paths),
+            paths: bind_kinds(volumes),
             volumes: names,
             slots: SlotDir::names(&SlotDir::parent(state_dir))
                 .into_iter()
@@ -78,6 +79,7 @@ impl NodeReport {
                 .into_iter()
                 .take(REPORTED_VOLUMES_MAX)
                 .collect(),
+            devices: crate::cdi::Registry::read().names(),
             low_disk_bytes,
             network,
             data_path: Findings::default(),
@@ -100,6 +102,7 @@ impl NodeReport {
             .collect();
         description.slots.clone_from(&self.slots);
         description.shares.clone_from(&self.shares);
+        description.devices.clone_from(&self.devices);
         description.low_disk_bytes = self.low_disk_bytes;
         let network = &self.network;
         description.routes = network.routes.iter().map(ToString::to_string).collect();
@@ -119,6 +122,21 @@ impl NodeReport {
             .encryption_problem
             .clone_from(&network.encryption_problem);
     }
+}
+
+/// Returns the kinds of the services' binds, also of those that lead into the node's replacements for Docker's folders.
+fn bind_kinds(volumes: &Volumes) -> BTreeMap<String, PathKind> {
+    let retained = volumes.retention().list();
+    let source = |path: &String| match volumes.docker_folder(path) {
+        Some(own) => own.display().to_string(),
+        None => path.clone(),
+    };
+    let sources: Vec<String> = retained.paths.iter().map(source).collect();
+    let kinds = path_kinds(&sources);
+    let pairs = retained.paths.iter().zip(&sources);
+    pairs
+        .filter_map(|(path, source)| Some((path.clone(), *kinds.get(source)?)))
+        .collect()
 }
 
 /// Returns the free space to report, or `None` if there is enough.

@@ -1,19 +1,38 @@
 //! Tasks as the node's list of containers shows them.
 
-use api::model::{NetworkId, Task, TaskTemplate};
+use crate::supervisor::CheckResult;
+use crate::task_dir::TaskDir;
+use api::model::{ContainerSpec, NetworkId, Task, TaskId, TaskTemplate};
 use ipnet::Ipv4Net;
-use std::sync::Arc;
+use std::net::Ipv4Addr;
 
-/// Receives each task whose container has started, or was found running when the agent started. Must not block.
-pub type TaskObserver = Arc<dyn Fn(RunningTask) + Send + Sync>;
+/// Follows the containers of this node's tasks. The calls for one task come in order, and may repeat after a restart of the
+/// agent. Only [`Self::starting`] may block.
+pub trait TaskObserver: Send + Sync {
+    /// The container's files are prepared.
+    fn starting(&self, dir: &TaskDir, spec: &ContainerSpec);
+    /// The container has started, or was found when the agent started.
+    fn started(&self, task: RunningTask);
+    /// A health check has ended.
+    fn checked(&self, task: TaskId, report: HealthReport);
+    /// Returns true if a user has stopped the container in order to restart it.
+    fn is_restart(&self, task: TaskId) -> bool;
+    /// The container has ended. `exit` is absent if it was lost.
+    fn ended(&self, task: TaskId, exit: Option<runtime::ExitStatus>);
+    /// The task was removed, or its log.
+    fn removed(&self, task: TaskId);
+}
 
-/// A task whose container runs.
+/// A task whose container has started.
 pub struct RunningTask {
     pub task: Task,
     /// Template without placeholders, and with the container's host name.
     pub template: TaskTemplate,
     pub stack: Option<String>,
     pub endpoints: Vec<TaskEndpoint>,
+    /// Addresses of a task without a network, and of its node, on the link between them.
+    pub uplink: Option<(Ipv4Addr, Ipv4Addr)>,
+    pub image: images::Image,
     pub started: runtime::Started,
 }
 
@@ -23,4 +42,12 @@ pub struct TaskEndpoint {
     pub network: NetworkId,
     pub network_name: String,
     pub addr: Ipv4Net,
+}
+
+/// A health check with its meaning for the task.
+pub struct HealthReport {
+    pub check: CheckResult,
+    /// Number of failures in a row that count.
+    pub failures: u32,
+    pub is_unhealthy: bool,
 }

@@ -42,7 +42,7 @@ pub(crate) fn create(dir: &Path, files: &[SecretFile<'_>]) -> io::Result<Vec<Pat
             .open(path)?;
         file.write_all(wanted.content)?;
         chown(path, Some(wanted.uid), Some(wanted.gid))?;
-        fs::set_permissions(path, Permissions::from_mode(wanted.mode & 0o777))?;
+        fs::set_permissions(path, Permissions::from_mode(wanted.mode & 0o1777))?;
     }
     Ok(paths)
 }

@@ -3,11 +3,13 @@
 pub use crate::agent_service::exec_user;
 pub use crate::container::etc_files::EtcBase;
 pub use crate::container::{BindMount, ContainerError, cgroup_limits, health_probe};
-pub use crate::launch::{ContainerNetwork, Files, Launch, LaunchError, SINGLE_ID_LEN};
+pub use crate::launch::{ContainerNetwork, Files, Launch, LaunchError, SharedNamespaces};
 pub use crate::overlay_view::protocol as overlay_protocol;
-pub use crate::running_task::{RunningTask, TaskEndpoint, TaskObserver};
-pub use crate::supervisor::Prober;
+pub use crate::owner::Owner;
+pub use crate::running_task::{HealthReport, RunningTask, TaskEndpoint, TaskObserver};
+pub use crate::supervisor::{CheckResult, Prober};
 pub use crate::task_dir::TaskDir;
 pub use crate::volumes::{
     ANONYMOUS_LABEL, VolumeError, VolumeInfo, VolumeRecord, Volumes, directory_size,
+    is_docker_installed,
 };

@@ -1,5 +1,6 @@
 //! Files that this node keeps for a task or a single container, below `<state>/containers/<id>`.
 
+use crate::owner::Owner;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
@@ -18,6 +19,28 @@ impl TaskDir {
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.0
+    }
+
+    /// Returns the name of the directory, which is also the container's id in the runtime.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        let name = self.0.file_name().and_then(|name| name.to_str());
+        name.unwrap_or_default()
+    }
+
+    /// Returns the owner of the container.
+    #[must_use]
+    pub fn owner(&self) -> Option<Owner> {
+        Owner::of_folder(self.name())
+    }
+
+    /// Returns the id under which Docker's clients see the container.
+    #[must_use]
+    pub fn container_id(&self) -> String {
+        match self.owner() {
+            Some(Owner::Task(task)) => task.container_id(),
+            _ => self.name().to_owned(),
+        }
     }
 
     /// Returns the directory of the mounted image, with its writable layer and its `rootfs`.
@@ -68,10 +91,30 @@ impl TaskDir {
         self.0.join("service")
     }
 
-    /// Returns the directory of the files that are mounted over the image's `/etc`.
+    /// Returns the directory of the files that are mounted over the image's `/etc`. Its path contains `containers/ID`, by
+    /// which programs find their container's id in `/proc/self/mountinfo`.
     #[must_use]
     pub fn etc(&self) -> PathBuf {
+        let etc = self.etc_root();
+        match self.owner() {
+            // The tasks of earlier releases have the files at the top.
+            Some(Owner::Task(task)) if !etc.join("hosts").exists() => {
+                etc.join("containers").join(task.container_id())
+            }
+            _ => etc,
+        }
+    }
+
+    /// Returns the directory that contains [`Self::etc`].
+    #[must_use]
+    pub fn etc_root(&self) -> PathBuf {
         self.0.join("etc")
+    }
+
+    /// Returns the file with the container's settings and state. A task has it after its end.
+    #[must_use]
+    pub fn record(&self) -> PathBuf {
+        self.0.join("container.json")
     }
 
     /// Returns the mount point of the file system in memory that contains the task's secrets and configs.

@@ -1,5 +1,9 @@
 //! Logging drivers and their options, as Compose files name them.
 
+mod collectors;
+
+pub use collectors::{CollectorOptions, collector_options};
+
 use crate::model::LogSettings;
 use std::path::PathBuf;
 
@@ -57,6 +61,10 @@ pub enum LogOutput {
     Journald,
     /// A syslog server.
     Syslog(SyslogOptions),
+    /// Fluentd or Fluent Bit.
+    Fluentd(CollectorOptions),
+    /// A receiver of the Graylog Extended Log Format.
+    Gelf(CollectorOptions),
 }
 
 /// Options of the syslog driver.
@@ -80,7 +88,7 @@ impl Default for SyslogOptions {
     }
 }
 
-/// Address of a syslog server.
+/// Address of a syslog server or of a collector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SyslogAddress {
     /// Socket on the node.
@@ -128,9 +136,10 @@ pub fn parse(settings: &LogSettings) -> Result<LogOptions, Vec<String>> {
         "none" => &[],
         "journald" => &["tag"],
         "syslog" => &["tag", "syslog-address", "syslog-facility", "syslog-format"],
+        "fluentd" | "gelf" => return collectors::parse(settings),
         _ => {
             return Err(vec![format!(
-                "driver {driver:?} is not supported: use json-file, local, journald, syslog or none"
+                "driver {driver:?} is not supported: use json-file, local, journald, syslog, fluentd, gelf or none"
             )]);
         }
     };
@@ -246,17 +255,19 @@ fn files(text: &str) -> Result<u32, String> {
     }
 }
 
+fn with_default_port(host: &str, port: u16) -> String {
+    // An IPv6 address has colons of its own, and stands in brackets.
+    let has_port = host
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    match has_port && !host.ends_with(']') {
+        true => host.to_owned(),
+        false => format!("{host}:{port}"),
+    }
+}
+
 fn syslog_address(text: &str) -> Result<SyslogAddress, String> {
-    let with_port = |host: &str| {
-        // An IPv6 address has colons of its own, and stands in brackets.
-        let has_port = host
-            .rsplit_once(':')
-            .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        match has_port && !host.ends_with(']') {
-            true => host.to_owned(),
-            false => format!("{host}:{SYSLOG_PORT}"),
-        }
-    };
+    let with_port = |host| with_default_port(host, SYSLOG_PORT);
     match text.split_once("://") {
         Some(("udp", host)) if !host.is_empty() => Ok(SyslogAddress::Udp(with_port(host))),
         Some(("tcp", host)) if !host.is_empty() => Ok(SyslogAddress::Tcp(with_port(host))),
@@ -367,7 +378,7 @@ mod tests {
     #[test]
     fn an_error_names_the_driver_or_the_option() {
         for (driver, options, expected) in [
-            ("gelf", vec![], "driver \"gelf\" is not supported"),
+            ("splunk", vec![], "driver \"splunk\" is not supported"),
             (
                 "json-file",
                 vec![("max-sise", "1m")],

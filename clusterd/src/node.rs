@@ -312,13 +312,17 @@ impl Node {
 
     /// Deletes all files that only this membership needs. Images, volumes and single containers stay.
     fn remove_state(&self) {
+        self.local.engine.forget_tasks();
         let places = &self.local.paths;
         let containers = std::fs::read_dir(places.state.join("containers"));
         let of_tasks = containers
             .into_iter()
             .flatten()
             .flatten()
-            .filter(|entry| entry.file_name().len() != agent::shared::SINGLE_ID_LEN)
+            .filter(|entry| {
+                engine::Owner::of_folder(&entry.file_name().to_string_lossy())
+                    != Some(engine::Owner::Engine)
+            })
             .map(|entry| entry.path());
         for dir in [
             places.raft(),

@@ -1,9 +1,10 @@
-//! Services whose tasks use the network interfaces of another service's tasks (Compose `network_mode: service:NAME`).
+//! Services whose tasks join namespaces of another service's tasks (Compose `network_mode`, `pid` or `ipc` with
+//! `service:NAME`).
 //!
 //! A companion's task runs on the node of a task of that service, and starts after it. When that task ends, its
 //! interfaces go, so the companion's task is replaced.
 
-use api::model::{NetworkMode, NodeId, Service, Task, TaskState, TaskTemplate, Timestamp};
+use api::model::{NodeId, Service, Task, TaskState, TaskTemplate, Timestamp};
 use api::state::State;
 use std::collections::BTreeMap;
 
@@ -24,9 +25,7 @@ struct OnNode {
 
 /// Returns the tasks that a companion needs. None for services with interfaces of their own.
 pub(crate) fn hosts<'a>(state: &State, template: &'a TaskTemplate) -> Option<Hosts<'a>> {
-    let NetworkMode::Service(service) = &template.network_mode else {
-        return None;
-    };
+    let service = template.host_service()?;
     let mut tasks: BTreeMap<NodeId, OnNode> = BTreeMap::new();
     let other = state.service_by_name(service);
     let others = other.into_iter().flat_map(|s| state.tasks_of_service(s.id));
@@ -68,7 +67,7 @@ impl Hosts<'_> {
 pub(crate) fn by_host(state: &State) -> BTreeMap<&str, Vec<&Service>> {
     let mut companions: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
     for service in state.services().values() {
-        if let NetworkMode::Service(name) = &service.spec.template.network_mode {
+        if let Some(name) = service.spec.template.host_service() {
             companions.entry(name).or_default().push(service);
         }
     }

@@ -174,12 +174,7 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<(String, 
     for tasks in view.services() {
         let spec = &tasks.service.spec;
         // A companion follows the task whose interfaces it uses.
-        if spec.mode.replicas().is_none()
-            || matches!(
-                spec.template.network_mode,
-                api::model::NetworkMode::Service(_)
-            )
-        {
+        if spec.mode.replicas().is_none() || spec.template.host_service().is_some() {
             continue;
         }
         for on in tasks.tasks.iter().filter(|on| {

@@ -7,7 +7,7 @@ use crate::companions;
 use crate::place::{Placer, accepts_tasks};
 use crate::view::{ClusterView, ServiceTasks, is_live};
 use crate::volumes::{has_data, observe};
-use api::model::{LEVEL_GUARDS, NetworkMode, Service, TaskMove, Timestamp, UpdateStatus};
+use api::model::{LEVEL_GUARDS, Service, TaskMove, Timestamp, UpdateStatus};
 use api::state::{Op, State};
 
 /// Milliseconds for which a node has to be back before tasks move to it.
@@ -81,7 +81,7 @@ fn pinned_by(tasks: &ServiceTasks<'_, '_>, has_companions: bool) -> Option<Pinne
     if has_data(template) || live().any(|t| !t.task.status.slot_data.is_empty()) {
         return Some(Pinned::Data);
     }
-    if has_companions || matches!(template.network_mode, NetworkMode::Service(_)) {
+    if has_companions || template.host_service().is_some() {
         return Some(Pinned::Companion);
     }
     let is_open = service

@@ -5,11 +5,13 @@ use crate::record::{Record, Status};
 use crate::{Error, Result};
 use agent::shared::TaskDir;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, MutexGuard, oneshot, watch};
 
-/// A single container or a running task.
+/// A single container or a task.
 pub struct Container {
+    /// Id for clients. The runtime has [`Self::runtime_id`].
     pub id: String,
     pub dir: TaskDir,
     pub(crate) record: watch::Sender<Arc<Record>>,
@@ -17,6 +19,8 @@ pub struct Container {
     pub(crate) changing: Mutex<Pending>,
     /// Cloned by each reader or writer of the container's files, which then stay mounted.
     pub(crate) file_users: Arc<()>,
+    /// Set for a task that `docker restart` stops.
+    pub(crate) restart_requested: AtomicBool,
     pub(crate) execs: watch::Sender<Vec<Arc<Exec>>>,
 }
 
@@ -80,8 +84,14 @@ impl Container {
             record: watch::Sender::new(Arc::new(record)),
             changing: Mutex::default(),
             file_users: Arc::default(),
+            restart_requested: AtomicBool::new(false),
             execs: watch::Sender::default(),
         })
+    }
+
+    /// Returns the container's id in the runtime. For a task, that is the task's id.
+    pub fn runtime_id(&self) -> &str {
+        self.dir.name()
     }
 
     /// Returns the current settings and state.
@@ -116,7 +126,7 @@ impl Container {
         let record = self.record();
         if record.is_task() {
             return Err(Error::Forbidden(format!(
-                "container {} is a task, which only the cluster changes; use `docker service update`, `scale` or `rm` on a manager",
+                "container {} is a task, which only the cluster starts and changes; use `docker service update`, `scale` or `rm` on a manager",
                 record.name
             )));
         }

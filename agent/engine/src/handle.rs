@@ -1,6 +1,7 @@
 //! The engine's handle and its table of containers. Other modules add the operations.
 
 use crate::container::Container;
+use crate::docker_folders::DockerFolders;
 use crate::events::Events;
 use crate::networks::{Networks, Sandbox};
 use crate::record::{NetworkMode, Record};
@@ -35,6 +36,7 @@ pub(crate) type Table = BTreeMap<String, Arc<Container>>;
 pub struct Engine {
     pub(crate) parts: Arc<Parts>,
     table: Arc<Mutex<Table>>,
+    pub(crate) docker_folders: Arc<DockerFolders>,
 }
 
 impl Engine {
@@ -42,6 +44,7 @@ impl Engine {
         Self {
             parts: Arc::new(parts),
             table: Arc::default(),
+            docker_folders: Arc::default(),
         }
     }
 
@@ -81,11 +84,10 @@ impl Engine {
                 .ok()
         };
         let mut images: Vec<_> = self.dir_names().into_iter().filter_map(image).collect();
-        images.extend(
-            self.containers().iter().filter_map(|container| {
-                container.record().image_id.parse::<images::ImageId>().ok()
-            }),
-        );
+        images.extend(self.containers().iter().filter_map(|container| {
+            let record = Some(container.record()).filter(|record| record.has_files())?;
+            record.image_id.parse::<images::ImageId>().ok()
+        }));
         images
     }
 
@@ -96,7 +98,7 @@ impl Engine {
         all
     }
 
-    /// Returns the container with this id, name or beginning of an id.
+    /// Returns the container with this id, name or beginning of an id. The id of a task counts like that of its container.
     pub fn find(&self, name: &str) -> Result<Arc<Container>> {
         let table = self.table();
         if let Some(found) = table
@@ -107,7 +109,7 @@ impl Engine {
         }
         let mut found = table
             .values()
-            .filter(|container| !name.is_empty() && container.id.starts_with(name));
+            .filter(|container| !name.is_empty() && container.record().has_id_prefix(name));
         match (found.next(), found.next()) {
             (Some(only), None) => Ok(only.clone()),
             (None, _) => Err(Error::NotFound(format!("No such container: {name}"))),

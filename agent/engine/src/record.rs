@@ -3,19 +3,22 @@
 use crate::networks::{AttachRequest, EndpointRequest, PortBinding, Sandbox};
 use crate::restart::RestartPolicy;
 use crate::{Error, Result};
-use agent::shared::{Launch, SINGLE_ID_LEN, TaskDir};
+use agent::shared::{CheckResult, Launch, Owner, TaskDir};
 use api::model::ContainerSpec;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::path::PathBuf;
 
 /// A container at one time.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Record {
+    /// 64 hexadecimal digits.
     pub id: String,
+    /// Not stored: the name of the container's folder gives it.
+    #[serde(skip)]
+    pub owner: Owner,
     pub name: String,
     pub created: Timestamp,
     /// Id of the image, with `sha256:`.
@@ -44,7 +47,11 @@ pub struct Config {
     pub volumes: BTreeSet<String>,
     /// Container whose processes this one sees.
     pub pid_of: Option<String>,
+    /// Container whose IPC namespace and `/dev/shm` this one shares.
+    pub ipc_of: Option<String>,
     pub restart: RestartPolicy,
+    /// True for a task that its service replaces after a failure.
+    pub is_replaced: bool,
     /// Removes the container and its anonymous volumes when it ends.
     pub auto_remove: bool,
     /// Ends the standard input when an attached client ends its own.
@@ -125,7 +132,7 @@ pub struct HealthState {
     pub status: HealthStatus,
     pub failures: u32,
     /// The last few checks.
-    pub log: VecDeque<HealthResult>,
+    pub log: VecDeque<CheckResult>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -147,12 +154,15 @@ impl HealthStatus {
     }
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct HealthResult {
-    pub start: Timestamp,
-    pub end: Timestamp,
-    pub exit_code: i32,
-    pub output: String,
+impl HealthState {
+    /// Adds a result to the log, which keeps as many as Docker's.
+    pub(crate) fn add(&mut self, result: CheckResult) {
+        const LOG_LEN: usize = 5;
+        if self.log.len() >= LOG_LEN {
+            self.log.pop_front();
+        }
+        self.log.push_back(result);
+    }
 }
 
 impl Record {
@@ -160,6 +170,7 @@ impl Record {
     pub(crate) fn new(id: String, name: String, config: Config) -> Self {
         Self {
             id,
+            owner: Owner::Engine,
             name,
             created: Timestamp::now(),
             image_id: String::new(),
@@ -170,7 +181,21 @@ impl Record {
 
     /// Returns true if the container belongs to a service.
     pub fn is_task(&self) -> bool {
-        self.id.len() != SINGLE_ID_LEN
+        self.owner != Owner::Engine
+    }
+
+    /// Returns true if the container's id, or that of its task, begins with this text.
+    pub fn has_id_prefix(&self, prefix: &str) -> bool {
+        self.id.starts_with(prefix)
+            || self
+                .owner
+                .task()
+                .is_some_and(|task| task.to_string().starts_with(prefix))
+    }
+
+    /// Returns false for a task that has ended: the node keeps only its log.
+    pub fn has_files(&self) -> bool {
+        !self.is_task() || self.state.status.has_process()
     }
 
     pub fn short_id(&self) -> &str {
@@ -221,24 +246,23 @@ impl Record {
         }
     }
 
-    pub(crate) fn path(dir: &TaskDir) -> PathBuf {
-        dir.path().join("container.json")
-    }
-
     pub(crate) fn load(dir: &TaskDir) -> io::Result<Self> {
-        match fs::read(Self::path(dir))?.as_slice() {
-            // Only the record of a container with `auto_remove` can be empty, after a power loss.
+        match fs::read(dir.record())?.as_slice() {
+            // Only the record of a task or of a container with `auto_remove` can be empty, after a power loss.
             [] => Err(io::ErrorKind::NotFound.into()),
-            bytes => Ok(serde_json::from_slice(bytes)?),
+            bytes => Ok(Self {
+                owner: dir.owner().unwrap_or_default(),
+                ..serde_json::from_slice(bytes)?
+            }),
         }
     }
 
-    /// Replaces the file as a whole. Waits for the disk, unless a reboot removes the container anyway.
+    /// Replaces the file as a whole. Waits for the disk, unless the container is a task, or a reboot removes it anyway.
     pub(crate) fn save(&self, dir: &TaskDir) -> Result<()> {
-        let path = Self::path(dir);
+        let path = dir.record();
         let temporary = path.with_extension("new");
         let sync = |file: File| {
-            if self.config.auto_remove {
+            if self.config.auto_remove || self.is_task() {
                 Ok(())
             } else {
                 file.sync_all()

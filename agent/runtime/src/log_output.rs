@@ -18,6 +18,32 @@ pub enum LogOutput {
     Journald(Journald),
     /// The log file and a syslog server.
     Syslog(Syslog),
+    /// The log file and Fluentd or Fluent Bit.
+    Fluentd(Fluentd),
+    /// The log file and a receiver of the Graylog Extended Log Format.
+    Gelf(Gelf),
+}
+
+/// Settings for Fluentd.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fluentd {
+    /// Address of the collector.
+    pub address: SyslogAddress,
+    /// Tag by which the collector routes the records.
+    pub tag: String,
+    /// Fields of each record, such as `container_name` and its value.
+    pub fields: Vec<(String, String)>,
+    /// Sends times in nanoseconds instead of seconds.
+    pub precise_time: bool,
+}
+
+/// Settings for a receiver of GELF.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gelf {
+    /// Address of the receiver.
+    pub address: SyslogAddress,
+    /// Fields of each message, such as `host` or `_container_name`, with their values.
+    pub fields: Vec<(String, String)>,
 }
 
 /// Settings for the systemd journal.
@@ -44,7 +70,7 @@ pub struct Syslog {
     pub format: SyslogFormat,
 }
 
-/// Address of a syslog server.
+/// Address of a syslog server or of another collector.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SyslogAddress {
     /// Socket on this machine.
@@ -68,20 +94,35 @@ pub enum SyslogFormat {
 }
 
 impl LogOutput {
-    /// Replaces the name of a syslog server by its address. The shim can't do that, because it has one thread, which must
-    /// not wait.
+    /// Returns the name of the protocol and the address of the server, if the output goes to one.
+    pub(crate) fn server(&self) -> Option<(&'static str, &SyslogAddress)> {
+        match self {
+            Self::Syslog(syslog) => Some(("syslog", &syslog.address)),
+            Self::Fluentd(fluentd) => Some(("fluentd", &fluentd.address)),
+            Self::Gelf(gelf) => Some(("gelf", &gelf.address)),
+            Self::File | Self::Discard | Self::Journald(_) => None,
+        }
+    }
+
+    /// Replaces the name of a server by its address. The shim can't do that, because it has one thread, which must not wait.
     pub(crate) fn resolve(&mut self) -> Result<()> {
-        let Self::Syslog(syslog) = self else {
+        let protocol = self.server().map_or("", |(protocol, _)| protocol);
+        let (Self::Syslog(Syslog { address, .. })
+        | Self::Fluentd(Fluentd { address, .. })
+        | Self::Gelf(Gelf { address, .. })) = self
+        else {
             return Ok(());
         };
-        let (SyslogAddress::Udp(host) | SyslogAddress::Tcp(host)) = &mut syslog.address else {
+        let (SyslogAddress::Udp(host) | SyslogAddress::Tcp(host)) = address else {
             return Ok(());
         };
-        let found = host.to_socket_addrs().and_then(|mut addresses| {
+        let found = host.to_socket_addrs().and_then(|addresses| {
             let none = || io::Error::other("the name has no address");
-            addresses.next().ok_or_else(none)
+            // `localhost` also has an IPv6 address, on which many collectors don't listen.
+            addresses.min_by_key(SocketAddr::is_ipv6).ok_or_else(none)
         });
-        let found = found.context(|| format!("logging: can't find the syslog server {host}"))?;
+        let found =
+            found.context(|| format!("logging: can't find the {protocol} server {host}"))?;
         *host = found.to_string();
         Ok(())
     }

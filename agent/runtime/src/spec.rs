@@ -25,8 +25,11 @@ const MEMORY_MIN: i64 = 6 << 20;
 /// Settings that the shim applies to a container. Everything inside the container is in its OCI configuration.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ContainerSpec {
-    /// Name of the run directory and the cgroup: letters, digits, `_`, `-`, `.`.
+    /// Name of the run directory: letters, digits, `_`, `-`, `.`.
     pub id: String,
+    /// Name of the cgroup, by the same rules; `id` if `None`.
+    #[serde(default)]
+    pub cgroup_name: Option<String>,
     /// Signal that [`crate::Runtime::stop`] sends first; SIGTERM if `None`.
     pub stop_signal: Option<Signal>,
     /// Time in milliseconds between the stop signal and SIGKILL when the machine shuts down; 10 s if `None`.
@@ -74,6 +77,7 @@ impl ContainerSpec {
     pub fn new(id: impl Into<String>, log: impl Into<PathBuf>) -> Self {
         Self {
             id: id.into(),
+            cgroup_name: None,
             stop_signal: None,
             stop_grace_ms: None,
             log: LogConfig::new(log),
@@ -94,7 +98,12 @@ impl ContainerSpec {
     /// Returns the path of the container's cgroup below the root of each hierarchy, without a leading slash.
     pub(crate) fn cgroup(&self) -> String {
         let parent = self.cgroup_parent.as_deref().unwrap_or(CGROUP_PARENT);
-        format!("{}/{}", parent.trim_matches('/'), self.id)
+        format!("{}/{}", parent.trim_matches('/'), self.cgroup_name())
+    }
+
+    /// Returns the last component of that path.
+    pub(crate) fn cgroup_name(&self) -> &str {
+        self.cgroup_name.as_deref().unwrap_or(&self.id)
     }
 }
 
@@ -179,6 +188,7 @@ pub(crate) fn validate_id(id: &str) -> Result<()> {
 /// Checks a container as far as possible without using the machine.
 pub(crate) fn validate(spec: &ContainerSpec, config: &oci::Spec) -> Result<()> {
     validate_id(&spec.id)?;
+    validate_id(spec.cgroup_name())?;
     let refuse = |field, why: String| {
         Err(Error::InvalidSpec {
             id: spec.id.clone(),

@@ -1,6 +1,7 @@
 //! Devices of the node in a container, and the rules by which the container's processes may use devices.
 
 use super::input::ContainerError;
+use crate::cdi::DeviceFile;
 use api::model::{ContainerSpec, Device};
 use serde_json::{Value, json};
 use std::fs;
@@ -67,6 +68,53 @@ pub(crate) fn find(spec: &ContainerSpec) -> Result<Vec<DeviceNode>, ContainerErr
         found.extend(nodes);
     }
     Ok(found)
+}
+
+/// Adds the device files that a CDI file describes.
+///
+/// # Errors
+/// When one has no numbers and doesn't exist on this node.
+pub(crate) fn add_described(
+    files: &[DeviceFile],
+    found: &mut Vec<DeviceNode>,
+) -> Result<(), ContainerError> {
+    for file in files {
+        let access = if file.permissions.is_empty() {
+            "rwm"
+        } else {
+            &file.permissions
+        };
+        let of_node = nodes_of(&Device {
+            source: file.host_path.clone().unwrap_or_else(|| file.path.clone()),
+            target: file.path.clone(),
+            permissions: access.to_owned(),
+        });
+        let nodes = match (of_node, file.major) {
+            (Err(_), Some(major)) if Path::new(&file.path).starts_with("/dev") => {
+                vec![DeviceNode {
+                    path: file.path.clone().into(),
+                    kind: if file.kind == "b" { "b" } else { "c" },
+                    major,
+                    minor: file.minor.unwrap_or(0),
+                    mode: 0o666,
+                    uid: 0,
+                    gid: 0,
+                    access: access.to_owned(),
+                }]
+            }
+            (nodes, _) => nodes?,
+        };
+        for node in nodes {
+            found.retain(|other| other.path != node.path);
+            found.push(DeviceNode {
+                mode: file.file_mode.map_or(node.mode, |mode| mode & 0o777),
+                uid: file.uid.unwrap_or(node.uid),
+                gid: file.gid.unwrap_or(node.gid),
+                ..node
+            });
+        }
+    }
+    Ok(())
 }
 
 fn nodes_of(device: &Device) -> Result<Vec<DeviceNode>, ContainerError> {

@@ -6,15 +6,15 @@ use api::model::{ContainerSpec, NetworkMode, Task, TaskTemplate};
 /// Maximum length of a host name in bytes, the limit of the kernel.
 const LENGTH_MAX: usize = 64;
 
-/// Returns the host name of a task's container: the service's, or else the first 12 characters of the task's id, like
-/// Docker's. A container that uses the node's network or host name has the node's.
+/// Returns the host name of a task's container: the service's, or else the first 12 characters of the container's id,
+/// like Docker's. A container that uses the node's network or host name has the node's.
 pub(crate) fn hostname(task: &Task, template: &TaskTemplate, node: &str) -> String {
     let uses_nodes =
         template.network_mode == NetworkMode::Host || template.container.host_namespaces.uts;
     match &template.container.hostname {
         Some(name) if !name.is_empty() => name.clone(),
         _ if uses_nodes => node.to_owned(),
-        _ => task.id.to_string().chars().take(12).collect(),
+        _ => task.id.container_id().chars().take(12).collect(),
     }
 }
 

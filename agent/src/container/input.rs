@@ -3,6 +3,7 @@
 use super::bind_mount::{BindMount, TmpfsMount};
 use super::devices::DeviceNode;
 use super::node_support::NodeSupport;
+use crate::cdi::Edits;
 use crate::task_dir::TaskDir;
 use api::model::ContainerSpec;
 use images::{ImageConfig, User};
@@ -41,10 +42,19 @@ pub enum ContainerError {
     Config(#[from] serde_json::Error),
 }
 
+/// Namespaces that a container joins, each given by the first process of another container.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct SharedNamespaces {
+    /// Processes.
+    pub pid: Option<i32>,
+    /// System V IPC, message queues and `/dev/shm`.
+    pub ipc: Option<i32>,
+}
+
 /// A task with all that the node has prepared for its container.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ContainerInput<'a> {
-    /// Id of the task or single container.
+    /// Id of the task or single container, which names it in the runtime.
     pub id: &'a str,
     /// Name of the task or single container.
     pub name: &'a str,
@@ -64,6 +74,10 @@ pub(crate) struct ContainerInput<'a> {
     pub tmpfs: &'a [TmpfsMount],
     /// Devices of the node in the container.
     pub devices: &'a [DeviceNode],
+    /// Additions of the CDI files of its devices.
+    pub device_edits: &'a Edits,
+    /// Namespaces of other containers that it joins.
+    pub shared: SharedNamespaces,
     /// Network namespace of the task; `None` for the node's.
     pub network_namespace: Option<&'a Path>,
     /// Files of the task on this node.

@@ -1,9 +1,10 @@
 //! Destination of a container's output.
 
 use super::input::{ContainerError, ContainerInput};
-use api::log_options::{self, LogOptions, LogOutput, TagValues};
+use api::log_options::{self, CollectorOptions, LogOptions, LogOutput, TagValues};
 use runtime::LogConfig;
-use runtime::log_output::{self as to, Journald, Syslog};
+use runtime::log_output::{self as to, Fluentd, Gelf, Journald, Syslog};
+use std::collections::BTreeMap;
 
 /// Socket of the node's systemd journal.
 const JOURNAL: &str = "/run/systemd/journal/socket";
@@ -29,13 +30,16 @@ pub(super) fn log_config(input: &ContainerInput<'_>) -> Result<LogConfig, Contai
 }
 
 fn output(input: &ContainerInput<'_>, options: LogOptions) -> Result<to::LogOutput, String> {
-    let (id, name) = (input.id, input.name);
+    let (id, name) = (&*input.dir.container_id(), input.name);
     let values = TagValues {
         id,
         name,
         image: &input.spec.image,
     };
-    let tag = options.tag.as_deref().unwrap_or("{{.Name}}");
+    let tag = options.tag.as_deref().unwrap_or(match options.output {
+        LogOutput::Fluentd(_) | LogOutput::Gelf(_) => "{{.ID}}",
+        _ => "{{.Name}}",
+    });
     let tag = log_options::expand_tag(tag, &values)?;
     Ok(match options.output {
         LogOutput::File => to::LogOutput::File,
@@ -54,12 +58,42 @@ fn output(input: &ContainerInput<'_>, options: LogOptions) -> Result<to::LogOutp
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into(),
         }),
+        LogOutput::Fluentd(options) => {
+            let mut fields = chosen_fields(input, &options);
+            fields.insert("container_id".into(), id.into());
+            fields.insert("container_name".into(), format!("/{name}"));
+            to::LogOutput::Fluentd(Fluentd {
+                address: address(options.address),
+                tag,
+                fields: fields.into_iter().collect(),
+                precise_time: options.precise_time,
+            })
+        }
+        LogOutput::Gelf(options) => {
+            let mut fields = chosen_fields(input, &options);
+            let own = [
+                ("container_id", id),
+                ("container_name", name),
+                ("image_name", &input.spec.image),
+                (
+                    "command",
+                    &super::process::command(input.spec, input.image).join(" "),
+                ),
+                ("tag", &tag),
+            ];
+            fields.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            let additional = fields
+                .into_iter()
+                .map(|(name, value)| (format!("_{name}"), value));
+            to::LogOutput::Gelf(Gelf {
+                address: address(options.address),
+                fields: additional
+                    .chain([("host".to_owned(), node_name())])
+                    .collect(),
+            })
+        }
         LogOutput::Syslog(syslog) => to::LogOutput::Syslog(Syslog {
-            address: match syslog.address {
-                log_options::SyslogAddress::Unix(path) => to::SyslogAddress::Unix(path),
-                log_options::SyslogAddress::Udp(host) => to::SyslogAddress::Udp(host),
-                log_options::SyslogAddress::Tcp(host) => to::SyslogAddress::Tcp(host),
-            },
+            address: address(syslog.address),
             facility: syslog.facility,
             tag,
             hostname: node_name(),
@@ -70,6 +104,31 @@ fn output(input: &ContainerInput<'_>, options: LogOptions) -> Result<to::LogOutp
             },
         }),
     })
+}
+
+fn address(address: log_options::SyslogAddress) -> to::SyslogAddress {
+    match address {
+        log_options::SyslogAddress::Unix(path) => to::SyslogAddress::Unix(path),
+        log_options::SyslogAddress::Udp(host) => to::SyslogAddress::Udp(host),
+        log_options::SyslogAddress::Tcp(host) => to::SyslogAddress::Tcp(host),
+    }
+}
+
+/// Returns the labels and variables that the options `labels` and `env` name.
+fn chosen_fields(
+    input: &ContainerInput<'_>,
+    options: &CollectorOptions,
+) -> BTreeMap<String, String> {
+    let labels = input.image.labels.iter().chain(&input.spec.labels);
+    let labels = labels.filter(|(name, _)| options.labels.contains(name));
+    let env = input.image.env.iter().chain(&input.spec.env);
+    let env = env.filter_map(|entry| entry.split_once('='));
+    let env = env.filter(|(name, _)| options.env.iter().any(|chosen| chosen == name));
+    let all = labels
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .chain(env);
+    all.map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .collect()
 }
 
 /// Returns the name of this machine.

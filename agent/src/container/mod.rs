@@ -9,6 +9,7 @@
 //! - `mounts`: file systems of the kernel, with `system_mounts`; `service_mounts`: volumes, binds and files, in the order of
 //!   their paths
 //! - `resources`: limits of the cgroup; with `devices`
+//! - `device_edits`: mounts and hooks of devices that CDI files describe
 //! - `namespaces`: namespaces and their kernel parameters
 //! - `confinement`: protected paths, SELinux; `apparmor`: the AppArmor profile
 //! - `seccomp`: the filter for system calls
@@ -23,6 +24,7 @@ mod apparmor;
 mod bind_mount;
 mod capabilities;
 mod confinement;
+mod device_edits;
 pub(crate) mod devices;
 pub(crate) mod etc_files;
 mod health;
@@ -47,6 +49,7 @@ pub use health::probe as health_probe;
 pub(crate) use hostname::hostname;
 pub use input::ContainerError;
 pub(crate) use input::ContainerInput;
+pub use input::SharedNamespaces;
 pub(crate) use node_support::NodeSupport;
 pub(crate) use placeholders::replace_placeholders;
 pub(crate) use process::working_dir;
@@ -62,6 +65,7 @@ pub(crate) fn shim_spec(
     input: &ContainerInput<'_>,
 ) -> Result<runtime::ContainerSpec, ContainerError> {
     let mut spec = runtime::ContainerSpec::new(input.id, input.dir.log());
+    spec.cgroup_name = Some(input.dir.container_id());
     spec.log = logging::log_config(input)?;
     spec.stop_signal = stop_signal(input)?;
     spec.stop_grace_ms = input.spec.stop_grace_ms;
@@ -110,6 +114,7 @@ pub(crate) fn oci_config(input: &ContainerInput<'_>) -> Result<runtime::oci::Spe
         "root": { "path": input.rootfs, "readonly": input.spec.read_only },
         "process": process::process(input)?,
         "mounts": mounts::mounts(input),
+        "hooks": device_edits::hooks(input.device_edits)?,
         "annotations": {},
         "linux": {
             "namespaces": namespaces::namespaces(input),

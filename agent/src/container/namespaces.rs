@@ -28,7 +28,17 @@ pub(super) fn namespaces(input: &ContainerInput<'_>) -> Vec<Value> {
         ("cgroup", input.support.cgroup_v2 && !host.cgroup),
     ];
     let own = optional.iter().filter(|(_, is_own)| *is_own);
-    namespaces.extend(own.map(|(kind, _)| json!({ "type": kind })));
+    namespaces.extend(own.map(|(kind, _)| {
+        let other = match *kind {
+            "pid" => input.shared.pid,
+            "ipc" => input.shared.ipc,
+            _ => None,
+        };
+        match other {
+            Some(pid) => json!({ "type": kind, "path": format!("/proc/{pid}/ns/{kind}") }),
+            None => json!({ "type": kind }),
+        }
+    }));
     if let Some(path) = input.network_namespace {
         namespaces.push(json!({ "type": "network", "path": path }));
     }

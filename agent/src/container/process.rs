@@ -22,7 +22,7 @@ pub(super) fn process(input: &ContainerInput<'_>) -> Result<Value, ContainerErro
     let mut process = json!({
         "user": { "uid": user.uid, "gid": user.gid, "additionalGids": user.additional_gids },
         "args": args,
-        "env": environment(spec, input.image, input.hostname, &user.home),
+        "env": with_device_variables(environment(spec, input.image, input.hostname, &user.home), &input.device_edits.env),
         "cwd": working_dir(spec, input.image),
         "capabilities": capabilities::sets(bounding, user.uid),
         "rlimits": process_limits(input)?,
@@ -36,6 +36,15 @@ pub(super) fn process(input: &ContainerInput<'_>) -> Result<Value, ContainerErro
     Ok(process)
 }
 
+/// Adds the variables of the container's devices, which override all others.
+fn with_device_variables(mut env: Vec<String>, of_devices: &[String]) -> Vec<String> {
+    for entry in of_devices {
+        env.retain(|other| other.split('=').next() != entry.split('=').next());
+        env.push(entry.clone());
+    }
+    env
+}
+
 /// Returns the working directory of the first process.
 pub(crate) fn working_dir(spec: &ContainerSpec, image: &ImageConfig) -> PathBuf {
     let own = spec.working_dir.as_deref().filter(|dir| !dir.is_empty());
@@ -43,7 +52,7 @@ pub(crate) fn working_dir(spec: &ContainerSpec, image: &ImageConfig) -> PathBuf 
 }
 
 /// Returns the command with its arguments. As in Docker, a service's entrypoint also replaces the image's command.
-fn command(spec: &ContainerSpec, image: &ImageConfig) -> Vec<String> {
+pub(super) fn command(spec: &ContainerSpec, image: &ImageConfig) -> Vec<String> {
     let (entrypoint, inherited) = match &spec.entrypoint {
         Some(own) => (own.clone(), Vec::new()),
         None => (image.entrypoint.clone(), image.cmd.clone()),

@@ -11,7 +11,11 @@ use std::path::{Component, Path, PathBuf};
 pub(super) fn add_to(system: Vec<Value>, input: &ContainerInput<'_>) -> Vec<Value> {
     let etc = etc_files::mounts(input.dir);
     let binds = etc.iter().chain(input.mounts).map(bind);
-    let own = binds.chain(input.tmpfs.iter().map(tmpfs)).collect();
+    let of_devices = super::device_edits::mounts(input.device_edits);
+    let own = of_devices
+        .chain(binds)
+        .chain(input.tmpfs.iter().map(tmpfs))
+        .collect();
     ordered(system, own)
 }
 

@@ -77,6 +77,8 @@ fn convert_on(
         mounts: std::slice::from_ref(&bind),
         tmpfs: &[],
         devices: &[],
+        device_edits: &Default::default(),
+        shared: SharedNamespaces::default(),
         network_namespace: own_network.then_some(Path::new("/run/netns/a")),
         dir: &dir,
         support,

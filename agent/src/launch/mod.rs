@@ -3,8 +3,10 @@
 mod mount_targets;
 mod network;
 
+pub use crate::container::SharedNamespaces;
 pub use network::ContainerNetwork;
 
+use crate::cdi::{Edits, Registry};
 use crate::container::devices::{self, DeviceNode};
 use crate::container::etc_files::{self, EtcFiles};
 use crate::container::{self, BindMount, ContainerError, ContainerInput, NodeSupport, TmpfsMount};
@@ -15,8 +17,8 @@ use images::ImageConfig;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// Length of the id of a container that is no task.
-pub const SINGLE_ID_LEN: usize = 64;
+/// File by which programs detect that they run in a container.
+const CONTAINER_MARKER: &str = "/.dockerenv";
 
 /// Reason why a container can't start on this node.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +54,7 @@ pub struct Files {
     pub mounts: Vec<BindMount>,
     tmpfs: Vec<TmpfsMount>,
     devices: Vec<DeviceNode>,
+    shared: SharedNamespaces,
 }
 
 impl Launch {
@@ -76,7 +79,36 @@ impl Launch {
             mounts: mounts.binds,
             tmpfs: mounts.tmpfs,
             devices,
+            shared: SharedNamespaces::default(),
         })
+    }
+
+    /// Makes the container join namespaces of others, and marks its root file system as that of a container. Steps of a build
+    /// leave this out, so that their layers lack the mark.
+    pub fn enter(
+        &self,
+        files: &mut Files,
+        shared: SharedNamespaces,
+        volumes: &Volumes,
+    ) -> Result<(), LaunchError> {
+        let marker = Path::new(CONTAINER_MARKER);
+        // Fails if the image has a folder of that name, which serves as well.
+        let _ =
+            images::create_mount_target(&files.rootfs, marker, images::TargetKind::File, &|_| {
+                false
+            });
+        if let Some(pid) = shared.ipc {
+            let memory = BindMount {
+                source: volumes.share_memory(&self.dir, pid)?,
+                target: "/dev/shm".to_owned(),
+                read_only: false,
+                options: &["nosuid", "noexec", "nodev"],
+            };
+            // First, so that the container's own mount at that path replaces it.
+            files.mounts.insert(0, memory);
+        }
+        files.shared = shared;
+        Ok(())
     }
 
     /// Writes the files in `/etc`, creates the mount points, and returns the input of the runtime.
@@ -88,6 +120,15 @@ impl Launch {
         let own_user = self.spec.user.as_deref().filter(|user| !user.is_empty());
         let mut user = images::resolve_user(&files.rootfs, own_user.unwrap_or(&self.image.user))?;
         let groups = images::resolve_groups(&files.rootfs, &self.spec.group_add)?;
+        user.additional_gids.extend(groups);
+        let device_edits = match self.spec.device_requests.as_slice() {
+            [] => Edits::default(),
+            requests => Registry::read().edits(requests)?,
+        };
+        let mut devices = files.devices.clone();
+        devices::add_described(&device_edits.device_nodes, &mut devices)?;
+        // The specification of CDI excludes the group of root.
+        let groups = device_edits.additional_gids.iter().filter(|gid| **gid != 0);
         user.additional_gids.extend(groups);
         let etc = EtcFiles {
             spec: &self.spec,
@@ -109,7 +150,9 @@ impl Launch {
             hostname: &self.hostname,
             mounts: &files.mounts,
             tmpfs: &files.tmpfs,
-            devices: &files.devices,
+            devices: &devices,
+            device_edits: &device_edits,
+            shared: files.shared,
             network_namespace: network.namespace.as_deref(),
             dir: &self.dir,
             support: &NodeSupport::read(),

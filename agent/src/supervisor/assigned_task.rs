@@ -7,6 +7,7 @@ use crate::running_task::{RunningTask, TaskEndpoint};
 use api::convert::id_bytes;
 use api::model::{STOP_GRACE_MS, Task, TaskTemplate};
 use ipnet::Ipv4Net;
+use std::net::Ipv4Addr;
 
 /// A task with the template that describes its container.
 #[derive(Debug, Clone)]
@@ -19,6 +20,15 @@ pub(crate) struct AssignedTask {
     pub has_dependencies: bool,
     stack: Option<String>,
     endpoints: Vec<TaskEndpoint>,
+}
+
+/// Properties of a task's container that the node has chosen.
+#[derive(Clone)]
+pub(crate) struct ContainerFacts {
+    pub image: images::Image,
+    pub hostname: String,
+    /// Addresses of the container and of the node on the link between them, if the task has no network.
+    pub uplink: Option<(Ipv4Addr, Ipv4Addr)>,
 }
 
 impl AssignedTask {
@@ -52,7 +62,7 @@ impl AssignedTask {
     }
 
     /// Passes the task to the node's observer, once its container runs.
-    pub fn announce(&self, node: &NodeContext, started: runtime::Started) {
+    pub fn announce(&self, node: &NodeContext, facts: ContainerFacts, started: runtime::Started) {
         let Self {
             task,
             mut template,
@@ -62,8 +72,10 @@ impl AssignedTask {
         } = self.clone();
         // This succeeded when the task was prepared.
         let _ = container::replace_placeholders(&mut template.container, &task, &node.hostname);
-        template.container.hostname = Some(container::hostname(&task, &template, &node.hostname));
-        (node.observer)(RunningTask {
+        template.container.hostname = Some(facts.hostname);
+        node.observer.started(RunningTask {
+            uplink: facts.uplink.filter(|_| endpoints.is_empty()),
+            image: facts.image,
             task,
             template,
             stack,

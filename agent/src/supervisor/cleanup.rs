@@ -1,6 +1,7 @@
 //! Removal of tasks from the node: containers, mounts, directories and logs.
 
 use crate::node_context::NodeContext;
+use crate::owner::Owner;
 use crate::secret_files;
 use crate::task_dir::TaskDir;
 use crate::volumes::Volumes;
@@ -9,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 /// Time for which logs of ended tasks are kept.
@@ -38,6 +39,8 @@ pub(super) async fn remove_task(node: &NodeContext, task: TaskId) -> Result<(), 
     if let Err(error) = node.runtime.delete(&id).await {
         problems.push(error.to_string());
     }
+    // Without effect if the end is known.
+    node.observer.ended(task, None);
     match overlay::TaskId::new(&id) {
         Ok(id) => {
             if let Err(error) = node.overlay.detach(&id).await {
@@ -75,7 +78,7 @@ fn remove_files(dir: &TaskDir, volumes: &Volumes) -> Vec<String> {
     if !problems.is_empty() {
         return problems;
     }
-    for part in [dir.image_mount(), dir.etc(), dir.volumes()] {
+    for part in [dir.image_mount(), dir.etc_root(), dir.volumes()] {
         match fs::remove_dir_all(&part) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 problems.push(format!("can't remove {}: {error}", part.display()));
@@ -96,9 +99,9 @@ fn remove_files(dir: &TaskDir, volumes: &Volumes) -> Vec<String> {
 
 /// Removes a container that belongs to no task of this node. Errors are logged.
 pub(super) async fn remove_container(node: &NodeContext, id: &str) {
-    let removed = match id.parse() {
-        Ok(task) => remove_task(node, task).await,
-        Err(_) => node
+    let removed = match Owner::of_folder(id) {
+        Some(Owner::Task(task)) => remove_task(node, task).await,
+        _ => node
             .runtime
             .delete(id)
             .await
@@ -111,7 +114,7 @@ pub(super) async fn remove_container(node: &NodeContext, id: &str) {
 
 /// Removes what remains of tasks for which `keep` returns false: mounts that a crash has left, and old logs.
 pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) -> bool) {
-    let mut logs: BTreeMap<(String, bool), Vec<(SystemTime, PathBuf)>> = BTreeMap::new();
+    let mut logs: BTreeMap<(String, bool), Vec<(SystemTime, TaskId)>> = BTreeMap::new();
     for (task, dir) in task_dirs(node) {
         if keep(task) {
             continue;
@@ -131,15 +134,15 @@ pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) ->
                     dir.path().join(CRASH_LOOP_MARKER).exists(),
                 ))
                 .or_default()
-                .push((modified, dir.path().to_owned()));
+                .push((modified, task));
             }
-            _ => remove_dir(dir.path()),
+            _ => remove_task_dir(node, task),
         }
     }
     for of_service in logs.values_mut() {
         of_service.sort_by_key(|(modified, _)| Reverse(*modified));
-        for (_, dir) in of_service.iter().skip(LOGS_PER_SERVICE) {
-            remove_dir(dir);
+        for (_, task) in of_service.iter().skip(LOGS_PER_SERVICE) {
+            remove_task_dir(node, *task);
         }
     }
 }
@@ -150,7 +153,7 @@ pub(super) fn remove_dir_without_log(node: &NodeContext, task: TaskId) {
     let dir = node.task_dir(task);
     let is_used = dir.log().exists() || dir.image_mount().exists();
     if dir.path().exists() && !is_used && !node.saved_state.may_contain(task) {
-        remove_dir(dir.path());
+        remove_task_dir(node, task);
     }
 }
 
@@ -160,6 +163,7 @@ pub(super) fn remove_service_logs(node: &NodeContext, service: ServiceId) {
         if service_of(&dir) != service.to_string() || dir.image_mount().exists() {
             continue;
         }
+        node.observer.removed(task);
         if node.saved_state.may_contain(task) {
             remove_dir(&dir.log_dir());
         } else {
@@ -170,6 +174,11 @@ pub(super) fn remove_service_logs(node: &NodeContext, service: ServiceId) {
 
 fn service_of(dir: &TaskDir) -> String {
     fs::read_to_string(dir.service_id()).unwrap_or_default()
+}
+
+fn remove_task_dir(node: &NodeContext, task: TaskId) {
+    node.observer.removed(task);
+    remove_dir(node.task_dir(task).path());
 }
 
 fn remove_dir(dir: &Path) {
@@ -183,7 +192,7 @@ fn task_dirs(node: &NodeContext) -> Vec<(TaskId, TaskDir)> {
         return Vec::new();
     };
     entries
-        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+        .filter_map(|entry| Owner::of_folder(entry.ok()?.file_name().to_str()?)?.task())
         .map(|task| (task, node.task_dir(task)))
         .collect()
 }

@@ -4,11 +4,13 @@ use super::assigned_task::AssignedTask;
 use super::cleanup::{mark_crash_loop, remove_task};
 use super::container_end;
 use super::prepare::{self, Prepared};
-use super::probe::Prober;
+use super::probe::{CheckResult, Prober};
 use super::saved_end::save_end;
 use super::start::Start;
 use super::task_state::{Action, End, InitialState, Input, TaskMachine};
 use crate::node_context::NodeContext;
+use crate::running_task::HealthReport;
+use crate::volumes::docker_folder_notice;
 use api::model::TaskState;
 use rpc::now;
 use std::sync::Arc;
@@ -42,6 +44,7 @@ pub(super) async fn drive(
     };
     driver.perform(actions);
     while !driver.machine.is_done() {
+        let mut check = None;
         let input = tokio::select! {
             // If the sender was dropped, the desired state doesn't change any more.
             Ok(()) = desired.changed() => Input::Desired(*desired.borrow_and_update()),
@@ -52,6 +55,7 @@ pub(super) async fn drive(
                     driver.prepared = Some(*prepared);
                     Input::Prepared
                 }
+                Ok(StepResult::Checked(result)) => Input::Probed(check.insert(result).summary()),
                 Ok(StepResult::Nothing) => continue,
                 Err(error) => {
                     tracing::error!(task = %driver.assigned.task.id, %error, "a step of the task failed");
@@ -74,6 +78,18 @@ pub(super) async fn drive(
             driver.perform(actions);
         }
         let actions = driver.machine.on(input, now());
+        if let Some(check) = check {
+            let (failures, is_unhealthy) = driver.machine.health();
+            let report = HealthReport {
+                check,
+                failures,
+                is_unhealthy,
+            };
+            driver
+                .node
+                .observer
+                .checked(driver.assigned.task.id, report);
+        }
         driver.perform(actions);
         // A task that doesn't start at once lets others go first.
         if let Some(waiting) = &mut driver.prepared {
@@ -89,6 +105,7 @@ pub(super) async fn drive(
 enum StepResult {
     Input(Input),
     Prepared(Box<Prepared>),
+    Checked(CheckResult),
     Nothing,
 }
 
@@ -113,6 +130,10 @@ impl Driver {
             match action {
                 Action::Report(mut status) => {
                     status.slot_data = node.slot_dir(&assigned.task).targets();
+                    if status.state == TaskState::Running && status.message.is_empty() {
+                        status.message = docker_folder_notice(&assigned.template.container.mounts)
+                            .unwrap_or_default();
+                    }
                     tracing::info!(task = %assigned.task.name(), id = %id, state = status.state.as_str(), message = %status.message);
                     node.statuses.report(id, status);
                 }
@@ -172,8 +193,10 @@ impl Driver {
                     let prober = self.prober.clone();
                     self.steps.spawn(async move {
                         tokio::time::sleep(Duration::from_millis(delay_ms)).await;
-                        let result = prober.lock().await.run(&node, id, &check).await;
-                        StepResult::Input(Input::Probed(result))
+                        let mut prober = prober.lock().await;
+                        StepResult::Checked(
+                            prober.check(&node.runtime, &id.to_string(), &check).await,
+                        )
                     });
                 }
                 Action::Stop => {

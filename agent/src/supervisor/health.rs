@@ -74,6 +74,11 @@ impl Health {
         &self.probe
     }
 
+    /// Returns the number of failures in a row that count.
+    pub fn failures(&self) -> u32 {
+        self.failures
+    }
+
     /// Returns the time until the next check.
     pub fn delay_ms(&self, now: Timestamp) -> u64 {
         let interval = self.probe.interval_ms;

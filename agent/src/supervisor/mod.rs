@@ -22,12 +22,12 @@ mod task_state;
 
 pub use health::HealthProbe;
 pub use offline_restart::{OFFLINE_AFTER, OfflineRestarts};
-pub use probe::Prober;
+pub use probe::{CheckResult, Prober};
 pub use task_state::{Action, End, Exit, InitialState, Input, ProbeResult, TaskMachine};
 
 use crate::assignments::Desired;
-use crate::launch::SINGLE_ID_LEN;
 use crate::node_context::NodeContext;
+use crate::owner::Owner;
 use api::convert;
 use api::model::{START_ORDER_MS, ServiceId, TaskId, TaskState};
 use assigned_task::{AssignedTask, assigned_tasks};
@@ -84,12 +84,10 @@ impl Supervisor {
         match self.node.runtime.list().await {
             Ok(list) => {
                 for state in list {
-                    match state.id.parse() {
-                        Ok(task) => drop(self.unclaimed.insert(task, state)),
-                        // Single containers belong to the engine.
-                        Err(_) if state.id.len() == SINGLE_ID_LEN => {}
-                        // Other containers are named by the id of their task, so this one belongs to none.
-                        Err(_) => cleanup::remove_container(&self.node, &state.id).await,
+                    match Owner::of_folder(&state.id) {
+                        Some(Owner::Task(task)) => drop(self.unclaimed.insert(task, state)),
+                        Some(Owner::Engine) => {}
+                        None => cleanup::remove_container(&self.node, &state.id).await,
                     }
                 }
             }
@@ -145,6 +143,9 @@ impl Supervisor {
                 Some(container) => adopt::adopt(&self.node, &assigned, &container).await,
                 None => saved_end::load_state(&self.node, id),
             };
+            if initial == InitialState::Lost {
+                adopt::announce_lost(&self.node, &assigned);
+            }
             self.spawn(assigned, initial);
         }
     }
@@ -199,6 +200,9 @@ impl Supervisor {
                 cleanup::remove_dir_without_log(&self.node, id);
             }
             let was_removed = *driver.desired.borrow() == TaskState::Remove;
+            if was_removed {
+                self.node.observer.removed(id);
+            }
             let is_last = !self
                 .drivers
                 .values()

@@ -1,15 +1,17 @@
 //! Preparation of a task: everything that its container needs before it can start.
 
 use super::adopt::HEALTH_LABEL;
-use super::assigned_task::AssignedTask;
+use super::assigned_task::{AssignedTask, ContainerFacts};
 use super::health::HealthProbe;
 use super::task_network::{self, OWNER_LABEL};
+use crate::container::etc_files::EtcBase;
 use crate::container::{self, BindMount, ContainerError};
 use crate::image_pull::{ImageError, image_for};
-use crate::launch::{Files, Launch, LaunchError};
+use crate::launch::{Files, Launch, LaunchError, SharedNamespaces};
 use crate::node_context::NodeContext;
 use crate::overlay_view::ViewError;
 use crate::payloads::PayloadMap;
+use crate::running_task::TaskObserver;
 use crate::secret_files::{self, SecretFile};
 use crate::start_queue::StartPermit;
 use crate::task_dir::TaskDir;
@@ -21,6 +23,7 @@ use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
 /// Reason why a task can't run on this node.
@@ -57,6 +60,7 @@ pub(super) struct Prepared {
     /// Descriptors that the container's shim must hold.
     pub held: Vec<OwnedFd>,
     pub health: Option<HealthProbe>,
+    pub facts: ContainerFacts,
     pub permit: Option<StartPermit>,
 }
 
@@ -124,11 +128,18 @@ pub(super) async fn prepare(
         name: assigned.task.name(),
         spec: spec.clone(),
         image: image.config.clone(),
-        hostname,
+        hostname: hostname.clone(),
         dir: node.task_dir(assigned.task.id),
         slot: Some(node.slot_dir(&assigned.task)),
     };
+    let owner_pid =
+        |service: &Option<String>| service.as_ref().and(owner.as_ref()).map(|owner| owner.pid);
     let work = FileWork {
+        observer: node.observer.clone(),
+        shared: SharedNamespaces {
+            pid: owner_pid(&spec.pid_service),
+            ipc: owner_pid(&spec.ipc_service),
+        },
         volumes: node.volumes.clone(),
         assigned: assigned.clone(),
         image: image.clone(),
@@ -140,6 +151,12 @@ pub(super) async fn prepare(
     let attach = task_network::attach(node, assigned, owner.as_ref());
     let (network, files) = tokio::join!(attach, prepare_files);
     let (network, files) = (network?, files.unwrap_or(Err(PrepareError::Cancelled))?);
+    let uplink = match &network.etc {
+        EtcBase::Own(addresses) if assigned.task.addresses.is_empty() => {
+            addresses.first().map(|own| (*own, network.gateway))
+        }
+        _ => None,
+    };
     let configure = tokio::task::spawn_blocking(move || {
         Ok((launch.configure(&files, &network)?, network.held))
     });
@@ -168,6 +185,11 @@ pub(super) async fn prepare(
         spec: shim,
         held,
         health,
+        facts: ContainerFacts {
+            image,
+            hostname,
+            uplink,
+        },
         // The start may have to wait for the lease.
         permit: permit.filter(|_| lease_ms.is_none()),
     })
@@ -202,6 +224,8 @@ async fn wait_for_payloads(node: &NodeContext, assigned: &AssignedTask) -> Paylo
 
 /// The part of the preparation that works on files, for a blocking thread.
 struct FileWork {
+    observer: Arc<dyn TaskObserver>,
+    shared: SharedNamespaces,
     volumes: Volumes,
     assigned: AssignedTask,
     image: Image,
@@ -221,6 +245,8 @@ impl FileWork {
         write(&dir.service_id(), &self.assigned.task.service.to_string())?;
         let rootfs = images::mount_rootfs(&self.image, &dir.image_mount())?;
         let mut files = self.launch.files(rootfs, &self.volumes)?;
+        self.launch.enter(&mut files, self.shared, &self.volumes)?;
+        self.observer.starting(dir, &self.launch.spec);
         if let Some(slot) = &self.launch.slot {
             let recorded = slot.record(
                 &self.launch.spec.mounts,

@@ -2,46 +2,60 @@
 
 use super::health::HealthProbe;
 use super::task_state::ProbeResult;
-use crate::node_context::NodeContext;
-use api::model::TaskId;
+use jiff::Timestamp;
 use runtime::{RepeatedCommand, Runtime};
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Maximum length of the output in a message, in characters.
 const SHOWN_MAX: usize = 300;
+/// Exit code of a check that has not run to its end, as in Docker.
+const NO_RESULT: i32 = -1;
+
+/// Result of one check.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct CheckResult {
+    pub start: Timestamp,
+    pub end: Timestamp,
+    pub exit_code: i32,
+    /// End of the output, or the reason why there is no exit code.
+    pub output: String,
+}
+
+impl CheckResult {
+    /// Returns the result with a failure's reason in one line.
+    pub(super) fn summary(&self) -> ProbeResult {
+        match (self.exit_code, shown(self.output.as_bytes())) {
+            (0, _) => Ok(()),
+            (NO_RESULT, reason) => Err(reason),
+            (code, output) if output.is_empty() => Err(format!("exit code {code}")),
+            (code, output) => Err(format!("exit code {code}: {output}")),
+        }
+    }
+}
 
 /// Runs the checks of one container.
 #[derive(Debug, Default)]
 pub struct Prober(RepeatedCommand);
 
 impl Prober {
-    /// Runs a check once. A container that has just ended counts as a failure.
-    pub(super) async fn run(
-        &mut self,
-        node: &NodeContext,
-        task: TaskId,
-        probe: &HealthProbe,
-    ) -> ProbeResult {
-        match self.check(&node.runtime, &task.to_string(), probe).await? {
-            (0, _) => Ok(()),
-            (code, output) => Err(match shown(&output) {
-                output if output.is_empty() => format!("exit code {code}"),
-                output => format!("exit code {code}: {output}"),
-            }),
-        }
-    }
-
-    /// Runs a check once in the container `id`. Returns its exit code and the end of its output, or why there is none.
-    pub async fn check(
-        &mut self,
-        runtime: &Runtime,
-        id: &str,
-        probe: &HealthProbe,
-    ) -> Result<(i32, Vec<u8>), String> {
-        let limit = Duration::from_millis(probe.timeout_ms);
-        match tokio::time::timeout(limit, self.0.run(runtime, id, &probe.command)).await {
-            Ok(result) => result.map_err(|error| error.to_string()),
-            Err(_) => Err(format!("no result within {} ms", probe.timeout_ms)),
+    /// Runs a check once in the container `id`. A container that has just ended counts as a failure.
+    pub async fn check(&mut self, runtime: &Runtime, id: &str, probe: &HealthProbe) -> CheckResult {
+        let (start, limit) = (Timestamp::now(), Duration::from_millis(probe.timeout_ms));
+        let (exit_code, output) =
+            match tokio::time::timeout(limit, self.0.run(runtime, id, &probe.command)).await {
+                Ok(Ok((code, output))) => (code, String::from_utf8_lossy(&output).into_owned()),
+                Ok(Err(error)) => (NO_RESULT, error.to_string()),
+                Err(_) => (
+                    NO_RESULT,
+                    format!("no result within {} ms", probe.timeout_ms),
+                ),
+            };
+        CheckResult {
+            start,
+            end: Timestamp::now(),
+            exit_code,
+            output,
         }
     }
 }

@@ -67,7 +67,7 @@ impl Start {
             let (spec, config) = (prepared.spec.clone(), prepared.config.clone());
             let error = match self.node.runtime.run(spec, config, held).await {
                 Ok(started) => {
-                    self.assigned.announce(&self.node, started);
+                    self.assigned.announce(&self.node, prepared.facts, started);
                     return Ok(started);
                 }
                 Err(error) => error,

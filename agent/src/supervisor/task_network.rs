@@ -8,34 +8,35 @@ use crate::launch::ContainerNetwork;
 use crate::node_context::NodeContext;
 use crate::overlay_view;
 use crate::task_dir::TaskDir;
-use api::model::{NetworkMode, TaskState, TaskStatus};
+use api::model::{NetworkMode, TaskState, TaskStatus, TaskTemplate};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Label of a container that uses the network of another one. Holds the other container's id.
+/// Label of a container that joins a namespace of another one. Holds the other container's id.
 pub(super) const OWNER_LABEL: &str = "network";
 /// Maximum wait for the task whose network is shared. It may have to pull its image first.
 const OWNER_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval between two searches for that task.
 const OWNER_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Container whose network another one uses.
+/// Container whose network, processes or IPC another one uses.
 pub(super) struct Owner {
     pub id: String,
-    pid: i32,
+    pub pid: i32,
     dir: TaskDir,
 }
 
-/// Returns the container whose network the task uses, if its service shares that of another one. Waits until such a
+/// Returns the container whose namespaces the task joins, if its service shares any of another one. Waits until such a
 /// container runs on this node, and reports that.
 pub(super) async fn find_owner(
     node: &NodeContext,
     assigned: &AssignedTask,
 ) -> Result<Option<Owner>, PrepareError> {
-    let NetworkMode::Service(service) = &assigned.template.network_mode else {
+    let Some(service) = assigned.template.host_service() else {
         return Ok(None);
     };
+    let (setting, shared) = shared_namespace(&assigned.template);
     let until = Instant::now() + OWNER_TIMEOUT;
     let mut is_reported = false;
     loop {
@@ -44,8 +45,8 @@ pub(super) async fn find_owner(
         }
         if Instant::now() >= until {
             let error = ContainerError::Setting {
-                setting: "network_mode",
-                cause: format!("no task of {service}, whose network it uses, runs on this node"),
+                setting,
+                cause: format!("no task of {service}, whose {shared} it uses, runs on this node"),
                 cure: format!("see `clusterctl service ps {service}` for the reason"),
             };
             return Err(error.into());
@@ -53,7 +54,7 @@ pub(super) async fn find_owner(
         if !is_reported {
             is_reported = true;
             let message =
-                format!("waiting for a task of {service} on this node, to use its network");
+                format!("waiting for a task of {service} on this node, to use its {shared}");
             tracing::info!(task = %assigned.task.name(), id = %assigned.task.id, "{message}");
             let status = TaskStatus {
                 state: TaskState::Preparing,
@@ -64,6 +65,15 @@ pub(super) async fn find_owner(
             node.statuses.report(assigned.task.id, status);
         }
         tokio::time::sleep(OWNER_INTERVAL).await;
+    }
+}
+
+/// Returns the first setting that names another service, and the name of its namespace.
+pub(super) fn shared_namespace(template: &TaskTemplate) -> (&'static str, &'static str) {
+    match template.network_mode {
+        NetworkMode::Service(_) => ("network_mode", "network"),
+        _ if template.container.pid_service.is_some() => ("pid", "PID namespace"),
+        _ => ("ipc", "IPC namespace"),
     }
 }
 
@@ -93,7 +103,7 @@ pub(super) async fn attach(
     assigned: &AssignedTask,
     owner: Option<&Owner>,
 ) -> Result<ContainerNetwork, PrepareError> {
-    if let Some(owner) = owner {
+    if let (Some(owner), NetworkMode::Service(_)) = (owner, &assigned.template.network_mode) {
         return Ok(ContainerNetwork::of_container(owner.pid, &owner.dir));
     }
     if assigned.template.network_mode == NetworkMode::Host {

@@ -211,6 +211,15 @@ impl TaskMachine {
         self.phase == Phase::Preparing
     }
 
+    /// Returns the number of failed checks in a row that count, and true if they have made the container unhealthy.
+    #[must_use]
+    pub fn health(&self) -> (u32, bool) {
+        (
+            self.health.as_ref().map_or(0, Health::failures),
+            self.unhealthy.is_some(),
+        )
+    }
+
     /// Processes an event and returns the next actions.
     #[must_use]
     pub fn on(&mut self, input: Input, now: Timestamp) -> Vec<Action> {

@@ -14,6 +14,11 @@ pub enum VolumeError {
     /// The source of a bind doesn't exist.
     #[error("bind mount: {0} does not exist on this node; create it, or use a named volume")]
     NoBindSource(String),
+    /// The source of a bind would have to be created among the files of an installed Docker.
+    #[error(
+        "bind mount: {0} does not exist, and clusterd provides it only on a node without Docker; uninstall Docker's daemon there"
+    )]
+    DockerFolder(String),
     /// The path inside the volume doesn't exist.
     #[error(
         "volume {volume} has no directory {subpath:?}, which the mount at {target} uses as subpath; create it in the volume first"

@@ -78,6 +78,11 @@ impl Volumes {
         &self.0.retention
     }
 
+    /// Returns the parent of the volumes' directories.
+    pub(super) fn dir(&self) -> &Path {
+        &self.0.dir
+    }
+
     pub(super) fn dir_of(&self, name: &str) -> PathBuf {
         self.0.dir.join(name)
     }
@@ -218,7 +223,7 @@ impl Volumes {
     /// Returns the names of the containers that use a volume and are no tasks.
     pub(crate) fn single_containers(&self, name: &str) -> Vec<String> {
         users_where(&self.0.containers, name, None, |id| {
-            id.parse::<api::model::TaskId>().is_err()
+            crate::owner::Owner::of_folder(id) == Some(crate::owner::Owner::Engine)
         })
     }
 
@@ -373,6 +378,13 @@ impl Volumes {
     pub(super) fn binds_of(&self, task: &TaskDir) -> PathBuf {
         let name = task.path().file_name().unwrap_or_default();
         self.0.binds.join(name)
+    }
+
+    /// Returns a path with `/dev/shm` of the container that has the process `pid`. [`Self::release`] unmounts it.
+    pub(crate) fn share_memory(&self, task: &TaskDir, pid: i32) -> Result<PathBuf, VolumeError> {
+        let binds = self.binds_of(task);
+        prepared_binds::share_memory(&binds, pid)
+            .map_err(VolumeError::io("/dev/shm", "mount in", &binds))
     }
 
     /// Unmounts what was mounted for a task, after its container was removed. Devices stay mounted while other tasks use them.

@@ -5,11 +5,13 @@
 //!   `record` has its properties, `device` mounts a device or share there, and `users` names the tasks that use it.
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
+//! - `docker_folders` redirects binds of `/var/lib/docker`.
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
 
 mod copies;
 mod device;
 mod directory;
+mod docker_folders;
 mod error;
 mod in_root;
 mod local;
@@ -25,6 +27,8 @@ mod tmpfs;
 mod users;
 
 pub use directory::size as directory_size;
+pub use docker_folders::is_docker_installed;
+pub(crate) use docker_folders::notice as docker_folder_notice;
 pub use error::VolumeError;
 pub use local::{VolumeInfo, Volumes};
 pub(crate) use mounts::{MountsInput, prepare_mounts};

@@ -155,7 +155,14 @@ impl Preparation<'_> {
                     false => Err(VolumeError::Devices(mount.target)),
                 };
             }
-            MountSource::Bind(path) => bind_source(self.volumes, path, &mount)?,
+            MountSource::Bind(path) => match self.volumes.open_docker_folder(path, &mount)? {
+                Some((source, inner)) => {
+                    // First, so that the service's own mount at that path replaces it.
+                    self.made.binds.splice(..0, inner);
+                    source
+                }
+                None => bind_source(self.volumes, path, &mount)?,
+            },
             MountSource::Tmpfs(given) => return self.add_tmpfs(&mount, given),
         };
         let source = match propagation(&mount)? {

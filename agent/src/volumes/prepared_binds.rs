@@ -1,14 +1,16 @@
 //! Binds that this node mounts for a container before its start, because the runtime can't: a path inside a volume, which the
-//! container could replace by a link meanwhile, and binds whose propagation differs from the others'.
+//! container could replace by a link meanwhile, binds whose propagation differs from the others', and another container's
+//! `/dev/shm`.
 //!
 //! They are in a directory of their own. A directory that is removed with all its content must never contain them.
 
 use super::in_root::proc_path;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, setns, unshare};
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::path::{Path, PathBuf};
 
 /// Relation between the mounts below a bind on the node and those in the container.
@@ -59,6 +61,42 @@ pub(super) fn create(
     mount(Some(&source), &target, None::<&str>, bind, None::<&str>)?;
     let flags = propagation.flag() | MsFlags::MS_REC;
     mount(None::<&str>, &target, None::<&str>, flags, None::<&str>)?;
+    Ok(target)
+}
+
+/// Binds `/dev/shm` of the container with the process `pid` to the new path `dir/shm`, and returns that path.
+pub(super) fn share_memory(dir: &Path, pid: i32) -> io::Result<PathBuf> {
+    const OPEN_TREE_CLONE: libc::c_int = 1;
+    const MOVE_MOUNT_F_EMPTY_PATH: libc::c_int = 4;
+    const MOVE_MOUNT_T_EMPTY_PATH: libc::c_int = 0x40;
+    let namespace = File::open(format!("/proc/{pid}/ns/mnt"))?;
+    // The kernel copies only mounts of the caller's own namespace, so a thread enters the container's.
+    let copy = move || -> io::Result<OwnedFd> {
+        unshare(CloneFlags::CLONE_FS)?;
+        setns(namespace, CloneFlags::CLONE_NEWNS)?;
+        let flags = OPEN_TREE_CLONE | libc::O_CLOEXEC | libc::AT_SYMLINK_NOFOLLOW;
+        // SAFETY: takes a string with its end, and returns a new descriptor or an error.
+        let fd = unsafe {
+            libc::syscall(
+                libc::SYS_open_tree,
+                libc::AT_FDCWD,
+                c"/dev/shm".as_ptr(),
+                flags,
+            )
+        };
+        let fd = RawFd::try_from(Errno::result(fd)?).map_err(io::Error::other)?;
+        // SAFETY: the kernel has just created the descriptor.
+        Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+    };
+    let joined = std::thread::Builder::new().spawn(copy)?.join();
+    let copy = joined.map_err(|_| io::Error::other("the thread panicked"))??;
+    let target = dir.join("shm");
+    fs::create_dir_all(&target)?;
+    let point = File::open(&target)?;
+    let flags = MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH;
+    let (from, to, empty) = (copy.as_raw_fd(), point.as_raw_fd(), c"".as_ptr());
+    // SAFETY: takes two open descriptors, and strings with their ends.
+    Errno::result(unsafe { libc::syscall(libc::SYS_move_mount, from, empty, to, empty, flags) })?;
     Ok(target)
 }
 

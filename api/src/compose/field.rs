@@ -1,8 +1,8 @@
 //! Typed access to the values of the file. A value of the wrong type is reported and then read as absent.
 
 use super::error::{ComposeError, Position, Warning};
-use super::group;
 use super::yaml::{Node, Value, join_path, shorten};
+use super::{group, no_break_space};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,6 +18,8 @@ pub(super) struct Report<'a> {
     files: Vec<Cow<'a, Path>>,
     /// Names of the services as paths show them, by which errors and warnings are grouped.
     pub services: BTreeSet<String>,
+    /// First misplaced no-break space of each file. It is an error if there are others, and else a warning.
+    pub no_break_spaces: BTreeSet<Position>,
     errors: Vec<ComposeError>,
     more: usize,
     warnings: Vec<Warning>,
@@ -43,6 +45,7 @@ impl<'a> Report<'a> {
         Self {
             files: Vec::new(),
             services: BTreeSet::new(),
+            no_break_spaces: BTreeSet::new(),
             errors: Vec::new(),
             more: 0,
             warnings: Vec::new(),
@@ -141,6 +144,13 @@ impl<'a> Report<'a> {
     /// Returns the warnings, or the errors if there are any, in the order of the files. Equal ones of several services
     /// become one.
     pub fn finish(mut self) -> Result<Vec<Warning>, Vec<ComposeError>> {
+        for at in std::mem::take(&mut self.no_break_spaces) {
+            let (problem, cure) = (no_break_space::PROBLEM, no_break_space::CURE);
+            match self.errors.is_empty() {
+                true => self.warn_at(at, "", format!("{problem}; {cure}")),
+                false => self.error(Some(at), "", problem.into(), Some(cure.into())),
+            }
+        }
         if self.errors.is_empty() {
             self.warnings.sort_by_key(|w| w.at);
             let mut warnings = group::by_service(self.warnings, &self.services);

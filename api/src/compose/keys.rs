@@ -98,24 +98,21 @@ pub(super) const RESOURCES: Keys = Keys::new(&["limits", "reservations"]);
 pub(super) const LIMITS: Keys = Keys::new(&["cpus", "memory", "pids"]);
 
 pub(super) const RESERVATIONS: Keys = Keys {
-    refused: &[
-        (
-            "devices",
-            NO_GPUS,
-            "pass the device files with devices: on the service",
-        ),
-        (
-            "generic_resources",
-            "the cluster doesn't count such resources, so tasks could start on a node without them",
-            "label the nodes that have them, and add a constraint under deploy.placement",
-        ),
-    ],
-    ..Keys::new(&["cpus", "memory"])
+    refused: &[(
+        "generic_resources",
+        "the cluster doesn't count such resources, so tasks could start on a node without them",
+        "label the nodes that have them, and add a constraint under deploy.placement",
+    )],
+    ..Keys::new(&["cpus", "memory", "devices"])
 };
 
-/// Reason for refusing GPUs.
-const NO_GPUS: &str =
-    "GPUs can't be assigned to containers, so the program would run without them or fail";
+pub(super) const DEVICE_REQUEST: Keys = Keys {
+    ignored: &[(
+        "options",
+        "ignored: the node's CDI file has the device's settings",
+    )],
+    ..Keys::new(&["driver", "count", "device_ids", "capabilities"])
+};
 
 pub(super) const UPDATE: Keys = Keys::new(&[
     "parallelism",

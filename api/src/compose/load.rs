@@ -162,6 +162,12 @@ impl<'a, 'r, 'f> Loader<'a, 'r, 'f> {
 
     /// Returns the tree of a file with its variables replaced; `None` if it is not valid YAML.
     pub fn tree(&mut self, source: &Source, variables: &Variables<'_>) -> Option<Node> {
+        if let Some((line, column)) = super::no_break_space::find(&source.text) {
+            let file = source.file;
+            self.report
+                .no_break_spaces
+                .insert(Position { file, line, column });
+        }
         let documents = match parse::parse(&source.text, source.file, &mut self.budget) {
             Ok(documents) => documents,
             Err(faults) => {

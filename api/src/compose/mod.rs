@@ -24,6 +24,7 @@ mod field;
 mod group;
 mod include;
 mod interpolate;
+mod json;
 mod keys;
 mod labels;
 mod load;
@@ -31,6 +32,7 @@ mod merge;
 mod merge_keys;
 mod names;
 mod networks;
+mod no_break_space;
 mod node_path;
 mod parse;
 mod paths;
@@ -47,6 +49,7 @@ mod yaml;
 mod tests;
 
 pub use error::{ComposeError, Position, Warning};
+pub use json::yaml_to_json;
 pub use payloads::too_much;
 pub use service::build::Build;
 

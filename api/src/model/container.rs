@@ -1,6 +1,6 @@
 //! Containers: the settings that services and single containers share.
 
-use super::{Labels, Mount, PinnedImage, Resources};
+use super::{DeviceRequest, Labels, Mount, PinnedImage, Resources};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ pub struct ContainerSpec {
     pub user: Option<String>,
     /// Further groups of the first process, by name or number.
     pub group_add: Vec<String>,
-    /// Host name; absent for the first characters of the task's id.
+    /// Host name; absent for the first characters of the container's id.
     pub hostname: Option<String>,
     /// Domain name, added to the host name in `/etc/hosts`.
     pub domainname: Option<String>,
@@ -64,6 +64,9 @@ pub struct ContainerSpec {
     pub privileged: bool,
     /// Devices of the node in the container.
     pub devices: Vec<Device>,
+    /// Devices that the node's CDI files describe, such as GPUs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub device_requests: Vec<DeviceRequest>,
     /// Further rules for devices, such as `c 1:3 mr`.
     pub device_cgroup_rules: Vec<String>,
     /// Confinement of the container's processes.
@@ -72,6 +75,12 @@ pub struct ContainerSpec {
     /// Namespaces of the node that the container uses instead of its own.
     #[proto(default)]
     pub host_namespaces: HostNamespaces,
+    /// Full name of the service whose task shares its processes with this container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pid_service: Option<String>,
+    /// Full name of the service whose task shares its IPC namespace and `/dev/shm` with this container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ipc_service: Option<String>,
     /// Cgroup of the node under which the container's is created.
     pub cgroup_parent: Option<String>,
     /// Preference of the kernel to kill the container when memory runs out, from -1000 to 1000.
@@ -224,7 +233,7 @@ pub enum PullPolicy {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
 #[serde(default)]
 pub struct LogSettings {
-    /// `json-file`, `journald`, `syslog` or `none`; empty for `json-file`.
+    /// `json-file`, `journald`, `syslog`, `fluentd`, `gelf` or `none`; empty for `json-file`.
     pub driver: String,
     /// Options of the driver, such as `max-size`.
     pub options: BTreeMap<String, String>,

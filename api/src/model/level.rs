@@ -28,11 +28,33 @@ impl NodeDescription {
     }
 }
 
+impl ContainerSpec {
+    /// Returns the first setting that needs [`LEVEL_GUARDS`].
+    #[must_use]
+    pub fn guards_setting(&self) -> Option<&'static str> {
+        let shares = self.pid_service.is_some() || self.ipc_service.is_some();
+        let has_new_driver = matches!(self.logging.driver.as_str(), "fluentd" | "gelf");
+        [
+            (
+                !self.device_requests.is_empty(),
+                "GPUs and other CDI devices",
+            ),
+            (shares, "pid or ipc of another service"),
+            (has_new_driver, "the log drivers fluentd and gelf"),
+        ]
+        .into_iter()
+        .find_map(|(is_set, setting)| is_set.then_some(setting))
+    }
+}
+
 impl TaskTemplate {
     /// Returns the lowest level of a node that honours all settings, and the settings that need this level.
     #[must_use]
     pub fn required_level(&self) -> (u32, &'static str) {
         let spec = &self.container;
+        if let Some(setting) = spec.guards_setting() {
+            return (LEVEL_GUARDS, setting);
+        }
         if self.project_digests().next().is_some() {
             return (LEVEL_VOLUMES, "project files");
         }

@@ -156,6 +156,9 @@ pub struct NodeDescription {
     /// Names of the volumes that mount a network file system.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares: Vec<String>,
+    /// Names of the devices in the node's CDI files, such as `nvidia.com/gpu=0`. Up to a limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub devices: Vec<String>,
     /// MTU in bytes of the interface that leads to the other nodes; 0 if the node's release doesn't report it.
     #[serde(default)]
     pub mtu: u32,

@@ -10,6 +10,7 @@ impl TaskTemplate {
             privileged,
             mounts,
             devices,
+            device_requests,
             device_cgroup_rules,
             cap_add,
             host_namespaces,
@@ -30,7 +31,9 @@ impl TaskTemplate {
             (binds, "mounts a path of its node"),
             (has_options, "mounts a volume with driver options"),
             (
-                !devices.is_empty() || !device_cgroup_rules.is_empty(),
+                !devices.is_empty()
+                    || !device_requests.is_empty()
+                    || !device_cgroup_rules.is_empty(),
                 "has devices of its node",
             ),
             (!cap_add.is_empty(), "has added capabilities"),
@@ -41,6 +44,10 @@ impl TaskTemplate {
             (
                 matches!(network, NetworkMode::Service(_)),
                 "shares the network of another service",
+            ),
+            (
+                self.host_service().is_some(),
+                "shares a namespace with another service",
             ),
             (has_own_profile, "has its own `security_opt`"),
         ]

@@ -56,12 +56,13 @@ impl Powers {
             if template.power().is_some() {
                 self.shared.extend(volumes(template).map(str::to_owned));
             }
-            if let NetworkMode::Service(host) = &template.network_mode {
-                let alone = TaskTemplate {
-                    network_mode: NetworkMode::None,
-                    ..template.clone()
-                };
-                self.joined.extend(alone.power().map(|_| host.clone()));
+            if let Some(host) = template.host_service() {
+                let mut alone = template.clone();
+                if matches!(alone.network_mode, NetworkMode::Service(_)) {
+                    alone.network_mode = NetworkMode::None;
+                }
+                (alone.container.pid_service, alone.container.ipc_service) = (None, None);
+                self.joined.extend(alone.power().map(|_| host.to_owned()));
             }
         }
     }

@@ -260,10 +260,7 @@ fn dependencies(spec: &StackSpec, problems: &mut Problems) {
     let mut waiting: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, service) in &spec.services {
         let on = service.spec.depends_on.iter().map(|on| on.service.as_str());
-        let host = match &service.spec.template.network_mode {
-            NetworkMode::Service(host) => Some(host.as_str()),
-            _ => None,
-        };
+        let host = service.spec.template.host_service();
         waiting.insert(name, on.chain(host).collect());
     }
     loop {
@@ -290,21 +287,21 @@ fn interfaces(what: &str, spec: &StackSpec, part: &StackService, problems: &mut 
             "{what}: it has no network interfaces of its own, so it can't join networks; remove its networks or its network mode"
         ));
     }
-    let NetworkMode::Service(host) = mode else {
+    let Some(host) = part.spec.template.host_service() else {
         return;
     };
-    let other = spec
-        .services
-        .get(host)
-        .map(|other| &other.spec.template.network_mode);
-    match other {
+    let shared = match mode {
+        NetworkMode::Service(_) => "network",
+        _ => "namespaces",
+    };
+    match spec.services.get(host).map(|other| other.spec.template.host_service()) {
         None => problems.push(format!(
-            "{what}: service {host}, whose network it uses, doesn't belong to the stack"
+            "{what}: service {host}, whose {shared} it uses, doesn't belong to the stack"
         )),
-        Some(NetworkMode::Service(first)) => problems.push(format!(
-            "{what}: service {host} itself uses the network of service {first}; use that of {first} for both"
+        Some(Some(first)) => problems.push(format!(
+            "{what}: service {host} itself uses the {shared} of service {first}; use that of {first} for both"
         )),
-        Some(_) => {}
+        Some(None) => {}
     }
 }
 

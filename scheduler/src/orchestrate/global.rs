@@ -28,6 +28,11 @@ pub(super) fn plan<'v, 'a>(
     let filters = ConstraintFilter::of(service.service);
     let node = |index: u32| view.nodes.get(index as usize).map(|view| view.node);
     let fits = |index: u32| node(index).is_some_and(|node| filters.iter().all(|f| f.matches(node)));
+    let template = &service.service.spec.template;
+    let fits = |index: u32| {
+        fits(index)
+            && node(index).is_some_and(|n| template.missing_device(&n.description).is_none())
+    };
     let is_served = service
         .tasks
         .iter()

@@ -61,6 +61,8 @@ pub(super) enum Unfit {
     TooOld(&'static str),
     /// The node lacks this path.
     NoPath(String),
+    /// The node lacks the devices of this request.
+    NoDevice(String),
     /// The slot's data can't be used there yet, for this reason.
     Busy(String),
 }
@@ -156,6 +158,9 @@ impl<'a> Needs<'a> {
         let known = &node.description;
         if !known.version.is_empty() && known.feature_level() < self.level.0 {
             return Some(Unfit::TooOld(self.level.1));
+        }
+        if let Some(request) = self.service.spec.template.missing_device(known) {
+            return Some(Unfit::NoDevice(request.to_string()));
         }
         let is_missing = |path: &&String| {
             known

@@ -47,6 +47,10 @@ impl Unfit {
                 Verb::Has,
                 format!("nothing at {path}, which the deploy could not copy"),
             ),
+            Self::NoDevice(request) => (
+                Verb::Has,
+                format!("no {request} in /etc/cdi or /var/run/cdi"),
+            ),
             Self::Busy(reason) => (Verb::Is, reason.clone()),
         }
     }

@@ -80,3 +80,27 @@ fn a_service_with_the_nodes_network_publishes_no_ports() {
     cluster.settle();
     assert_eq!(cluster.running(service), 2);
 }
+
+#[test]
+fn a_service_that_joins_processes_or_ipc_follows_the_other_service() {
+    let edits: [fn(&mut ContainerSpec); 2] = [
+        |spec| spec.pid_service = Some("svc2".into()),
+        |spec| spec.ipc_service = Some("svc2".into()),
+    ];
+    for edit in edits {
+        let mut cluster = TestCluster::with_nodes(2);
+        let companion = cluster.service(1, 1, |spec| edit(&mut spec.template.container));
+        let host = cluster.service(2, 1, |_| {});
+        cluster.settle();
+        assert_eq!(
+            (cluster.nodes_of(host), cluster.nodes_of(companion)),
+            (vec![1], vec![1])
+        );
+        cluster.set_availability(NodeId(1), Availability::Drain);
+        cluster.settle();
+        assert_eq!(
+            (cluster.nodes_of(host), cluster.nodes_of(companion)),
+            (vec![2], vec![2])
+        );
+    }
+}

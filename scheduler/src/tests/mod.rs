@@ -6,6 +6,7 @@ mod cluster;
 mod companions;
 mod containers;
 mod dependencies;
+mod devices;
 mod global;
 mod history;
 mod large;

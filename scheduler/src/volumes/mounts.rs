@@ -1,8 +1,8 @@
 //! Volumes and folders that a slot mounts.
 
 use api::model::{
-    Mount, MountSource, Node, PathKind, ProjectKind, Service, ServiceId, Task, TaskTemplate,
-    is_folder,
+    DockerFolder, Mount, MountSource, Node, PathKind, ProjectKind, Service, ServiceId, Task,
+    TaskTemplate, is_folder,
 };
 use api::state::State;
 use api::template::{self, TemplateValues};
@@ -55,6 +55,7 @@ fn source(mount: &Mount) -> Option<&str> {
     };
     let is_system = path == "/"
         || path.ends_with(".sock")
+        || DockerFolder::at(path).is_some()
         || SYSTEM_PATHS
             .iter()
             .any(|system| Path::new(path).starts_with(system));

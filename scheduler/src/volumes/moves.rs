@@ -12,8 +12,8 @@ use super::mounts::{SlotRef, is_data_on};
 use super::{Observed, put};
 use crate::companions;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, LEVEL_VOLUMES, MoveStep, NetworkMode, Node, NodeId,
-    NodeState, Service, Task, TaskId, VolumeCopy, VolumeMove, is_folder, split_slot,
+    ClusterVolume, CopyId, CopyState, LEVEL_VOLUMES, MoveStep, Node, NodeId, NodeState, Service,
+    Task, TaskId, VolumeCopy, VolumeMove, is_folder, split_slot,
 };
 use api::state::{Op, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,10 +76,8 @@ pub fn group<'a>(state: &'a State, observed: &Observed<'a>, name: &str, from: No
 
 /// Returns the service whose network interfaces, and so whose node, this one uses.
 fn host_of<'a>(state: &'a State, service: &Service) -> Option<&'a Service> {
-    match &service.spec.template.network_mode {
-        NetworkMode::Service(host) => state.service_by_name(host).map(AsRef::as_ref),
-        _ => None,
-    }
+    let host = service.spec.template.host_service()?;
+    state.service_by_name(host).map(AsRef::as_ref)
 }
 
 /// Returns the transaction that starts a move.

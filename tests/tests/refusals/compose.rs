@@ -36,8 +36,8 @@ fn a_compose_file_with_errors_deploys_nothing() {
     let second = "FILE:7: services.bad.deploy.replcas: unknown key; did you mean replicas?";
     refuses(&two, &["2 errors", "nothing was deployed", first, second]);
     refuses(
-        &sleeper("a", "    gpus: all\n"),
-        &["FILE:5: services.a.gpus", "GPUs can't be assigned"],
+        &sleeper("a", "    use_api_socket: true\n"),
+        &["FILE:5: services.a.use_api_socket", "mount the socket"],
     );
     refuses(
         &sleeper("a", "   ports: []\n"),

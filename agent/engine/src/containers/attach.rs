@@ -59,12 +59,13 @@ impl Engine {
                     record.name
                 )));
             }
-            Status::Running => match self.runtime().attach(&container.id) {
+            Status::Running => match self.runtime().attach(container.runtime_id()) {
                 // The container has just ended, so the output is empty.
                 Err(runtime::Error::Io { source, .. })
                     if source.kind() == std::io::ErrorKind::ConnectionRefused => {}
                 attachment => drop(attached.send(attachment?)),
             },
+            _ if record.is_task() => return Err(Error::not_running(&record.name)),
             _ if pending.attachments.len() >= WAITING_MAX => {
                 return Err(Error::Conflict(format!(
                     "{WAITING_MAX} clients wait for container {} already; start it first",

@@ -94,7 +94,7 @@ impl Engine {
                 .hostname
                 .get_or_insert_with(|| self.parts.hostname.clone());
         }
-        if let Some(id) = &mut config.pid_of {
+        for id in config.pid_of.iter_mut().chain(&mut config.ipc_of) {
             *id = self.find(id)?.id.clone();
         }
         Ok(())

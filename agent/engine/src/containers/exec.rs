@@ -135,8 +135,12 @@ impl Engine {
             spec.user = Some(user.map_err(|text| (NOT_STARTED, Error::Invalid(text)))?);
         }
         let started = match detached {
-            true => self.runtime().exec_detached(&container.id, spec).await,
-            false => self.runtime().exec(&container.id, spec).await,
+            true => {
+                self.runtime()
+                    .exec_detached(container.runtime_id(), spec)
+                    .await
+            }
+            false => self.runtime().exec(container.runtime_id(), spec).await,
         };
         started.map_err(|error| match error {
             runtime::Error::Start { code, .. } => (code, error.into()),

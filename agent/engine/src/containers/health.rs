@@ -1,15 +1,12 @@
 //! Health checks of single containers. Unlike a task, an unhealthy container runs on.
 
 use super::health_schedule;
-use crate::record::{HealthResult, Status};
+use crate::record::{HealthState, Status};
 use crate::{Container, Engine};
 use agent::shared::{Prober, health_probe};
 use jiff::Timestamp;
 use std::convert::Infallible;
 use std::time::Duration;
-
-/// Number of results that are kept, as in Docker.
-const LOG_LEN: usize = 5;
 
 impl Engine {
     /// Runs the container's checks until the future is dropped.
@@ -26,41 +23,34 @@ impl Engine {
         let mut prober = Prober::default();
         loop {
             let mut state = container.record().state.health.clone().unwrap_or_default();
-            let before = state.status;
             tokio::time::sleep(health_schedule::delay(
                 &probe,
-                before,
+                state.status,
                 age(Timestamp::now()),
             ))
             .await;
             if container.status() == Status::Paused {
                 continue;
             }
-            let start = Timestamp::now();
-            let (exit_code, output) =
-                match prober.check(self.runtime(), &container.id, &probe).await {
-                    Ok((code, output)) => (code, String::from_utf8_lossy(&output).into_owned()),
-                    Err(reason) => (-1, reason),
-                };
-            health_schedule::record(&probe, &mut state, exit_code == 0, age(start));
-            let status = state.status;
-            if state.log.len() >= LOG_LEN {
-                state.log.pop_front();
-            }
-            state.log.push_back(HealthResult {
-                start,
-                end: Timestamp::now(),
-                exit_code,
-                output,
-            });
-            container.change(|record| record.state.health = Some(state));
-            if status != before {
-                self.publish(
-                    container,
-                    &format!("health_status: {}", status.as_str()),
-                    &[],
-                );
-            }
+            let result = prober
+                .check(self.runtime(), container.runtime_id(), &probe)
+                .await;
+            health_schedule::record(&probe, &mut state, result.exit_code == 0, age(result.start));
+            state.add(result);
+            self.set_health(container, state);
+        }
+    }
+
+    /// Stores a container's health, and publishes a change of its status.
+    pub(super) fn set_health(&self, container: &Container, health: HealthState) {
+        let (status, mut before) = (health.status, None);
+        container.change(|record| before = record.state.health.replace(health));
+        if status != before.unwrap_or_default().status {
+            self.publish(
+                container,
+                &format!("health_status: {}", status.as_str()),
+                &[],
+            );
         }
     }
 }

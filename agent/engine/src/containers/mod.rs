@@ -9,6 +9,7 @@
 //! ```
 //!
 //! Each operation holds the container's lock. Each running container has a monitor, and only the monitor records its end.
+//! The agent's supervisor is the monitor of a task.
 
 mod attach;
 mod create;

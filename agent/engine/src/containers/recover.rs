@@ -2,7 +2,7 @@
 
 use crate::record::{Record, Status};
 use crate::{Container, Engine, Error, Parts, RestartPolicy, Result};
-use agent::shared::SINGLE_ID_LEN;
+use agent::shared::Owner;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +19,11 @@ impl Engine {
     }
 
     async fn recover(self) -> Result<Self> {
-        for id in self
-            .dir_names()
-            .into_iter()
-            .filter(|id| id.len() == SINGLE_ID_LEN)
-        {
-            self.load(id).await;
+        let names = self.dir_names();
+        for id in &names {
+            if Owner::of_folder(id) == Some(Owner::Engine) {
+                self.load(id.clone()).await;
+            }
         }
         let mut alive = self.runtime().list().await?;
         alive.retain(|found| found.pid.is_some() && found.exit.is_none());
@@ -50,6 +49,13 @@ impl Engine {
             self.resume(container, !marker.exists()).await;
         }
         fs::write(&marker, "").map_err(Error::io("write", &marker))?;
+        for task in names
+            .iter()
+            .filter_map(|name| Owner::of_folder(name)?.task())
+        {
+            self.load_ended_task(task);
+        }
+        self.resume_docker_folders();
         Ok(self)
     }
 
@@ -64,7 +70,7 @@ impl Engine {
                 tokio::task::spawn_blocking(move || engine.remove_dir(&dir));
             }
             Err(error) => {
-                tracing::error!(path = %Record::path(&dir).display(), %error, "can't read a container; its files stay as they are")
+                tracing::error!(path = %dir.record().display(), %error, "can't read a container; its files stay as they are")
             }
         }
     }

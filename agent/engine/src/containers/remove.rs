@@ -2,7 +2,7 @@
 
 use crate::container::Pending;
 use crate::error::blocking;
-use crate::record::{Record, Status};
+use crate::record::Status;
 use crate::{Container, Engine, Error, Result};
 use runtime::Signal;
 use std::{fs, io};
@@ -18,7 +18,7 @@ impl Engine {
         if force {
             self.kill(container, Signal::KILL).await?;
         }
-        let mut pending = match container.lock_own().await {
+        let mut pending = match container.lock().await {
             // Its end has removed it.
             Err(Error::NotFound(_)) => return Ok(()),
             lock => lock?,
@@ -28,6 +28,10 @@ impl Engine {
                 "cannot remove container {}: container is running; stop it first, or use --force",
                 container.record().name
             )));
+        }
+        if container.record().is_task() {
+            self.forget_task(container);
+            return Ok(());
         }
         self.destroy(container, &mut pending, with_volumes).await
     }
@@ -42,7 +46,7 @@ impl Engine {
         let (engine, record, dir) = (self.clone(), container.record(), container.dir.clone());
         blocking(move || {
             engine.volumes().release(&dir)?;
-            match fs::remove_file(Record::path(&dir)) {
+            match fs::remove_file(dir.record()) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.map_err(Error::io("remove", dir.path()))?,
             }
@@ -66,8 +70,9 @@ impl Engine {
     }
 
     pub(super) fn forget(&self, container: &Container) {
-        self.table().remove(&container.id);
-        self.publish(container, "destroy", &[]);
+        if self.table().remove(&container.id).is_some() {
+            self.publish(container, "destroy", &[]);
+        }
         container.change(|record| record.state.status = Status::Removed);
     }
 }

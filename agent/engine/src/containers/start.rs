@@ -4,9 +4,8 @@ use crate::container::Pending;
 use crate::error::blocking;
 use crate::record::{HealthState, Status};
 use crate::{Container, Engine, Error, Result};
-use agent::shared::health_probe;
+use agent::shared::{SharedNamespaces, health_probe};
 use jiff::Timestamp;
-use runtime::oci::{LinuxNamespaceType, Spec};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +15,9 @@ const NOT_STARTED: i32 = 128;
 impl Engine {
     /// Starts a container. Returns false if it runs already.
     pub async fn start(&self, container: &Arc<Container>) -> Result<bool> {
+        if container.record().is_task() && container.status().has_process() {
+            return Ok(false);
+        }
         let mut pending = container.lock_own().await?;
         match container.status() {
             Status::Paused => {
@@ -71,7 +73,7 @@ impl Engine {
     ) -> Result<()> {
         let record = container.record();
         let (network, files) = tokio::join!(self.join_network(&record), self.mount(container));
-        let ((network, sandbox), files) = (network?, files?);
+        let ((network, sandbox), mut files) = (network?, files?);
         let mut launch = record.launch(&container.dir);
         if let Some(sandbox) = &sandbox {
             for link in &record.config.links {
@@ -79,13 +81,20 @@ impl Engine {
             }
         }
         let health = health_probe(&launch.spec, &launch.image).map(|_| HealthState::default());
-        let ((mut shim, mut config), held) =
-            blocking(move || Ok((launch.configure(&files, &network)?, network.held))).await?;
+        let pid_of = |id: &String| Ok::<_, Error>(self.find(id)?.running()?.state.pid);
+        let shared = SharedNamespaces {
+            pid: record.config.pid_of.as_ref().map(pid_of).transpose()?,
+            ipc: record.config.ipc_of.as_ref().map(pid_of).transpose()?,
+        };
+        let engine = self.clone();
+        let ((mut shim, config), held) = blocking(move || {
+            launch.enter(&mut files, shared, engine.volumes())?;
+            engine.provide_docker_folders(&launch.dir, &launch.spec);
+            Ok((launch.configure(&files, &network)?, network.held))
+        })
+        .await?;
         shim.raw_output = true;
         shim.terminal_size = record.config.terminal_size;
-        if let Some(other) = &record.config.pid_of {
-            share_processes(&mut config, self.find(other)?.running()?.state.pid);
-        }
         let started = self
             .runtime()
             .run_attached(shim, config, held, pending.attachments.len())
@@ -110,16 +119,5 @@ impl Engine {
             state.health = health;
         });
         Ok(())
-    }
-}
-
-fn share_processes(config: &mut Spec, pid: i32) {
-    let namespaces = config
-        .linux_mut()
-        .iter_mut()
-        .flat_map(|linux| linux.namespaces_mut())
-        .flatten();
-    for namespace in namespaces.filter(|namespace| namespace.typ() == LinuxNamespaceType::Pid) {
-        namespace.set_path(Some(format!("/proc/{pid}/ns/pid").into()));
     }
 }

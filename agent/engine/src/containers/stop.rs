@@ -92,7 +92,10 @@ impl Engine {
         signal: Option<Signal>,
         grace: Option<Duration>,
     ) -> Result<()> {
-        container.lock_own().await?.is_restart = true;
+        if container.record().is_task() {
+            return self.restart_task(container, signal, grace).await;
+        }
+        container.lock().await?.is_restart = true;
         let stopped = self.stop(container, signal, grace).await;
         let started = self.start(container).await;
         container.changing.lock().await.is_restart = false;
@@ -129,7 +132,7 @@ impl Engine {
         signal: Signal,
         stops: bool,
     ) -> Result<Option<impl Future<Output = i32> + use<>>> {
-        let _lock = match container.lock_own().await {
+        let _lock = match container.lock().await {
             Err(Error::NotFound(_)) => return Ok(None),
             lock => lock?,
         };
@@ -137,7 +140,8 @@ impl Engine {
         if !status.is_active() {
             return Ok(None);
         }
-        if stops {
+        // The service's restart policy applies to a task, whoever has stopped it.
+        if stops && !container.record().is_task() {
             container.change(|record| {
                 record.state.stopped_by_user = true;
                 record.state.status = if status.has_process() {
@@ -148,18 +152,24 @@ impl Engine {
             });
             container.save_or_log().await;
         }
+        // Before the signal: the end of a task is recorded without the lock.
+        let ended = container.wait(WaitFor::NotRunning);
         if status.has_process() {
             if stops && status == Status::Paused {
                 self.runtime().set_paused(&container.id, false)?;
             }
-            self.runtime().signal(&container.id, signal).await?;
+            match self.runtime().signal(container.runtime_id(), signal).await {
+                // The supervisor has just removed the task's container.
+                Err(runtime::Error::NotFound(_)) => return Ok(None),
+                sent => sent?,
+            }
             self.publish(
                 container,
                 "kill",
                 &[("signal", &signal.number().to_string())],
             );
         }
-        Ok(Some(container.wait(WaitFor::NotRunning)))
+        Ok(Some(ended))
     }
 }
 

@@ -1,55 +1,185 @@
-//! Lists the node's running tasks as containers, with Swarm's names and labels.
+//! Lists the node's tasks as containers, with Swarm's names and labels. The agent's supervisor reports their changes.
+//!
+//! A task that has ended stays in the list with its exit code and its log, also over a restart of clusterd, until the
+//! supervisor or a user removes it, or newer tasks of its slot displace it.
 
 use super::image_defaults;
 use super::monitor::record_exit;
-use crate::error::blocking;
 use crate::networks::{Endpoint, EndpointRequest, PortBinding, Sandbox};
-use crate::record::{Config, NetworkMode, Record, Status};
+use crate::record::{Config, HealthState, HealthStatus, NetworkMode, Record, Status};
 use crate::{Container, Engine, Error, Result};
-use agent::shared::{RunningTask, TaskObserver, overlay_protocol};
-use api::model;
+use agent::shared::{
+    HealthReport, Owner, RunningTask, TaskDir, TaskObserver, health_probe, overlay_protocol,
+};
+use api::model::{self, ContainerSpec, RestartCondition, TaskId, TaskState};
 use jiff::Timestamp;
-use std::collections::btree_map::Entry;
+use runtime::{ExitStatus, Signal};
+use sha2::{Digest, Sha256};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Number of ended tasks of one slot that are listed. With the running one, that is Swarm's default history.
+const ENDED_PER_SLOT: usize = 4;
+/// Swarm's name of the network between a node and its tasks.
+const UPLINK_NAME: &str = "docker_gwbridge";
 
 impl Engine {
     /// Returns the observer for this node's agent.
-    pub fn task_observer(&self) -> TaskObserver {
-        let engine = self.clone();
-        Arc::new(move |task| {
-            let engine = engine.clone();
-            tokio::spawn(async move {
-                if let Err(error) = engine.list_task(task).await {
-                    tracing::debug!(%error, "a task has ended before it was listed");
-                }
-            });
-        })
+    pub fn task_observer(&self) -> Arc<dyn TaskObserver> {
+        Arc::new(self.clone())
     }
 
-    /// Keeps a task in the table until its container has ended.
-    async fn list_task(&self, task: RunningTask) -> Result<()> {
-        let mut record = record_of(task);
-        let dir = self.dir(&record.id);
-        let (images, path) = (self.parts.images.clone(), dir.image_id());
-        let image = blocking(move || {
-            Ok(images.get(&std::fs::read_to_string(&path).map_err(Error::io("read", &path))?)?)
-        })
-        .await?;
-        record.image_id = image.id.to_string();
-        image_defaults::apply(&mut record.config, image.config);
-        let container = match self.table().entry(record.id.clone()) {
-            // The agent was restarted.
-            Entry::Occupied(_) => return Ok(()),
-            Entry::Vacant(entry) => entry.insert(Container::new(record, dir)).clone(),
+    /// Removes all tasks from the list, when the node has left its cluster.
+    pub fn forget_tasks(&self) {
+        for container in self.containers() {
+            if container.record().is_task() {
+                self.forget_task(&container);
+            }
+        }
+    }
+
+    fn task(&self, task: TaskId) -> Option<Arc<Container>> {
+        self.table().get(&task.container_id()).cloned()
+    }
+
+    pub(super) fn load_ended_task(&self, task: TaskId) {
+        let dir = self.dir(&task.to_string());
+        // A task that runs or was removed from the list has no record.
+        if let Ok(record) = Record::load(&dir) {
+            self.table()
+                .insert(record.id.clone(), Container::new(record, dir));
+        }
+    }
+
+    /// Removes a task from the list. Its log stays for `service logs`.
+    pub(super) fn forget_task(&self, container: &Container) {
+        // Missing unless the task has ended.
+        let _ = std::fs::remove_file(container.dir.record());
+        self.forget(container);
+    }
+
+    /// Stops a task as failed, so that its service replaces it.
+    pub(super) async fn restart_task(
+        &self,
+        container: &Container,
+        signal: Option<Signal>,
+        grace: Option<Duration>,
+    ) -> Result<()> {
+        let record = container.record();
+        let refuse = |obstacle: &str| {
+            Err(Error::Conflict(format!(
+                "container {} is a task that {obstacle}, so it can't start again; use `docker service update --force` on a manager",
+                record.name
+            )))
         };
-        self.publish(&container, "create", &[]);
-        self.publish(&container, "start", &[]);
-        let exit = self.runtime().exit_status(&container.id).await;
-        container.change(|record| record_exit(&mut record.state, exit.ok().flatten()));
-        self.publish_exit(&container);
-        self.forget(&container);
+        if !record.state.status.has_process() {
+            return refuse("has ended");
+        }
+        if !record.config.is_replaced {
+            return refuse("has the restart condition none");
+        }
+        container.restart_requested.store(true, Ordering::Relaxed);
+        self.stop(container, signal, grace).await?;
+        self.publish(container, "restart", &[]);
         Ok(())
+    }
+
+    /// Removes the oldest ended tasks of a slot from the list.
+    fn trim_slot(&self, ended: &Record) {
+        let slot = |record: &Record| {
+            record
+                .name
+                .rsplit_once('.')
+                .map(|(slot, _)| slot.to_owned())
+        };
+        let own = slot(ended);
+        let is_sibling = |other: &Record| !other.has_files() && slot(other) == own;
+        let mut siblings: Vec<_> = self
+            .table()
+            .values()
+            .filter(|other| is_sibling(&other.record()))
+            .cloned()
+            .collect();
+        siblings.sort_by_cached_key(|other| std::cmp::Reverse(other.record().created));
+        for old in siblings.iter().skip(ENDED_PER_SLOT) {
+            self.forget_task(old);
+        }
+    }
+}
+
+impl TaskObserver for Engine {
+    fn starting(&self, dir: &TaskDir, spec: &ContainerSpec) {
+        self.provide_docker_folders(dir, spec);
+    }
+
+    fn started(&self, task: RunningTask) {
+        let id = task.task.id;
+        let mut record = record_of(task);
+        let container = match self.task(id) {
+            // The agent was restarted.
+            Some(known) if known.record().state.started == record.state.started => return,
+            Some(known) if record.state.pid == 0 && known.status().has_process() => return,
+            // The node has started the task again without the managers.
+            Some(known) => {
+                known.restart_requested.store(false, Ordering::Relaxed);
+                known.change(|old| {
+                    record.state.exits = old.state.exits;
+                    *old = record;
+                });
+                known
+            }
+            None => {
+                let container = Container::new(record, self.dir(&id.to_string()));
+                self.table().insert(container.id.clone(), container.clone());
+                self.publish(&container, "create", &[]);
+                container
+            }
+        };
+        self.publish(&container, "start", &[]);
+        self.follow_docker_folders(&container.record().config.spec);
+    }
+
+    fn checked(&self, task: TaskId, report: HealthReport) {
+        let Some(container) = self.task(task).filter(|found| found.status().has_process()) else {
+            return;
+        };
+        let mut health = container.record().state.health.clone().unwrap_or_default();
+        health.failures = report.failures;
+        if report.is_unhealthy {
+            health.status = HealthStatus::Unhealthy;
+        } else if report.check.exit_code == 0 {
+            health.status = HealthStatus::Healthy;
+        }
+        health.add(report.check);
+        self.set_health(&container, health);
+    }
+
+    fn is_restart(&self, task: TaskId) -> bool {
+        self.task(task)
+            .is_some_and(|container| container.restart_requested.load(Ordering::Relaxed))
+    }
+
+    fn ended(&self, task: TaskId, exit: Option<ExitStatus>) {
+        let Some(container) = self.task(task).filter(|found| found.status().has_process()) else {
+            return;
+        };
+        // Saved first: a user who waits for the end may remove the container at once.
+        let mut ended = Record::clone(&container.record());
+        record_exit(&mut ended.state, exit);
+        if let Err(error) = ended.save(&container.dir) {
+            tracing::warn!(%task, %error, "an ended task is listed only until clusterd restarts");
+        }
+        container.change(|record| *record = ended);
+        self.publish_exit(&container);
+        self.trim_slot(&container.record());
+    }
+
+    fn removed(&self, task: TaskId) {
+        if let Some(container) = self.task(task) {
+            self.forget_task(&container);
+        }
     }
 }
 
@@ -59,11 +189,14 @@ fn record_of(running: RunningTask) -> Record {
         template,
         stack,
         endpoints,
+        uplink,
+        image,
         started,
     } = running;
     let name = format!("{}.{}", task.name(), task.id);
     let mut config = Config {
         spec: template.container,
+        is_replaced: template.restart.condition != RestartCondition::None,
         ..Config::default()
     };
     let labels = [
@@ -117,7 +250,35 @@ fn record_of(running: RunningTask) -> Record {
             mac: String::new(),
         });
     }
-    let mut record = Record::new(task.id.to_string(), name, config);
+    if let Some((addr, gateway)) = uplink {
+        config.endpoints.push(EndpointRequest {
+            network: UPLINK_NAME.to_owned(),
+            aliases: Vec::new(),
+            addr: None,
+        });
+        sandbox.host_addr = gateway;
+        sandbox.endpoints.push(Endpoint {
+            network_id: data_encoding::HEXLOWER.encode(&Sha256::digest(UPLINK_NAME)),
+            network_name: UPLINK_NAME.to_owned(),
+            addr,
+            prefix_len: 32,
+            gateway,
+            mac: String::new(),
+        });
+    }
+    image_defaults::apply(&mut config, image.config);
+    let mut record = Record::new(task.id.container_id(), name, config);
+    record.owner = Owner::Task(task.id);
+    record.image_id = image.id.to_string();
+    let check = health_probe(&record.config.spec, &images::ImageConfig::default());
+    record.state.health = check.map(|_| HealthState {
+        // A task that was ready before a restart of clusterd stays so until a check fails.
+        status: match task.status.state {
+            TaskState::Running => HealthStatus::Healthy,
+            _ => HealthStatus::Starting,
+        },
+        ..HealthState::default()
+    });
     record.created = Timestamp::from_millisecond(started.at_ms).unwrap_or(record.created);
     record.state.started = Some(record.created);
     record.state.status = Status::Running;

@@ -39,7 +39,11 @@ pub(super) fn list(upper: &Path, layers: &[PathBuf]) -> io::Result<Vec<(PathBuf,
         }
     }
     // The node has created these, not the container.
-    for own in MOUNT_POINTS.into_iter().chain(["/etc"]).map(Path::new) {
+    for own in MOUNT_POINTS
+        .into_iter()
+        .chain(["/etc", "/.dockerenv"])
+        .map(Path::new)
+    {
         if !changes.keys().any(|path| path.parent() == Some(own)) {
             changes.remove(own);
         }

@@ -7,7 +7,7 @@ pub use archive::{FileStat, FileView};
 pub use changes::Change;
 
 use crate::error::blocking;
-use crate::record::Status;
+use crate::record::{Record, Status};
 use crate::{Container, Engine, Error, Result};
 use agent::shared::{BindMount, Files};
 use images::{ImageId, TargetKind};
@@ -44,10 +44,10 @@ impl Engine {
     /// Opens a container's files. Includes volumes and binds if `with_mounts` is true.
     pub async fn files(&self, container: &Container, with_mounts: bool) -> Result<FileView> {
         let _lock = container.lock().await?;
-        let (record, rootfs) = (container.record(), container.dir.rootfs());
+        let (record, rootfs) = (with_files(container)?, container.dir.rootfs());
         let is_running = record.state.status.has_process();
         let mut mounts = match is_running {
-            true => binds_of(&self.runtime().config(&container.id)?),
+            true => binds_of(&self.runtime().config(container.runtime_id())?),
             false => self.mount(container).await?.mounts,
         };
         mounts.retain(|_| with_mounts);
@@ -75,7 +75,7 @@ impl Engine {
     /// Returns the paths in which a container differs from its image.
     pub async fn changes(&self, container: &Container) -> Result<Vec<(PathBuf, Change)>> {
         let (record, upper, images) = (
-            container.record(),
+            with_files(container)?,
             container.dir.upper(),
             self.parts.images.clone(),
         );
@@ -95,7 +95,7 @@ impl Engine {
     ) -> Result<ImageId> {
         let _lock = container.lock().await?;
         let (record, upper, images) = (
-            container.record(),
+            with_files(container)?,
             container.dir.upper(),
             self.parts.images.clone(),
         );
@@ -114,6 +114,18 @@ impl Engine {
             self.runtime().set_paused(&container.id, false)?;
         }
         image.inspect(|_| self.publish(container, "commit", &[]))
+    }
+}
+
+/// Returns the record of a container whose files exist.
+fn with_files(container: &Container) -> Result<Arc<Record>> {
+    let record = container.record();
+    match record.has_files() {
+        true => Ok(record),
+        false => Err(Error::Conflict(format!(
+            "container {} is a task that has ended, so only its log is left; keep files in a volume",
+            record.name
+        ))),
     }
 }
 

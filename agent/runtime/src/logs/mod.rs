@@ -76,6 +76,24 @@ impl Runtime {
     }
 }
 
+/// Passes the complete lines after a position to `each`, until that returns false. Blocks.
+///
+/// # Errors
+/// When a file of the log can't be read.
+pub fn read_after(
+    path: &Path,
+    after: Option<Position>,
+    mut each: impl FnMut(LogLine) -> bool,
+) -> Result<()> {
+    let mut log = LogReader::open(path)?;
+    if let Some(after) = after {
+        // If rotation has removed the position, the reader stays at the oldest line.
+        log.go_to(after)?;
+    }
+    while log.next()?.is_some_and(&mut each) {}
+    Ok(())
+}
+
 /// Lines of a log, in order.
 #[derive(Debug)]
 pub struct Lines {

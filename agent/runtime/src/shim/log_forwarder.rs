@@ -1,10 +1,9 @@
-//! Sends a container's output to journald or a syslog server, besides its log file.
+//! Sends a container's output to journald, a syslog server or another collector, besides its log file.
 //!
 //! The shim has one thread, so a server that doesn't answer delays the container only briefly: after a failure, lines are
 //! dropped and counted for a while. The log file has them all, and says what was dropped.
 
-use super::journald;
-use super::syslog;
+use super::{fluentd, gelf, journald, syslog};
 use crate::log_output::{LogOutput, SyslogAddress};
 use jiff::Timestamp;
 use socket2::{Domain, SockAddr, Socket, Type};
@@ -44,7 +43,7 @@ impl Forwarder {
     pub fn new(output: &LogOutput) -> Option<Self> {
         match output {
             LogOutput::File | LogOutput::Discard => None,
-            LogOutput::Journald(_) | LogOutput::Syslog(_) => Some(Self {
+            _ => Some(Self {
                 output: output.clone(),
                 socket: None,
                 failure: None,
@@ -75,41 +74,50 @@ impl Forwarder {
     }
 
     fn name(&self) -> String {
-        match &self.output {
-            LogOutput::Syslog(syslog) => match &syslog.address {
-                SyslogAddress::Unix(path) => format!("syslog at {}", path.display()),
-                SyslogAddress::Udp(host) => format!("syslog at udp://{host}"),
-                SyslogAddress::Tcp(host) => format!("syslog at tcp://{host}"),
-            },
-            _ => "journald".to_owned(),
+        match self.output.server() {
+            Some((name, SyslogAddress::Unix(path))) => format!("{name} at {}", path.display()),
+            Some((name, SyslogAddress::Udp(host))) => format!("{name} at udp://{host}"),
+            Some((name, SyslogAddress::Tcp(host))) => format!("{name} at tcp://{host}"),
+            None => "journald".to_owned(),
         }
     }
 
     fn try_send(&mut self, line: &OutputLine<'_>) -> io::Result<()> {
-        let socket = match self.socket.take() {
+        let socket = match self.socket.take().filter(|socket| !is_closed(socket)) {
             Some(socket) => socket,
             None => connect(&self.output)?,
         };
-        let message = match &self.output {
-            LogOutput::Journald(journald) => journald::entry(journald, line),
+        let messages = match &self.output {
+            LogOutput::Journald(journald) => vec![journald::entry(journald, line)],
             LogOutput::Syslog(syslog) => {
                 let mut message = syslog::message(syslog, line);
                 if socket.r#type()? == Type::STREAM {
                     message.push(b'\n');
                 }
-                message
+                vec![message]
             }
+            LogOutput::Fluentd(fluentd) => vec![fluentd::message(fluentd, line)],
+            LogOutput::Gelf(gelf) => gelf::packets(gelf, line),
             LogOutput::File | LogOutput::Discard => return Ok(()),
         };
-        let mut rest = message.as_slice();
-        // A datagram is sent as a whole.
-        while !rest.is_empty() {
-            let sent = socket.send_with_flags(rest, libc::MSG_NOSIGNAL)?;
-            rest = rest.get(sent.max(1)..).unwrap_or_default();
+        for message in &messages {
+            let mut rest = message.as_slice();
+            // A datagram is sent as a whole.
+            while !rest.is_empty() {
+                let sent = socket.send_with_flags(rest, libc::MSG_NOSIGNAL)?;
+                rest = rest.get(sent.max(1)..).unwrap_or_default();
+            }
         }
         self.socket = Some(socket);
         Ok(())
     }
+}
+
+/// Returns true if the server has closed the connection, as in a restart. The next line would be lost without an error.
+fn is_closed(socket: &Socket) -> bool {
+    let mut byte = [std::mem::MaybeUninit::uninit()];
+    let flags = libc::MSG_PEEK | libc::MSG_DONTWAIT;
+    matches!(socket.recv_with_flags(&mut byte, flags), Ok(0))
 }
 
 fn connect(output: &LogOutput) -> io::Result<Socket> {
@@ -119,14 +127,14 @@ fn connect(output: &LogOutput) -> io::Result<Socket> {
     };
     // Both kinds of Unix sockets are in use for syslog.
     let unix: &[Type] = &[Type::DGRAM, Type::STREAM];
-    let ((domain, address), types) = match output {
-        LogOutput::Journald(journald) => ((Domain::UNIX, SockAddr::unix(&journald.socket)?), unix),
-        LogOutput::Syslog(syslog) => match &syslog.address {
-            SyslogAddress::Unix(path) => ((Domain::UNIX, SockAddr::unix(path)?), unix),
-            SyslogAddress::Udp(host) => (ip(host)?, &[Type::DGRAM][..]),
-            SyslogAddress::Tcp(host) => (ip(host)?, &[Type::STREAM][..]),
-        },
-        LogOutput::File | LogOutput::Discard => return Err(io::ErrorKind::Unsupported.into()),
+    let ((domain, address), types) = match (output, output.server().map(|(_, address)| address)) {
+        (LogOutput::Journald(journald), _) => {
+            ((Domain::UNIX, SockAddr::unix(&journald.socket)?), unix)
+        }
+        (_, Some(SyslogAddress::Unix(path))) => ((Domain::UNIX, SockAddr::unix(path)?), unix),
+        (_, Some(SyslogAddress::Udp(host))) => (ip(host)?, &[Type::DGRAM][..]),
+        (_, Some(SyslogAddress::Tcp(host))) => (ip(host)?, &[Type::STREAM][..]),
+        (_, None) => return Err(io::ErrorKind::Unsupported.into()),
     };
     let mut failed = io::Error::from(io::ErrorKind::Unsupported);
     for kind in types {

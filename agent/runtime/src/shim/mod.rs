@@ -10,6 +10,8 @@ mod exec;
 mod exec_process;
 mod exec_wait;
 mod executable;
+mod fluentd;
+mod gelf;
 mod init_process;
 mod journald;
 mod lease_enforcer;

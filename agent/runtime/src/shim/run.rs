@@ -198,7 +198,7 @@ fn start(dir: &ContainerDir, record: &StartRecord) -> Result<StartedContainer, S
             shim,
             init,
             started_at_ms: now_ms(),
-            cgroups: cgroup::of_process(pid, &spec.id),
+            cgroups: cgroup::of_process(pid, spec.cgroup_name()),
         };
         dir.write(RUNNING, &running).map_err(|e| with_causes(&e))?;
         if let Some(filter) = &record.devices {

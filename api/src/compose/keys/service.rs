@@ -1,6 +1,6 @@
 //! The keys of a service.
 
-use super::{Keys, NO_GPUS, Place};
+use super::{Keys, Place};
 
 const WINDOWS: &str = "ignored: it only concerns Windows containers";
 
@@ -38,6 +38,7 @@ pub(in crate::compose) const SERVICE: Keys = Keys {
         "domainname",
         "external_links",
         "extra_hosts",
+        "gpus",
         "group_add",
         "healthcheck",
         "hostname",
@@ -127,7 +128,6 @@ pub(in crate::compose) const SERVICE: Keys = Keys {
             "Windows accounts can't be used on Linux nodes, so the program couldn't log in",
             "pass the credentials as secrets",
         ),
-        ("gpus", NO_GPUS, "pass the device files with devices:"),
         (
             "models",
             "language models can't be run by the cluster, so the service would find none",

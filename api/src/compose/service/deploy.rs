@@ -39,7 +39,7 @@ pub(super) fn read(
                 spec.endpoint_mode = key.word(report, &words).unwrap_or_default();
             }
             "resources" => {
-                resources::deploy(report, &key, &mut spec.template.container.resources);
+                resources::deploy(report, &key, &mut spec.template.container);
             }
             "update_config" => {
                 spec.update = update::read(report, &key);

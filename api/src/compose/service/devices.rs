@@ -1,9 +1,10 @@
-//! `devices:` and `device_cgroup_rules:`, access to the node's devices.
+//! `devices:`, `gpus:` and `device_cgroup_rules:`, access to the node's devices.
 
+use super::device_requests;
 use crate::compose::field::{Field, Report};
 use crate::compose::keys::{self, DEVICE};
 use crate::compose::yaml::shorten;
-use crate::model::{ContainerSpec, Device};
+use crate::model::{ContainerSpec, Device, DeviceRequest};
 
 /// Reads one of the keys. Returns false for any other key.
 pub(super) fn read(
@@ -13,16 +14,20 @@ pub(super) fn read(
 ) -> bool {
     match key.key {
         "devices" => {
-            let items = key.items(report, "a list of devices").unwrap_or_default();
-            let read = |item: &Field<'_>| {
-                if item.is_map() {
-                    long(report, item)
+            for item in key.items(report, "a list of devices").unwrap_or_default() {
+                let source = item.get("source").unwrap_or(item.node).value.text();
+                if let Some(request) = source.and_then(DeviceRequest::named) {
+                    container.device_requests.push(request);
+                } else if item.is_map() {
+                    container.devices.extend(long(report, &item));
                 } else {
-                    short(report, item)
+                    container.devices.extend(short(report, &item));
                 }
-            };
-            container.devices = items.iter().filter_map(read).collect();
+            }
         }
+        "gpus" => container
+            .device_requests
+            .extend(device_requests::read(report, key)),
         "device_cgroup_rules" => {
             for (item, rule) in key.strings(report, "a list of rules") {
                 if is_rule(&rule) {
@@ -100,11 +105,8 @@ fn device(
     if !source.starts_with('/') && source.contains('=') {
         report.refuse_with(
             item,
-            format!(
-                "{:?} names a device of a vendor's driver, which containers can't get",
-                shorten(source)
-            ),
-            "write the path of the device file, such as /dev/dri",
+            format!("{:?} is not the name of a CDI device", shorten(source)),
+            "write VENDOR/CLASS=NAME, such as nvidia.com/gpu=all",
         );
         return None;
     }

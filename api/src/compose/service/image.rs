@@ -71,7 +71,7 @@ pub(super) fn check_runtime(report: &mut Report<'_>, key: &Field<'_>) {
                 "the runtime {:?} is not available, so the container would lack what it adds, such as GPUs",
                 shorten(runtime)
             ),
-            "remove this key to run the container without it",
+            "remove this key; for GPUs, write gpus: all",
         );
     }
 }

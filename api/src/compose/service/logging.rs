@@ -4,6 +4,7 @@ use crate::compose::field::{Field, Report};
 use crate::compose::keys::{self, LOGGING};
 use crate::compose::quantity;
 use crate::compose::yaml::shorten;
+use crate::log_options::{self, collector_options};
 use crate::model::LogSettings;
 use std::collections::BTreeMap;
 
@@ -34,7 +35,9 @@ pub(super) fn read(report: &mut Report<'_>, field: &Field<'_>) -> LogSettings {
             _ => keys::refuse(report, &key, &LOGGING),
         }
     }
-    if let Some(options) = options {
+    if collector_options(&settings.driver).is_some() {
+        read_for_collector(report, field, options.as_ref(), &mut settings);
+    } else if let Some(options) = options {
         settings.options = read_options(report, &options, &settings.driver);
     }
     settings
@@ -46,17 +49,51 @@ fn driver(report: &mut Report<'_>, key: &Field<'_>) -> Option<String> {
     match driver {
         // The driver `local` has the same purpose and options as `json-file`.
         "" | "json-file" | "local" => return Some(String::new()),
-        "journald" | "syslog" | "none" => return Some(driver.into()),
+        "journald" | "syslog" | "fluentd" | "gelf" | "none" => return Some(driver.into()),
         _ => report.refuse_with(
             key,
             format!(
                 "the driver {:?} is not supported, so nothing would arrive at its destination",
                 shorten(driver)
             ),
-            "use json-file, journald, syslog or none, or remove this key: `clusterctl service logs` shows the output",
+            "use json-file, journald, syslog, fluentd, gelf or none, or remove this key: `clusterctl service logs` shows the output",
         ),
     }
     None
+}
+
+/// Reads and checks the options of `fluentd` or `gelf`.
+fn read_for_collector(
+    report: &mut Report<'_>,
+    logging: &Field<'_>,
+    options: Option<&Field<'_>>,
+    settings: &mut LogSettings,
+) {
+    let entries = options.and_then(|field| field.fields(report, "a mapping of options"));
+    let mut ignored = Vec::new();
+    for entry in entries.unwrap_or_default() {
+        if entry.is_null() || entry.key.starts_with("x-") {
+            continue;
+        }
+        if SIZES.contains(&entry.key) {
+            ignored.push(entry.key);
+        } else if let Some(value) = entry.scalar(report, "a string or a number") {
+            settings.options.insert(entry.key.to_owned(), value);
+        }
+    }
+    let field = options.unwrap_or(logging);
+    for problem in log_options::parse(settings).err().unwrap_or_default() {
+        report.refuse(field, problem);
+    }
+    let names = settings.options.keys().map(String::as_str);
+    ignored.extend(names.filter(|name| name.ends_with("-regex") || name.ends_with("-ack")));
+    if !ignored.is_empty() {
+        let (ignored, driver) = (ignored.join(", "), &settings.driver);
+        report.warn(
+            field,
+            format!("{ignored}: ignored, without effect for the driver {driver}"),
+        );
+    }
 }
 
 fn read_options(

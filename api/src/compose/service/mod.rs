@@ -4,12 +4,14 @@ pub(super) mod build;
 mod command;
 pub(super) mod depends_on;
 pub(super) mod deploy;
+mod device_requests;
 mod devices;
 mod environment;
 mod healthcheck;
 mod hosts;
 mod image;
 mod logging;
+mod namespaces;
 mod network_mode;
 mod networks;
 mod payloads;
@@ -175,6 +177,13 @@ pub(super) fn read<'n>(
     shared.retain(|mount| mounts.iter().all(|own| own.target != mount.target));
     volumes::add(report, field, mounts, shared);
     let joined = network_mode::read(scope, field, &fields, &mut spec, report);
+    links.extend(namespaces::read(
+        scope,
+        field.key,
+        &fields,
+        &mut spec.template,
+        report,
+    ));
     let ports = fields.iter().find(|key| key.key == "ports");
     if let Some(ports) = ports {
         check_ports(report, ports, &mut spec);

@@ -95,7 +95,7 @@ fn long(
             }
             "uid" => uid = key.number(report, 0, u32::MAX).unwrap_or_default(),
             "gid" => gid = key.number(report, 0, u32::MAX).unwrap_or_default(),
-            "mode" => mode = permissions(&key, 0o777, report).unwrap_or(FILE_MODE),
+            "mode" => mode = file_mode(&key, report).unwrap_or(FILE_MODE),
             _ => keys::refuse(report, &key, &SERVICE_PAYLOAD),
         }
     }
@@ -109,9 +109,23 @@ fn long(
     })
 }
 
+/// Reads the mode of a file. A decimal number counts only up to 511, because `644` and `755` are meant as octal.
+fn file_mode(key: &Field<'_>, report: &mut Report<'_>) -> Option<u32> {
+    read_permissions(key, 0o1777, 0o777, report)
+}
+
 /// Reads permission bits up to `most`. Like Docker, takes a quoted number and one with a leading zero as octal, and any
 /// other number as decimal, unless only octal makes sense.
 pub(super) fn permissions(key: &Field<'_>, most: u32, report: &mut Report<'_>) -> Option<u32> {
+    read_permissions(key, most, most, report)
+}
+
+fn read_permissions(
+    key: &Field<'_>,
+    most: u32,
+    decimal_most: u32,
+    report: &mut Report<'_>,
+) -> Option<u32> {
     let octal = |digits: &str| {
         let digits = if digits.is_empty() { "0" } else { digits };
         let are_digits = digits.bytes().all(|digit| digit.is_ascii_digit());
@@ -124,7 +138,7 @@ pub(super) fn permissions(key: &Field<'_>, most: u32, report: &mut Report<'_>) -
             Some(digits) => octal(digits),
             None => {
                 let decimal = value.and_then(|value| u32::try_from(value).ok());
-                let decimal = decimal.filter(|mode| *mode <= most);
+                let decimal = decimal.filter(|mode| *mode <= decimal_most);
                 let meant = octal(text).filter(|_| text.len() > 2);
                 let mode = decimal.or(meant);
                 if let (Some(mode), Some(_)) = (mode, meant) {

@@ -73,7 +73,8 @@ pub(super) fn read(
 }
 
 /// Reads `deploy.resources`. Its values replace those of the service's own keys, with a notice if they differ.
-pub(super) fn deploy(report: &mut Report<'_>, field: &Field<'_>, to: &mut Resources) {
+pub(super) fn deploy(report: &mut Report<'_>, field: &Field<'_>, container: &mut ContainerSpec) {
+    let to = &mut container.resources;
     for part in field.fields(report, "a mapping").unwrap_or_default() {
         if RESOURCES.is_unset(&part) {
             continue;
@@ -102,6 +103,10 @@ pub(super) fn deploy(report: &mut Report<'_>, field: &Field<'_>, to: &mut Resour
                 ("limits", "pids") => {
                     let pids = pids(report, &key);
                     replace(report, &key, &mut to.pids_max, pids, "pids_limit");
+                }
+                ("reservations", "devices") => {
+                    let requests = super::device_requests::read(report, &key);
+                    container.device_requests.extend(requests);
                 }
                 ("reservations", "cpus") => {
                     to.nano_cpus_reserved = quantity::cores(report, &key).filter(|n| *n > 0);

@@ -70,8 +70,10 @@ pub(super) fn read(
         "cap_add" => container.cap_add = capabilities(report, key),
         "cap_drop" => container.cap_drop = capabilities(report, key),
         "security_opt" => container.security = options(scope, report, key),
+        // Read by `namespaces`.
+        "pid" | "ipc" if super::namespaces::other_service(key).is_some() => {}
         "pid" => spaces.pid = namespace(report, key, &["private"]),
-        // Other containers can't join the namespace, so `shareable` is the same as `private`.
+        // Other containers can always join the namespace, so `shareable` is the same as `private`.
         "ipc" => spaces.ipc = namespace(report, key, &["private", "shareable", "none"]),
         "uts" => spaces.uts = namespace(report, key, &["private"]),
         "cgroup" => spaces.cgroup = namespace(report, key, &["private"]),

@@ -11,7 +11,7 @@ use crate::compose::keys;
 use crate::compose::node_path::{absolute, clean};
 use crate::compose::paths::WAS_RELATIVE;
 use crate::compose::yaml::shorten;
-use crate::model::{Mount, MountOptions, MountSource, ProjectPath};
+use crate::model::{DockerFolder, Mount, MountOptions, MountSource, ProjectPath};
 use crate::template;
 pub(super) use from::read_from;
 use std::path::Path;
@@ -121,6 +121,13 @@ fn bind(
             ),
         );
         return None;
+    }
+    if DockerFolder::containing(&path).is_some() {
+        report.warn(
+            field,
+            "a node without Docker provides its own volumes and containers here; where Docker is installed, this is Docker's \
+             folder, which lacks them",
+        );
     }
     let options = MountOptions {
         // A folder in the place of a missing socket would keep its daemon from starting.

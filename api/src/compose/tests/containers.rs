@@ -407,20 +407,20 @@ fn invalid_settings_are_refused_with_the_cure() {
             "hostname: unknown placeholder {{.Task.Slots}}; use one of .Service.ID, .Service.Name, .Task.ID, .Task.Name, .Task.Slot, .Node.ID, .Node.Hostname, .Node.Platform.OS, .Node.Platform.Architecture",
         ),
         (
-            "pid: 'service:db'",
-            "pid: \"service:db\": containers can't share this namespace, so they wouldn't see each other in it; run both programs in one container, or use host for both services",
+            "uts: 'service:db'",
+            "uts: \"service:db\": containers can't share this namespace, so they wouldn't see each other in it; run both programs in one container, or use host for both services",
         ),
         (
-            "logging: {driver: gelf, options: {gelf-address: 'udp://a:1'}}",
-            "logging.driver: the driver \"gelf\" is not supported, so nothing would arrive at its destination; use json-file, journald, syslog or none, or remove this key: `clusterctl service logs` shows the output",
+            "logging: {driver: splunk, options: {splunk-url: 'https://a:1'}}",
+            "logging.driver: the driver \"splunk\" is not supported, so nothing would arrive at its destination; use json-file, journald, syslog, fluentd, gelf or none, or remove this key: `clusterctl service logs` shows the output",
         ),
         (
             "security_opt: [seccomp=nope.json]",
             "security_opt[0]: can't read the seccomp profile /home/me/shop/nope.json: entity not found; relative paths start at the Compose file's folder",
         ),
         (
-            "devices: ['nvidia.com/gpu=all']",
-            "devices[0]: \"nvidia.com/gpu=all\" names a device of a vendor's driver, which containers can't get; write the path of the device file, such as /dev/dri",
+            "devices: ['gpu=all']",
+            "devices[0]: \"gpu=all\" is not the name of a CDI device; write VENDOR/CLASS=NAME, such as nvidia.com/gpu=all",
         ),
         (
             "healthcheck: {test: [curl, localhost]}",

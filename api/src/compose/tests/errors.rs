@@ -9,7 +9,7 @@ services:
   web:
     image: Nginx
     dependson: [db]
-    gpus: all
+    use_api_socket: true
     deploy:
       replica: 2
       replicas: many
@@ -28,7 +28,7 @@ nonsense: 1
     insta::assert_snapshot!(refused(text).join("\n"), @r#"
     stack.yml:3: services.web.image: "Nginx" is not an image reference: "Nginx" has capital letters; use lower case
     stack.yml:4: services.web.dependson: unknown key; did you mean depends_on?
-    stack.yml:5: services.web.gpus: GPUs can't be assigned to containers, so the program would run without them or fail; pass the device files with devices:
+    stack.yml:5: services.web.use_api_socket: the service would get no access to Docker's API; mount the socket: volumes: [/var/run/docker.sock:/var/run/docker.sock]
     stack.yml:7: services.web.deploy.replica: unknown key; did you mean replicas?
     stack.yml:8: services.web.deploy.replicas: expected a whole number from 0 to 4294967295, found the string "many"
     stack.yml:11: services.db.restart: "sometimes" is not a restart policy; use no, always, unless-stopped, on-failure or on-failure:3
@@ -42,7 +42,8 @@ nonsense: 1
 
 #[test]
 fn an_error_contains_its_file_position_and_path() {
-    let errors = read(input(&[("a/stack.yml", &web("gpus: all"))])).expect_err("gpus is refused");
+    let errors = read(input(&[("a/stack.yml", &web("use_api_socket: true"))]))
+        .expect_err("the key is refused");
     let want = ComposeError {
         file: "a/stack.yml".into(),
         at: Some(Position {
@@ -50,11 +51,9 @@ fn an_error_contains_its_file_position_and_path() {
             line: 4,
             column: 5,
         }),
-        path: "services.web.gpus".into(),
-        problem:
-            "GPUs can't be assigned to containers, so the program would run without them or fail"
-                .into(),
-        cure: Some("pass the device files with devices:".into()),
+        path: "services.web.use_api_socket".into(),
+        problem: "the service would get no access to Docker's API".into(),
+        cure: Some("mount the socket: volumes: [/var/run/docker.sock:/var/run/docker.sock]".into()),
         also: vec![],
     };
     assert_eq!(errors, [want]);
@@ -62,11 +61,11 @@ fn an_error_contains_its_file_position_and_path() {
 
 #[test]
 fn an_error_in_an_anchor_is_reported_at_the_line_of_the_anchor() {
-    let text = "x-a: &a\n  gpus: all\nservices:\n  web:\n    <<: *a\n    image: nginx\n";
+    let text = "x-a: &a\n  use_api_socket: true\nservices:\n  web:\n    <<: *a\n    image: nginx\n";
     assert_eq!(
         refused(text),
         [
-            "stack.yml:2: services.web.gpus: GPUs can't be assigned to containers, so the program would run without them or fail; pass the device files with devices:"
+            "stack.yml:2: services.web.use_api_socket: the service would get no access to Docker's API; mount the socket: volumes: [/var/run/docker.sock:/var/run/docker.sock]"
         ]
     );
 }

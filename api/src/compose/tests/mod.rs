@@ -10,6 +10,7 @@ mod honoured;
 mod include;
 mod keys;
 mod mounts;
+mod node_features;
 mod payloads;
 mod properties;
 mod published;

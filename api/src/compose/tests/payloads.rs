@@ -116,7 +116,7 @@ services:
       - {source: password, mode: 999}
       - {target: x}
       - {source: password, target: ../x, mode: 0888, uid: www, colour: red}
-      - {source: password, target: a, mode: 01000}
+      - {source: password, target: a, mode: 02000}
     configs:
       - {source: site, target: /run/secrets/password}
       - {source: site, target: /etc/motd}

@@ -213,6 +213,15 @@ fn rights(what: &str, spec: &ContainerSpec, problems: &mut Problems) {
         line(what, "sysctl", &value.replace('\t', " "), problems);
     }
     bounded(what, "devices", spec.devices.len(), problems);
+    bounded(
+        what,
+        "device requests",
+        spec.device_requests.len(),
+        problems,
+    );
+    for request in &spec.device_requests {
+        line(what, "device request", &request.to_string(), problems);
+    }
     for device in &spec.devices {
         let permissions = &device.permissions;
         let are_valid = !permissions.is_empty() && permissions.chars().all(|c| "rwm".contains(c));
@@ -296,9 +305,19 @@ fn resources(what: &str, resources: &Resources, problems: &mut Problems) {
 }
 
 fn logging(what: &str, logging: &LogSettings, problems: &mut Problems) {
-    if !["", "json-file", "journald", "syslog", "none"].contains(&logging.driver.as_str()) {
+    if ![
+        "",
+        "json-file",
+        "journald",
+        "syslog",
+        "fluentd",
+        "gelf",
+        "none",
+    ]
+    .contains(&logging.driver.as_str())
+    {
         problems.push(format!(
-            "{what}: the log driver {:?} is not supported; use json-file, journald, syslog or none",
+            "{what}: the log driver {:?} is not supported; use json-file, journald, syslog, fluentd, gelf or none",
             shown(&logging.driver)
         ));
     }

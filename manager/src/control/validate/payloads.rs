@@ -35,7 +35,7 @@ pub(super) fn files<'a>(
                 "{what}: {source}: the target {target} is used twice"
             ));
         }
-        if file.mode > 0o777 {
+        if file.mode > 0o7777 {
             problems.push(format!(
                 "{what}: {source}: {:o} is not a valid file mode",
                 file.mode

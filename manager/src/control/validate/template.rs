@@ -26,8 +26,13 @@ pub(super) fn template(what: &str, template: &TaskTemplate, problems: &mut Probl
     }
     let files = template.payloads.iter().map(|reference| &reference.file);
     payloads::files(what, files, &template.container, problems);
-    if let NetworkMode::Service(host) = &template.network_mode {
-        service_name(&format!("{what} uses the network of"), host, problems);
+    if let Some(host) = template.host_service() {
+        service_name(&format!("{what} uses a namespace of"), host, problems);
+        if template.host_services().any(|other| other != host) {
+            problems.push(format!(
+                "{what}: network_mode, pid and ipc name different services, which may run on different nodes; name the same one"
+            ));
+        }
     }
     if template.network_mode != NetworkMode::Networks && !template.networks.is_empty() {
         problems.push(format!(

@@ -172,8 +172,8 @@ fn containers() -> Vec<(Problems, &'static str)> {
             "are reserved",
         ),
         (
-            told(|c| c.logging.driver = "gelf".into()),
-            "use json-file, journald, syslog or none",
+            told(|c| c.logging.driver = "splunk".into()),
+            "use json-file, journald, syslog, fluentd, gelf or none",
         ),
         (
             told(|c| c.oom_score_adj = Some(1_001)),

@@ -103,6 +103,19 @@ pub(super) fn all() -> Vec<Section> {
             silent: &[],
         },
         Section {
+            keys: DEVICE_REQUEST,
+            file: "services: {web: {image: nginx, gpus: [{@}]}}",
+            base: "",
+            examples: &[
+                ("driver", "driver: nvidia"),
+                ("count", "count: 1"),
+                ("device_ids", "device_ids: ['0']"),
+                ("capabilities", "capabilities: [tpu]"),
+                ("options", "options: {a: b}"),
+            ],
+            silent: &[],
+        },
+        Section {
             keys: RESERVATIONS,
             file: "services: {web: {image: nginx, deploy: {resources: {reservations: {@}}}}}",
             base: "",

@@ -109,6 +109,11 @@ impl Reconciler {
             }
             None => {}
         }
+        for id in &message.tasks_deleted {
+            if let Ok(task) = api::convert::task_id(id) {
+                self.node.observer.removed(task);
+            }
+        }
         let is_full = message.full;
         let is_first = is_full && !self.supervisor.has_full_assignments();
         let updated = overlay_view::updated(&self.view, &self.desired, &message);

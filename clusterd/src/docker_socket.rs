@@ -95,23 +95,28 @@ fn inherited(path: &Path) -> Option<UnixListener> {
     UnixListener::from_std(listener).ok()
 }
 
-/// Makes `link` a symbolic link to the socket.
+/// Makes `link` a symbolic link to the socket. It is relative if possible, so that it works wherever its folder is mounted.
 ///
 /// # Errors
 /// If something else is at that path, or the path belongs to an installed Docker, which may start later.
 pub fn link(socket: &Path, link: &Path) -> Result<()> {
-    if link.read_link().is_ok_and(|target| target == socket) {
-        return Ok(());
+    let folder = link.parent().and_then(|folder| folder.canonicalize().ok());
+    let relative = folder.and_then(|folder| socket.strip_prefix(folder).ok());
+    let target = relative.unwrap_or(socket);
+    match link.read_link() {
+        Ok(known) if known == target => return Ok(()),
+        // The absolute link of an earlier release.
+        Ok(known) if known == socket => std::fs::remove_file(link)?,
+        _ if ["/var/run/docker.sock", "/run/docker.sock"]
+            .map(Path::new)
+            .contains(&link)
+            && agent::shared::is_docker_installed() =>
+        {
+            bail!("Docker is installed")
+        }
+        _ => {}
     }
-    let folders = std::env::var_os("PATH").unwrap_or_default();
-    if ["/var/run/docker.sock", "/run/docker.sock"]
-        .map(Path::new)
-        .contains(&link)
-        && std::env::split_paths(&folders).any(|folder| folder.join("dockerd").exists())
-    {
-        bail!("Docker is installed");
-    }
-    Ok(std::os::unix::fs::symlink(socket, link)?)
+    Ok(std::os::unix::fs::symlink(target, link)?)
 }
 
 #[cfg(test)]
@@ -121,10 +126,12 @@ mod tests {
     #[test]
     fn a_link_replaces_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        let [ours, other, path] = ["ours", "other", "link"].map(|name| dir.path().join(name));
+        let dir = dir.path().canonicalize().unwrap();
+        let [ours, other, path] = ["ours", "other", "link"].map(|name| dir.join(name));
+        std::os::unix::fs::symlink(&ours, &path).unwrap();
         link(&ours, &path).unwrap();
         link(&ours, &path).unwrap();
         assert!(link(&other, &path).is_err());
-        assert_eq!(path.read_link().unwrap(), ours);
+        assert_eq!(path.read_link().unwrap(), Path::new("ours"));
     }
 }

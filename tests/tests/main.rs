@@ -14,6 +14,7 @@ mod docker_containers;
 mod docker_images;
 mod docker_networks;
 mod docker_swarm;
+mod docker_tasks;
 mod doctor;
 mod exec_and_logs;
 mod flask_redis;

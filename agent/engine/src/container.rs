@@ -125,10 +125,7 @@ impl Container {
     pub(crate) async fn lock_own(&self) -> Result<MutexGuard<'_, Pending>> {
         let record = self.record();
         if record.is_task() {
-            return Err(Error::Forbidden(format!(
-                "container {} is a task, which only the cluster starts and changes; use `docker service update`, `scale` or `rm` on a manager",
-                record.name
-            )));
+            return Err(Error::only_for_cluster(&record.name));
         }
         self.lock().await
     }

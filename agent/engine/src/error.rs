@@ -38,6 +38,12 @@ impl Error {
         Self::Conflict(format!("container {container} is not running"))
     }
 
+    pub(crate) fn only_for_cluster(task: &str) -> Self {
+        Self::Forbidden(format!(
+            "container {task} is a task, which only the cluster starts and changes; use `docker service update`, `scale` or `rm` on a manager"
+        ))
+    }
+
     /// Returns a conversion for the error of a file operation.
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self + use<> {
         let path = path.to_owned();

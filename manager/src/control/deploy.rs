@@ -273,6 +273,13 @@ impl Plan {
             let file = file.clone();
             spec.template.payloads.push(PayloadRef { payload, file });
         }
+        if let Some(setting) = spec.template.container.guards_setting()
+            && self.state.level() < api::model::LEVEL_GUARDS
+        {
+            self.problems.push(format!(
+                "service {name}: {setting}: a manager runs an earlier release; upgrade clusterd on all managers first"
+            ));
+        }
         let protocols = spec.ports.iter().map(|port| port.protocol);
         let mut protocols = protocols.chain(spec.ingress_ports.iter().map(|port| port.protocol));
         if protocols.any(|protocol| protocol == Protocol::Sctp)

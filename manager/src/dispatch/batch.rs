@@ -10,6 +10,8 @@ use std::sync::Arc;
 pub struct Batch {
     /// Tasks by the node they are assigned to.
     pub tasks: BTreeMap<NodeId, BTreeSet<TaskId>>,
+    /// Ended tasks that have left the history, by their node.
+    pub deleted: BTreeMap<NodeId, Vec<TaskId>>,
     /// Endpoints, by network.
     pub endpoints: BTreeMap<NetworkId, BTreeSet<TaskId>>,
     /// Services, by network.
@@ -96,6 +98,19 @@ impl Batch {
     fn task(&mut self, id: TaskId, old: Option<&Arc<Task>>, new: Option<&Arc<Task>>) {
         for node in old.into_iter().chain(new).filter_map(|task| task.node) {
             self.tasks.entry(node).or_default().insert(id);
+        }
+        // A node forgets a task at once if the managers have removed it while it ran.
+        let is_listed = |task: &&Arc<Task>| {
+            let was_removed =
+                (task.desired, task.status.state) == (TaskState::Remove, TaskState::Shutdown);
+            task.status.state.is_ended() && !was_removed
+        };
+        if let Some(node) = old
+            .filter(|_| new.is_none())
+            .filter(is_listed)
+            .and_then(|task| task.node)
+        {
+            self.deleted.entry(node).or_default().push(id);
         }
         // Most changes of a task's state (accepted, preparing, ...) don't affect its endpoint.
         let shape = |task: Option<&Arc<Task>>| {

@@ -175,6 +175,9 @@ impl Core {
                 message.keys.clone_from(&keys);
                 message.members.clone_from(&members);
                 message.retained = retained.remove(&node);
+                let deleted = batch.deleted.get(&node).into_iter().flatten();
+                message.tasks_deleted =
+                    deleted.map(|task| api::convert::id_bytes(task.0)).collect();
                 (node, message)
             })
             .filter(|(_, message)| !is_empty(message))
@@ -431,6 +434,7 @@ fn add(message: &mut Assignments, more: &Assignments) {
 fn is_empty(message: &Assignments) -> bool {
     message.tasks.is_empty()
         && message.tasks_removed.is_empty()
+        && message.tasks_deleted.is_empty()
         && message.networks.is_empty()
         && message.networks_removed.is_empty()
         && message.endpoints.is_empty()

@@ -8,13 +8,17 @@ use runtime::Signal;
 use std::{fs, io};
 
 impl Engine {
-    /// Removes a container. `force` kills a running one, and `with_volumes` removes its anonymous volumes.
+    /// Removes a container, or a task that has ended. `force` kills a running one, and `with_volumes` removes its anonymous volumes.
     pub async fn remove(
         &self,
         container: &Container,
         force: bool,
         with_volumes: bool,
     ) -> Result<()> {
+        let record = container.record();
+        if record.is_task() && record.state.status.has_process() {
+            return Err(Error::only_for_cluster(&record.name));
+        }
         if force {
             self.kill(container, Signal::KILL).await?;
         }
@@ -29,7 +33,7 @@ impl Engine {
                 container.record().name
             )));
         }
-        if container.record().is_task() {
+        if record.is_task() {
             self.forget_task(container);
             return Ok(());
         }

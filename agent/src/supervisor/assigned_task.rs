@@ -57,7 +57,8 @@ impl AssignedTask {
             has_dependencies: sent.has_dependencies,
             task,
             template,
-            stack,
+            // Earlier leaders send the stack only with the service's names.
+            stack: sent.stack.clone().or(stack),
         }
     }
 

@@ -177,6 +177,7 @@ docker_folders() {
     prints docker docker run --rm -v /var/lib/docker/volumes/old:/d busybox:1 cat /d/file
     docker rm -f talker
     eventually prints "$agent" docker exec "$agent" ls /c
+    /usr/bin/python3 "$HERE/cadvisor.py"
     prints $'volumes\nvolumes/old\nvolumes/old/file' find /var/lib/docker -mindepth 1 -printf '%P\n'
     docker service rm agent
 }

@@ -14,7 +14,6 @@ use agent::shared::{
 use api::model::{self, ContainerSpec, RestartCondition, TaskId, TaskState};
 use jiff::Timestamp;
 use runtime::{ExitStatus, Signal};
-use sha2::{Digest, Sha256};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,7 +21,7 @@ use std::time::Duration;
 
 /// Number of ended tasks of one slot that are listed. With the running one, that is Swarm's default history.
 const ENDED_PER_SLOT: usize = 4;
-/// Swarm's name of the network between a node and its tasks.
+/// Swarm's name of the network between a node and its tasks. Its id is 0, as in the addresses of `/tasks`.
 const UPLINK_NAME: &str = "docker_gwbridge";
 
 impl Engine {
@@ -254,14 +253,14 @@ fn record_of(running: RunningTask) -> Record {
     if let Some((addr, gateway)) = uplink {
         config.endpoints.push(EndpointRequest {
             network: UPLINK_NAME.to_owned(),
-            aliases: Vec::new(),
-            addr: None,
+            ..EndpointRequest::default()
         });
         sandbox.host_addr = gateway;
         sandbox.endpoints.push(Endpoint {
-            network_id: data_encoding::HEXLOWER.encode(&Sha256::digest(UPLINK_NAME)),
+            network_id: model::NetworkId(0).to_string(),
             network_name: UPLINK_NAME.to_owned(),
             addr,
+            addr6: None,
             prefix_len: 32,
             gateway,
             mac: String::new(),

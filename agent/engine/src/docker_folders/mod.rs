@@ -11,7 +11,7 @@
 mod json_log;
 
 use crate::{Container, Engine};
-use agent::shared::TaskDir;
+use agent::shared::{Owner, TaskDir};
 use api::model::{ContainerSpec, DockerFolder, MountSource};
 use json_log::JsonLog;
 use std::collections::BTreeMap;
@@ -26,6 +26,8 @@ use std::{fs, io};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Time after the last user's end until the copies are removed. A collector that restarts sooner reads no line twice.
 const KEPT_FOR: Duration = Duration::from_secs(600);
+/// Maximum wait for a start in progress.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 const MOUNTS: &str = "image/overlay2/layerdb/mounts";
 
 /// State of the folder.
@@ -62,6 +64,35 @@ impl Engine {
         }
         if self.docker_folders.is_active.load(Ordering::Relaxed) {
             log_error(add_layer(&self.volumes().docker_root(), dir));
+        }
+    }
+
+    /// Waits until the start of the container with this full id is complete. cAdvisor inspects a container as soon as its
+    /// cgroup exists, and never again if it doesn't run then.
+    pub async fn wait_for_start(&self, id: &str) {
+        if !self.docker_folders.is_active.load(Ordering::Relaxed)
+            || Owner::of_folder(id) != Some(Owner::Engine)
+        {
+            return;
+        }
+        let file = self
+            .volumes()
+            .docker_root()
+            .join(MOUNTS)
+            .join(id)
+            .join("mount-id");
+        let Ok(runtime_id) = fs::read_to_string(file) else {
+            return;
+        };
+        let is_starting = || {
+            !self
+                .find(id)
+                .is_ok_and(|container| container.status().has_process())
+                && self.runtime().config(&runtime_id).is_ok()
+        };
+        let end = Instant::now() + START_TIMEOUT;
+        while is_starting() && Instant::now() < end {
+            tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
 

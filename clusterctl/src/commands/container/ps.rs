@@ -8,6 +8,7 @@ use crate::commands::{Errors, tasks};
 use crate::output::{self, FormatArg, short_id};
 use crate::time::ago;
 use anyhow::{Context, Result};
+use api::model::TaskId;
 use api::proto::ListTasksRequest;
 use docker_types::ContainersOp;
 use docker_types::container::{Port, Summary};
@@ -70,12 +71,13 @@ impl Row {
                 None => target,
             }
         };
+        let (name, id) = name_and_id(
+            summary.names.first().map_or("", String::as_str),
+            &summary.id,
+        );
         Self {
-            name: short_name(
-                summary.names.first().map_or("", String::as_str),
-                &summary.id,
-            ),
-            id: summary.id,
+            name,
+            id,
             node: node.hostname.clone(),
             image: summary.image,
             is_task: summary.labels.contains_key(TASK_LABEL),
@@ -101,11 +103,21 @@ impl Row {
     }
 }
 
-/// Returns a container's name, and for a task its name in the cluster, which lacks the id.
-pub fn short_name(name: &str, id: &str) -> String {
-    name.trim_start_matches('/')
-        .trim_end_matches(&format!(".{id}"))
-        .to_owned()
+/// Returns a container's name and id, and for a task those that it has in the cluster.
+pub fn name_and_id(name: &str, id: &str) -> (String, String) {
+    let name = name.trim_start_matches('/');
+    // Earlier releases use the task's id for its container.
+    let is_own = |task: &str| {
+        task == id
+            || task
+                .parse()
+                .is_ok_and(|task: TaskId| task.container_id() == id)
+    };
+    let (name, id) = name
+        .rsplit_once('.')
+        .filter(|(_, task)| is_own(task))
+        .unwrap_or((name, id));
+    (name.to_owned(), id.to_owned())
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {

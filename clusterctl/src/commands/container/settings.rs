@@ -7,7 +7,7 @@ use docker_types::endpoint::{Endpoint, FixedAddresses, NetworkingConfig};
 use docker_types::host_config::{
     DeviceMapping, HostConfig, HostPort, LogConfig, RestartPolicy, Ulimit,
 };
-use docker_types::models::{HealthConfig, Mount};
+use docker_types::models::{DeviceRequest, HealthConfig, Mount};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -122,19 +122,22 @@ pub struct Settings {
     /// Drop a capability
     #[arg(long, value_name = "CAPABILITY")]
     cap_drop: Vec<String>,
-    /// Add a device of the node
+    /// Add a device of the node, by its path or by a CDI name such as nvidia.com/gpu=0
     #[arg(long, value_parser = values::device, value_name = "PATH[:TARGET][:rwm]")]
     device: Vec<DeviceMapping>,
+    /// Add GPUs that the node's CDI files describe
+    #[arg(long, value_parser = values::gpus, value_name = "all|COUNT|device=IDS")]
+    gpus: Vec<DeviceRequest>,
     /// Set a security option, such as no-new-privileges
     #[arg(long, value_name = "OPTION")]
     security_opt: Vec<String>,
     /// Set a kernel parameter
     #[arg(long, value_name = "KEY=VALUE")]
     sysctl: Vec<String>,
-    /// PID namespace to use, such as host
+    /// PID namespace to use: host or container:NAME
     #[arg(long, value_name = "MODE")]
     pid: Option<String>,
-    /// IPC namespace to use, such as host
+    /// IPC namespace to use: host or container:NAME
     #[arg(long, value_name = "MODE")]
     ipc: Option<String>,
     /// Set an option of the log, such as max-size=10m
@@ -212,6 +215,7 @@ impl Settings {
             cap_add: given(self.cap_add.clone()),
             cap_drop: given(self.cap_drop.clone()),
             devices: given(self.device.clone()),
+            device_requests: given(self.gpus.clone()),
             security_opt: given(self.security_opt.clone()),
             pid_mode: text(&self.pid),
             ipc_mode: text(&self.ipc),

@@ -87,9 +87,10 @@ impl Row {
                 .filter(|entry| entry.op.as_deref() == Some(op));
             entries.filter_map(|entry| entry.value).sum()
         };
+        let (name, id) = ps::name_and_id(sample.name.as_deref().unwrap_or(id), id);
         Self {
-            id: id.to_owned(),
-            name: ps::short_name(sample.name.as_deref().unwrap_or(id), id),
+            id,
+            name,
             node: node.to_owned(),
             cpu_percent: share * f64::from(cpu.online_cpus.unwrap_or(0)) * 100.0,
             memory_bytes: memory

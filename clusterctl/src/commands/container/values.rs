@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use docker_types::host_config::{DeviceMapping, HostPort, RestartPolicy, Ulimit};
-use docker_types::models::{Mount, MountTypeEnum};
+use docker_types::models::{DeviceRequest, Mount, MountTypeEnum};
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
@@ -203,6 +203,8 @@ pub fn ulimit(text: &str) -> Result<Ulimit> {
 
 pub fn device(text: &str) -> Result<DeviceMapping> {
     let (path, target, access) = match text.split(':').collect::<Vec<_>>()[..] {
+        // The name of a CDI device may contain colons.
+        _ if api::model::DeviceRequest::named(text).is_some() => (text, text, "rwm"),
         [path] => (path, path, "rwm"),
         [path, target] if target.starts_with('/') => (path, target, "rwm"),
         [path, access] => (path, path, access),
@@ -213,6 +215,28 @@ pub fn device(text: &str) -> Result<DeviceMapping> {
         path_on_host: path.to_owned(),
         path_in_container: target.to_owned(),
         cgroup_permissions: access.to_owned(),
+    })
+}
+
+pub fn gpus(text: &str) -> Result<DeviceRequest> {
+    // docker needs quotes around a list of devices.
+    let text = text.trim_matches('"');
+    let (count, ids) = match (text, text.strip_prefix("device=")) {
+        (_, Some(ids)) => (0, Some(ids.split(',').map(str::to_owned).collect())),
+        ("all", _) => (-1, None),
+        _ => {
+            let count = text.trim_start_matches("count=").parse::<u32>().ok();
+            (
+                count.context("use all, a number, or device=0,1")?.into(),
+                None,
+            )
+        }
+    };
+    Ok(DeviceRequest {
+        count: Some(count),
+        device_ids: ids,
+        capabilities: Some(vec![vec!["gpu".to_owned()]]),
+        ..DeviceRequest::default()
     })
 }
 

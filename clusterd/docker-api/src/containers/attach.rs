@@ -138,7 +138,7 @@ pub(super) fn resize(
     if container.running()?.config.spec.tty {
         engine
             .runtime()
-            .resize(&container.id, terminal_size(request)?)
+            .resize(container.runtime_id(), terminal_size(request)?)
             .map_err(ApiError::internal)?;
     }
     Ok(response::empty(StatusCode::OK))

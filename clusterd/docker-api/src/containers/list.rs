@@ -107,7 +107,7 @@ fn matches(filters: &Filters, record: &Record) -> bool {
         spec.mounts.iter().any(|mount| mount.target == wanted || matches!(&mount.source, MountSource::Volume(source) | MountSource::Bind(source) if source == wanted))
     };
     filters.labels(&spec.labels)
-        && filters.any("id", |id| record.id.starts_with(id))
+        && filters.any("id", |id| record.has_id_prefix(id))
         && filters.any("status", |status| describe::status(state.status) == status)
         && filters.any("exited", |code| {
             state.status == Status::Exited && code.parse() == Ok(state.exit_code)

@@ -52,7 +52,7 @@ impl OutputFormat {
 pub(super) async fn open(engine: &Engine, container: &Container, query: LogQuery) -> Result<Lines> {
     engine
         .runtime()
-        .logs(&container.id, container.dir.log(), query)
+        .logs(container.runtime_id(), container.dir.log(), query)
         .await
         .map_err(ApiError::internal)
 }

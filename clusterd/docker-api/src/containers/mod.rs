@@ -54,6 +54,7 @@ pub(crate) async fn route_one(
     if operation == Op::Remove && request.flag("link") {
         return lifecycle::remove_link(engine, name).await;
     }
+    engine.wait_for_start(name).await;
     let container = engine.find(name)?;
     match operation {
         Op::Inspect => Ok(spawn_blocking(move || {

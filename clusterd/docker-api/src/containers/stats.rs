@@ -29,7 +29,7 @@ pub(super) fn stats(engine: Engine, container: Arc<Container>, request: &Request
         loop {
             let mut current = sample(
                 &container.record(),
-                engine.runtime().usage(&container.id).ok(),
+                engine.runtime().usage(container.runtime_id()).ok(),
             );
             (current.preread, current.precpu_stats) = (previous.read, previous.cpu_stats);
             if !skips
@@ -139,7 +139,7 @@ pub(super) async fn top(
 ) -> Result<Response> {
     let pids = engine
         .runtime()
-        .processes(&container.running()?.id)
+        .processes(container.running().map(|_| container.runtime_id())?)
         .map_err(engine::Error::from)?;
     let args = request.param("ps_args").unwrap_or("-ef");
     let output = tokio::process::Command::new("ps")

@@ -121,7 +121,7 @@ fn node(api: &Api) -> SystemInfo {
         plugins: Some(PluginsInfo {
             volume: texts(&["local"]),
             network: texts(&["bridge", "host", "null", "overlay"]),
-            log: texts(&["journald", "json-file", "syslog"]),
+            log: texts(&["fluentd", "gelf", "journald", "json-file", "syslog"]),
             authorization: texts(&[]),
         }),
         runtimes: Some([("runc".into(), runtime)].into()),

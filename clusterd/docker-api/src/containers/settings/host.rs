@@ -2,7 +2,7 @@
 
 use super::{Find, given, limits, mounts, or_empty, unsupported};
 use crate::protocol::{ApiError, Result};
-use api::model::{Device, HostNamespaces, LogSettings, SecurityOptions, Ulimit};
+use api::model::{Device, DeviceRequest, HostNamespaces, LogSettings, SecurityOptions, Ulimit};
 use docker_types::host_config::{self, DeviceMapping, HostConfig, LogConfig};
 use engine::Config;
 use runtime::TerminalSize;
@@ -31,10 +31,12 @@ pub(super) fn apply(host: &HostConfig, config: &mut Config, find: Find<'_>) -> R
     let [rows, columns] = host.console_size;
     config.terminal_size = TerminalSize { rows, columns };
     config.pid_of = host.pid_mode.strip_prefix("container:").map(str::to_owned);
+    config.ipc_of = host.ipc_mode.strip_prefix("container:").map(str::to_owned);
     let spec = &mut config.spec;
     spec.host_namespaces = HostNamespaces {
         pid: config.pid_of.is_none() && one_of("PidMode", &host.pid_mode, &["host"])? == "host",
-        ipc: one_of("IpcMode", &host.ipc_mode, &["host", "private", "shareable"])? == "host",
+        ipc: config.ipc_of.is_none()
+            && one_of("IpcMode", &host.ipc_mode, &["host", "private", "shareable"])? == "host",
         uts: one_of("UTSMode", &host.uts_mode, &["host"])? == "host",
         cgroup: one_of("CgroupnsMode", &host.cgroupns_mode, &["host", "private"])? == "host",
     };
@@ -56,7 +58,16 @@ pub(super) fn apply(host: &HostConfig, config: &mut Config, find: Find<'_>) -> R
     spec.security = security(&or_empty(&host.security_opt))?;
     // An empty list is `--security-opt systempaths=unconfined`.
     spec.security.unmask_paths |= host.masked_paths.is_some();
-    spec.devices = or_empty(&host.devices).into_iter().map(device).collect();
+    for mapping in or_empty(&host.devices) {
+        // Clients without support for CDI send the name of such a device as a path.
+        match DeviceRequest::named(&mapping.path_on_host) {
+            Some(request) => spec.device_requests.push(request),
+            None => spec.devices.push(device(mapping)),
+        }
+    }
+    for request in or_empty(&host.device_requests) {
+        spec.device_requests.extend(device_requests(request)?);
+    }
     spec.device_cgroup_rules = or_empty(&host.device_cgroup_rules);
     spec.ulimits = or_empty(&host.ulimits)
         .into_iter()
@@ -71,7 +82,6 @@ pub(super) fn apply(host: &HostConfig, config: &mut Config, find: Find<'_>) -> R
 
 fn refuse_unsupported(host: &HostConfig) -> Result<()> {
     for (field, is_empty) in [
-        ("DeviceRequests", or_empty(&host.device_requests).is_empty()),
         ("MaskedPaths", or_empty(&host.masked_paths).is_empty()),
         ("ReadonlyPaths", or_empty(&host.readonly_paths).is_empty()),
         ("StorageOpt", or_empty(&host.storage_opt).is_empty()),
@@ -91,6 +101,19 @@ fn device(device: DeviceMapping) -> Device {
         source: device.path_on_host,
         permissions: given(device.cgroup_permissions).unwrap_or_else(|| "rwm".into()),
     }
+}
+
+fn device_requests(request: docker_types::models::DeviceRequest) -> Result<Vec<DeviceRequest>> {
+    let ids = request.device_ids.unwrap_or_default();
+    // -1 stands for all devices, and clients send 0 beside ids.
+    let count = u32::try_from(request.count.unwrap_or(0)).ok();
+    DeviceRequest::from_docker(
+        &request.driver.unwrap_or_default(),
+        count.filter(|count| *count > 0 || ids.is_empty()),
+        &ids,
+        &request.capabilities.unwrap_or_default().concat(),
+    )
+    .map_err(|problem| ApiError::invalid(format!("HostConfig.DeviceRequests: {problem}")))
 }
 
 fn logging(log: &LogConfig) -> Result<LogSettings> {

@@ -185,6 +185,8 @@ fn line(
             "" => "the node is down".into(),
             reason => reason.to_owned(),
         },
+        // A notice of the node about a task that runs.
+        _ if task.status.state == api::model::TaskState::Running => task.status.message.clone(),
         error if earlier && !full => truncate(error),
         error => error,
     };

@@ -2,6 +2,7 @@
 HERE=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=tests/tests/remote/checks.sh
 . "$HERE/../remote/checks.sh"
+grep -q '^cluster-lab:[^ ]* /run ' /proc/self/mounts || die 'these steps change mounts: run them only in a node of a lab'
 cd /srv
 
 IDLE='trap exit TERM; sleep 1000 & wait'
@@ -64,7 +65,7 @@ health() {
     id=$(running checked)
     eventually prints 'starting 1' docker inspect -f '{{.State.Health.Status}} {{(index .State.Health.Log 0).ExitCode}}' "$id"
     docker exec "$id" touch /ready
-    eventually prints '*(healthy)' docker ps -f health=healthy --format '{{.Status}}'
+    eventually prints 'Up * [(]healthy[)]' docker ps -f health=healthy --format '{{.Status}}'
     docker exec "$id" rm /ready
     eventually prints '*health_status: healthy*health_status: unhealthy*die*' events "$id"
     docker service rm checked
@@ -156,7 +157,7 @@ beside_docker() {
 }
 
 docker_folders() {
-    docker run -d --name talker --init -v data:/data busybox:1 sh -c 'echo mine >/data/file; echo first; sleep 1000'
+    docker run -d --name talker -v data:/data busybox:1 sh -c 'echo mine >/data/file; echo first; sleep 1000'
     eventually prints first docker logs talker
     [[ ! -e /var/lib/clusterd/docker ]]
     create agent --mount type=bind,src=/var/lib/docker/volumes,dst=/v --mount type=bind,src=/var/lib/docker,dst=/d,readonly \

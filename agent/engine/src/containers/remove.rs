@@ -2,23 +2,27 @@
 
 use crate::container::Pending;
 use crate::error::blocking;
-use crate::record::{Record, Status};
+use crate::record::Status;
 use crate::{Container, Engine, Error, Result};
 use runtime::Signal;
 use std::{fs, io};
 
 impl Engine {
-    /// Removes a container. `force` kills a running one, and `with_volumes` removes its anonymous volumes.
+    /// Removes a container, or a task that has ended. `force` kills a running one, and `with_volumes` removes its anonymous volumes.
     pub async fn remove(
         &self,
         container: &Container,
         force: bool,
         with_volumes: bool,
     ) -> Result<()> {
+        let record = container.record();
+        if record.is_task() && record.state.status.has_process() {
+            return Err(Error::only_for_cluster(&record.name));
+        }
         if force {
             self.kill(container, Signal::KILL).await?;
         }
-        let mut pending = match container.lock_own().await {
+        let mut pending = match container.lock().await {
             // Its end has removed it.
             Err(Error::NotFound(_)) => return Ok(()),
             lock => lock?,
@@ -28,6 +32,10 @@ impl Engine {
                 "cannot remove container \"/{}\": container is running: stop the container before removing or force remove",
                 container.record().name
             )));
+        }
+        if record.is_task() {
+            self.forget_task(container);
+            return Ok(());
         }
         self.destroy(container, &mut pending, with_volumes).await
     }
@@ -42,7 +50,7 @@ impl Engine {
         let (engine, record, dir) = (self.clone(), container.record(), container.dir.clone());
         blocking(move || {
             engine.volumes().release(&dir)?;
-            match fs::remove_file(Record::path(&dir)) {
+            match fs::remove_file(dir.record()) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.map_err(Error::io("remove", dir.path()))?,
             }
@@ -66,8 +74,9 @@ impl Engine {
     }
 
     pub(super) fn forget(&self, container: &Container) {
-        self.table().remove(&container.id);
-        self.publish(container, "destroy", &[]);
+        if self.table().remove(&container.id).is_some() {
+            self.publish(container, "destroy", &[]);
+        }
         container.change(|record| record.state.status = Status::Removed);
     }
 }

@@ -7,6 +7,7 @@
 //! - [`convert`]: conversions of whole messages, and the bytes of the log and of snapshots.
 //! - [`compose`]: the reader of Compose files.
 //! - [`template`]: placeholders in the settings of services.
+//! - [`content_template`]: templates in secrets and configs.
 //! - [`log_options`]: the options of logging drivers.
 //! - [`backup`]: the format of backup files.
 //!
@@ -15,6 +16,7 @@
 
 pub mod backup;
 pub mod compose;
+pub mod content_template;
 pub mod convert;
 pub mod log_options;
 pub mod model;

@@ -48,6 +48,11 @@ impl Place {
         }
     }
 
+    /// Returns the address of the interface, which differs from `addr` behind 1:1 NAT.
+    pub fn local_addr(&self) -> Ipv4Addr {
+        self.origin.local.unwrap_or(self.addr)
+    }
+
     /// Creates it from an address that 1:1 NAT translates to `local`.
     pub fn behind_nat(addr: Ipv4Addr, local: Candidate) -> Self {
         Self {
@@ -59,6 +64,15 @@ impl Place {
             },
         }
     }
+}
+
+/// Returns the place of a node that no other machine has to reach.
+pub fn loopback() -> Place {
+    let at = Candidate {
+        interface: "lo".into(),
+        addr: Ipv4Addr::LOCALHOST,
+    };
+    Place::new(at, true)
 }
 
 /// Addresses and routes of this machine.

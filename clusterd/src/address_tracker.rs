@@ -44,7 +44,7 @@ pub fn follow(
     has: &[Candidate],
     default_interface: Option<&str>,
 ) -> Verdict {
-    if has.iter().any(|c| c.addr == known) {
+    if known.is_loopback() || has.iter().any(|c| c.addr == known) {
         return Verdict::Stays;
     }
     if let Some(flagged) = has.iter().find(|c| Some(c.addr) == flag) {

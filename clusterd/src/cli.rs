@@ -56,6 +56,14 @@ pub struct Cli {
         env = "CLUSTERD_IMAGE_CACHE_GB"
     )]
     pub image_cache_gb: u32,
+    /// Resource that services can reserve on this node: a number of units, or one unit with a name
+    #[arg(
+        long,
+        value_name = "KIND=COUNT|KIND=NAME",
+        value_delimiter = ',',
+        env = "CLUSTERD_NODE_GENERIC_RESOURCE"
+    )]
+    pub node_generic_resource: Vec<api::model::GenericResource>,
     /// Link this path, usually /var/run/docker.sock, to the Docker socket, unless the path exists or belongs to an installed Docker
     // Not a `PathBuf`, so that an empty value turns it off.
     #[arg(long, value_name = "PATH", env = "CLUSTERD_LINK_DOCKER_SOCKET")]

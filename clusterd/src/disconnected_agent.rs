@@ -90,10 +90,11 @@ async fn start_agent(
         })
     };
     let hostname = local.hostname.clone();
+    let generic_resources = local.generic_resources.clone();
     let shared_identity = shared_identity.clone();
     let hello = Arc::new(move || {
         let identity = shared_identity.load();
-        let mut description = describe(&hostname);
+        let mut description = describe(&hostname, &generic_resources);
         description.data_path_port = identity.who.data_path.port;
         Hello {
             instance: boot_id.clone(),

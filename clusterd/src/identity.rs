@@ -13,7 +13,7 @@ use rpc::identity::Material;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::Write;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
@@ -30,6 +30,9 @@ pub struct Who {
     pub addr_origin: Origin,
     /// Port on which it listens.
     pub port: u16,
+    /// Address to listen on, if `init` or `join` has replaced clusterd's option.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listen_addr: Option<SocketAddrV4>,
     /// Managers known when it joined, `host:port`.
     pub managers: Vec<String>,
     /// Settings of the data path, as they were when it joined.
@@ -229,6 +232,12 @@ impl Identity {
         let before = who.endpoint();
         who.addr = to.addr;
         who.addr_origin = to.origin;
+        let local = who.local_addr();
+        if let Some(listen) = &mut who.listen_addr
+            && !listen.ip().is_unspecified()
+        {
+            listen.set_ip(local);
+        }
         let now = who.endpoint();
         for manager in &mut who.managers {
             if *manager == before {
@@ -323,6 +332,7 @@ mod tests {
             port: 2377,
             managers: vec!["10.0.0.2:2377".into()],
             data_path: DataPath::default(),
+            listen_addr: None,
         };
         Identity {
             who,

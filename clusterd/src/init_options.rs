@@ -4,12 +4,11 @@ use anyhow::{Context, Result, bail};
 use api::model::{ClusterCa, ClusterSpec};
 use api::proto::InitRequest;
 use ipnet::Ipv4Net;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::ops::RangeInclusive;
 
-/// Minimum validity of certificates, milliseconds. Shorter ones could expire before a busy network has renewed them.
-const EXPIRY_MIN_MS: u64 = 10_000;
-/// Maximum validity, milliseconds: 10 years. Longer ones would outlive the CA.
-const EXPIRY_MAX_MS: u64 = 10 * 365 * 24 * 3_600 * 1_000;
+/// Maximum number of address pools.
+const POOLS_MAX: usize = 64;
 /// Valid ports of the data path, as in Swarm. The ports above them are the source ports of VXLAN.
 const DATA_PATH_PORTS: RangeInclusive<u16> = 1_024..=49_151;
 /// Valid prefix lengths of a gateway pool. The longest leaves room for five tasks.
@@ -24,6 +23,7 @@ pub fn cluster_spec(request: &InitRequest) -> Result<ClusterSpec> {
         worker_exec: !request.no_worker_exec,
         auto_rebalance: request.auto_rebalance,
         strict_workers: request.strict_workers,
+        docker_tuning: request.docker_tuning.clone(),
         ..ClusterSpec::default()
     };
     if request.heartbeat_ms != 0 {
@@ -36,28 +36,32 @@ pub fn cluster_spec(request: &InitRequest) -> Result<ClusterSpec> {
     }
     spec.task_history = request.task_history.unwrap_or(spec.task_history);
     spec.replace_after_ms = request.replace_after_ms.unwrap_or(spec.replace_after_ms);
+    if request.cert_expiry_ms != 0 {
+        spec.cert_expiry_ms = request.cert_expiry_ms;
+    }
     if let Some(problem) = spec.problems().into_iter().next() {
         bail!(problem);
     }
     if !request.address_pool.is_empty() {
-        let text = &request.address_pool;
-        let pool: Ipv4Net = text
-            .parse()
-            .with_context(|| format!("the address pool {text:?} is not a subnet"))?;
-        spec.address_pool = pool.trunc();
+        spec.address_pool = address_pool(&request.address_pool)?;
+    }
+    if request.more_address_pools.len() >= POOLS_MAX {
+        bail!("a cluster has at most {POOLS_MAX} address pools; give fewer and larger ones");
+    }
+    for text in &request.more_address_pools {
+        spec.more_address_pools.push(address_pool(text)?);
     }
     if request.subnet_prefix != 0 {
         spec.subnet_prefix = u8::try_from(request.subnet_prefix).unwrap_or(u8::MAX);
     }
-    if spec.subnet_prefix < spec.address_pool.prefix_len() || spec.subnet_prefix > 29 {
+    let is_unfit = |pool: &Ipv4Net| !(pool.prefix_len()..=29).contains(&spec.subnet_prefix);
+    if let Some(pool) = spec.address_pools().find(is_unfit) {
         bail!(
-            "the subnet prefix {} does not fit the address pool {}: give one from {} to 29",
+            "the subnet prefix {} does not fit the address pool {pool}: give one from {} to 29",
             spec.subnet_prefix,
-            spec.address_pool,
-            spec.address_pool.prefix_len()
+            pool.prefix_len()
         );
     }
-    expiry(request, &mut spec)?;
     spec.data_path_port = api::model::data_path_port(request.data_path_port)
         .filter(|port| DATA_PATH_PORTS.contains(port))
         .with_context(|| {
@@ -76,6 +80,34 @@ pub fn cluster_spec(request: &InitRequest) -> Result<ClusterSpec> {
         );
     }
     Ok(spec)
+}
+
+fn address_pool(text: &str) -> Result<Ipv4Net> {
+    let pool = text.parse().map(|pool: Ipv4Net| pool.trunc());
+    pool.with_context(|| format!("the address pool {text:?} is not a subnet"))
+}
+
+/// Returns the address to listen on if a request has one, which is `IP:PORT` or empty. `own` is clusterd's option, and
+/// `local` the address at which packets from other nodes arrive.
+///
+/// # Errors
+/// If the text is no address, or other nodes couldn't reach it.
+pub fn listen_addr(text: &str, own: SocketAddrV4, local: Ipv4Addr) -> Result<Option<SocketAddrV4>> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let read = text.parse().ok();
+    let read = read.filter(|addr: &SocketAddrV4| addr.port() != 0);
+    let mut addr =
+        read.with_context(|| format!("{text:?} can't be the listen address; give IP:PORT"))?;
+    if addr.ip().is_unspecified() {
+        addr.set_ip(*own.ip());
+    } else if *addr.ip() != local {
+        bail!(
+            "other nodes reach this machine at {local}, not at the listen address {addr}; give the same IP for both"
+        );
+    }
+    Ok(Some(addr))
 }
 
 /// Reads the value of `--gateway-pool`, which is empty without the option.
@@ -97,23 +129,6 @@ pub fn gateway_pool(text: &str) -> Result<Option<Ipv4Net>> {
             GATEWAY_PREFIXES.end()
         )
     })
-}
-
-/// Sets the validity of node certificates.
-///
-/// # Errors
-/// If it is too short or too long.
-fn expiry(request: &InitRequest, spec: &mut ClusterSpec) -> Result<()> {
-    match request.cert_expiry_ms {
-        0 => {}
-        ms @ EXPIRY_MIN_MS..=EXPIRY_MAX_MS => spec.cert_expiry_ms = ms,
-        ms => bail!(
-            "certificates can't be valid for {} s: give --cert-expiry from 10s (for trials; an hour or more for use) \
-             to 87600h",
-            ms / 1_000
-        ),
-    }
-    Ok(())
 }
 
 /// Checks and returns the CA that the user gave, if there is one.
@@ -140,18 +155,28 @@ mod tests {
 
     #[test]
     fn too_short_or_too_long_validity_is_refused() {
-        let mut spec = ClusterSpec::default();
         let request = |cert_expiry_ms| InitRequest {
             cert_expiry_ms,
             ..InitRequest::default()
         };
-        for ms in [1, 9_999, EXPIRY_MAX_MS + 1] {
-            let text = expiry(&request(ms), &mut spec).unwrap_err().to_string();
+        for ms in [1, 9_999, api::model::CERT_EXPIRIES_MS.end() + 1] {
+            let text = cluster_spec(&request(ms)).unwrap_err().to_string();
             assert!(text.contains("--cert-expiry"), "{text}");
         }
-        expiry(&request(60_000), &mut spec).unwrap();
-        expiry(&request(0), &mut spec).unwrap();
-        assert_eq!(spec.cert_expiry_ms, 60_000);
+        for (ms, expected) in [(60_000, 60_000), (0, api::model::CERT_EXPIRY_MS)] {
+            assert_eq!(cluster_spec(&request(ms)).unwrap().cert_expiry_ms, expected);
+        }
+    }
+
+    #[test]
+    fn a_listen_address_never_widens_that_of_the_daemon() {
+        let own = "10.0.0.1:2377".parse().unwrap();
+        let read = |text| listen_addr(text, own, [10, 0, 0, 1].into()).ok();
+        assert_eq!(read(""), Some(None));
+        assert_eq!(read("0.0.0.0:99"), Some("10.0.0.1:99".parse().ok()));
+        for wrong in ["10.0.0.2:99", "10.0.0.1:0", "eth0"] {
+            assert_eq!(read(wrong), None, "{wrong}");
+        }
     }
 
     #[test]

@@ -7,14 +7,14 @@ use crate::address::{self, Place};
 use crate::identity::{Identity, Who};
 use anyhow::{Context, Result, anyhow, bail};
 use api::convert;
-use api::model::{DataPath, JoinToken, LEVEL, Role, ca_digest, data_path_port};
+use api::model::{DataPath, JoinToken, LEVEL, LEVEL_GUARDS, Role, ca_digest, data_path_port};
 use api::proto::ca_client::CaClient;
 use api::proto::{GetRootRequest, IssueRequest, Root};
 use ipnet::Ipv4Net;
 use rpc::dialer::{root_cause, without_certificate};
 use rpc::identity::KeyRequest;
 use rpc::tls;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,6 +60,10 @@ pub struct Joiner {
     pub place: Place,
     /// Port on which it listens.
     pub port: u16,
+    /// Address that replaces clusterd's option `--listen-addr`.
+    pub listen_addr: Option<SocketAddrV4>,
+    /// Number of the node's first availability; absent for active.
+    pub availability: Option<i32>,
     /// Gateway pool to use instead of the cluster's.
     pub gateway_pool: Option<Ipv4Net>,
 }
@@ -83,6 +87,11 @@ pub async fn ask(manager: &str, token: &JoinToken, joiner: &Joiner) -> Result<Id
     if let Some(text) = clocks(manager, fetched.at, rpc::now().0) {
         bail!("{text}");
     }
+    if joiner.availability.is_some() && fetched.level < LEVEL_GUARDS {
+        bail!(
+            "a manager of an earlier release would make this node active; upgrade clusterd on all managers, or join without --availability"
+        );
+    }
     let request = KeyRequest::generate().context("can't make a key")?;
     let channel = without_certificate(manager, Arc::new(tls::joiner_config(&root)?));
     let issue = IssueRequest {
@@ -92,6 +101,7 @@ pub async fn ask(manager: &str, token: &JoinToken, joiner: &Joiner) -> Result<Id
         addr: u32::from(joiner.place.addr),
         port: u32::from(joiner.port),
         level: LEVEL,
+        availability: joiner.availability,
     };
     let issued = within(manager, CaClient::new(channel).issue(issue)).await?;
     let who = Who {
@@ -115,6 +125,7 @@ pub async fn ask(manager: &str, token: &JoinToken, joiner: &Joiner) -> Result<Id
                 .gateway_pool
                 .or(crate::init_options::gateway_pool(&issued.gateway_pool)?),
         },
+        listen_addr: joiner.listen_addr,
     };
     Ok(Identity {
         who,

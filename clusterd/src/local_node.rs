@@ -19,6 +19,8 @@ pub struct LocalNode {
     /// Keys that encrypt a manager's state and private key on disk.
     pub key_store: KeyStore,
     pub hostname: String,
+    /// Resources that the administrator has declared.
+    pub generic_resources: Vec<api::model::GenericResource>,
     pub images: distribution::Fetcher,
     /// Runs containers.
     pub engine: engine::Engine,

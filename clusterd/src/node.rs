@@ -14,7 +14,6 @@ use crate::identity::{Identity, SharedIdentity};
 use crate::init_options;
 use crate::join::{self, Joiner};
 use crate::key_store::KeyStore;
-use crate::listen;
 use crate::local_node::LocalNode;
 use crate::membership::{self, LeaveResult, Membership};
 use crate::paths::Paths;
@@ -76,6 +75,7 @@ impl Node {
             key_store: KeyStore::new(paths.keys()),
             paths,
             hostname,
+            generic_resources: cli.node_generic_resource.clone(),
             images,
             engine,
             control: Control::default(),
@@ -236,17 +236,17 @@ impl Node {
             Machine::read()?.check_gateway_pool(pool)?;
         }
         let ca = init_options::own_ca(&request, &spec)?;
-        let listener = listen::bind_tcp(self.cli.listen_addr).await?;
+        let (listen_addr, listener) = self.listen(&request.listen_addr, &place).await?;
         let is_fresh = !self.local.paths.raft().exists();
         let made = membership::init(
             &self.local,
             place,
-            self.cli.listen_addr.port(),
+            listener.local_addr()?.port(),
             (spec, request.autolock),
             ca,
         )
         .await;
-        let made = match made {
+        let mut made = match made {
             Ok(made) => made,
             Err(error) => {
                 // Remove the partial state, but not one that existed before.
@@ -256,6 +256,7 @@ impl Node {
                 return Err(error);
             }
         };
+        made.identity.who.listen_addr = listen_addr;
         let started = match made
             .identity
             .create(&self.local.paths.identity(), &self.local.key_store)
@@ -360,12 +361,14 @@ impl Node {
         }
         let toward = join::route_source(&manager).await;
         let place = self.wished_address(&request.advertise_addr, toward)?;
-        let listener = listen::bind_tcp(self.cli.listen_addr).await?;
+        let (listen_addr, listener) = self.listen(&request.listen_addr, &place).await?;
         say(steps, &format!("asking {manager} for a certificate")).await;
         let joiner = Joiner {
             hostname: self.local.hostname.clone(),
             place,
-            port: self.cli.listen_addr.port(),
+            port: listener.local_addr()?.port(),
+            listen_addr,
+            availability: request.availability,
             gateway_pool,
         };
         let identity = join::ask(&manager, &token, &joiner).await?;

@@ -97,6 +97,7 @@ pub fn payload(id: u128, name: &str) -> Payload {
             stack: None,
             labels: BTreeMap::new(),
             data: format!("content of {name}").into_bytes().into(),
+            is_template: false,
         },
     }
 }
@@ -112,6 +113,7 @@ pub fn reference(payload: &Payload) -> PayloadRef {
             gid: 0,
             mode: 0o444,
         },
+        templating: None,
     }
 }
 
@@ -199,6 +201,7 @@ pub fn running_on(
             state: TaskState::Running,
             ..TaskStatus::default()
         },
+        resources: Vec::new(),
     };
     apply(state, vec![Op::CreateTask(Box::new(task))])
 }

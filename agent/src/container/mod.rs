@@ -48,7 +48,7 @@ pub(crate) use hostname::hostname;
 pub use input::ContainerError;
 pub(crate) use input::ContainerInput;
 pub(crate) use node_support::NodeSupport;
-pub(crate) use placeholders::replace_placeholders;
+pub(crate) use placeholders::{replace_placeholders, with_values};
 pub(crate) use process::working_dir;
 pub use resources::cgroup_limits;
 

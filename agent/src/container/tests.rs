@@ -26,6 +26,7 @@ fn task() -> Task {
         addresses: Vec::new(),
         ports: Vec::new(),
         status: TaskStatus::default(),
+        resources: Vec::new(),
     }
 }
 

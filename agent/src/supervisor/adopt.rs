@@ -40,7 +40,8 @@ pub(super) async fn adopt(
         let mut template = assigned.template.clone();
         container::replace_placeholders(&mut template.container, &assigned.task, &node.hostname)?;
         let network = overlay_view::task_network(&assigned.task, &template, &node.hostname)?;
-        node.overlay.adopt(network, held).await?;
+        let attached = node.overlay.adopt(network, held).await?;
+        assigned.link_addr.set(attached.gateway_addr);
         anyhow::Ok(())
     };
     if let Err(error) = adopted.await {

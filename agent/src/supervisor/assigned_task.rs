@@ -17,6 +17,8 @@ pub(crate) struct AssignedTask {
     pub is_awaited: bool,
     /// True if the service waits for others before it starts.
     pub has_dependencies: bool,
+    /// Address on the link to this node, once the task is attached. Clones share it.
+    pub link_addr: super::link_addr::LinkAddr,
     stack: Option<String>,
     endpoints: Vec<TaskEndpoint>,
 }
@@ -45,6 +47,7 @@ impl AssignedTask {
             endpoints: endpoints.collect(),
             is_awaited: sent.is_awaited,
             has_dependencies: sent.has_dependencies,
+            link_addr: Default::default(),
             task,
             template,
             stack,

@@ -113,6 +113,9 @@ impl Driver {
             match action {
                 Action::Report(mut status) => {
                     status.slot_data = node.slot_dir(&assigned.task).targets();
+                    assigned
+                        .link_addr
+                        .add_to(&mut status, &assigned.task, &assigned.template);
                     tracing::info!(task = %assigned.task.name(), id = %id, state = status.state.as_str(), message = %status.message);
                     node.statuses.report(id, status);
                 }

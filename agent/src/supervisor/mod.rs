@@ -12,6 +12,7 @@ mod cleanup;
 mod container_end;
 mod driver;
 mod health;
+mod link_addr;
 mod offline_restart;
 mod prepare;
 mod probe;
@@ -19,6 +20,7 @@ mod saved_end;
 mod start;
 mod task_network;
 mod task_state;
+mod templates;
 
 pub use health::HealthProbe;
 pub use offline_restart::{OFFLINE_AFTER, OfflineRestarts};

@@ -107,6 +107,7 @@ pub(super) async fn prepare(
         payloads = wait_for_payloads(node, assigned) => payloads,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),
     };
+    let payloads = super::templates::expand(assigned, &node.hostname, payloads)?;
     let owner = tokio::select! {
         owner = task_network::find_owner(node, assigned) => owner?,
         () = cancel.cancelled() => return Err(PrepareError::Cancelled),

@@ -101,6 +101,7 @@ pub(super) async fn attach(
     }
     let request = overlay_view::task_network(&assigned.task, &assigned.template, &node.hostname)?;
     let attached = node.overlay.attach(request).await?;
+    assigned.link_addr.set(attached.gateway_addr);
     let mut addresses: Vec<Ipv4Addr> = assigned.task.addresses.iter().map(|a| a.addr).collect();
     if addresses.is_empty() {
         addresses.push(attached.gateway_addr);

@@ -4,6 +4,7 @@
 
 pub mod lenient;
 mod operation;
+pub mod swarm;
 
 pub use bollard_stubs::models;
 pub use operation::*;

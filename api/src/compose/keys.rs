@@ -98,19 +98,12 @@ pub(super) const RESOURCES: Keys = Keys::new(&["limits", "reservations"]);
 pub(super) const LIMITS: Keys = Keys::new(&["cpus", "memory", "pids"]);
 
 pub(super) const RESERVATIONS: Keys = Keys {
-    refused: &[
-        (
-            "devices",
-            NO_GPUS,
-            "pass the device files with devices: on the service",
-        ),
-        (
-            "generic_resources",
-            "the cluster doesn't count such resources, so tasks could start on a node without them",
-            "label the nodes that have them, and add a constraint under deploy.placement",
-        ),
-    ],
-    ..Keys::new(&["cpus", "memory"])
+    refused: &[(
+        "devices",
+        NO_GPUS,
+        "pass the device files with devices: on the service",
+    )],
+    ..Keys::new(&["cpus", "memory", "generic_resources"])
 };
 
 /// Reason for refusing GPUs.
@@ -243,7 +236,6 @@ pub(super) const SECRET: Keys = Keys {
             NO_SECRET_DRIVER,
             "use file:, environment: or external: true",
         ),
-        ("template_driver", NO_TEMPLATES, "write the final content"),
     ],
     ..Keys::new(&[
         "file",
@@ -252,25 +244,26 @@ pub(super) const SECRET: Keys = Keys {
         "external",
         "name",
         "labels",
+        "template_driver",
     ])
 };
 
 const NO_SECRET_DRIVER: &str =
     "secrets come only from the deploying machine, so this one would have no content";
-const NO_TEMPLATES: &str =
-    "templates in the content are not filled in, so containers would see the placeholders";
 
-pub(super) const CONFIG: Keys = Keys {
-    refused: &[("template_driver", NO_TEMPLATES, "write the final content")],
-    ..Keys::new(&[
-        "file",
-        "content",
-        "environment",
-        "external",
-        "name",
-        "labels",
-    ])
-};
+pub(super) const CONFIG: Keys = Keys::new(&[
+    "file",
+    "content",
+    "environment",
+    "external",
+    "name",
+    "labels",
+    "template_driver",
+]);
+
+pub(super) const GENERIC_RESOURCE: Keys = Keys::new(&["discrete_resource_spec"]);
+
+pub(super) const DISCRETE_RESOURCE: Keys = Keys::new(&["kind", "value"]);
 
 pub(super) const SERVICE_PAYLOAD: Keys = Keys::new(&["source", "target", "uid", "gid", "mode"]);
 

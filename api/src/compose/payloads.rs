@@ -64,6 +64,7 @@ pub(super) fn read(
             labels,
             is_external,
             data,
+            is_template,
         } = one(input, &field, kind, report);
         if name.is_empty() {
             name = if is_external {
@@ -93,6 +94,7 @@ pub(super) fn read(
                 stack: Some(input.stack.into()),
                 labels,
                 data,
+                is_template,
             });
         }
     }
@@ -139,6 +141,7 @@ struct One {
     labels: Labels,
     is_external: bool,
     data: PayloadData,
+    is_template: bool,
 }
 
 fn one(input: &Input<'_>, field: &Field<'_>, kind: PayloadKind, report: &mut Report<'_>) -> One {
@@ -168,12 +171,16 @@ fn one(input: &Input<'_>, field: &Field<'_>, kind: PayloadKind, report: &mut Rep
                 report.refuse_with(key, problem, "remove this key, or external");
                 continue;
             }
-            "labels" if one.is_external => {
+            "labels" | "template_driver" if one.is_external => {
                 ignored.push(key.key);
                 continue;
             }
             "labels" => {
                 one.labels = super::labels::read(report, key);
+                continue;
+            }
+            "template_driver" => {
+                one.is_template = key.word(report, &[("golang", ())]).is_some();
                 continue;
             }
             "file" => file(input, key, kind, report),

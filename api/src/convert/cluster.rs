@@ -123,6 +123,8 @@ impl From<&ClusterSpec> for proto::ClusterSpec {
                 port => port.into(),
             },
             gateway_pool: spec.gateway_pool.to_proto(),
+            more_address_pools: spec.more_address_pools.to_proto(),
+            docker_tuning: spec.docker_tuning.clone(),
         }
     }
 }
@@ -168,6 +170,8 @@ impl TryFrom<proto::ClusterSpec> for ClusterSpec {
                 )?,
             },
             gateway_pool: read("ClusterSpec", "gateway_pool", spec.gateway_pool)?,
+            more_address_pools: read("ClusterSpec", "more_address_pools", spec.more_address_pools)?,
+            docker_tuning: spec.docker_tuning,
         })
     }
 }

@@ -103,6 +103,12 @@ pub struct ClusterSpec {
     pub data_path_port: u16,
     /// Subnet for the link between each node and its tasks. If absent, each node chooses one.
     pub gateway_pool: Option<Ipv4Net>,
+    /// Address ranges that subnets are taken from once `address_pool` is full.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more_address_pools: Vec<Ipv4Net>,
+    /// Settings of Swarm that have no effect here, as JSON. Docker's API returns them.
+    #[serde(skip)]
+    pub docker_tuning: String,
 }
 
 impl Default for ClusterSpec {
@@ -120,6 +126,8 @@ impl Default for ClusterSpec {
             strict_workers: false,
             data_path_port: DATA_PATH_PORT,
             gateway_pool: None,
+            more_address_pools: Vec::new(),
+            docker_tuning: String::new(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Limits of the cluster's settings, and times derived from them.
 
 use super::ClusterSpec;
+use ipnet::Ipv4Net;
 
 /// Valid intervals between two heartbeats in milliseconds.
 pub const HEARTBEAT_MS: std::ops::RangeInclusive<u32> = 50..=60_000;
@@ -8,6 +9,11 @@ pub const HEARTBEAT_MS: std::ops::RangeInclusive<u32> = 50..=60_000;
 const RESENT_MS: u32 = 250;
 /// Maximum number of ended tasks kept per slot.
 pub const TASK_HISTORY_MAX: u32 = 1_000;
+/// Valid lifetimes of certificates in milliseconds. Shorter ones could expire before a busy network has renewed them, and
+/// longer ones would outlive the CA.
+pub const CERT_EXPIRIES_MS: std::ops::RangeInclusive<u64> = 10_000..=10 * 365 * 24 * 3_600 * 1_000;
+/// Maximum size in bytes of the JSON that an object stores for Docker's API.
+pub const DOCKER_FORM_MAX: usize = 128 << 10;
 
 impl ClusterSpec {
     /// Returns an error message for each invalid setting.
@@ -35,7 +41,24 @@ impl ClusterSpec {
                 self.task_history
             ));
         }
+        if !CERT_EXPIRIES_MS.contains(&self.cert_expiry_ms) {
+            problems.push(format!(
+                "certificates can't be valid for {} s: give --cert-expiry from 10s (for trials; an hour or more for use) \
+                 to 87600h",
+                self.cert_expiry_ms / 1_000
+            ));
+        }
+        if self.docker_tuning.len() > DOCKER_FORM_MAX {
+            problems.push(format!(
+                "the cluster's labels and options have more than {DOCKER_FORM_MAX} bytes; remove some"
+            ));
+        }
         problems
+    }
+
+    /// Returns the address ranges that subnets are taken from, in the order of their use.
+    pub fn address_pools(&self) -> impl Iterator<Item = Ipv4Net> {
+        std::iter::once(self.address_pool).chain(self.more_address_pools.iter().copied())
     }
 
     /// Returns the milliseconds of silence after which a manager considers a node down, and a node its manager lost.

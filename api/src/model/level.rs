@@ -33,6 +33,9 @@ impl TaskTemplate {
     #[must_use]
     pub fn required_level(&self) -> (u32, &'static str) {
         let spec = &self.container;
+        if self.payloads.iter().any(|file| file.templating.is_some()) {
+            return (LEVEL_GUARDS, "templates in secrets and configs");
+        }
         if self.project_digests().next().is_some() {
             return (LEVEL_VOLUMES, "project files");
         }

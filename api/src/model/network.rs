@@ -86,4 +86,7 @@ pub struct NetworkSpec {
     /// IPv6 subnet; absent to derive one from the network's id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subnet6: Option<Ipv6Net>,
+    /// Options and address pools as a client of Docker's API wrote them, as JSON; empty if the other fields say it all.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub docker_form: String,
 }

@@ -1,6 +1,8 @@
 //! Nodes: the machines of the cluster.
 
-use super::{CopyId, Labels, Meta, NodeId, PathKind, Protocol, Timestamp, VolumeReport};
+use super::{
+    CopyId, GenericResource, Labels, Meta, NodeId, PathKind, Protocol, Timestamp, VolumeReport,
+};
 use crate::wire::Proto;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
@@ -50,6 +52,9 @@ pub struct NodeSpec {
     pub availability: Availability,
     /// Labels, `node.labels.*` in constraints.
     pub labels: Labels,
+    /// Name that a client of Docker's API gave the node. It has no effect.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
 }
 
 /// Role of a node.
@@ -111,6 +116,9 @@ pub struct NodeDescription {
     pub version: String,
     /// Labels that the node reports, `engine.labels.*` in constraints.
     pub engine_labels: Labels,
+    /// Resources that the node's administrator has declared.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub generic_resources: Vec<GenericResource>,
     /// True if the node's release exchanges images with other nodes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shares_images: bool,

@@ -37,6 +37,9 @@ pub struct PayloadSpec {
     pub labels: Labels,
     /// Content.
     pub data: PayloadData,
+    /// The content is a template, which each task's node expands; see [`crate::content_template`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_template: bool,
 }
 
 impl PayloadSpec {
@@ -159,6 +162,16 @@ pub struct PayloadRef {
     pub payload: PayloadId,
     /// The file.
     pub file: PayloadFile,
+    /// Present if the content is a template. Set by the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub templating: Option<Templating>,
+}
+
+/// Values for the template of a secret or a config that a node doesn't have otherwise.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct Templating {
+    /// Labels of the service if the template reads them. A change of them replaces the tasks.
+    pub service_labels: Labels,
 }
 
 /// Content of a secret or a config. Clones share the memory, which is wiped after the last one is dropped. Neither
@@ -206,6 +219,7 @@ mod tests {
             stack: None,
             labels: Labels::new(),
             data: data.clone(),
+            is_template: false,
         };
         let shown = format!("{spec:?} {data:?}");
         let json = serde_json::to_string(&spec).unwrap();

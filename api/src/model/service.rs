@@ -1,8 +1,8 @@
 //! Services: a container description, and how many tasks run it.
 
 use super::{
-    ContainerSpec, Disconnect, Labels, Meta, NetworkId, PayloadRef, RegistryAuth, ServiceId,
-    TaskAddress, UpdatePolicy, UpdateStatus,
+    ContainerSpec, Disconnect, Labels, Meta, NetworkId, PayloadRef, Platform, RegistryAuth,
+    ServiceId, TaskAddress, UpdatePolicy, UpdateStatus,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -78,6 +78,26 @@ pub struct ServiceSpec {
     /// Virtual addresses that the user chose.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<TaskAddress>,
+    /// Maximum number of a job's tasks that run at the same time; absent for all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_concurrent: Option<u32>,
+    /// Platforms of the nodes that may get new tasks; empty for any. Not a part of the template, because Docker's clients
+    /// copy the list from the image's registry whenever that answers, and a change must replace no task.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub platforms: Vec<Platform>,
+    /// Traces of the last request through Docker's API. In a request, `None` keeps the stored ones.
+    #[serde(skip)]
+    pub docker_form: Option<DockerForm>,
+}
+
+/// Traces of a request through Docker's API. They have no effect on tasks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct DockerForm {
+    /// Difference between the spec as the client wrote it and its normal form, as a JSON merge patch; empty for none.
+    pub spelling: String,
+    /// Revision of the service that the request was based on. With it, each request gives a new spec, and the former one
+    /// becomes the previous one, as in Swarm.
+    pub based_on: u64,
 }
 
 /// A service that another one waits for before it starts.
@@ -187,6 +207,9 @@ pub struct PublishedPort {
     #[proto(with = port)]
     pub target: u16,
 }
+
+/// Ports that the managers choose from for an [`IngressPort`], the same as Swarm's.
+pub const CHOSEN_PORTS: std::ops::RangeInclusive<u16> = 30_000..=32_767;
 
 /// Port that every node accepts, and forwards to a ready task on any node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Proto)]

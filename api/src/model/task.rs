@@ -1,6 +1,8 @@
 //! Tasks: the containers of a service.
 
-use super::{Meta, NetworkId, NodeId, PublishedPort, ServiceId, TaskId, Timestamp};
+use super::{
+    GenericResource, Meta, NetworkId, NodeId, PublishedPort, ServiceId, TaskId, Timestamp,
+};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
@@ -41,6 +43,9 @@ pub struct Task {
     /// Number of earlier tasks of the slot with the same configuration that ended by themselves.
     #[serde(default)]
     pub restarts: u32,
+    /// Generic resources of its node that the task holds until it has ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resources: Vec<GenericResource>,
 }
 
 impl Task {
@@ -133,6 +138,9 @@ pub struct TaskStatus {
     /// The task ended because its machine restarted or its lease expired.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub interrupted: bool,
+    /// Address on the link to its node, for a running task without networks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub link_addr: Option<Ipv4Addr>,
 }
 
 /// State of a task, with the same names and order as Swarm's. It only moves forward.

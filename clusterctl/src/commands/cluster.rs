@@ -130,6 +130,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 replace_after_ms: timing.replace_after,
                 auto_rebalance: timing.auto_rebalance,
                 strict_workers: workers.map(|workers| workers == Workers::Strict),
+                cert_expiry_ms: None,
+                docker_tuning: None,
             };
             if request == UpdateClusterRequest::default() {
                 bail!(
@@ -181,7 +183,11 @@ fn print(shown: &ClusterSettings) -> Result<()> {
         ("Task history", format!("{} per slot", spec.task_history)),
         (
             "Address pool",
-            format!("{} by /{}", spec.address_pool, spec.subnet_prefix),
+            format!(
+                "{} by /{}",
+                output::join(spec.address_pools()),
+                spec.subnet_prefix
+            ),
         ),
         ("Data path", format!("{}/udp", spec.data_path_port)),
         (

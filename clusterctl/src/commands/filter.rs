@@ -124,6 +124,7 @@ mod tests {
                 role: Role::Manager,
                 availability: Availability::Drain,
                 labels: [("disk".to_owned(), "ssd".to_owned())].into(),
+                name: String::new(),
             },
             description: NodeDescription {
                 hostname: "node1".into(),

@@ -91,6 +91,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         strict_workers: args.workers == Workers::Strict,
         data_path_port: args.data_path_port.into(),
         gateway_pool: args.gateway_pool.unwrap_or_default(),
+        listen_addr: String::new(),
+        more_address_pools: Vec::new(),
+        docker_tuning: String::new(),
     };
     let made = client.daemon().init(request).await?.into_inner();
     let node = api::convert::node_id(&made.node_id)?;

@@ -42,6 +42,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         manager: args.manager,
         advertise_addr: args.advertise_addr.unwrap_or_default(),
         gateway_pool: args.gateway_pool.unwrap_or_default(),
+        listen_addr: String::new(),
+        availability: None,
     };
     let mut progress = Progress::start();
     let mut stream = client.daemon().join(request).await?.into_inner();

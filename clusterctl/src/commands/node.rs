@@ -356,6 +356,7 @@ async fn run_update(client: &Client, update: Update) -> Result<()> {
         availability: availability.map(i32::from),
         labels_set,
         labels_removed: update.label_rm,
+        name: None,
     };
     client.control().update_node(request).await?;
     output::line(update.node)

@@ -17,6 +17,9 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 pub struct Create {
+    /// Treat the content as a template, which is expanded for each task
+    #[arg(long, value_name = "DRIVER", value_parser = ["golang"])]
+    template_driver: Option<String>,
     /// Set a label
     #[arg(short, long, value_name = "KEY=VALUE")]
     label: Vec<String>,
@@ -174,6 +177,7 @@ pub async fn create(client: &Client, kind: PayloadKind, create: Create) -> Resul
         stack: None,
         labels,
         data,
+        is_template: create.template_driver.is_some(),
     };
     let request = CreatePayloadRequest {
         spec: Some((&spec).into()),

@@ -20,6 +20,7 @@ use rpc::proxy::control;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -189,7 +190,11 @@ impl Node {
         identity: Identity,
         waiting: Option<DisconnectedAgent>,
     ) -> Result<Membership> {
-        let listener = match listen::bind_tcp(self.cli.listen_addr).await {
+        let listener = match listen::bind_tcp(
+            identity.who.listen_addr.unwrap_or(self.cli.listen_addr),
+        )
+        .await
+        {
             Ok(listener) => listener,
             Err(error) => {
                 if let Some(waiting) = waiting {
@@ -203,6 +208,17 @@ impl Node {
         Ok(member)
     }
 
+    /// Opens the port of a new membership. Returns the address too if `text` replaces clusterd's option.
+    pub(super) async fn listen(
+        &self,
+        text: &str,
+        place: &Place,
+    ) -> Result<(Option<SocketAddrV4>, TcpListener)> {
+        let own = self.cli.listen_addr;
+        let given = crate::init_options::listen_addr(text, own, place.local_addr())?;
+        Ok((given, listen::bind_tcp(given.unwrap_or(own)).await?))
+    }
+
     /// Returns the address that a user gave, or the one that clusterd chooses. `toward` is the source address of the route
     /// to the manager at which this machine joins.
     pub(super) fn wished_address(&self, text: &str, toward: Option<Ipv4Addr>) -> Result<Place> {
@@ -212,6 +228,9 @@ impl Node {
             ("", Some(flag)) => flag,
             (text, _) => machine.resolve(text)?,
         };
+        if addr == Ipv4Addr::LOCALHOST {
+            return Ok(address::loopback());
+        }
         // Behind NAT, the outer addresses of other nodes are in the direction of this machine's own.
         let outward = address::route_source(SocketAddrV4::new(addr, crate::join::PORT));
         machine.given(addr, &[Some(*self.cli.listen_addr.ip()), outward, toward])

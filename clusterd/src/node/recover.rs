@@ -188,7 +188,7 @@ impl Node {
         let listener = listen::bind_tcp(self.cli.listen_addr).await?;
         say(steps, "decrypting").await;
         let host = Host {
-            description: description::describe(&self.local.hostname),
+            description: description::describe(&self.local.hostname, &self.local.generic_resources),
             addr,
             port,
         };
@@ -210,6 +210,7 @@ impl Node {
             port,
             managers: vec![own.clone()],
             data_path: cluster.map(|c| c.spec.data_path()).unwrap_or_default(),
+            listen_addr: None,
         };
         let identity = Identity {
             who: who.clone(),
@@ -328,6 +329,7 @@ mod tests {
             port: 1,
             managers: vec![],
             data_path: Default::default(),
+            listen_addr: None,
         };
         let said = |member: Option<&Who>, expected: &str| {
             refuse_other(member, ClusterId(7), expected)

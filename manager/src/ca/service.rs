@@ -5,7 +5,9 @@ use super::{CaError, Limiter, Renewal, data_path, issue, role_of, root_digest};
 use crate::fence::Fence;
 use crate::refusal::propose_status;
 use api::convert;
-use api::model::{Meta, Node, NodeCert, NodeDescription, NodeId, NodeSpec, NodeState, NodeStatus};
+use api::model::{
+    Availability, Meta, Node, NodeCert, NodeDescription, NodeId, NodeSpec, NodeState, NodeStatus,
+};
 use api::proto::ca_server;
 use api::proto::{GetRootRequest, IssueRequest, Issued, RenewRequest, Renewed, Root};
 use api::state::{Op, State, Transaction};
@@ -60,6 +62,7 @@ struct Wish {
     hostname: String,
     addr: Ipv4Addr,
     port: u16,
+    availability: Availability,
 }
 
 fn read(request: &IssueRequest) -> Result<Wish, Status> {
@@ -84,7 +87,13 @@ fn read(request: &IssueRequest) -> Result<Wish, Status> {
             "the certificate request is too long",
         ));
     }
+    let availability = request.availability.map(|number| {
+        convert::enumeration::<api::proto::Availability>(number).and_then(Availability::try_from)
+    });
+    let availability = availability.transpose();
+    let availability = availability.map_err(|error| Status::invalid_argument(error.to_string()))?;
     Ok(Wish {
+        availability: availability.unwrap_or_default(),
         hostname: hostname.to_owned(),
         addr,
         port,
@@ -115,6 +124,22 @@ fn address_holder(state: &State, wish: &Wish) -> Option<String> {
     holder.map(|node| node.description.hostname.clone())
 }
 
+/// Refuses a node unless it and the cluster's nodes all have loopback addresses, or none has.
+fn check_loopback(state: &State, wish: &Wish) -> Result<(), Status> {
+    let mut nodes = state.nodes().values();
+    match nodes.find(|node| node.addr.is_loopback() != wish.addr.is_loopback()) {
+        None => Ok(()),
+        Some(node) if node.addr.is_loopback() => Err(Status::failed_precondition(format!(
+            "node {} has the address {}, which no other machine reaches; run `clusterctl node update self --addr ADDRESS` there first",
+            node.description.hostname, node.addr
+        ))),
+        Some(_) => Err(Status::invalid_argument(format!(
+            "other nodes can't reach this machine at {}; give another --advertise-addr",
+            wish.addr
+        ))),
+    }
+}
+
 #[tonic::async_trait]
 impl ca_server::Ca for CaService {
     async fn get_root(&self, _: Request<GetRootRequest>) -> Result<Response<Root>, Status> {
@@ -124,6 +149,7 @@ impl ca_server::Ca for CaService {
         Ok(Response::new(Root {
             cert_pem: known.unwrap_or_else(|| self.ca_pem.to_string()),
             at: now().0,
+            level: self.handle.read(State::level),
         }))
     }
 
@@ -162,6 +188,7 @@ impl ca_server::Ca for CaService {
         if let Some(refusal) = data_path::refuse_join(&cluster.spec, request.level) {
             return Err(refusal);
         }
+        self.handle.read(|state| check_loopback(state, &wish))?;
         if let Some(holder) = self.handle.read(|state| address_holder(state, &wish)) {
             return Err(Status::already_exists(format!(
                 "the address {} belongs to node {holder}; give this machine's own address with --advertise-addr",
@@ -277,6 +304,7 @@ fn new_node(id: NodeId, cert: NodeCert, wish: &Wish) -> Node {
         meta: Meta::default(),
         spec: NodeSpec {
             role: cert.role,
+            availability: wish.availability,
             ..NodeSpec::default()
         },
         description: NodeDescription {

@@ -11,6 +11,10 @@ use api::proto::{
 use api::state::{Op, State};
 use tonic::Status;
 
+/// Refusal of a setting that needs a higher feature level than the cluster has.
+pub(super) const OLD_MANAGER: &str =
+    "a manager of an earlier release would ignore this setting; upgrade clusterd on all managers";
+
 fn there(state: &State) -> Result<&Cluster, Refusal> {
     state
         .cluster()
@@ -48,13 +52,21 @@ pub async fn update(
             spec.replace_after_ms = request.replace_after_ms.unwrap_or(spec.replace_after_ms);
             spec.auto_rebalance = request.auto_rebalance.unwrap_or(spec.auto_rebalance);
             spec.strict_workers = request.strict_workers.unwrap_or(spec.strict_workers);
+            spec.cert_expiry_ms = request.cert_expiry_ms.unwrap_or(spec.cert_expiry_ms);
+            if let Some(tuning) = &request.docker_tuning
+                && state.level() >= LEVEL_GUARDS
+            {
+                spec.docker_tuning.clone_from(tuning);
+            }
             let guards = |spec: &api::model::ClusterSpec| {
-                (spec.replace_after_ms, spec.auto_rebalance, spec.strict_workers)
+                (
+                    spec.replace_after_ms,
+                    spec.auto_rebalance,
+                    spec.strict_workers,
+                )
             };
             if guards(spec) != guards(&old.spec) && state.level() < LEVEL_GUARDS {
-                return Err(Refusal::first(
-                    "a manager of an earlier release would ignore this setting; upgrade clusterd on all managers",
-                ));
+                return Err(Refusal::first(OLD_MANAGER));
             }
             let mut problems = spec.problems();
             let services = state.services().values();

@@ -12,12 +12,13 @@ mod ports;
 mod stack_networks;
 mod warnings;
 
+use super::cluster::OLD_MANAGER;
 use super::{lookup, networks, room, validate, volumes};
 use crate::refusal::Refusal;
 use api::model::{
-    EndpointMode, Network, NetworkAttachment, NetworkId, Payload, PayloadId, PayloadKey,
-    PayloadRef, Protocol, Service, ServiceId, ServiceSpec, Stack, StackService, StackSpec,
-    TaskAddress, Timestamp, UpdateState, UpdateStatus,
+    EndpointMode, LEVEL_GUARDS, Network, NetworkAttachment, NetworkId, Payload, PayloadId,
+    PayloadKey, PayloadRef, Protocol, Service, ServiceId, ServiceSpec, Stack, StackService,
+    StackSpec, TaskAddress, Timestamp, UpdateState, UpdateStatus,
 };
 use api::proto::DeployStackReply;
 use api::state::{Op, State, Transaction};
@@ -271,8 +272,14 @@ impl Plan {
                 return;
             };
             let file = file.clone();
-            spec.template.payloads.push(PayloadRef { payload, file });
+            let templating = self.templating(payload, &spec);
+            spec.template.payloads.push(PayloadRef {
+                payload,
+                file,
+                templating,
+            });
         }
+        self.fit_level(&mut spec);
         let protocols = spec.ports.iter().map(|port| port.protocol);
         let mut protocols = protocols.chain(spec.ingress_ports.iter().map(|port| port.protocol));
         if protocols.any(|protocol| protocol == Protocol::Sctp)
@@ -294,6 +301,22 @@ impl Plan {
                 ));
             }
             Some(there) => self.kept_service(&there, spec),
+        }
+    }
+
+    /// Leaves out or refuses the settings that a manager of an earlier release would forget.
+    fn fit_level(&mut self, spec: &mut ServiceSpec) {
+        if self.state.level() >= LEVEL_GUARDS {
+            return;
+        }
+        // Docker's clients send these two unasked.
+        spec.docker_form = None;
+        spec.platforms.clear();
+        if spec.max_concurrent.is_some() || !spec.template.container.resources.generic.is_empty() {
+            self.problems.push(format!(
+                "service {}: generic resources and a limit of concurrent tasks: {OLD_MANAGER}",
+                spec.name
+            ));
         }
     }
 
@@ -381,6 +404,9 @@ impl Plan {
                 UpdateState::Paused | UpdateState::RollbackPaused
             )
         });
+        let docker_form = std::mem::replace(&mut spec.docker_form, there.spec.docker_form.clone());
+        let is_same = spec == there.spec;
+        spec.docker_form = docker_form.or(spec.docker_form);
         if spec == there.spec && !self.is_new && !is_paused {
             self.reply.unchanged.push(format!("service {name}"));
             return;
@@ -390,7 +416,7 @@ impl Plan {
             started_at: self.at,
             ..UpdateStatus::default()
         };
-        let update = (spec == there.spec && is_paused).then_some(resumed);
+        let update = (is_same && is_paused).then_some(resumed);
         match vips(&self.state, &spec, &there.vips) {
             Ok(vips) => {
                 let at_revision = there.meta.revision;

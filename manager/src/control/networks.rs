@@ -112,10 +112,14 @@ pub fn allocated(
         let routes: Vec<Ipv4Net> = routes.copied().collect();
         scheduler::allocate::network(state, spec, &addrs, &routes)?
     };
+    let mut spec = spec.clone();
+    if state.level() < api::model::LEVEL_GUARDS {
+        spec.docker_form.clear();
+    }
     Ok(api::model::Network {
         id,
         meta: api::model::Meta::default(),
-        spec: spec.clone(),
+        spec,
         vni,
         containers: Vec::new(),
         subnet,

@@ -3,7 +3,7 @@
 use super::{Change, Control, lookup, managers, validate, volumes};
 use crate::refusal::{Refusal, propose_status};
 use api::convert;
-use api::model::{Availability, Cluster, Node, NodeId, NodeState, Role};
+use api::model::{Availability, Cluster, LEVEL_GUARDS, Node, NodeId, NodeState, Role};
 use api::proto::{
     self, ListNodesReply, ListNodesRequest, NodeRow, RemoveNodeReply, RemoveNodeRequest,
     UpdateNodeRequest,
@@ -111,6 +111,12 @@ pub async fn update(control: &Control, request: UpdateNodeRequest) -> Result<pro
             let mut spec = node.spec.clone();
             if let Some(availability) = availability {
                 spec.availability = availability;
+            }
+            if let Some(name) = &request.name
+                && state.level() >= LEVEL_GUARDS
+            {
+                validate::node_name(name)?;
+                spec.name.clone_from(name);
             }
             for key in &request.labels_removed {
                 if spec.labels.remove(key).is_none() {

@@ -1,9 +1,10 @@
 //! Secrets and configs: list, create, label, remove. A secret's content is never returned.
 
+use super::cluster::OLD_MANAGER;
 use super::{Change, Control, lookup, validate};
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{Meta, Payload, PayloadId, PayloadKind, PayloadSpec};
+use api::model::{LEVEL_GUARDS, Meta, Payload, PayloadId, PayloadKind, PayloadSpec};
 use api::proto::{
     self, CreatePayloadRequest, ListPayloadsReply, ListPayloadsRequest, PayloadData, PayloadRow,
     ReadConfigRequest, RemovePayloadReply, RemovePayloadRequest, UpdatePayloadRequest,
@@ -56,6 +57,7 @@ fn row(state: &State, payload: &Payload) -> PayloadRow {
         size: count(payload.spec.data.as_bytes().len()),
         services,
         tasks: count(state.payload_tasks(payload.id).count()),
+        is_template: payload.spec.is_template,
     }
 }
 
@@ -96,6 +98,9 @@ pub async fn create(
                     "{key} exists already, and its content can't be changed: use another name, or remove it first with `clusterctl {} rm {}`",
                     key.kind, key.name
                 )));
+            }
+            if spec.is_template && state.level() < LEVEL_GUARDS {
+                return Err(Refusal::first(format!("{key}: templates: {OLD_MANAGER}")));
             }
             let payload = Payload {
                 id,

@@ -7,8 +7,10 @@ mod template;
 
 pub use payloads::payload;
 
+use crate::refusal::Refusal;
 use api::model::{
-    ClusterSpec, Labels, NetworkMode, NetworkSpec, ServiceSpec, StackService, StackSpec,
+    ClusterSpec, DOCKER_FORM_MAX, Labels, NetworkMode, NetworkSpec, ServiceSpec, StackService,
+    StackSpec,
 };
 use ipnet::Ipv4Net;
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,10 +112,31 @@ fn bounded(what: &str, list: &str, len: usize, problems: &mut Problems) {
     }
 }
 
+/// Checks the name of a node, which is no host name.
+pub fn node_name(name: &str) -> Result<(), Refusal> {
+    match name.len() {
+        ..=ALIAS_MAX => Ok(()),
+        _ => Err(Refusal::invalid(format!(
+            "node name {:?} is too long; use at most {ALIAS_MAX} bytes",
+            shown(name)
+        ))),
+    }
+}
+
+/// Checks the size of the JSON that an object stores for Docker's API.
+fn docker_form(what: &str, json: &str, problems: &mut Problems) {
+    if json.len() > DOCKER_FORM_MAX {
+        problems.push(format!(
+            "{what}: its options without effect have more than {DOCKER_FORM_MAX} bytes; remove some"
+        ));
+    }
+}
+
 /// Checks a network.
 pub fn network(spec: &NetworkSpec, problems: &mut Problems) {
     object("network", &spec.name, problems);
     let what = format!("network {}", spec.name);
+    docker_form(&what, &spec.docker_form, problems);
     labels(&what, &spec.labels, problems);
     if let Some(subnet) = spec.subnet {
         let first = subnet.network();
@@ -173,6 +196,16 @@ pub fn service(spec: &ServiceSpec, problems: &mut Problems) {
         problems.push(format!(
             "{what}: {replicas} replicas are too many, the limit is {REPLICAS_MAX}"
         ));
+    }
+    if spec.max_concurrent == Some(0) {
+        problems.push(format!("{what}: a job needs at least one concurrent task"));
+    }
+    bounded(&what, "platforms", spec.platforms.len(), problems);
+    for platform in &spec.platforms {
+        container::line(&what, "platform", &platform.to_string(), problems);
+    }
+    if let Some(form) = &spec.docker_form {
+        docker_form(&what, &form.spelling, problems);
     }
     bounded(&what, "dependencies", spec.depends_on.len(), problems);
     for on in &spec.depends_on {

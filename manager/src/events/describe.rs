@@ -173,6 +173,10 @@ fn service(old: Option<&Service>, new: Option<&Service>) -> Vec<ClusterEvent> {
             _ => events.push(event("updated", "")),
         }
     }
+    let is_new_update = state(old) != state(new) || old.template_revision != new.template_revision;
+    if let Some(change) = events.first_mut() {
+        change.starts_update = is_new_update && state(new) == Some(UpdateState::Updating);
+    }
     let status = new.update.as_ref().filter(|_| state(old) != state(new));
     if let Some(update) = status {
         let action = match update.state {

@@ -366,6 +366,7 @@ pub async fn enrol(
         addr: HOST.into(),
         port: port.into(),
         level: api::model::LEVEL,
+        availability: None,
     };
     let issued = CaClient::new(joiner).issue(request).await?.into_inner();
     let material = Material {

@@ -61,7 +61,10 @@ pub async fn probe(config: &Config, host: &Rtnl, thread: &HostThread) -> Result<
         })
         .await??;
     kernel_has_vxlan(host).await?;
-    Ok(underlay.mtu)
+    Ok(match config.local_addr.is_loopback() {
+        true => super::uplink::LOOPBACK_NODE_MTU,
+        false => underlay.mtu,
+    })
 }
 
 /// Returns the link that has the address `vtep`.

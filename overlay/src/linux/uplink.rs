@@ -6,9 +6,15 @@ use std::{
     os::fd::AsRawFd,
 };
 
+/// MTU of a node whose address is the loopback's. Its containers reach the outside through another link.
+pub(super) const LOOPBACK_NODE_MTU: u32 = 1500;
+
 /// Returns the MTU in bytes of the link that has this address in the calling thread's namespace, or `None` if none has.
 #[must_use]
 pub fn uplink_mtu(addr: Ipv4Addr) -> Option<u32> {
+    if addr.is_loopback() {
+        return Some(LOOPBACK_NODE_MTU);
+    }
     let link = getifaddrs().ok()?.find(|link| {
         let own = link.address.as_ref().and_then(|own| own.as_sockaddr_in());
         own.is_some_and(|own| own.ip() == addr)

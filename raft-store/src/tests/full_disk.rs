@@ -75,6 +75,7 @@ fn secret() -> Transaction {
             stack: None,
             labels: Default::default(),
             data: vec![1].into(),
+            is_template: false,
         },
     };
     Transaction {

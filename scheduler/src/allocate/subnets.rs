@@ -98,7 +98,21 @@ fn check_requested(
 fn last_free(state: &State, name: &str, used: &[Ipv4Net]) -> Result<Ipv4Net, Refusal> {
     let defaults = ClusterSpec::default();
     let settings = state.cluster().map_or(&defaults, |cluster| &cluster.spec);
-    let (pool, prefix) = (settings.address_pool, settings.subnet_prefix);
+    let of_pool = |pool| last_free_in(state, settings, pool, name, used);
+    let more = settings.more_address_pools.iter();
+    more.fold(of_pool(settings.address_pool), |found, pool| {
+        found.or_else(|_| of_pool(*pool))
+    })
+}
+
+fn last_free_in(
+    state: &State,
+    settings: &ClusterSpec,
+    pool: Ipv4Net,
+    name: &str,
+    used: &[Ipv4Net],
+) -> Result<Ipv4Net, Refusal> {
+    let prefix = settings.subnet_prefix;
     if prefix > PREFIX_MAX || prefix < pool.prefix_len() {
         return Err(Refusal(format!(
             "network {name}: the cluster's address pool {pool} can't be divided into subnets of /{prefix}; choose a \

@@ -6,6 +6,7 @@
 pub(crate) mod dependencies;
 mod global;
 mod history;
+mod jobs;
 mod plan;
 mod replicated;
 mod restart;

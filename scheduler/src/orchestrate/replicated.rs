@@ -3,6 +3,7 @@
 //! A slot is in use while it has a task that is not to be removed. So a slot that waits for a restart, or whose task
 //! has completed, keeps its number.
 
+use super::jobs::Turns;
 use super::plan::{Plan, TaskRequest};
 use super::{history, slot};
 use crate::view::{Condition, ServiceTasks, Slot, TaskView, is_live};
@@ -21,6 +22,7 @@ pub(super) fn plan<'v, 'a>(
 ) -> Plan<'v, 'a> {
     let mut plan = Plan::new(state, service);
     let excess = excess_slots(&service, replicas);
+    let mut turns = Turns::new(&service, now);
     for slot in service.used_slots() {
         if excess.contains(&slot.number) {
             plan.update.leave_out(slot.number);
@@ -28,14 +30,15 @@ pub(super) fn plan<'v, 'a>(
                 let op = plan.end(task, TaskState::Remove);
                 plan.ops.extend(op);
             }
-        } else {
+        } else if turns.admits(&slot) {
             let has_successor = slot::plan_slot(&slot, now, &mut plan);
             history::trim(&slot, task_history, has_successor, now, &mut plan);
         }
     }
     plan.requests
         .sort_by_key(|request| (request.pending.is_some(), request.slot));
-    plan.requests.extend(missing_slots(&service, replicas));
+    let missing = missing_slots(&service, replicas).into_iter();
+    plan.requests.extend(missing.take_while(|_| turns.take()));
     plan
 }
 

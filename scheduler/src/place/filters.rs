@@ -1,13 +1,18 @@
-//! Filters that depend on the node alone: its availability and the service's constraints.
+//! Filters that depend on the node alone: its availability and the service's constraints and platforms.
 
-use api::model::{Availability, Constraint, ConstraintKey, Node, NodeId, NodeState, Service};
+use api::model::{
+    Availability, Constraint, ConstraintKey, Node, NodeId, NodeState, Platform, Service,
+};
 use ipnet::Ipv4Net;
 use std::net::Ipv4Addr;
 
 /// A placement constraint with its value parsed once, to be compared with many nodes.
-pub(crate) struct ConstraintFilter<'a> {
-    pub constraint: &'a Constraint,
-    value: Value<'a>,
+pub(crate) struct ConstraintFilter<'a>(Rule<'a>);
+
+enum Rule<'a> {
+    Attribute(&'a Constraint, Value<'a>),
+    /// The node has one of these platforms.
+    Platforms(Vec<Platform>),
 }
 
 enum Value<'a> {
@@ -30,30 +35,52 @@ impl<'a> ConstraintFilter<'a> {
             ConstraintKey::Arch => Value::Arch(canonical_arch(text)),
             _ => Value::Text(text),
         };
-        Self { constraint, value }
+        Self(Rule::Attribute(constraint, value))
     }
 
-    /// Returns the filters for all constraints of a service.
+    /// Returns the filters for all constraints of a service, and for its platforms.
     pub fn of(service: &'a Service) -> Vec<Self> {
         let constraints = service.spec.template.placement.constraints.iter();
-        constraints.map(Self::new).collect()
+        let of_image = service.spec.template.container.platform.as_deref();
+        let of_image = of_image.map(Platform::named).into_iter();
+        let of_image = of_image.flat_map(|platform| [Some(platform.clone()), platform.wider()]);
+        let lists = [of_image.flatten().collect(), service.spec.platforms.clone()];
+        let lists = lists.into_iter().filter(|list| !list.is_empty());
+        let platforms = lists.map(|list| Self(Rule::Platforms(list)));
+        constraints.map(Self::new).chain(platforms).collect()
     }
 
     /// Returns true if the constraint holds for a node. A missing label equals no value.
     pub fn matches(&self, node: &Node) -> bool {
-        let attribute = match &self.constraint.key {
+        let (constraint, value) = match &self.0 {
+            Rule::Attribute(constraint, value) => (constraint, value),
+            Rule::Platforms(list) => return list.iter().any(|one| one.is_of(&node.description)),
+        };
+        let attribute = match &constraint.key {
             ConstraintKey::NodeId | ConstraintKey::Ip => None,
             ConstraintKey::Arch => Some(canonical_arch(&node.description.arch)),
             key => attribute(node, key),
         };
-        let equal = match self.value {
+        let equal = match *value {
             Value::Id(id) => id == Some(node.id),
             Value::Net(net) => net.is_some_and(|net| net.contains(&node.addr)),
             Value::Arch(text) | Value::Text(text) => {
                 attribute.is_some_and(|own| eq_ignore_case(own, text))
             }
         };
-        equal == self.constraint.equal
+        equal == constraint.equal
+    }
+}
+
+impl std::fmt::Display for ConstraintFilter<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.0 {
+            Rule::Attribute(constraint, _) => constraint.fmt(f),
+            Rule::Platforms(list) => {
+                let names: Vec<String> = list.iter().map(ToString::to_string).collect();
+                write!(f, "the platform {}", names.join(" or "))
+            }
+        }
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod claims;
 mod filters;
+mod generic;
 mod needs;
 mod prefetch;
 mod promises;
@@ -22,7 +23,9 @@ use crate::batch::Batch;
 use crate::orchestrate::{Outgoing, Placed, Plan, TaskRequest, dependencies, shut_down};
 use crate::view::ClusterView;
 use crate::volumes::Observed;
-use api::model::{Meta, Service, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp};
+use api::model::{
+    GenericResource, Meta, Service, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp,
+};
 use api::state::Op;
 use promises::Promises;
 use refusal::Refusals;
@@ -159,6 +162,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             return;
         };
         let addresses = self.take(&mut run.search, &run.name, request.slot, index);
+        let resources = self.reserve(&run.search, index);
         let needs = &run.search.needs;
         let host = needs
             .hosts
@@ -168,15 +172,16 @@ impl<'v, 'a> Placer<'v, 'a> {
         let task = Task {
             node: Some(node),
             addresses,
+            resources,
             ports: needs.ports.to_vec(),
             ..new_task(needs.service, &run.name, &request, 0, status)
         };
         let mut ops = request.ops;
         ops.extend(request.on_start);
         let pending = match request.pending {
-            // Its creation time would be that of before the host.
-            Some(task) if host.is_some() => {
-                ops.push(Op::RemoveTask(task.id));
+            // Its creation time would be that of before the host, and an assignment has no resources.
+            Some(pending) if host.is_some() || !task.resources.is_empty() => {
+                ops.push(Op::RemoveTask(pending.id));
                 None
             }
             pending => pending,
@@ -222,7 +227,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             .add_together(followed_by(ops, op), request.not_before);
     }
 
-    /// Takes all that a task needs on a node, and returns its addresses.
+    /// Takes the room and the ports of a task on a node, and returns its addresses.
     fn take(
         &mut self,
         search: &mut Search<'v, 'a>,
@@ -235,9 +240,6 @@ impl<'v, 'a> Placer<'v, 'a> {
             self.ports
                 .take(node.node.id, search.needs.ports, name, slot);
         }
-        if !search.needs.amounts.is_zero() {
-            self.reservations().take(index, search.needs.amounts);
-        }
         let networks = search.needs.networks.iter();
         let take = |network: &api::model::NetworkId| {
             // The search has checked that each network has a free address.
@@ -248,6 +250,15 @@ impl<'v, 'a> Placer<'v, 'a> {
             })
         };
         networks.filter_map(take).collect()
+    }
+
+    /// Reserves the resources of a task on a node, and returns its generic ones.
+    fn reserve(&mut self, search: &Search<'v, 'a>, index: u32) -> Vec<GenericResource> {
+        let (view, needed) = (self.view, &search.needs.amounts);
+        match needed.is_zero() {
+            true => Vec::new(),
+            false => self.reservations().take(view, index, needed),
+        }
     }
 
     fn addresses(&mut self) -> &mut Addresses<'a> {
@@ -357,6 +368,7 @@ fn new_task(
         addresses: Vec::new(),
         ports: Vec::new(),
         status,
+        resources: Vec::new(),
     }
 }
 

@@ -221,18 +221,16 @@ impl<'a> Placer<'_, 'a> {
             return None;
         }
         let view = self.view;
-        let outgoing = needs
+        let freed = needs
             .outgoing_on(node)
-            .and_then(|task| view.state.template(task));
-        let freed = outgoing
-            .map(|template| Amounts::of(template))
+            .map(|task| Amounts::of_task(view.state, task))
             .unwrap_or_default();
         let promised = needs
             .outgoing
             .map(|_| self.promises().amounts(node))
             .unwrap_or_default();
         self.reservations()
-            .shortage(view, node, needs.amounts, freed, promised)
+            .shortage(view, node, &needs.amounts, &freed, &promised)
     }
 
     /// Returns the refusal of the first network without a free address for a task.

@@ -50,11 +50,9 @@ impl Promises {
         node: u32,
         outgoing: Option<&Task>,
     ) {
-        let freed = outgoing
-            .and_then(|task| state.template(task))
-            .map(|template| Amounts::of(template));
-        let more = Amounts::of(&service.spec.template).less(freed.unwrap_or_default());
-        self.amounts.entry(node).or_default().add(more);
+        let freed = outgoing.map(|task| Amounts::of_task(state, task));
+        let more = Amounts::of(&service.spec.template).less(&freed.unwrap_or_default());
+        self.amounts.entry(node).or_default().add(&more);
         for port in &service.spec.ports {
             let name = format!("{}.{slot}", service.spec.name);
             self.ports
@@ -63,7 +61,7 @@ impl Promises {
     }
 
     pub fn amounts(&self, node: u32) -> Amounts {
-        self.amounts.get(&node).copied().unwrap_or_default()
+        self.amounts.get(&node).cloned().unwrap_or_default()
     }
 
     /// Returns the first of the ports that is promised on a node, and the name of the task that gets it.

@@ -18,7 +18,7 @@ impl Unfit {
                 let filter = needs.filters.get(*at);
                 (
                     Verb::Fails,
-                    filter.map_or_else(String::new, |f| f.constraint.to_string()),
+                    filter.map_or_else(String::new, ToString::to_string),
                 )
             }
             Self::NoHost => {
@@ -140,7 +140,7 @@ impl Reasons {
     /// Returns what the nodes with the most free resources have.
     fn shortages(&mut self) -> Vec<String> {
         // A stable sort, so nodes with equal resources stay in the order of their ids.
-        self.short.sort_by_key(|(shortage, _)| Reverse(*shortage));
+        self.short.sort_by(|(a, _), (b, _)| b.cmp(a));
         let more = self.short.len().saturating_sub(NAMES_MAX);
         let named = self.short.iter().take(NAMES_MAX);
         let mut clauses: Vec<String> = named

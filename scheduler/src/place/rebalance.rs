@@ -123,7 +123,8 @@ impl<'v, 'a> Placer<'v, 'a> {
         service.needs.place(node);
         self.ports
             .take(id, service.needs.ports, &service.name, task.slot);
-        self.reservations().take(node, service.needs.amounts);
+        let view = self.view;
+        self.reservations().take(view, node, &service.needs.amounts);
         service.tasks.entry(source).or_default().pop();
         service.moves.push(TaskMove {
             slot: task.slot,

@@ -1,13 +1,16 @@
-//! CPU time and memory that tasks reserve on their nodes.
+//! CPU time, memory and generic resources that tasks reserve on their nodes.
 
+use super::generic::Units;
 use crate::view::ClusterView;
-use api::model::{Task, TaskTemplate};
+use api::model::{GenericResource, Task, TaskTemplate};
+use api::state::State;
 
 /// Reserved or free resources.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Amounts {
     pub nano_cpus: u64,
     pub memory_bytes: u64,
+    pub generic: Units,
 }
 
 impl Amounts {
@@ -17,37 +20,70 @@ impl Amounts {
         Self {
             nano_cpus: resources.nano_cpus_reserved.unwrap_or_default(),
             memory_bytes: resources.memory_bytes_reserved.unwrap_or_default(),
+            generic: Units::of(&resources.generic),
         }
     }
 
-    pub fn is_zero(self) -> bool {
-        self == Self::default()
+    /// Returns what a task holds on its node.
+    pub fn of_task(state: &State, task: &Task) -> Self {
+        let of_template = state.template(task).map(|template| Self::of(template));
+        of_template.unwrap_or_default().holding(&task.resources)
+    }
+
+    /// Returns these amounts with the generic resources that a node has given.
+    fn holding(&self, resources: &[GenericResource]) -> Self {
+        Self {
+            generic: Units::of(resources),
+            ..*self
+        }
+    }
+
+    pub fn is_zero(&self) -> bool {
+        *self == Self::default()
     }
 
     /// Returns the amounts that exceed `other`.
-    pub fn less(self, other: Self) -> Self {
+    pub fn less(&self, other: &Self) -> Self {
         Self {
             nano_cpus: self.nano_cpus.saturating_sub(other.nano_cpus),
             memory_bytes: self.memory_bytes.saturating_sub(other.memory_bytes),
+            generic: self.generic.less(&other.generic),
         }
     }
 
-    pub fn add(&mut self, other: Self) {
+    pub fn add(&mut self, other: &Self) {
         self.nano_cpus = self.nano_cpus.saturating_add(other.nano_cpus);
         self.memory_bytes = self.memory_bytes.saturating_add(other.memory_bytes);
+        self.generic.add(&other.generic);
     }
 }
 
 /// Resource of which a node has too little.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Shortage {
-    Cpus { free: u64, needed: u64 },
-    Memory { free: u64, needed: u64 },
+    Cpus {
+        free: u64,
+        needed: u64,
+    },
+    Memory {
+        free: u64,
+        needed: u64,
+    },
+    Generic {
+        free: u64,
+        needed: u64,
+        what: String,
+    },
 }
 
 impl std::fmt::Display for Shortage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match *self {
+            Self::Generic {
+                free,
+                needed,
+                ref what,
+            } => write!(f, "{free} of {what} free, {needed} needed"),
             Self::Cpus { free, needed } => {
                 write!(
                     f,
@@ -108,7 +144,6 @@ impl Reservations {
     /// Adds up what tasks reserve that have not ended.
     pub fn new(view: &ClusterView<'_>) -> Self {
         let mut reserved = Self(vec![Amounts::default(); view.nodes.len()]);
-        let of_older = |task: &Task| view.state.template(task).map(|t| Amounts::of(t));
         for service in view.services() {
             let version = service.service.template_revision;
             let own = Amounts::of(&service.service.spec.template);
@@ -122,24 +157,41 @@ impl Reservations {
                 }
                 if let Some(node) = on.node {
                     let amounts = if is_current {
-                        Some(own)
+                        own.holding(&on.task.resources)
                     } else {
-                        of_older(on.task)
+                        Amounts::of_task(view.state, on.task)
                     };
-                    reserved.take(node, amounts.unwrap_or_default());
+                    reserved.add(node, &amounts);
                 }
             }
         }
         for task in &view.ownerless {
             if let Some(node) = task.node.and_then(|id| view.node_index(id)) {
-                reserved.take(node, of_older(task).unwrap_or_default());
+                reserved.add(node, &Amounts::of_task(view.state, task));
             }
         }
         reserved
     }
 
-    /// Reserves resources of a node.
-    pub fn take(&mut self, node: u32, amounts: Amounts) {
+    /// Reserves resources of a node for a task, and returns its generic ones.
+    pub fn take(
+        &mut self,
+        view: &ClusterView<'_>,
+        node: u32,
+        needed: &Amounts,
+    ) -> Vec<GenericResource> {
+        let (Some(on), Some(reserved)) = (view.nodes.get(node as usize), self.0.get(node as usize))
+        else {
+            return Vec::new();
+        };
+        let given = needed
+            .generic
+            .choose(&on.node.description.generic_resources, &reserved.generic);
+        self.add(node, &needed.holding(&given));
+        given
+    }
+
+    fn add(&mut self, node: u32, amounts: &Amounts) {
         if let Some(reserved) = self.0.get_mut(node as usize) {
             reserved.add(amounts);
         }
@@ -151,9 +203,9 @@ impl Reservations {
         &self,
         view: &ClusterView<'_>,
         node: u32,
-        needed: Amounts,
-        freed: Amounts,
-        promised: Amounts,
+        needed: &Amounts,
+        freed: &Amounts,
+        promised: &Amounts,
     ) -> Option<Shortage> {
         let description = &view.nodes.get(node as usize)?.node.description;
         let mut reserved = self.0.get(node as usize)?.less(freed);
@@ -164,6 +216,12 @@ impl Reservations {
         if needed.memory_bytes > memory {
             let (free, needed) = (memory, needed.memory_bytes);
             return Some(Shortage::Memory { free, needed });
+        }
+        if let Some((what, free, needed)) = needed
+            .generic
+            .shortage(&description.generic_resources, &reserved.generic)
+        {
+            return Some(Shortage::Generic { free, needed, what });
         }
         let free = description.nano_cpus.saturating_sub(reserved.nano_cpus);
         let needed = needed.nano_cpus;

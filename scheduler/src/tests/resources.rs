@@ -108,3 +108,102 @@ fn a_node_gets_at_most_the_maximum_of_a_services_tasks() {
     cluster.settle();
     assert_eq!(cluster.running(service), 5);
 }
+
+fn generic(texts: &[&str]) -> Vec<GenericResource> {
+    texts.iter().map(|text| text.parse().unwrap()).collect()
+}
+
+#[test]
+fn each_unit_of_a_generic_resource_has_one_holder() {
+    let mut cluster = TestCluster::with_nodes(3);
+    for (node, has) in [(1, &["ssd=3"][..]), (2, &["ssd=a", "ssd=b", "ssd=c"])] {
+        cluster.describe(NodeId(node), |node| node.generic_resources = generic(has));
+    }
+    let mut reserve = |id, replicas, text| {
+        let service = cluster.service(id, replicas, |spec| {
+            spec.template.container.resources.generic = generic(&[text]);
+        });
+        cluster.settle();
+        service
+    };
+    let (named, any) = (reserve(1, 2, "ssd=b"), reserve(2, 3, "ssd=2"));
+    let held = |cluster: &TestCluster, service| {
+        let tasks = cluster.live(service).into_iter();
+        let mut held: Vec<_> = tasks.flat_map(|task| task.resources).collect();
+        held.sort();
+        held
+    };
+    assert_eq!(held(&cluster, named), generic(&["ssd=b"]));
+    assert_eq!(held(&cluster, any), generic(&["ssd=a", "ssd=c", "ssd=2"]));
+    let message = cluster.message(any, 3);
+    assert!(
+        message.contains("node1 has 1 of ssd free, 2 needed"),
+        "{message}"
+    );
+    // A task that has waited gets its units too.
+    cluster.describe(NodeId(3), |node| {
+        node.generic_resources = generic(&["ssd=b"])
+    });
+    cluster.settle();
+    assert_eq!(held(&cluster, named), generic(&["ssd=b", "ssd=b"]));
+}
+
+#[test]
+fn platforms_select_nodes_and_replace_no_task() {
+    let mut cluster = TestCluster::with_nodes(2);
+    for (node, arch) in [(1, "x86_64"), (2, "aarch64")] {
+        cluster.describe(NodeId(node), |node| {
+            (node.os, node.arch) = ("linux".into(), arch.into());
+        });
+    }
+    let only = |name| move |spec: &mut ServiceSpec| spec.platforms = vec![Platform::named(name)];
+    let listed = cluster.service(1, 2, only("linux/arm64"));
+    let nowhere = cluster.service(2, 1, only("windows/amd64"));
+    let of_image = cluster.service(3, 2, |spec| {
+        spec.template.container.platform = Some("linux/386".into());
+    });
+    cluster.settle();
+    assert_eq!(cluster.count_on(listed, NodeId(2)), 2);
+    assert_eq!(cluster.count_on(of_image, NodeId(1)), 2);
+    assert_eq!(
+        cluster.message(nowhere, 1),
+        "no suitable node: 2 of 2 nodes fail the platform windows/amd64"
+    );
+    let before = cluster.live(listed);
+    cluster.update(listed, |spec| spec.platforms.clear());
+    cluster.settle();
+    assert_eq!(cluster.live(listed), before);
+}
+
+#[test]
+fn a_job_keeps_its_limit_of_concurrent_tasks_in_each_run() {
+    let mut cluster = TestCluster::with_nodes(2);
+    let job = cluster.service(1, 5, |spec| {
+        (spec.job, spec.max_concurrent) = (true, Some(2));
+    });
+    for _run in 0..2 {
+        for left in (1..=5).rev() {
+            cluster.settle();
+            let live = cluster.live(job);
+            assert_eq!(live.len(), left.min(2));
+            cluster.report(live[0].id, TaskState::Complete);
+        }
+        cluster.settle();
+        assert_eq!(cluster.live(job), []);
+        cluster.update(job, |spec| spec.template.force += 1);
+    }
+}
+
+#[test]
+fn a_further_address_pool_is_used_once_the_first_is_full() {
+    let mut cluster = TestCluster::new();
+    cluster.settings(|spec| {
+        (spec.address_pool, spec.subnet_prefix) = ("10.9.0.0/24".parse().unwrap(), 24);
+        spec.more_address_pools = vec!["10.7.0.0/24".parse().unwrap()];
+    });
+    for (id, expected) in [(1, "10.9.0.0/24"), (2, "10.7.0.0/24")] {
+        let chosen = crate::allocate::network(&cluster.state, &NetworkSpec::default(), &[], &[]);
+        assert_eq!(chosen.unwrap().1.to_string(), expected);
+        cluster.network(id, expected);
+    }
+}

@@ -117,6 +117,7 @@ fn payload(random: &mut Random, stack: &str, number: u64) -> PayloadSpec {
         stack: Some(stack.into()),
         labels: BTreeMap::new(),
         data: format!("content {}", random.below(3)).into_bytes().into(),
+        is_template: false,
     }
 }
 

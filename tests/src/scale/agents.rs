@@ -151,6 +151,7 @@ pub(crate) async fn join(
         addr: addr.into(),
         port: 2377,
         level: api::model::LEVEL,
+        availability: None,
     };
     let issued = timeout(TIMEOUT, ca.issue(issue))
         .await

@@ -53,6 +53,7 @@ fn prepare(node: &Node<'_>) -> Result<()> {
     for (name, text) in [
         ("commands.sh", include_str!("commands.sh")),
         ("stack.yml", include_str!("stack.yml")),
+        ("client.py", include_str!("client.py")),
         ("native.yml", NATIVE_STACK),
     ] {
         let write = format!("mkdir -p {DIR}; printf %s \"$1\" > {DIR}/{name}");
@@ -108,8 +109,8 @@ fn shared_stacks(node: &Node<'_>) -> Result<()> {
     ensure!(spec()? == expected, "{} is not {expected}", spec()?);
     refused(
         node,
-        "docker service update -d --generic-resource-add gpu=1 native_app",
-        "GenericResources",
+        "docker service update -d --isolation hyperv native_app",
+        "Isolation",
     )?;
 
     sh(node, "docker stack rm native; clusterctl stack rm shop")?;
@@ -186,4 +187,46 @@ fn membership(lab: &Lab) -> Result<()> {
 fn nodes_join_change_roles_and_leave() {
     let lab = Lab::builder().nodes(2).init(false).up().expect("a lab");
     lab.passes(membership(&lab));
+}
+
+fn loopback_cluster(lab: &Lab) -> Result<()> {
+    let (first, second) = (&lab.node(1), &lab.node(2));
+    sh(
+        first,
+        "docker swarm init --advertise-addr 127.0.0.1 --listen-addr 0.0.0.0:2400",
+    )?;
+    prepare(first)?;
+    sh(first, &format!("/usr/bin/python3 {DIR}/client.py"))?;
+
+    first.stop()?;
+    first.start()?;
+    let manager = "docker node inspect -f '{{.Status.State}} {{.ManagerStatus.Addr}}' self";
+    wait_for_output(first, manager, "ready 127.0.0.1:2400")?;
+    let addresses = "docker inspect -f '{{len .NetworksAttachments}}' $(docker service ps -q -f desired-state=running web)";
+    wait_for_output(first, addresses, "1")?;
+
+    let token = sh(first, "docker swarm join-token -q worker")?;
+    let addr = first.address();
+    let join = format!("docker swarm join --availability drain --token {token} {addr}:2400");
+    refused(second, &join, "which no other machine reaches")?;
+    sh(first, &format!("clusterctl node update --addr {addr} self"))?;
+    wait_for_output(first, manager, &format!("ready {addr}:2400"))?;
+    sh(second, &join)?;
+    let availability = "docker node inspect -f '{{.Spec.Availability}}' node2";
+    wait_for_output(first, availability, "drain")?;
+    refused(
+        second,
+        "docker swarm join-token worker",
+        "This node is not a swarm manager.",
+    )
+}
+
+#[test]
+fn a_cluster_on_the_loopback_serves_docker_py_and_grows_later() {
+    let builder = Lab::builder().nodes(2).init(false);
+    let lab = builder
+        .clusterd_arg("--node-generic-resource=key=a,key=b")
+        .up()
+        .expect("a lab");
+    lab.passes(loopback_cluster(&lab));
 }

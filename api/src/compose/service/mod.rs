@@ -6,6 +6,7 @@ pub(super) mod depends_on;
 pub(super) mod deploy;
 mod devices;
 mod environment;
+mod generic_resources;
 mod healthcheck;
 mod hosts;
 mod image;

@@ -106,6 +106,9 @@ pub(super) fn deploy(report: &mut Report<'_>, field: &Field<'_>, to: &mut Resour
                 ("reservations", "cpus") => {
                     to.nano_cpus_reserved = quantity::cores(report, &key).filter(|n| *n > 0);
                 }
+                ("reservations", "generic_resources") => {
+                    to.generic = super::generic_resources::read(report, &key);
+                }
                 ("reservations", "memory") => {
                     let memory = quantity::bytes(report, &key).filter(|n| *n > 0);
                     let known = &mut to.memory_bytes_reserved;

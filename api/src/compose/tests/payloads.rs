@@ -138,7 +138,7 @@ configs:
   site: {file: /etc/site.conf}
   bad/name: {content: x}
   typed: {content: 5}
-  templated: {content: x, template_driver: golang}
+  templated: {content: x, template_driver: jinja}
 ";
     insta::assert_snapshot!(refused(text).join("\n"));
 }

@@ -102,6 +102,7 @@ pub(super) fn payload(id: u128, name: &str, stack: Option<&str>, version: u32) -
             stack: stack.map(Into::into),
             labels: Labels::new(),
             data: b"x".to_vec().into(),
+            is_template: false,
         },
     }
 }
@@ -120,6 +121,7 @@ pub(super) fn with_payloads(mut spec: ServiceSpec, payloads: &[u128]) -> Service
             gid: 0,
             mode: FILE_MODE,
         },
+        templating: None,
     };
     spec.template.payloads = payloads.iter().map(reference).collect();
     spec
@@ -152,6 +154,7 @@ pub(super) fn task(id: u128, service: u128, template_revision: u64) -> Task {
         addresses: Vec::new(),
         ports: Vec::new(),
         status: TaskStatus::default(),
+        resources: Vec::new(),
     }
 }
 

@@ -3,9 +3,10 @@
 use super::show;
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response};
+use docker_types::models::NetworkContainer;
 use engine::networks::NetworkInfo;
 use regex::Regex;
-use serde_json::{Map, Value, json};
+use std::collections::HashMap;
 
 pub(super) async fn list(api: &Api, request: Request) -> Result<Response> {
     let filters =
@@ -58,13 +59,13 @@ pub(super) async fn inspect(api: &Api, name: &str, request: Request) -> Result<R
             })?;
     }
     let mut shown = show::network(&network);
-    shown["Containers"] = containers(api, &network).into();
+    shown.containers = Some(containers(api, &network));
     Ok(response::json(&shown))
 }
 
 /// Returns this node's running containers and tasks on a network.
-fn containers(api: &Api, network: &NetworkInfo) -> Map<String, Value> {
-    let mut found = Map::new();
+fn containers(api: &Api, network: &NetworkInfo) -> HashMap<String, NetworkContainer> {
+    let mut found = HashMap::new();
     for container in api.engine.containers() {
         let record = container.record();
         let mut endpoints = record
@@ -73,13 +74,13 @@ fn containers(api: &Api, network: &NetworkInfo) -> Map<String, Value> {
             .iter()
             .flat_map(|sandbox| &sandbox.endpoints);
         if let Some(endpoint) = endpoints.find(|endpoint| endpoint.network_id == network.id) {
-            let shown = json!({
-                "Name": record.name,
-                "EndpointID": record.id,
-                "MacAddress": endpoint.mac,
-                "IPv4Address": format!("{}/{}", endpoint.addr, endpoint.prefix_len),
-                "IPv6Address": "",
-            });
+            let shown = NetworkContainer {
+                name: Some(record.name.clone()),
+                endpoint_id: Some(record.id.clone()),
+                mac_address: Some(endpoint.mac.clone()),
+                ipv4_address: Some(format!("{}/{}", endpoint.addr, endpoint.prefix_len)),
+                ipv6_address: Some(String::new()),
+            };
             found.insert(record.id.clone(), shown);
         }
     }

@@ -3,7 +3,10 @@
 mod create;
 mod list;
 mod remove;
+mod settings;
 mod show;
+#[cfg(test)]
+mod tests;
 
 use crate::Api;
 use crate::protocol::{Request, Response, Result};

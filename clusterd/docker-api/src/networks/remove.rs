@@ -2,12 +2,12 @@
 
 use super::show;
 use crate::Api;
-use crate::protocol::{Request, Response, Result, response};
+use crate::protocol::{ApiError, Request, Response, Result, response};
 use api::model::NetworkId;
 use api::proto::RemoveNetworkRequest;
+use docker_types::models::NetworkPruneResponse;
 use engine::networks::{Driver, NetworkInfo};
 use http::StatusCode;
-use serde_json::json;
 use tonic::Code;
 
 pub(super) async fn delete(api: &Api, name: &str) -> Result<Response> {
@@ -40,7 +40,9 @@ pub(super) async fn prune(api: &Api, request: Request) -> Result<Response> {
             Err(_) => {}
         }
     }
-    Ok(response::json(&json!({"NetworksDeleted": deleted})))
+    Ok(response::json(&NetworkPruneResponse {
+        networks_deleted: Some(deleted),
+    }))
 }
 
 async fn remove(api: &Api, network: &NetworkInfo) -> Result<()> {
@@ -56,6 +58,12 @@ async fn remove_overlay(api: &Api, id: &str) -> Result<()> {
         network: id.to_owned(),
     };
     match api.control().remove_network(request).await {
+        Err(status) if status.code() == Code::FailedPrecondition => {
+            Err(ApiError::invalid(format!(
+                "rpc error: code = FailedPrecondition desc = network {id} is in use: {}",
+                status.message()
+            )))
+        }
         // A stack's network goes with its last task.
         Err(status) if status.code() != Code::NotFound => Err(status.into()),
         _ => Ok(()),

@@ -1,11 +1,13 @@
 //! A network as the API describes it.
 
 use crate::protocol::time;
+use crate::swarm::{nonzero, show_map, with_stack};
 use api::model::Labels;
+use docker_types::models::{ConfigReference, Ipam, IpamConfig, Network};
 use engine::networks::{Driver, NetworkInfo};
-use serde_json::{Value, json};
 
 pub(super) const MTU_OPTION: &str = "com.docker.network.driver.mtu";
+pub(super) const ENCRYPTED_OPTION: &str = "encrypted";
 
 pub(super) fn scope(driver: Driver) -> &'static str {
     match driver {
@@ -17,60 +19,83 @@ pub(super) fn scope(driver: Driver) -> &'static str {
 /// Returns the labels, with the one by which `docker stack` finds a stack's networks.
 pub(super) fn labels(network: &NetworkInfo) -> Labels {
     let spec = &network.settings.spec;
-    let mut labels = spec.labels.clone();
-    labels.extend(
-        spec.stack
-            .clone()
-            .map(|stack| ("com.docker.stack.namespace".to_owned(), stack)),
-    );
-    labels
+    with_stack(&spec.labels, spec.stack.as_deref())
 }
 
-/// Returns the description without containers.
-pub(super) fn network(network: &NetworkInfo) -> Value {
+/// Returns the description without containers. Options and pools are those that its client wrote, if it had any.
+pub(super) fn network(network: &NetworkInfo) -> Network {
     let spec = &network.settings.spec;
-    let mut options = network.settings.options.clone();
+    let written: Network = serde_json::from_str(&spec.docker_form).unwrap_or_default();
+    let ipam = written.ipam.unwrap_or_default();
+    let mut options = std::collections::HashMap::new();
     options.extend(spec.mtu.map(|mtu| (MTU_OPTION.to_owned(), mtu.to_string())));
-    if spec.encrypted {
-        options.insert("encrypted".into(), String::new());
+    options.extend(
+        spec.encrypted
+            .then(|| (ENCRYPTED_OPTION.to_owned(), String::new())),
+    );
+    options.extend(network.settings.options.clone());
+    options.extend(written.options.unwrap_or_default());
+    Network {
+        name: Some(network.name.clone()),
+        id: Some(network.id.clone()),
+        created: Some(time::format(network.created)),
+        scope: Some(scope(network.driver).into()),
+        driver: Some(network.driver.as_str().into()),
+        enable_ipv4: Some(true),
+        enable_ipv6: Some(spec.ipv6),
+        ipam: Some(Ipam {
+            driver: Some("default".into()),
+            config: Some(as_written(pools(network), ipam.config.unwrap_or_default())),
+            options: Some(ipam.options.unwrap_or_default()),
+        }),
+        internal: Some(spec.internal),
+        attachable: Some(spec.attachable),
+        ingress: Some(false),
+        config_from: Some(ConfigReference {
+            network: Some(String::new()),
+        }),
+        config_only: Some(false),
+        containers: Some(Default::default()),
+        options: Some(options),
+        labels: Some(show_map(&labels(network))),
+        peers: None,
     }
-    json!({
-        "Name": network.name,
-        "Id": network.id,
-        "Created": time::format(network.created),
-        "Scope": scope(network.driver),
-        "Driver": network.driver,
-        "EnableIPv6": spec.ipv6,
-        "IPAM": {"Driver": "default", "Options": null, "Config": pools(network)},
-        "Internal": spec.internal,
-        "Attachable": spec.attachable,
-        "Ingress": false,
-        "ConfigFrom": {"Network": ""},
-        "ConfigOnly": false,
-        "Containers": {},
-        "Options": options,
-        "Labels": labels(network),
-    })
 }
 
-fn pools(network: &NetworkInfo) -> Vec<Value> {
-    let Some(gateway) = network.gateway else {
-        return Vec::new();
-    };
+fn pools(network: &NetworkInfo) -> Vec<IpamConfig> {
     let settings = &network.settings;
-    let mut pool = json!({"Subnet": gateway.trunc(), "Gateway": gateway.addr()});
-    if let Some(range) = settings.spec.ip_range {
-        pool["IPRange"] = json!(range);
+    let ipv4 = network.gateway.map(|gateway| IpamConfig {
+        subnet: Some(gateway.trunc().to_string()),
+        gateway: Some(gateway.addr().to_string()),
+        ip_range: settings.spec.ip_range.map(|range| range.to_string()),
+        auxiliary_addresses: nonzero(show_map(&settings.aux_addresses)),
+    });
+    let ipv6 = settings.spec.subnet6.map(|subnet| IpamConfig {
+        subnet: Some(subnet.to_string()),
+        ..IpamConfig::default()
+    });
+    ipv4.into_iter().chain(ipv6).collect()
+}
+
+/// Replaces the values of the pools by the written ones of the same family.
+fn as_written(mut pools: Vec<IpamConfig>, written: Vec<IpamConfig>) -> Vec<IpamConfig> {
+    let is_ipv6 = |pool: &IpamConfig| {
+        pool.subnet
+            .as_ref()
+            .is_some_and(|subnet| subnet.contains(':'))
+    };
+    for given in written {
+        if let Some(pool) = pools
+            .iter_mut()
+            .find(|pool| is_ipv6(pool) == is_ipv6(&given))
+        {
+            *pool = IpamConfig {
+                subnet: given.subnet.or(pool.subnet.take()),
+                gateway: given.gateway.or(pool.gateway.take()),
+                ip_range: given.ip_range.or(pool.ip_range.take()),
+                auxiliary_addresses: given.auxiliary_addresses,
+            };
+        }
     }
-    if !settings.aux_addresses.is_empty() {
-        pool["AuxiliaryAddresses"] = json!(settings.aux_addresses);
-    }
-    let mut pools = vec![pool];
-    pools.extend(
-        settings
-            .spec
-            .subnet6
-            .map(|subnet| json!({"Subnet": subnet})),
-    );
     pools
 }

@@ -9,6 +9,9 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use jiff::Timestamp;
 use std::collections::BTreeMap;
 
+/// Action that stands for [`ClusterEvent::starts_update`].
+const UPDATE_STARTED: &str = "update started";
+
 /// Past events, and a stream of all later ones.
 type Subscription = (Vec<Event>, BoxStream<'static, Event>);
 
@@ -54,12 +57,25 @@ async fn subscribe(api: &Api, with_past: bool) -> tonic::Result<Subscription> {
     Ok((
         past,
         later
-            .filter_map(|event| async { translate(event.ok()?) })
+            .flat_map(|event| stream::iter(event.map(translate).unwrap_or_default()))
             .boxed(),
     ))
 }
 
-fn translate(event: ClusterEvent) -> Option<Event> {
+/// Returns Docker's events for one of the cluster. The start of an update has a second one, as in Swarm.
+fn translate(event: ClusterEvent) -> Vec<Event> {
+    let start = event.starts_update.then(|| ClusterEvent {
+        action: UPDATE_STARTED.into(),
+        ..event.clone()
+    });
+    [event]
+        .into_iter()
+        .chain(start)
+        .filter_map(convert_one)
+        .collect()
+}
+
+fn convert_one(event: ClusterEvent) -> Option<Event> {
     let kind = ["service", "node", "secret", "config"]
         .into_iter()
         .find(|kind| *kind == event.kind)?;
@@ -75,6 +91,7 @@ fn translate(event: ClusterEvent) -> Option<Event> {
         "drained" => Some(("availability.new", "drain")),
         "promoted" => Some(("desiredrole.new", "manager")),
         "demoted" => Some(("desiredrole.new", "worker")),
+        UPDATE_STARTED => Some(("updatestate.new", "updating")),
         "update paused" => Some(("updatestate.new", "paused")),
         "update completed" => Some(("updatestate.new", "completed")),
         "rollback started" => Some(("updatestate.new", "rollback_started")),

@@ -1,6 +1,8 @@
 //! This node's membership, for `/_ping` and `/info`. Neither needs a quorum.
 
 use super::cluster;
+use super::refusals::{NO_MANAGER, unavailable};
+use super::values::{signed, word};
 use crate::Api;
 use crate::protocol::{ApiError, Result};
 use api::convert;
@@ -8,9 +10,9 @@ use api::proto::{
     DaemonInfo, GetCaRequest, GetInfoRequest, GetStatusRequest, InspectClusterRequest,
 };
 use bytes::Bytes;
+use docker_types::models::{LocalNodeState, PeerNode, SwarmInfo};
 use http::StatusCode;
 use rpc::proxy::STALE_HEADER;
-use serde_json::{Value, json};
 use std::time::Duration;
 use tonic::metadata::MetadataValue;
 
@@ -40,22 +42,25 @@ pub(super) fn id_text(id: &Bytes) -> String {
         .unwrap_or_default()
 }
 
-/// Returns a refusal with the status that clients expect of a node in the wrong state.
-pub(super) fn unavailable(message: &str) -> ApiError {
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+/// Returns this node, unless it is locked or in no cluster.
+pub(crate) async fn check_active(api: &Api) -> Result<DaemonInfo> {
+    let node = get(api).await?;
+    match state(&node) {
+        "locked" => Err(unavailable(
+            "Swarm is encrypted and needs to be unlocked before it can be used. This manager is locked; run `docker swarm unlock`",
+        )),
+        "inactive" => Err(unavailable(format!(
+            "{NO_MANAGER} It is in no cluster; run `docker swarm init` or `docker swarm join`"
+        ))),
+        _ => Ok(node),
+    }
 }
 
-/// Refuses a request to a node that is locked or in no cluster.
-pub(super) async fn check_active(api: &Api) -> Result<()> {
-    match state(&get(api).await?) {
-        "locked" => Err(unavailable(
-            "this manager is locked; run `docker swarm unlock`",
-        )),
-        // Scripts search for the first words.
-        "inactive" => Err(unavailable(
-            "This node is not a swarm manager: it is in no cluster; run `docker swarm init` or `docker swarm join`",
-        )),
-        _ => Ok(()),
+/// Puts Docker's words before the error of a call that a worker may not make.
+pub(crate) fn of_node(node: &DaemonInfo, error: ApiError) -> ApiError {
+    match error.status == StatusCode::SERVICE_UNAVAILABLE && !is_manager(node) {
+        true => unavailable(format!("{NO_MANAGER} {}", error.message)),
+        false => error,
     }
 }
 
@@ -70,47 +75,65 @@ pub(crate) async fn ping_header(api: &Api) -> &'static str {
 }
 
 /// Returns the object `Swarm` of `/info`.
-pub(crate) async fn info(api: &Api) -> Value {
+pub(crate) async fn info(api: &Api) -> SwarmInfo {
     let node = match get(api).await {
         Ok(node) => node,
-        Err(error) => return json!({"LocalNodeState": "error", "Error": error.message}),
+        Err(error) => {
+            return SwarmInfo {
+                local_node_state: Some(LocalNodeState::ERROR),
+                error: Some(error.message),
+                ..SwarmInfo::default()
+            };
+        }
     };
-    let session = (!node.manager.is_empty()).then(|| json!([{"NodeID": "", "Addr": node.manager}]));
-    let mut info = json!({
-        "NodeID": id_text(&node.node_id),
-        "NodeAddr": node.advertise_addr,
-        "LocalNodeState": state(&node),
-        "ControlAvailable": is_manager(&node),
-        "Error": "",
-        "RemoteManagers": session,
-    });
+    let session = (!node.manager.is_empty()).then(|| peer(&Bytes::new(), &node.manager));
+    let mut info = SwarmInfo {
+        node_id: Some(id_text(&node.node_id)),
+        node_addr: Some(node.advertise_addr.clone()),
+        local_node_state: word(state(&node)),
+        control_available: Some(is_manager(&node)),
+        error: Some(String::new()),
+        remote_managers: Some(session.into_iter().collect()),
+        ..SwarmInfo::default()
+    };
     if is_manager(&node) {
         match tokio::time::timeout(CLUSTER_TIMEOUT, add_cluster(api, &mut info)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => info["Error"] = error.message.into(),
-            Err(_) => info["Error"] = "the managers don't respond; see `clusterctl status`".into(),
+            Ok(Err(error)) => info.error = Some(error.message),
+            Err(_) => {
+                info.error = Some("the managers don't respond; see `clusterctl status`".into())
+            }
         }
     }
     info
 }
 
-async fn add_cluster(api: &Api, info: &mut Value) -> Result<()> {
+fn peer(id: &Bytes, addr: &str) -> PeerNode {
+    PeerNode {
+        node_id: Some(id_text(id)),
+        addr: Some(addr.into()),
+    }
+}
+
+async fn add_cluster(api: &Api, info: &mut SwarmInfo) -> Result<()> {
     let mut control = api.control();
     let settings = control
         .inspect_cluster(stale(InspectClusterRequest {}))
         .await?;
     let ca = control.get_ca(stale(GetCaRequest {})).await?;
-    info["Cluster"] = cluster::show(settings.into_inner(), ca.get_ref())?;
+    info.cluster = Some(cluster::show(settings.into_inner(), ca.get_ref())?);
     let status = control
         .get_status(stale(GetStatusRequest {}))
         .await?
         .into_inner();
     let managers = status.managers.iter();
-    info["RemoteManagers"] = managers
-        .map(|manager| json!({"NodeID": id_text(&manager.node_id), "Addr": manager.addr}))
-        .collect();
-    info["Nodes"] = status.nodes.into();
-    info["Managers"] = status.managers.len().into();
+    info.remote_managers = Some(
+        managers
+            .map(|manager| peer(&manager.node_id, &manager.addr))
+            .collect(),
+    );
+    info.nodes = Some(status.nodes.into());
+    info.managers = Some(signed(status.managers.len()));
     Ok(())
 }
 

@@ -1,39 +1,38 @@
 //! `docker swarm init`, `join`, `leave` and `unlock`.
 
-use super::cluster::Settings;
-use super::fields::Fields;
-use super::local_node::{self, id_text, unavailable};
+use super::local_node::{self, id_text};
 use super::object::{done, present};
+use super::refusals::unavailable;
+use super::values::word;
+use super::{addresses, settings};
 use crate::Api;
-use crate::protocol::{ApiError, Request, Response, Result, response};
+use crate::protocol::{ApiError, Request, Response, Result, response, typed};
 use api::model::Availability;
 use api::proto::{
     self, ForceNewClusterRequest, InitRequest, JoinRequest, LeaveRequest, UnlockRequest,
     UpdateNodeRequest,
 };
+use docker_types::models::{SwarmJoinRequest, SwarmUnlockRequest};
+use docker_types::swarm::{self as docker, NodeOptions};
+use tonic::Code;
 
-/// End of an address with the default control port.
-const PORT_SUFFIX: &str = ":2377";
+/// Swarm's prefix length of subnets, which the docker command sends unless the user gives another.
+const SWARM_SUBNET_SIZE: u32 = 24;
 
 pub(super) async fn init(api: &Api, mut request: Request) -> Result<Response> {
-    let (is_recovery, availability, init) =
-        Fields::read("InitRequest", request.value().await?, |f| {
-            Ok((
-                f.get::<bool>("ForceNewCluster")?,
-                f.word::<Availability>("Availability")?,
-                read_init(f)?,
-            ))
-        })?;
-    let node = if is_recovery && is_member(api).await? {
+    let body = request.value().await?;
+    let (body, options): (docker::InitRequest, NodeOptions) = (typed(&body)?, typed(&body)?);
+    let node = if body.force_new_cluster && is_member(api).await? {
         force_new_cluster(api).await?
     } else {
         refuse_member(api).await?;
+        let init = read_init(body, &options)?;
         id_text(&api.daemon().init(init).await?.into_inner().node_id)
     };
-    if availability != Availability::Active {
+    if let availability @ Some(_) = availability(&options) {
         let change = UpdateNodeRequest {
             node: node.clone(),
-            availability: Some(proto::Availability::from(availability).into()),
+            availability,
             ..UpdateNodeRequest::default()
         };
         api.control().update_node(change).await?;
@@ -41,60 +40,38 @@ pub(super) async fn init(api: &Api, mut request: Request) -> Result<Response> {
     Ok(response::json(&node))
 }
 
-fn read_init(fields: &mut Fields) -> Result<InitRequest> {
-    let settings = fields.object("Spec", Settings::read)?;
-    let mut pools: Vec<String> = fields.get("DefaultAddrPool")?;
-    if pools.len() > 1 {
-        return Err(fields.invalid("DefaultAddrPool", "a cluster has one pool; give only one"));
-    }
-    // The docker command always sends a size. As in Swarm, it applies only together with a pool.
-    let subnet_size = fields.get("SubnetSize")?;
+/// Returns the number of a node's first availability, unless that is active.
+fn availability(options: &NodeOptions) -> Option<i32> {
+    let given = word::<Availability>(options.availability)
+        .filter(|given| *given != Availability::Active)?;
+    Some(proto::Availability::from(given).into())
+}
+
+fn read_init(body: docker::InitRequest, options: &NodeOptions) -> Result<InitRequest> {
+    let (settings, addresses) = (settings::read(body.spec, "")?, addresses::read(options)?);
+    let subnet_prefix = match (body.subnet_size, body.default_addr_pool.is_empty()) {
+        // The user gave neither, so the cluster's larger default applies.
+        (0 | SWARM_SUBNET_SIZE, true) => 0,
+        (0, false) => SWARM_SUBNET_SIZE,
+        (size, _) => size,
+    };
+    let mut pools = body.default_addr_pool.into_iter();
     Ok(InitRequest {
-        advertise_addr: read_address(fields)?,
-        data_path_port: fields.get("DataPathPort")?,
-        subnet_prefix: if pools.is_empty() { 0 } else { subnet_size },
-        address_pool: pools.pop().unwrap_or_default(),
+        advertise_addr: addresses.advertise,
+        listen_addr: addresses.listen,
+        data_path_port: body.data_path_port,
+        subnet_prefix,
+        address_pool: pools.next().unwrap_or_default(),
+        more_address_pools: pools.collect(),
         heartbeat_ms: settings.heartbeat_ms.unwrap_or_default(),
         task_history: settings.task_history,
         cert_expiry_ms: settings.cert_expiry_ms.unwrap_or_default(),
         ca_cert_pem: settings.ca.ca_cert_pem,
         ca_key_pem: settings.ca.ca_key_pem,
-        autolock: fields.get::<bool>("AutoLockManagers")? || settings.autolock == Some(true),
+        autolock: body.auto_lock_managers || settings.autolock == Some(true),
+        docker_tuning: settings.tuning,
         ..InitRequest::default()
     })
-}
-
-/// Returns the address to advertise, which clients may give as an interface and with a port.
-fn read_address(fields: &mut Fields) -> Result<String> {
-    let mut host = |key| -> Result<String> {
-        let text: String = fields.get(key)?;
-        let host = text.strip_suffix(PORT_SUFFIX).unwrap_or(&text);
-        Ok(interface_address(host).unwrap_or_else(|| host.to_owned()))
-    };
-    let (advertise, listen, data) = (
-        host("AdvertiseAddr")?,
-        host("ListenAddr")?,
-        host("DataPathAddr")?,
-    );
-    if !["", "0.0.0.0", advertise.as_str()].contains(&listen.as_str()) {
-        return Err(fields.invalid(
-            "ListenAddr",
-            "set the address with `clusterd --listen`, and leave it out here",
-        ));
-    }
-    if !data.is_empty() && data != advertise {
-        return Err(fields.invalid(
-            "DataPathAddr",
-            "overlay networks use the advertised address; leave it out",
-        ));
-    }
-    Ok(advertise)
-}
-
-fn interface_address(name: &str) -> Option<String> {
-    let all = nix::ifaddrs::getifaddrs().ok()?;
-    all.filter(|interface| interface.interface_name == name)
-        .find_map(|interface| Some(interface.address?.as_sockaddr_in()?.ip().to_string()))
 }
 
 async fn force_new_cluster(api: &Api) -> Result<String> {
@@ -117,36 +94,26 @@ async fn is_member(api: &Api) -> Result<bool> {
 
 async fn refuse_member(api: &Api) -> Result<()> {
     match is_member(api).await? {
-        // Scripts search for the first words.
         true => Err(unavailable(
-            "This node is already part of a swarm; run `docker swarm leave` first",
+            "This node is already part of a swarm. Run `docker swarm leave` first",
         )),
         false => Ok(()),
     }
 }
 
 pub(super) async fn join(api: &Api, mut request: Request) -> Result<Response> {
-    let (managers, token, advertise_addr) =
-        Fields::read("JoinRequest", request.value().await?, |f| {
-            if f.word::<Availability>("Availability")? != Availability::Active {
-                return Err(f.invalid(
-                    "Availability",
-                    "a node joins as active; change that afterwards with `docker node update`",
-                ));
-            }
-            Ok((
-                f.get::<Vec<String>>("RemoteAddrs")?,
-                f.get::<String>("JoinToken")?,
-                read_address(f)?,
-            ))
-        })?;
+    let body = request.value().await?;
+    let (body, options): (SwarmJoinRequest, NodeOptions) = (typed(&body)?, typed(&body)?);
     refuse_member(api).await?;
-    let mut failure = ApiError::invalid("JoinRequest.RemoteAddrs: give the address of a manager");
-    for manager in managers {
+    let addresses = addresses::read(&options)?;
+    let mut failure = ApiError::invalid("RemoteAddrs: give the address of a manager");
+    for manager in body.remote_addrs.unwrap_or_default() {
         let join = JoinRequest {
-            token: token.clone(),
+            token: body.join_token.clone().unwrap_or_default(),
             manager,
-            advertise_addr: advertise_addr.clone(),
+            advertise_addr: addresses.advertise.clone(),
+            listen_addr: addresses.listen.clone(),
+            availability: availability(&options),
             ..JoinRequest::default()
         };
         match join_at(api, join).await {
@@ -168,11 +135,16 @@ pub(super) async fn leave(api: &Api, request: Request) -> Result<Response> {
         return Err(unavailable("This node is not part of a swarm"));
     }
     let force = request.flag("force");
-    let left = api
-        .daemon()
-        .leave(LeaveRequest { force })
-        .await?
-        .into_inner();
+    let is_manager = local_node::get(api).await?.role == "manager";
+    let left = match api.daemon().leave(LeaveRequest { force }).await {
+        Err(status) if is_manager && !force && status.code() == Code::FailedPrecondition => {
+            return Err(unavailable(format!(
+                "You are attempting to leave the swarm on a node that is participating as a manager: {}",
+                status.message()
+            )));
+        }
+        left => left?.into_inner(),
+    };
     // Docker's response has no place for a warning.
     for warning in left
         .problems
@@ -186,9 +158,8 @@ pub(super) async fn leave(api: &Api, request: Request) -> Result<Response> {
 }
 
 pub(super) async fn unlock(api: &Api, mut request: Request) -> Result<Response> {
-    let key = Fields::read("UnlockRequest", request.value().await?, |f| {
-        f.get("UnlockKey")
-    })?;
+    let body: SwarmUnlockRequest = request.json().await?;
+    let key = body.unlock_key.unwrap_or_default();
     api.daemon().unlock(UnlockRequest { key }).await?;
     Ok(done())
 }

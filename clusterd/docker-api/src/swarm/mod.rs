@@ -1,20 +1,26 @@
 //! Swarm's endpoints. They call the cluster through clusterd's own socket, so they have the rights of this node.
 
+mod addresses;
 mod cluster;
+mod endpoints;
 mod events;
-mod fields;
 mod local_node;
 mod logs;
 mod membership;
 mod nodes;
 mod object;
 mod payloads;
+mod refusals;
 mod services;
+mod settings;
 mod spec;
 mod tasks;
+mod values;
 
 pub(crate) use events::cluster_events;
-pub(crate) use local_node::{info, ping_header};
+pub(crate) use local_node::{check_active, info, of_node, ping_header};
+pub(crate) use object::with_stack;
+pub(crate) use values::{nonzero, read_map, show_map};
 
 use crate::Api;
 use crate::protocol::{Request, Response, Result};
@@ -43,8 +49,9 @@ pub(crate) async fn route(
 ) -> Result<Response> {
     use PayloadKind::{Config, Secret};
     use SwarmOp as Op;
-    local_node::check_active(api).await?;
-    match operation {
+    let node = check_active(api).await?;
+    let own_addr = node.advertise_addr.parse().ok();
+    let reply = match operation {
         Op::Inspect => cluster::inspect(api).await,
         Op::Update => cluster::update(api, request).await,
         Op::UnlockKey => cluster::unlock_key(api).await,
@@ -52,9 +59,9 @@ pub(crate) async fn route(
         Op::InspectNode => nodes::inspect(api, name).await,
         Op::UpdateNode => nodes::update(api, name, request).await,
         Op::RemoveNode => nodes::remove(api, name, request).await,
-        Op::ListServices => services::list(api, request).await,
+        Op::ListServices => services::list(api, request, own_addr).await,
         Op::CreateService => services::create(api, request).await,
-        Op::InspectService => services::inspect(api, name).await,
+        Op::InspectService => services::inspect(api, name, request, own_addr).await,
         Op::UpdateService => services::update(api, name, request).await,
         Op::RemoveService => services::remove(api, name).await,
         Op::ServiceLogs => logs::of_service(api, name, request).await,
@@ -71,5 +78,6 @@ pub(crate) async fn route(
         Op::InspectConfig => payloads::inspect(api, Config, name).await,
         Op::UpdateConfig => payloads::update(api, Config, name, request).await,
         Op::RemoveConfig => payloads::delete(api, Config, name).await,
-    }
+    };
+    reply.map_err(|error| of_node(&node, error))
 }

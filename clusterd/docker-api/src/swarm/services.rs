@@ -1,9 +1,9 @@
 //! Services: list, inspect, create, update, remove.
 
-use super::object::{
-    check_version, decode, done, out_of_sequence, present, with_meta, with_stack, without_empty,
-};
+use super::object::{check_version, decode, done, present, version, with_meta, with_stack};
 use super::spec::{self, Networks};
+use super::values::nonzero;
+use super::{endpoints, refusals};
 use crate::Api;
 use crate::protocol::{ApiError, Filters, Request, Response, Result, credentials, response, time};
 use api::model::{Network, Service, ServiceId, ServiceSpec, UpdateState};
@@ -11,21 +11,24 @@ use api::proto::{
     ListNetworksRequest, ListServicesRequest, PutServiceRequest, RemoveServiceRequest,
     RemoveStackRequest, RollbackServiceRequest, ServiceRow,
 };
-use serde_json::{Value, json};
+use docker_types::models::{
+    ServiceCreateResponse, ServiceJobStatus, ServiceServiceStatus, ServiceUpdateResponse,
+    ServiceUpdateStatus, ServiceUpdateStatusStateEnum as ShownState,
+};
+use docker_types::swarm::{self as docker, Versioned};
+use std::net::Ipv4Addr;
 use tonic::Code;
 
 /// Returns the named services, or all.
 pub(super) async fn get(api: &Api, services: Vec<String>) -> Result<Vec<(Service, ServiceRow)>> {
+    let names = services.join(" or ");
     let request = ListServicesRequest {
         services,
         stack: None,
     };
-    let rows = api
-        .control()
-        .list_services(request)
-        .await?
-        .into_inner()
-        .services;
+    let reply = api.control().list_services(request).await;
+    let reply = reply.map_err(|status| refusals::missing("service", &names, status))?;
+    let rows = reply.into_inner().services;
     rows.into_iter()
         .map(|mut row| Ok((decode(row.service.take())?, row)))
         .collect()
@@ -47,23 +50,40 @@ pub(super) async fn networks(api: &Api) -> Result<Networks> {
         .collect()
 }
 
-pub(super) async fn list(api: &Api, request: Request) -> Result<Response> {
+/// Lists the services. `node` is this node's address.
+pub(super) async fn list(api: &Api, request: Request, node: Option<Ipv4Addr>) -> Result<Response> {
     let filters = request.filters(&["id", "label", "mode", "name", "runtime"])?;
-    let (services, networks) = (get(api, Vec::new()).await?, networks(api).await?);
+    let (services, networks) = tokio::try_join!(get(api, Vec::new()), networks(api))?;
     let chosen = services
         .iter()
         .filter(|(service, _)| matches(service, &filters));
     let shown = chosen.map(|(service, row)| {
-        let mut object = show(service, &networks);
-        if request.flag("status") {
-            let completed = if service.spec.job { row.completed } else { 0 };
-            // For a global job, clients add the completed tasks to the desired ones.
-            let desired = service.spec.mode.replicas().unwrap_or(row.wanted.saturating_sub(completed));
-            object["ServiceStatus"] = json!({"RunningTasks": row.running, "DesiredTasks": desired, "CompletedTasks": completed});
-        }
-        object
+        let mut shown = show(service, &networks, node, false);
+        shown.object.service_status = request.flag("status").then(|| task_counts(service, row));
+        shown
     });
     Ok(response::json(&shown.collect::<Vec<_>>()))
+}
+
+fn task_counts(service: &Service, row: &ServiceRow) -> ServiceServiceStatus {
+    let completed = if service.spec.job { row.completed } else { 0 };
+    // For a global job, clients add the completed tasks to the desired ones.
+    let desired = service
+        .spec
+        .mode
+        .replicas()
+        .unwrap_or(row.wanted.saturating_sub(completed));
+    ServiceServiceStatus {
+        running_tasks: Some(row.running.into()),
+        desired_tasks: Some(
+            service
+                .spec
+                .max_concurrent
+                .map_or(desired, |most| most.min(desired))
+                .into(),
+        ),
+        completed_tasks: Some(completed.into()),
+    }
 }
 
 fn matches(service: &Service, filters: &Filters) -> bool {
@@ -78,39 +98,51 @@ fn matches(service: &Service, filters: &Filters) -> bool {
         && filters.labels(&with_stack(&spec.labels, spec.stack.as_deref()))
 }
 
-pub(super) async fn inspect(api: &Api, name: &str) -> Result<Response> {
-    Ok(response::json(&show(
-        &find(api, name).await?,
-        &networks(api).await?,
-    )))
+pub(super) async fn inspect(
+    api: &Api,
+    name: &str,
+    request: Request,
+    node: Option<Ipv4Addr>,
+) -> Result<Response> {
+    let (service, networks) = tokio::try_join!(find(api, name), networks(api))?;
+    let defaults = request.flag("insertDefaults");
+    Ok(response::json(&show(&service, &networks, node, defaults)))
 }
 
-fn show(service: &Service, networks: &Networks) -> Value {
-    let spec = spec::show(&service.spec);
-    let vips = service.vips.iter().filter_map(|(id, addr)| {
-        let prefix_len = networks.get(id)?.subnet.prefix_len();
-        Some(json!({"NetworkID": id, "Addr": format!("{addr}/{prefix_len}")}))
-    });
+fn show(
+    service: &Service,
+    networks: &Networks,
+    node: Option<Ipv4Addr>,
+    defaults: bool,
+) -> Versioned<docker::Service> {
+    let spec = spec::show(&service.spec, defaults);
     let last_run = service
         .update
         .as_ref()
         .map_or(service.meta.created_at, |update| update.started_at);
-    let job = json!({"JobIteration": {"Index": service.template_revision}, "LastExecution": time::format_ms(last_run.0)});
-    let object = json!({
-        "Spec": spec,
-        "PreviousSpec": service.previous.as_deref().map(spec::show),
-        "Endpoint": without_empty(json!({
-            "Spec": spec["EndpointSpec"],
-            "Ports": spec["EndpointSpec"]["Ports"],
-            "VirtualIPs": vips.collect::<Value>(),
-        })),
-        "UpdateStatus": update_status(service),
-        "JobStatus": service.spec.job.then_some(job),
-    });
+    let object = docker::Service {
+        previous_spec: service
+            .previous
+            .as_deref()
+            .map(|previous| spec::show(previous, false)),
+        endpoint: Some(endpoints::of_service(
+            service,
+            spec.endpoint_spec.clone(),
+            networks,
+            node,
+        )),
+        update_status: update_status(service),
+        service_status: None,
+        job_status: service.spec.job.then(|| ServiceJobStatus {
+            job_iteration: Some(version(service.template_revision)),
+            last_execution: Some(time::format_ms(last_run.0)),
+        }),
+        spec,
+    };
     with_meta(service.id, service.meta, object)
 }
 
-fn update_status(service: &Service) -> Option<Value> {
+fn update_status(service: &Service) -> Option<ServiceUpdateStatus> {
     let update = service.update.as_ref()?;
     // Clients stop waiting when they see an update that has ended. So it is hidden after a later change, such as scaling,
     // and for a job, whose tasks they have to wait for.
@@ -119,52 +151,68 @@ fn update_status(service: &Service) -> Option<Value> {
         return None;
     }
     let (state, summary) = match update.state {
-        UpdateState::Updating => ("updating", "update in progress"),
-        UpdateState::Paused => ("paused", "update paused"),
-        UpdateState::Completed => ("completed", "update completed"),
-        UpdateState::RollingBack => ("rollback_started", "rollback in progress"),
-        UpdateState::RollbackPaused => ("rollback_paused", "rollback paused"),
-        UpdateState::RolledBack => ("rollback_completed", "rollback completed"),
+        UpdateState::Updating => (ShownState::UPDATING, "update in progress"),
+        UpdateState::Paused => (ShownState::PAUSED, "update paused"),
+        UpdateState::Completed => (ShownState::COMPLETED, "update completed"),
+        UpdateState::RollingBack => (ShownState::ROLLBACK_STARTED, "rollback in progress"),
+        UpdateState::RollbackPaused => (ShownState::ROLLBACK_PAUSED, "rollback paused"),
+        UpdateState::RolledBack => (ShownState::ROLLBACK_COMPLETED, "rollback completed"),
     };
-    Some(without_empty(json!({
-        "State": state,
-        "StartedAt": time::format_ms(update.started_at.0),
-        "CompletedAt": has_ended.then(|| time::format_ms(update.ended_at.0)),
-        "Message": if update.message.is_empty() { summary } else { &update.message },
-    })))
+    Some(ServiceUpdateStatus {
+        state: Some(state),
+        started_at: Some(time::format_ms(update.started_at.0)),
+        completed_at: has_ended.then(|| time::format_ms(update.ended_at.0)),
+        message: nonzero(update.message.clone()).or_else(|| Some(summary.into())),
+    })
 }
 
-/// Returns the request's body. The docker command refers to `host` and `none` by this node's ids; they get their names.
-async fn posted_spec(api: &Api, request: &mut Request) -> Result<Value> {
-    let mut body = request.value().await?;
-    let Some(Value::Array(attachments)) = body.pointer_mut("/TaskTemplate/Networks") else {
-        return Ok(body);
-    };
+/// Returns a spec's networks. The docker command refers to `host` and `none` by this node's ids; they get their names.
+async fn networks_for(api: &Api, body: &mut docker::ServiceSpec) -> Result<Networks> {
+    let (of_task, beside) = (&mut body.task_template.networks, &mut body.networks);
+    if of_task.is_empty() && beside.is_empty() {
+        return Ok(Networks::new());
+    }
     for name in ["host", "none"] {
         let id = api.engine.networks().find(name).await?.id;
-        for attachment in attachments.iter_mut().filter(|on| on["Target"] == id) {
-            attachment["Target"] = name.into();
+        for attachment in of_task
+            .iter_mut()
+            .chain(&mut *beside)
+            .filter(|on| on.target == id)
+        {
+            attachment.target = name.into();
         }
     }
-    Ok(body)
+    networks(api).await
 }
 
 pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> {
-    let networks = networks(api).await?;
-    let mut spec = spec::read(posted_spec(api, &mut request).await?, &networks)?;
-    if spec.name.is_empty() {
-        spec.name = format!("service-{:.8}", ServiceId::random());
+    let mut body: docker::ServiceSpec = request.json().await?;
+    if body.name.is_empty() {
+        body.name = format!("service-{:.8}", ServiceId::random());
     }
+    let (networks, warnings) = (networks_for(api, &mut body).await?, spec::warnings(&body));
+    let mut spec = spec::created(body, &networks)?;
     spec.registry_auth = credentials::of_request(&request);
     let service = put(api, spec, &networks, None).await?;
-    Ok(response::created(&json!({"ID": service.id})))
+    Ok(response::created(&ServiceCreateResponse {
+        id: Some(service.id.to_string()),
+        warnings: nonzero(warnings),
+    }))
 }
 
 pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Result<Response> {
-    let body = posted_spec(api, &mut request).await?;
+    let mut body = request.json().await?;
     let old = find(api, name).await?;
     check_version(&request, old.meta)?;
+    let mut warnings = Vec::new();
     match request.param("rollback").map(str::to_owned).as_deref() {
+        Some("previous") if old.previous.is_none() => {
+            let words = format!("service {} does not have a previous spec", old.id);
+            return Err(ApiError::invalid(refusals::of_manager(
+                Code::FailedPrecondition,
+                words,
+            )));
+        }
         Some("previous") => {
             let service = old.id.to_string();
             api.control()
@@ -172,13 +220,12 @@ pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Resul
                 .await?;
         }
         None | Some("none") => {
-            let networks = networks(api).await?;
-            let mut spec = spec::updated(&old.spec, body, &networks, request.version)?;
-            // A request doesn't name its command. `stack deploy` and `--image` resolve the tag again, and scaling doesn't.
-            let keeps_build = spec != old.spec && spec.template == old.spec.template;
-            spec.template.container.pinned_image = keeps_build.then(Default::default);
+            let networks = networks_for(api, &mut body).await?;
+            warnings = spec::warnings(&body);
+            let revision = old.meta.revision;
+            let mut spec = spec::updated(&old.spec, revision, body, &networks, request.version)?;
             spec.registry_auth = credentials::of_request(&request);
-            put(api, spec, &networks, Some(old.meta.revision)).await?;
+            put(api, spec, &networks, Some(revision)).await?;
         }
         Some(other) => {
             return Err(ApiError::invalid(format!(
@@ -186,7 +233,9 @@ pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Resul
             )));
         }
     }
-    Ok(response::json(&json!({"Warnings": null})))
+    // docker-py's callers take an empty object for a failure.
+    let warnings = Some(warnings);
+    Ok(response::json(&ServiceUpdateResponse { warnings }))
 }
 
 async fn put(
@@ -202,6 +251,10 @@ async fn put(
             problems.join("; ")
         )));
     }
+    let taken = format!(
+        "name conflicts with an existing object: service {} already exists",
+        spec.name
+    );
     let service = Some((&spec::by_name(spec, networks)?).into());
     match api
         .control()
@@ -211,8 +264,12 @@ async fn put(
         })
         .await
     {
-        Err(status) if status.code() == Code::Aborted => Err(out_of_sequence()),
-        reply => decode(Some(reply?.into_inner())),
+        Err(status) if status.code() == Code::Aborted => Err(refusals::out_of_sequence()),
+        Err(status) => {
+            let words = refusals::of_manager(Code::AlreadyExists, taken);
+            Err(refusals::reworded(status, Code::AlreadyExists, words))
+        }
+        Ok(reply) => decode(Some(reply.into_inner())),
     }
 }
 

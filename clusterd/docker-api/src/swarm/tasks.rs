@@ -1,13 +1,15 @@
 //! Tasks: list and inspect.
 
-use super::object::{decode, present, with_meta, with_stack, without_empty};
+use super::object::{decode, present, version, with_meta, with_stack};
 use super::spec::{self, Networks};
-use super::{nodes, services};
+use super::values::{nonzero, word};
+use super::{endpoints, nodes, refusals, services};
 use crate::Api;
 use crate::protocol::{Filters, Request, Response, Result, response, time};
-use api::model::{Service, ServiceMode, Task, TaskAddress, TaskState};
+use api::model::{Service, ServiceMode, Task, TaskState};
 use api::proto::{ListTasksRequest, TaskRow};
-use serde_json::{Value, json};
+use docker_types::models::{ContainerStatus, PortStatus, TaskStatus};
+use docker_types::swarm::{self as docker, TaskSpec, Versioned};
 use std::collections::BTreeMap;
 
 const FILTERS: &[&str] = &[
@@ -22,7 +24,13 @@ const FILTERS: &[&str] = &[
 ];
 
 async fn get(api: &Api, request: ListTasksRequest) -> Result<Vec<(Task, TaskRow)>> {
-    let rows = api.control().list_tasks(request).await?.into_inner().tasks;
+    let (kind, name) = match (request.tasks.first(), &request.service) {
+        (Some(task), _) => ("task", task.clone()),
+        (None, service) => ("service", service.clone().unwrap_or_default()),
+    };
+    let reply = api.control().list_tasks(request).await;
+    let reply = reply.map_err(|status| refusals::missing(kind, &name, status))?;
+    let rows = reply.into_inner().tasks;
     rows.into_iter()
         .map(|mut row| Ok((decode(row.task.take())?, row)))
         .collect()
@@ -61,11 +69,16 @@ pub(super) async fn list(api: &Api, request: Request) -> Result<Response> {
         .iter()
         .map(|(service, _)| (service.id, service))
         .collect();
+    let mut templates = BTreeMap::new();
     let shown = tasks.iter().filter_map(|(task, row)| {
         let service = services.get(&task.service)?;
         let is_on_node = node_ids.is_empty() || node_ids.contains(&task.node);
-        (is_on_node && matches(task, row, service, &filters))
-            .then(|| show(task, row, service, &networks))
+        (is_on_node && matches(task, row, service, &filters)).then(|| {
+            let template = templates
+                .entry(service.id)
+                .or_insert_with(|| template(service));
+            show(task, row, service, template, &networks)
+        })
     });
     Ok(response::json(&shown.collect::<Vec<_>>()))
 }
@@ -93,6 +106,7 @@ pub(super) async fn inspect(api: &Api, name: &str) -> Result<Response> {
         &task,
         &row,
         &service,
+        &template(&service),
         &services::networks(api).await?,
     )))
 }
@@ -113,69 +127,68 @@ fn desired(task: &Task, service: &Service) -> TaskState {
     }
 }
 
-fn show(task: &Task, row: &TaskRow, service: &Service, networks: &Networks) -> Value {
-    let (template, iteration) = match row.outdated() {
-        true => (
-            json!({"ContainerSpec": {"Image": row.image}}),
-            task.template_revision,
-        ),
-        false => (
-            spec::show_template(&service.spec.template),
-            service.template_revision,
-        ),
+fn template(service: &Service) -> TaskSpec {
+    spec::show(&service.spec, false).task_template
+}
+
+/// Describes a task. `current` is its service's template.
+fn show(
+    task: &Task,
+    row: &TaskRow,
+    service: &Service,
+    current: &TaskSpec,
+    networks: &Networks,
+) -> Versioned<docker::Task> {
+    let (spec, iteration) = match row.outdated() {
+        true => {
+            let mut only_image = TaskSpec::default();
+            only_image.container_spec.image.clone_from(&row.image);
+            (only_image, task.template_revision)
+        }
+        false => (current.clone(), service.template_revision),
     };
-    let attachments = task
-        .addresses
-        .iter()
-        .filter_map(|address| attachment(address, networks));
-    let object = json!({
-        "Labels": {},
-        "Spec": template,
-        "ServiceID": task.service,
-        "Slot": slot(task, service),
-        "NodeID": task.node,
-        "Status": status(task, service),
-        "DesiredState": desired(task, service),
-        "NetworksAttachments": attachments.collect::<Value>(),
-        "JobIteration": service.spec.job.then(|| json!({"Index": iteration})),
-    });
+    let object = docker::Task {
+        labels: Some(Default::default()),
+        spec,
+        service_id: task.service.to_string(),
+        slot: slot(task, service),
+        node_id: task.node.map(|id| id.to_string()).unwrap_or_default(),
+        status: status(task, service),
+        desired_state: word(desired(task, service)),
+        networks_attachments: Some(endpoints::of_task(task, networks)),
+        generic_resources: spec::show_generic(&task.resources),
+        job_iteration: service.spec.job.then(|| version(iteration)),
+    };
     with_meta(task.id, task.meta, object)
 }
 
-fn status(task: &Task, service: &Service) -> Value {
+fn status(task: &Task, service: &Service) -> TaskStatus {
     use TaskState::{Failed, Orphaned, Pending, Rejected};
     let status = &task.status;
     let is_error =
         status.unhealthy || matches!(status.state, Pending | Failed | Rejected | Orphaned);
-    let container = json!({
-        "ContainerID": task.id,
-        "PID": status.pid.filter(|_| !status.state.is_ended()).unwrap_or_default(),
-        "ExitCode": status.exit_code.unwrap_or_default(),
+    let pid = status.pid.filter(|_| !status.state.is_ended());
+    let container = task.has_started().then(|| ContainerStatus {
+        container_id: Some(task.id.to_string()),
+        pid: Some(pid.unwrap_or_default().into()),
+        exit_code: Some(status.exit_code.unwrap_or_default().into()),
     });
     let host_ports = task
         .ports
         .iter()
         .filter(|port| task.is_running() && service.spec.ports.contains(port));
-    without_empty(json!({
-        "Timestamp": time::format_ms(status.at.0),
-        "State": status.state,
-        "Message": if is_error || status.message.is_empty() { status.state.as_str() } else { &status.message },
-        "Err": is_error.then_some(&status.message),
-        "ContainerStatus": task.has_started().then_some(container),
-        "PortStatus": without_empty(json!({"Ports": host_ports.map(spec::show_host_port).collect::<Value>()})),
-    }))
-}
-
-fn attachment(address: &TaskAddress, networks: &Networks) -> Option<Value> {
-    let network = networks.get(&address.network)?;
-    let spec = &network.spec;
-    let object = json!({
-        "Spec": {"Name": spec.name, "Labels": with_stack(&spec.labels, spec.stack.as_deref()), "Scope": "swarm"},
-        "DriverState": {"Name": "overlay"},
-        "IPAMOptions": {"Driver": {"Name": "default"}, "Configs": [{"Subnet": network.subnet}]},
-    });
-    Some(json!({
-        "Network": with_meta(network.id, network.meta, object),
-        "Addresses": [format!("{}/{}", address.addr, network.subnet.prefix_len())],
-    }))
+    let (message, err) = match nonzero(status.message.clone()) {
+        text if is_error => (None, text),
+        text => (text, None),
+    };
+    TaskStatus {
+        timestamp: Some(time::format_ms(status.at.0)),
+        state: word(status.state),
+        message: message.or_else(|| Some(status.state.as_str().into())),
+        err,
+        container_status: container,
+        port_status: Some(PortStatus {
+            ports: nonzero(host_ports.map(spec::show_host_port).collect()),
+        }),
+    }
 }

@@ -144,7 +144,7 @@ fn service(state: &State, service: &Service) -> Settings {
             format!("aliases {}", network.aliases.join(", ")),
         );
     }
-    for PayloadRef { payload, file } in std::mem::take(&mut spec.template.payloads) {
+    for PayloadRef { payload, file, .. } in std::mem::take(&mut spec.template.payloads) {
         let version = state
             .payloads()
             .get(&payload)

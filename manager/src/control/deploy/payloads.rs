@@ -1,7 +1,11 @@
 //! Finds a stack's secrets and configs, or creates further versions.
 
-use super::{Plan, lookup};
-use api::model::{Meta, Payload, PayloadId, PayloadKey, PayloadSpec, StackSpec};
+use super::{OLD_MANAGER, Plan, lookup};
+use api::content_template::reads_labels;
+use api::model::{
+    LEVEL_GUARDS, Meta, Payload, PayloadId, PayloadKey, PayloadSpec, ServiceSpec, StackSpec,
+    Templating,
+};
 use api::state::Op;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,6 +44,19 @@ impl Plan {
         ids
     }
 
+    /// Returns the values that a service's nodes need for a payload, if that is a template.
+    pub(super) fn templating(&self, id: PayloadId, service: &ServiceSpec) -> Option<Templating> {
+        let payload = &self.state.payloads().get(&id)?.spec;
+        let mut templating = payload.is_template.then(Templating::default)?;
+        if reads_labels(payload.data.as_bytes()) {
+            let labels = &mut templating.service_labels;
+            labels.clone_from(&service.labels);
+            let stack = service.stack.clone();
+            labels.extend(stack.map(|stack| ("com.docker.stack.namespace".into(), stack)));
+        }
+        Some(templating)
+    }
+
     fn no_external(&mut self, key: &PayloadKey) {
         let PayloadKey { kind, name } = key;
         let of_kind = self
@@ -57,6 +74,11 @@ impl Plan {
 
     fn payload(&mut self, wanted: &PayloadSpec, id: PayloadId) -> Option<PayloadId> {
         let key = wanted.key();
+        if wanted.is_template && self.state.level() < LEVEL_GUARDS {
+            self.problems
+                .push(format!("{key}: templates: {OLD_MANAGER}"));
+            return None;
+        }
         let versions: Vec<_> = self.state.payloads_named(&key).cloned().collect();
         if let Some(other) = versions.iter().find(|b| b.spec.stack != wanted.stack) {
             let owner = other.spec.stack.as_ref().map_or_else(
@@ -69,7 +91,9 @@ impl Plan {
             return None;
         }
         // An older version with the same content is used again if a task has kept it.
-        let same = versions.iter().find(|b| b.spec.data == wanted.data);
+        let same = versions
+            .iter()
+            .find(|b| b.spec.data == wanted.data && b.spec.is_template == wanted.is_template);
         if let Some(there) = same {
             if there.spec.labels == wanted.labels {
                 self.reply.unchanged.push(key.to_string());

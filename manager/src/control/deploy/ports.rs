@@ -1,11 +1,7 @@
 //! Published ports of a deployed service: chooses those that the file leaves open, and finds conflicts.
 
-use api::model::{IngressPort, Protocol, ServiceSpec};
+use api::model::{CHOSEN_PORTS, IngressPort, Protocol, ServiceSpec};
 use api::state::State;
-use std::ops::RangeInclusive;
-
-/// Ports that the managers choose from, the same as Swarm's.
-const CHOICE: RangeInclusive<u16> = 30_000..=32_767;
 
 /// Chooses the ports that `spec` leaves open. A service that is updated keeps its earlier ones, from `old`.
 ///
@@ -41,7 +37,7 @@ pub fn choose(
         };
         let earlier = old.into_iter().flat_map(|old| &old.ingress_ports);
         let earlier = earlier.filter(|old| is_same_but_published(old, port));
-        let mut choice = earlier.map(|old| old.published).chain(CHOICE);
+        let mut choice = earlier.map(|old| old.published).chain(CHOSEN_PORTS);
         port.published = choice.find(is_free).ok_or_else(|| {
             format!(
                 "service {name}: no port from 30000 to 32767 is free; choose the published port"

@@ -284,6 +284,9 @@ fn resources(what: &str, resources: &Resources, problems: &mut Problems) {
             "{what}: {reserved} bytes of memory are reserved, but the limit is {most}"
         ));
     }
+    bounded(what, "generic resources", resources.generic.len(), problems);
+    let invalid = resources.generic.iter().filter_map(|one| one.problem());
+    problems.extend(invalid.map(|problem| format!("{what}: {problem}")));
     if let Some(cores) = &resources.cpuset {
         word(what, "cpuset", cores, problems);
     }

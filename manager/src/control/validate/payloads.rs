@@ -11,6 +11,10 @@ pub fn payload(spec: &PayloadSpec, problems: &mut Problems) {
     labels(&what, &spec.labels, problems);
     if let Some(problem) = spec.kind.size_problem(spec.data.as_bytes().len()) {
         problems.push(format!("{what}: {problem}"));
+    } else if spec.is_template
+        && let Err(problem) = api::content_template::check(spec.data.as_bytes())
+    {
+        problems.push(format!("{what}: {problem}"));
     }
 }
 

@@ -1,126 +1,151 @@
 //! `ContainerSpec` of a service. Its `Command` is the entrypoint, and its `Args` are the command.
 
-use super::mounts;
+use super::{mounts, security};
 use crate::protocol::Result;
-use crate::swarm::fields::Fields;
-use crate::swarm::object::{nanoseconds, without_empty};
+use crate::swarm::values::{duration_ms, invalid, nanoseconds, nonzero, positive, positive_ms};
 use api::model::{
     ContainerSpec, DnsSettings, FILE_MODE, HealthCheck, HostEntry, PayloadFile, PayloadKey,
-    PayloadKind, PayloadRef, SecurityOptions, Ulimit,
+    PayloadKind, PayloadRef, Ulimit,
 };
-use data_encoding::BASE64;
-use serde_json::{Value, json};
+use docker_types::models::{HealthConfig, ResourcesUlimits, TaskSpecContainerSpecFile as File};
+use docker_types::swarm::{self as docker, ConfigReference, DnsConfig, SecretReference};
 
-const UNCONFINED: &str = "unconfined";
-
-pub(super) fn read(f: &mut Fields) -> Result<(ContainerSpec, Vec<PayloadRef>)> {
-    f.only("Isolation", "default")?;
-    let mut env: Vec<String> = f.get("Env")?;
+pub(super) fn read(mut body: docker::ContainerSpec) -> Result<(ContainerSpec, Vec<PayloadRef>)> {
+    if !["", "default", "process"].contains(&body.isolation.to_lowercase().as_str()) {
+        let problem = format!("{:?} exists only on Windows; use default", body.isolation);
+        return Err(invalid("ContainerSpec.Isolation", problem));
+    }
     // Clients send a bare name for a variable that their own environment doesn't have.
-    env.retain(|entry| entry.contains('='));
+    body.env.retain(|entry| entry.contains('='));
+    let dns = body.dns_config.unwrap_or_default();
+    let ulimits = body.ulimits.into_iter().map(|limit| Ulimit {
+        name: limit.name.unwrap_or_default(),
+        soft: limit.soft.unwrap_or_default(),
+        hard: limit.hard.unwrap_or_default(),
+    });
     let container = ContainerSpec {
-        image: f.get("Image")?,
-        labels: f.get("Labels")?,
-        entrypoint: f
-            .nonzero::<Vec<String>>("Command")?
+        image: body.image,
+        labels: body.labels,
+        entrypoint: nonzero(body.command)
             .map(|words| if words == [""] { Vec::new() } else { words }),
-        command: f.nonzero("Args")?,
-        hostname: f.nonzero("Hostname")?,
-        env,
-        working_dir: f.nonzero("Dir")?,
-        user: f.nonzero("User")?,
-        group_add: f.get("Groups")?,
-        security: f.object("Privileges", read_privileges)?,
-        init: f.get("Init")?,
-        tty: f.get("TTY")?,
-        stdin_open: f.get("OpenStdin")?,
-        read_only: f.get("ReadOnly")?,
-        mounts: f.objects("Mounts", mounts::read)?,
-        stop_signal: f.nonzero("StopSignal")?,
-        stop_grace_ms: f.duration_ms("StopGracePeriod")?,
-        healthcheck: f.object("Healthcheck", read_check)?,
-        extra_hosts: read_hosts(f)?,
-        dns: f.object("DNSConfig", |dns| {
-            Ok(DnsSettings {
-                servers: dns.get("Nameservers")?,
-                search: dns.get("Search")?,
-                options: dns.get("Options")?,
-            })
-        })?,
-        sysctls: f.get("Sysctls")?,
-        cap_add: read_capabilities(f, "CapabilityAdd")?,
-        cap_drop: read_capabilities(f, "CapabilityDrop")?,
-        ulimits: f.objects("Ulimits", |limit| {
-            Ok(Ulimit {
-                name: limit.get("Name")?,
-                soft: limit.get("Soft")?,
-                hard: limit.get("Hard")?,
-            })
-        })?,
-        oom_score_adj: f.nonzero("OomScoreAdj")?,
+        command: nonzero(body.args),
+        hostname: nonzero(body.hostname),
+        env: body.env,
+        working_dir: nonzero(body.dir),
+        user: nonzero(body.user),
+        group_add: body.groups,
+        security: security::read(body.privileges.unwrap_or_default())?,
+        init: body.init.unwrap_or_default(),
+        tty: body.tty,
+        stdin_open: body.open_stdin,
+        read_only: body.read_only,
+        mounts: body
+            .mounts
+            .into_iter()
+            .map(mounts::read)
+            .collect::<Result<_>>()?,
+        stop_signal: nonzero(body.stop_signal),
+        stop_grace_ms: duration_ms("ContainerSpec.StopGracePeriod", body.stop_grace_period)?,
+        healthcheck: nonzero(read_check(body.healthcheck.unwrap_or_default())?),
+        extra_hosts: read_hosts(&body.hosts)?,
+        dns: DnsSettings {
+            servers: dns.nameservers,
+            search: dns.search,
+            options: dns.options,
+        },
+        sysctls: body.sysctls,
+        cap_add: security::read_capabilities(&body.capability_add),
+        cap_drop: security::read_capabilities(&body.capability_drop),
+        ulimits: ulimits.collect(),
+        oom_score_adj: nonzero(body.oom_score_adj),
         ..ContainerSpec::default()
     };
-    let mut payloads = f.objects("Secrets", |f| read_payload(f, PayloadKind::Secret))?;
-    payloads.extend(f.objects("Configs", |f| read_payload(f, PayloadKind::Config))?);
+    let secrets = body.secrets.into_iter();
+    let secrets = secrets.map(|one| read_payload(PayloadKind::Secret, &one.id, one.name, one.file));
+    let configs = body.configs.into_iter().filter(|one| one.runtime.is_none());
+    let configs = configs.map(|one| read_payload(PayloadKind::Config, &one.id, one.name, one.file));
+    let mut payloads = secrets.chain(configs).collect::<Result<Vec<_>>>()?;
     payloads.sort_by(|a, b| a.file.target.cmp(&b.file.target));
     Ok((container, payloads))
 }
 
-pub(super) fn show(spec: &ContainerSpec, payloads: &[PayloadRef]) -> Value {
-    let hosts = spec
-        .extra_hosts
-        .iter()
-        .map(|host| format!("{} {}", host.address, host.name));
-    let ulimits = spec
-        .ulimits
-        .iter()
-        .map(|limit| json!({"Name": limit.name, "Soft": limit.soft, "Hard": limit.hard}));
-    let files = |kind| -> Value {
-        payloads
+pub(super) fn show(spec: &ContainerSpec, payloads: &[PayloadRef]) -> docker::ContainerSpec {
+    let hosts = spec.extra_hosts.iter();
+    let ulimits = spec.ulimits.iter().map(|limit| ResourcesUlimits {
+        name: Some(limit.name.clone()),
+        soft: Some(limit.soft),
+        hard: Some(limit.hard),
+    });
+    let files = |kind| {
+        let of_kind = payloads
             .iter()
-            .filter(|payload| payload.file.source.kind == kind)
-            .map(show_payload)
-            .collect()
+            .filter(move |one| one.file.source.kind == kind);
+        of_kind.map(|one| {
+            (
+                one.payload.to_string(),
+                one.file.source.name.clone(),
+                Some(show_file(&one.file)),
+            )
+        })
     };
-    let dns = json!({"Nameservers": spec.dns.servers, "Search": spec.dns.search, "Options": spec.dns.options});
-    without_empty(json!({
-        "Image": spec.image,
-        "Labels": (!spec.labels.is_empty()).then_some(&spec.labels),
-        "Command": spec.entrypoint,
-        "Args": spec.command,
-        "Hostname": spec.hostname,
-        "Env": spec.env,
-        "Dir": spec.working_dir,
-        "User": spec.user,
-        "Groups": spec.group_add,
-        "Privileges": show_privileges(&spec.security),
-        "Init": spec.init,
-        "TTY": spec.tty,
-        "OpenStdin": spec.stdin_open,
-        "ReadOnly": spec.read_only,
-        "Mounts": spec.mounts.iter().map(mounts::show).collect::<Value>(),
-        "StopSignal": spec.stop_signal,
-        "StopGracePeriod": spec.stop_grace_ms.map(nanoseconds),
-        "Healthcheck": spec.healthcheck.as_ref().map(show_check),
-        "Hosts": hosts.collect::<Value>(),
-        "DNSConfig": without_empty(dns),
-        "Secrets": files(PayloadKind::Secret),
-        "Configs": files(PayloadKind::Config),
-        "Isolation": "default",
-        "Sysctls": (!spec.sysctls.is_empty()).then_some(&spec.sysctls),
-        "CapabilityAdd": show_capabilities(&spec.cap_add),
-        "CapabilityDrop": show_capabilities(&spec.cap_drop),
-        "Ulimits": ulimits.collect::<Value>(),
-        "OomScoreAdj": spec.oom_score_adj,
-    }))
+    let secrets =
+        files(PayloadKind::Secret).map(|(id, name, file)| SecretReference { file, id, name });
+    let configs = files(PayloadKind::Config).map(|(id, name, file)| ConfigReference {
+        file,
+        runtime: None,
+        id,
+        name,
+    });
+    docker::ContainerSpec {
+        image: spec.image.clone(),
+        labels: spec.labels.clone(),
+        // One empty word clears the image's entrypoint.
+        command: spec.entrypoint.clone().map_or(Vec::new(), |words| {
+            nonzero(words).unwrap_or(vec![String::new()])
+        }),
+        args: spec.command.clone().unwrap_or_default(),
+        hostname: spec.hostname.clone().unwrap_or_default(),
+        env: spec.env.clone(),
+        dir: spec.working_dir.clone().unwrap_or_default(),
+        user: spec.user.clone().unwrap_or_default(),
+        groups: spec.group_add.clone(),
+        privileges: nonzero(security::show(&spec.security)),
+        init: nonzero(spec.init),
+        tty: spec.tty,
+        open_stdin: spec.stdin_open,
+        read_only: spec.read_only,
+        mounts: spec.mounts.iter().map(mounts::show).collect(),
+        stop_signal: spec.stop_signal.clone().unwrap_or_default(),
+        stop_grace_period: spec.stop_grace_ms.map(nanoseconds),
+        healthcheck: spec.healthcheck.as_ref().map(show_check),
+        hosts: hosts
+            .map(|host| format!("{} {}", host.address, host.name))
+            .collect(),
+        dns_config: Some(DnsConfig {
+            nameservers: spec.dns.servers.clone(),
+            search: spec.dns.search.clone(),
+            options: spec.dns.options.clone(),
+        }),
+        secrets: secrets.collect(),
+        configs: configs.collect(),
+        isolation: "default".into(),
+        sysctls: spec.sysctls.clone(),
+        capability_add: security::show_capabilities(&spec.cap_add),
+        capability_drop: security::show_capabilities(&spec.cap_drop),
+        ulimits: ulimits.collect(),
+        oom_score_adj: spec.oom_score_adj.unwrap_or_default(),
+    }
 }
 
 /// Reads lines in the format of `/etc/hosts`.
-fn read_hosts(fields: &mut Fields) -> Result<Vec<HostEntry>> {
+fn read_hosts(lines: &[String]) -> Result<Vec<HostEntry>> {
     let mut hosts = Vec::new();
-    for line in fields.get::<Vec<String>>("Hosts")? {
+    for line in lines {
         let Some((address, names)) = line.trim().split_once(char::is_whitespace) else {
-            return Err(fields.invalid("Hosts", format!("write {line:?} as \"ADDRESS NAME\"")));
+            return Err(invalid(
+                "ContainerSpec.Hosts",
+                format!("write {line:?} as \"ADDRESS NAME\""),
+            ));
         };
         hosts.extend(names.split_whitespace().map(|name| HostEntry {
             name: name.into(),
@@ -130,136 +155,60 @@ fn read_hosts(fields: &mut Fields) -> Result<Vec<HostEntry>> {
     Ok(hosts)
 }
 
-fn read_capabilities(fields: &mut Fields, key: &str) -> Result<Vec<String>> {
-    let names: Vec<String> = fields.get(key)?;
-    Ok(names
-        .iter()
-        .map(|name| name.to_uppercase().trim_start_matches("CAP_").to_owned())
-        .collect())
-}
-
-fn show_capabilities(names: &[String]) -> Value {
-    names
-        .iter()
-        .map(|name| {
-            if name == "ALL" {
-                name.clone()
-            } else {
-                format!("CAP_{name}")
-            }
-        })
-        .collect()
-}
-
-fn read_check(fields: &mut Fields) -> Result<Option<HealthCheck>> {
-    let check = HealthCheck {
-        test: fields.get("Test")?,
-        interval_ms: fields.nonzero_ms("Interval")?,
-        timeout_ms: fields.nonzero_ms("Timeout")?,
-        start_period_ms: fields.nonzero_ms("StartPeriod")?,
-        start_interval_ms: fields.nonzero_ms("StartInterval")?,
-        retries: fields.nonzero("Retries")?,
-    };
-    Ok((check != HealthCheck::default()).then_some(check))
-}
-
-fn show_check(check: &HealthCheck) -> Value {
-    without_empty(json!({
-        "Test": check.test,
-        "Interval": check.interval_ms.map(nanoseconds),
-        "Timeout": check.timeout_ms.map(nanoseconds),
-        "StartPeriod": check.start_period_ms.map(nanoseconds),
-        "StartInterval": check.start_interval_ms.map(nanoseconds),
-        "Retries": check.retries,
-    }))
-}
-
-fn read_privileges(fields: &mut Fields) -> Result<SecurityOptions> {
-    let seccomp = fields.object("Seccomp", |f| match f.get::<String>("Mode")?.as_str() {
-        "" | "default" => Ok(None),
-        UNCONFINED => Ok(Some(UNCONFINED.to_owned())),
-        "custom" => {
-            let profile = BASE64.decode(f.get::<String>("Profile")?.as_bytes()).ok();
-            let profile = profile.and_then(|bytes| String::from_utf8(bytes).ok());
-            profile
-                .map(Some)
-                .ok_or_else(|| f.invalid("Profile", "expected JSON in base64"))
-        }
-        _ => Err(f.invalid("Mode", "use default, unconfined or custom")),
-    })?;
-    let apparmor = fields.object("AppArmor", |f| match f.get::<String>("Mode")?.as_str() {
-        "" | "default" => Ok(None),
-        "disabled" => Ok(Some(UNCONFINED.to_owned())),
-        _ => Err(f.invalid("Mode", "use default or disabled")),
-    })?;
-    Ok(SecurityOptions {
-        seccomp,
-        apparmor,
-        no_new_privileges: fields.get("NoNewPrivileges")?,
-        ..SecurityOptions::default()
+fn read_check(check: HealthConfig) -> Result<HealthCheck> {
+    Ok(HealthCheck {
+        test: check.test.unwrap_or_default(),
+        interval_ms: positive_ms("Healthcheck.Interval", check.interval)?,
+        timeout_ms: positive_ms("Healthcheck.Timeout", check.timeout)?,
+        start_period_ms: positive_ms("Healthcheck.StartPeriod", check.start_period)?,
+        start_interval_ms: positive_ms("Healthcheck.StartInterval", check.start_interval)?,
+        retries: positive("Healthcheck.Retries", check.retries)?,
     })
 }
 
-fn show_privileges(security: &SecurityOptions) -> Option<Value> {
-    let seccomp = security.seccomp.as_deref().map(|profile| match profile {
-        UNCONFINED => json!({"Mode": UNCONFINED}),
-        _ => json!({"Mode": "custom", "Profile": BASE64.encode(profile.as_bytes())}),
-    });
-    let apparmor =
-        (security.apparmor.as_deref() == Some(UNCONFINED)).then(|| json!({"Mode": "disabled"}));
-    let shown = json!({"Seccomp": seccomp, "AppArmor": apparmor, "NoNewPrivileges": security.no_new_privileges});
-    (*security != SecurityOptions::default()).then(|| without_empty(shown))
-}
-
-/// Returns the keys of the id and the name in a reference.
-fn payload_keys(kind: PayloadKind) -> (&'static str, &'static str) {
-    match kind {
-        PayloadKind::Secret => ("SecretID", "SecretName"),
-        PayloadKind::Config => ("ConfigID", "ConfigName"),
+fn show_check(check: &HealthCheck) -> HealthConfig {
+    HealthConfig {
+        test: nonzero(check.test.clone()),
+        interval: check.interval_ms.map(nanoseconds),
+        timeout: check.timeout_ms.map(nanoseconds),
+        start_period: check.start_period_ms.map(nanoseconds),
+        start_interval: check.start_interval_ms.map(nanoseconds),
+        retries: check.retries.map(i64::from),
     }
 }
 
-fn read_payload(fields: &mut Fields, kind: PayloadKind) -> Result<PayloadRef> {
-    let (id_key, name_key) = payload_keys(kind);
-    let payload = fields
-        .get::<String>(id_key)?
-        .parse()
-        .map_err(|error| fields.invalid(id_key, error))?;
-    let name: String = fields.get(name_key)?;
-    let owner = |file: &mut Fields, key| -> Result<u32> {
-        let text = file.nonzero::<String>(key)?;
-        text.map_or(Ok(0), |text| {
-            text.parse()
-                .map_err(|_| file.invalid(key, "expected a number"))
-        })
+fn read_payload(
+    kind: PayloadKind,
+    id: &str,
+    name: String,
+    file: Option<File>,
+) -> Result<PayloadRef> {
+    let file = file.unwrap_or_default();
+    let what = format!("{kind} {name}");
+    let owner = |text: Option<String>| {
+        let number = text.and_then(nonzero).map_or(Ok(0), |text| text.parse());
+        number.map_err(|_| invalid(&what, "give File.UID and File.GID as numbers"))
     };
-    let file = fields.object("File", |file| {
-        Ok(PayloadFile {
-            target: kind.target(file.nonzero::<String>("Name")?.as_ref().unwrap_or(&name)),
-            uid: owner(file, "UID")?,
-            gid: owner(file, "GID")?,
-            mode: file.get::<Option<u32>>("Mode")?.unwrap_or(FILE_MODE),
+    Ok(PayloadRef {
+        payload: id.parse().map_err(|error| invalid(&what, error))?,
+        file: PayloadFile {
+            target: kind.target(file.name.and_then(nonzero).as_ref().unwrap_or(&name)),
+            uid: owner(file.uid)?,
+            gid: owner(file.gid)?,
+            mode: file.mode.unwrap_or(FILE_MODE),
             source: PayloadKey { kind, name },
-        })
-    })?;
-    Ok(PayloadRef { payload, file })
+        },
+        templating: None,
+    })
 }
 
-fn show_payload(reference: &PayloadRef) -> Value {
-    let PayloadFile {
-        source,
-        target,
-        uid,
-        gid,
-        mode,
-    } = &reference.file;
-    let (id_key, name_key) = payload_keys(source.kind);
-    let relative = target
-        .strip_prefix("/run/secrets/")
-        .filter(|_| source.kind == PayloadKind::Secret);
-    json!({
-        id_key: reference.payload,
-        name_key: source.name,
-        "File": {"Name": relative.unwrap_or(target), "UID": uid.to_string(), "GID": gid.to_string(), "Mode": mode},
-    })
+fn show_file(file: &PayloadFile) -> File {
+    let relative = file.target.strip_prefix("/run/secrets/");
+    let relative = relative.filter(|_| file.source.kind == PayloadKind::Secret);
+    File {
+        name: Some(relative.unwrap_or(&file.target).into()),
+        uid: Some(file.uid.to_string()),
+        gid: Some(file.gid.to_string()),
+        mode: Some(file.mode),
+    }
 }

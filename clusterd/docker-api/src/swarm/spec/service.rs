@@ -1,62 +1,66 @@
 //! Top level of a service's spec: name, mode, ports and update policies.
 
-use super::template::{self, Networks};
+use super::{Networks, template};
 use crate::protocol::Result;
-use crate::swarm::fields::Fields;
-use crate::swarm::object::{STACK_LABEL, nanoseconds, present, with_stack, without_empty};
-use api::model::{
-    IngressPort, Labels, PublishedPort, ServiceMode, ServiceSpec, StackService, UpdatePolicy,
+use crate::swarm::object::{STACK_LABEL, present, with_stack};
+use crate::swarm::values::{
+    duration_ms, invalid, nanoseconds, nonzero, number, positive, positive_ms, word,
 };
-use serde_json::{Value, json};
+use api::model::{
+    IngressPort, Protocol, PublishedPort, ServiceMode, ServiceSpec, StackService, UpdatePolicy,
+};
+use docker_types::models::{
+    EndpointPortConfig, EndpointPortConfigPublishModeEnum as PublishMode, EndpointSpec,
+    ServiceSpecModeReplicated, ServiceSpecModeReplicatedJob, ServiceSpecUpdateConfig,
+};
+use docker_types::swarm::{self as docker, Marker};
 use std::mem::take;
 
-pub(crate) fn read(body: Value, networks: &Networks) -> Result<ServiceSpec> {
-    Fields::read("ServiceSpec", body, |fields| {
-        let mut labels: Labels = fields.get("Labels")?;
-        let (mode, job) = fields.object("Mode", read_mode)?;
-        let mut spec = ServiceSpec {
-            name: fields.get("Name")?,
-            stack: labels.remove(STACK_LABEL),
-            labels,
-            mode,
-            job,
-            template: fields.object("TaskTemplate", |f| template::read(f, networks))?,
-            update: read_policy(fields, "UpdateConfig")?,
-            rollback: read_policy(fields, "RollbackConfig")?,
-            ..ServiceSpec::default()
-        };
-        // Older clients list the networks here.
-        template::read_networks(fields, networks, &mut spec.template)?;
-        fields.object("EndpointSpec", |endpoint| {
-            spec.endpoint_mode = endpoint.word("Mode")?;
-            endpoint.objects("Ports", |port| read_port(port, &mut spec))
-        })?;
-        Ok(spec)
-    })
+/// Returns the meaning of a spec whose networks have ids.
+pub(super) fn read(mut body: docker::ServiceSpec) -> Result<ServiceSpec> {
+    let mut labels = body.labels.unwrap_or_default();
+    // Nodes don't receive a service's labels, so these placeholders are replaced here.
+    for entry in &mut body.task_template.container_spec.env {
+        *entry = api::template::expand_labels(entry, |key| labels.get(key).map(String::as_str));
+    }
+    let endpoint = body.endpoint_spec.unwrap_or_default();
+    let mut spec = ServiceSpec {
+        name: body.name,
+        stack: labels.remove(STACK_LABEL),
+        labels,
+        endpoint_mode: word(endpoint.mode).unwrap_or_default(),
+        platforms: template::read_platforms(&body.task_template),
+        template: template::read(body.task_template)?,
+        update: read_policy("UpdateConfig", body.update_config)?,
+        rollback: read_policy("RollbackConfig", body.rollback_config)?,
+        ..ServiceSpec::default()
+    };
+    read_mode(body.mode, &mut spec)?;
+    for port in endpoint.ports.unwrap_or_default() {
+        read_port(&port, &mut spec)?;
+    }
+    Ok(spec)
 }
 
-pub(crate) fn show(spec: &ServiceSpec) -> Value {
-    let mode = match (spec.mode.replicas(), spec.job) {
-        (Some(replicas), false) => json!({"Replicated": {"Replicas": replicas}}),
-        (Some(replicas), true) => {
-            json!({"ReplicatedJob": {"MaxConcurrent": replicas, "TotalCompletions": replicas}})
-        }
-        (None, false) => json!({"Global": {}}),
-        (None, true) => json!({"GlobalJob": {}}),
-    };
-    let ingress = spec.ingress_ports.iter().map(show_ingress_port);
-    let ports: Value = ingress
-        .chain(spec.ports.iter().map(show_host_port))
-        .collect();
-    json!({
-        "Name": spec.name,
-        "Labels": with_stack(&spec.labels, spec.stack.as_deref()),
-        "TaskTemplate": template::show(&spec.template),
-        "Mode": mode,
-        "UpdateConfig": show_policy(&spec.update),
-        "RollbackConfig": show_policy(&spec.rollback),
-        "EndpointSpec": without_empty(json!({"Mode": spec.endpoint_mode, "Ports": ports})),
-    })
+/// Returns the normal form of a spec.
+pub(super) fn show(spec: &ServiceSpec) -> docker::ServiceSpec {
+    let policy = |policy: &UpdatePolicy| (!policy.is_default()).then(|| show_policy(policy));
+    let mut task_template = template::show(&spec.template, &spec.platforms);
+    // The leader raises the template's counter with each change. A client's own counter is a part of the spelling.
+    task_template.force_update = Some(spec.docker_form.as_ref().map_or(spec.template.force, |_| 0));
+    docker::ServiceSpec {
+        name: spec.name.clone(),
+        labels: Some(with_stack(&spec.labels, spec.stack.as_deref())),
+        task_template,
+        mode: show_mode(spec),
+        update_config: policy(&spec.update),
+        rollback_config: policy(&spec.rollback),
+        networks: Vec::new(),
+        endpoint_spec: Some(EndpointSpec {
+            mode: word(spec.endpoint_mode),
+            ports: nonzero(show_ports(spec)),
+        }),
+    }
 }
 
 /// Returns the spec in the form that the leader accepts, which refers to other objects by name.
@@ -79,95 +83,167 @@ pub(crate) fn by_name(mut spec: ServiceSpec, networks: &Networks) -> Result<Stac
     Ok(service)
 }
 
-/// Returns the mode, and true for a job.
-fn read_mode(mode: &mut Fields) -> Result<(ServiceMode, bool)> {
-    if mode.has("Global") || mode.has("GlobalJob") {
-        return Ok((ServiceMode::Global, mode.has("GlobalJob")));
+/// Fills in Swarm's defaults for the numbers of tasks.
+pub(super) fn complete_mode(mode: &mut docker::ServiceMode) {
+    if *mode == docker::ServiceMode::default() {
+        mode.replicated.get_or_insert_default();
     }
-    let is_job = mode.has("ReplicatedJob");
-    let replicas = match is_job {
-        false => mode.object("Replicated", |f| f.get::<Option<u32>>("Replicas"))?,
-        true => mode.object("ReplicatedJob", |job| {
-            let concurrent: Option<u32> = job.get("MaxConcurrent")?;
-            match (concurrent, job.get::<Option<u32>>("TotalCompletions")?) {
-                (Some(concurrent), Some(total)) if concurrent < total => Err(job.invalid(
-                    "MaxConcurrent",
-                    format!(
-                        "all tasks of a job run at the same time; use --max-concurrent {total}"
-                    ),
-                )),
-                (_, total) => Ok(total.or(concurrent)),
-            }
-        })?,
-    };
-    let replicas = replicas.unwrap_or(1);
-    Ok((ServiceMode::Replicated { replicas }, is_job))
+    if let Some(replicated) = &mut mode.replicated {
+        replicated.replicas.get_or_insert(1);
+    }
+    if let Some(job) = &mut mode.replicated_job {
+        let concurrent = *job.max_concurrent.get_or_insert(1);
+        job.total_completions.get_or_insert(concurrent);
+    }
 }
 
-fn read_port(port: &mut Fields, spec: &mut ServiceSpec) -> Result<()> {
-    let (protocol, published) = (port.word("Protocol")?, port.get("PublishedPort")?);
-    let Some(target) = port.nonzero("TargetPort")? else {
-        return Err(port.invalid("TargetPort", "give a port from 1 to 65535"));
+fn read_mode(mut mode: docker::ServiceMode, spec: &mut ServiceSpec) -> Result<()> {
+    complete_mode(&mut mode);
+    spec.job = mode.replicated_job.is_some() || mode.global_job.is_some();
+    spec.mode = match (
+        mode.replicated,
+        mode.replicated_job,
+        mode.global,
+        mode.global_job,
+    ) {
+        (Some(service), None, None, None) => ServiceMode::Replicated {
+            replicas: number("Mode.Replicated.Replicas", service.replicas)?.unwrap_or_default(),
+        },
+        (None, Some(job), None, None) => {
+            let total = number("Mode.ReplicatedJob.TotalCompletions", job.total_completions)?;
+            let concurrent = positive("Mode.ReplicatedJob.MaxConcurrent", job.max_concurrent)?;
+            let replicas = total.unwrap_or_default();
+            spec.max_concurrent = concurrent.filter(|most| *most < replicas);
+            ServiceMode::Replicated { replicas }
+        }
+        (None, None, Some(_), None) | (None, None, None, Some(_)) => ServiceMode::Global,
+        _ => return Err(invalid("Mode", "must specify only one service mode")),
     };
-    match port.get::<String>("PublishMode")?.as_str() {
-        "" | "ingress" => spec.ingress_ports.push(IngressPort {
-            protocol,
-            published,
-            target,
-            addr: None,
-        }),
-        "host" if published == 0 => {
-            return Err(port.invalid(
-                "PublishedPort",
+    Ok(())
+}
+
+fn show_mode(spec: &ServiceSpec) -> docker::ServiceMode {
+    let mut mode = docker::ServiceMode::default();
+    match (spec.mode.replicas(), spec.job) {
+        (Some(replicas), false) => {
+            let replicas = Some(replicas.into());
+            mode.replicated = Some(ServiceSpecModeReplicated { replicas });
+        }
+        (Some(replicas), true) => {
+            mode.replicated_job = Some(ServiceSpecModeReplicatedJob {
+                max_concurrent: Some(spec.max_concurrent.unwrap_or(replicas).into()),
+                total_completions: Some(replicas.into()),
+            });
+        }
+        (None, false) => mode.global = Some(Marker {}),
+        (None, true) => mode.global_job = Some(Marker {}),
+    }
+    mode
+}
+
+fn read_port(port: &EndpointPortConfig, spec: &mut ServiceSpec) -> Result<()> {
+    let (of_target, of_published) = (
+        "EndpointSpec.Ports.TargetPort",
+        "EndpointSpec.Ports.PublishedPort",
+    );
+    let protocol = word(port.protocol).unwrap_or_default();
+    let target = positive(of_target, port.target_port)?;
+    let target = target.ok_or_else(|| invalid(of_target, "give a port from 1 to 65535"))?;
+    match (
+        port.publish_mode,
+        positive(of_published, port.published_port)?,
+    ) {
+        (Some(PublishMode::HOST), None) => {
+            return Err(invalid(
+                of_published,
                 "the cluster chooses no port in mode host; give one",
             ));
         }
-        "host" => spec.ports.push(PublishedPort {
+        (Some(PublishMode::HOST), Some(published)) => spec.ports.push(PublishedPort {
             protocol,
             published,
             target,
         }),
-        _ => return Err(port.invalid("PublishMode", "use ingress or host")),
+        (_, published) => spec.ingress_ports.push(IngressPort {
+            protocol,
+            published: published.unwrap_or_default(),
+            target,
+            addr: None,
+        }),
     }
     Ok(())
 }
 
-fn show_ingress_port(port: &IngressPort) -> Value {
-    json!({"Protocol": port.protocol, "TargetPort": port.target, "PublishedPort": port.published, "PublishMode": "ingress"})
-}
-
-pub(crate) fn show_host_port(port: &PublishedPort) -> Value {
-    json!({"Protocol": port.protocol, "TargetPort": port.target, "PublishedPort": port.published, "PublishMode": "host"})
-}
-
-fn read_policy(spec: &mut Fields, key: &str) -> Result<UpdatePolicy> {
-    let default = UpdatePolicy::default();
-    if !spec.has(key) {
-        return Ok(default);
+fn show_port(
+    mode: PublishMode,
+    protocol: Protocol,
+    published: u16,
+    target: u16,
+) -> EndpointPortConfig {
+    EndpointPortConfig {
+        name: None,
+        protocol: word(protocol),
+        target_port: Some(target.into()),
+        published_port: Some(published.into()),
+        publish_mode: Some(mode),
     }
-    spec.object(key, |policy| {
-        let ratio: f64 = policy.get("MaxFailureRatio")?;
-        if !(0.0..=1.0).contains(&ratio) {
-            return Err(policy.invalid("MaxFailureRatio", "give a number from 0 to 1"));
-        }
-        Ok(UpdatePolicy {
-            parallelism: policy.get("Parallelism")?,
-            delay_ms: policy.duration_ms("Delay")?.unwrap_or_default(),
-            monitor_ms: policy.nonzero_ms("Monitor")?.unwrap_or(default.monitor_ms),
-            failure_action: policy.word("FailureAction")?,
-            max_failure_permille: (ratio * 1_000.0).round() as u32,
-            order: policy.word("Order")?,
-        })
+}
+
+pub(crate) fn show_host_port(port: &PublishedPort) -> EndpointPortConfig {
+    show_port(
+        PublishMode::HOST,
+        port.protocol,
+        port.published,
+        port.target,
+    )
+}
+
+/// Returns all ports of a service, with the numbers that the cluster chose.
+pub(crate) fn show_ports(spec: &ServiceSpec) -> Vec<EndpointPortConfig> {
+    let show = |port: &IngressPort| {
+        show_port(
+            PublishMode::INGRESS,
+            port.protocol,
+            port.published,
+            port.target,
+        )
+    };
+    let ingress = spec.ingress_ports.iter().map(show);
+    ingress
+        .chain(spec.ports.iter().map(show_host_port))
+        .collect()
+}
+
+fn read_policy(key: &str, policy: Option<ServiceSpecUpdateConfig>) -> Result<UpdatePolicy> {
+    let default = UpdatePolicy::default();
+    let Some(policy) = policy else {
+        return Ok(default);
+    };
+    let field = |name| format!("{key}.{name}");
+    let ratio = policy.max_failure_ratio.unwrap_or_default();
+    if !(0.0..=1.0).contains(&ratio) {
+        return Err(invalid(
+            &field("MaxFailureRatio"),
+            "give a number from 0 to 1",
+        ));
+    }
+    Ok(UpdatePolicy {
+        parallelism: number(&field("Parallelism"), policy.parallelism)?.unwrap_or_default(),
+        delay_ms: duration_ms(&field("Delay"), policy.delay)?.unwrap_or_default(),
+        monitor_ms: positive_ms(&field("Monitor"), policy.monitor)?.unwrap_or(default.monitor_ms),
+        failure_action: word(policy.failure_action).unwrap_or_default(),
+        max_failure_permille: (ratio * 1_000.0).round() as u32,
+        order: word(policy.order).unwrap_or_default(),
     })
 }
 
-fn show_policy(policy: &UpdatePolicy) -> Value {
-    json!({
-        "Parallelism": policy.parallelism,
-        "Delay": nanoseconds(policy.delay_ms),
-        "Monitor": nanoseconds(policy.monitor_ms),
-        "FailureAction": policy.failure_action,
-        "MaxFailureRatio": f64::from(policy.max_failure_permille) / 1_000.0,
-        "Order": policy.order,
-    })
+pub(super) fn show_policy(policy: &UpdatePolicy) -> ServiceSpecUpdateConfig {
+    ServiceSpecUpdateConfig {
+        parallelism: Some(policy.parallelism.into()),
+        delay: Some(nanoseconds(policy.delay_ms)),
+        monitor: Some(nanoseconds(policy.monitor_ms)),
+        failure_action: word(policy.failure_action),
+        max_failure_ratio: Some(f64::from(policy.max_failure_permille) / 1_000.0),
+        order: word(policy.order),
+    }
 }

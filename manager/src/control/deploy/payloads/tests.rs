@@ -36,6 +36,7 @@ fn file(password: &str) -> StackSpec {
         stack: Some("shop".into()),
         labels: [].into(),
         data: password.as_bytes().to_vec().into(),
+        is_template: false,
     };
     StackSpec {
         name: "shop".into(),

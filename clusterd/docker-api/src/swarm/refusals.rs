@@ -1,0 +1,58 @@
+//! Errors that clients recognize by their text. Each begins with Docker's words.
+
+use crate::protocol::ApiError;
+use http::StatusCode;
+use std::fmt::Display;
+use tonic::{Code, Status};
+
+/// Beginning of each refusal of a node that is no manager.
+pub(super) const NO_MANAGER: &str = "This node is not a swarm manager.";
+
+/// Returns a refusal with the status that clients expect of a node in the wrong state.
+pub(super) fn unavailable(message: impl Display) -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message)
+}
+
+/// Returns the words with which dockerd passes on a refusal of its manager.
+pub(super) fn of_manager(code: Code, words: impl Display) -> String {
+    format!("rpc error: code = {code:?} desc = {words}")
+}
+
+/// Returns the error of a stale update. It has no cure, because docker-py compares its end.
+pub(super) fn out_of_sequence() -> ApiError {
+    ApiError::internal(of_manager(Code::Unknown, "update out of sequence"))
+}
+
+/// Converts a manager's refusal. With the code `code`, Docker's words replace the text before its cure.
+pub(super) fn reworded(status: Status, code: Code, words: impl Display) -> ApiError {
+    let is_match = status.code() == code;
+    let mut error = ApiError::from(status);
+    if is_match {
+        let cure = error.message.split_once("; ").map(|(_, cure)| cure);
+        error.message = cure.map_or_else(|| words.to_string(), |cure| format!("{words}; {cure}"));
+    }
+    error
+}
+
+/// Converts the error of a search for one object.
+pub(super) fn missing(kind: impl Display, name: &str, status: Status) -> ApiError {
+    reworded(status, Code::NotFound, format!("{kind} {name} not found"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_object_has_dockers_words_and_the_managers_cure() {
+        let status = Status::not_found("no service \"wbe\"; did you mean \"web\"?");
+        let error = missing("service", "wbe", status);
+        assert_eq!(error.status, StatusCode::NOT_FOUND);
+        assert_eq!(
+            error.message,
+            "service wbe not found; did you mean \"web\"?"
+        );
+        let other = missing("service", "web", Status::unavailable("no leader; wait"));
+        assert_eq!(other.message, "no leader; wait");
+    }
+}

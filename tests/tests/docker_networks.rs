@@ -208,7 +208,10 @@ fn refusals(node: &Shell) -> Result<()> {
             "of network back",
         ),
         ("network create -d macvlan lan", "driver macvlan"),
-        ("network create -o colour=red red", "colour=red"),
+        (
+            "network create -o com.docker.network.host_ipv4=172.20.0.9 red",
+            "host_ipv4",
+        ),
         ("network create -d overlay wide", "no cluster"),
         ("network rm back", "active endpoints"),
         ("network rm bridge", "pre-defined"),

@@ -8,6 +8,7 @@
 //! - [`compose`]: the reader of Compose files.
 //! - [`syntax`]: sizes, durations, ports, mounts and detach keys as users write them.
 //! - [`template`]: placeholders in the settings of services.
+//! - [`content_template`]: templates in secrets and configs.
 //! - [`log_options`]: the options of logging drivers.
 //! - [`backup`]: the format of backup files.
 //!
@@ -16,6 +17,7 @@
 
 pub mod backup;
 pub mod compose;
+pub mod content_template;
 pub mod convert;
 pub mod log_options;
 pub mod model;

@@ -52,6 +52,7 @@ pub(super) async fn adopt(
         template.container.hostname.clone_from(&hostname);
         let network = overlay_view::task_network(&assigned.task, &template, &node.hostname)?;
         let attached = node.overlay.adopt(network, held).await?;
+        assigned.link_addr.set(attached.gateway_addr);
         anyhow::Ok(Some((attached.gateway_addr, attached.host_addr)))
     };
     let uplink = adopted.await.unwrap_or_else(|error| {

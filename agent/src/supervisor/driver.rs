@@ -134,6 +134,9 @@ impl Driver {
                         status.message = docker_folder_notice(&assigned.template.container.mounts)
                             .unwrap_or_default();
                     }
+                    assigned
+                        .link_addr
+                        .add_to(&mut status, &assigned.task, &assigned.template);
                     tracing::info!(task = %assigned.task.name(), id = %id, state = status.state.as_str(), message = %status.message);
                     node.statuses.report(id, status);
                 }

@@ -11,6 +11,7 @@ pub mod lenient;
 mod operation;
 pub mod progress;
 pub mod system;
+pub mod swarm;
 
 pub use bollard_stubs::models;
 pub use operation::*;

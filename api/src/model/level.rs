@@ -55,6 +55,9 @@ impl TaskTemplate {
         if let Some(setting) = spec.guards_setting() {
             return (LEVEL_GUARDS, setting);
         }
+        if self.payloads.iter().any(|file| file.templating.is_some()) {
+            return (LEVEL_GUARDS, "templates in secrets and configs");
+        }
         if self.project_digests().next().is_some() {
             return (LEVEL_VOLUMES, "project files");
         }

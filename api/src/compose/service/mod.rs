@@ -7,6 +7,7 @@ pub(super) mod deploy;
 mod device_requests;
 mod devices;
 mod environment;
+mod generic_resources;
 mod healthcheck;
 mod hosts;
 mod image;

@@ -10,8 +10,8 @@ pub mod image;
 pub mod lenient;
 mod operation;
 pub mod progress;
-pub mod system;
 pub mod swarm;
+pub mod system;
 
 pub use bollard_stubs::models;
 pub use operation::*;

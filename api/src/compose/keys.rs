@@ -97,7 +97,8 @@ pub(super) const RESOURCES: Keys = Keys::new(&["limits", "reservations"]);
 
 pub(super) const LIMITS: Keys = Keys::new(&["cpus", "memory", "pids"]);
 
-pub(super) const RESERVATIONS: Keys = Keys::new(&["cpus", "memory", "devices", "generic_resources"]);
+pub(super) const RESERVATIONS: Keys =
+    Keys::new(&["cpus", "memory", "devices", "generic_resources"]);
 
 pub(super) const DEVICE_REQUEST: Keys = Keys {
     ignored: &[(

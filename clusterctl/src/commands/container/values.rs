@@ -1,12 +1,11 @@
 //! Parsers for the values of options, in docker's syntax. clap adds the option and its value to an error.
 
 use anyhow::{Context, Result, bail, ensure};
+use api::syntax::{self, mount::MountOption, port::Mapping};
 use docker_types::host_config::{DeviceMapping, HostPort, RestartPolicy, Ulimit};
-use docker_types::models::{DeviceRequest, Mount, MountTypeEnum};
-use std::net::IpAddr;
-use std::ops::RangeInclusive;
+use docker_types::models::{DeviceRequest, Mount};
 
-pub const DETACH_KEYS: &str = "ctrl-p,ctrl-q";
+pub const DETACH_KEYS: &str = syntax::detach_keys::DEFAULT;
 
 #[derive(Debug, Clone)]
 pub struct DetachKeys {
@@ -16,21 +15,9 @@ pub struct DetachKeys {
 }
 
 pub fn detach_keys(text: &str) -> Result<DetachKeys> {
-    let key = |key: &str| match key.as_bytes() {
-        [key] => Ok(*key),
-        [
-            b'c',
-            b't',
-            b'r',
-            b'l',
-            b'-',
-            key @ (b'a'..=b'z' | b'@' | b'['..=b'_'),
-        ] => Ok(key & 0x1f),
-        _ => bail!("use keys such as ctrl-x,q"),
-    };
     Ok(DetachKeys {
         text: text.to_owned(),
-        bytes: text.split(',').map(key).collect::<Result<_>>()?,
+        bytes: syntax::detach_keys::parse(text).context("use keys such as ctrl-x,q")?,
     })
 }
 
@@ -38,23 +25,11 @@ pub fn detach_keys(text: &str) -> Result<DetachKeys> {
 pub type Ports = Vec<(String, HostPort)>;
 
 pub fn ports(text: &str) -> Result<Ports> {
-    let (text, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    ensure!(
-        ["tcp", "udp"].contains(&protocol),
-        "the protocol must be tcp or udp"
-    );
-    let mut parts = text.rsplitn(3, ':');
-    let targets = port_range(parts.next().unwrap_or_default())?;
-    let mut published = parts
-        .next()
-        .filter(|part| !["", "0"].contains(part))
-        .map(port_range)
-        .transpose()?;
-    let ip = parts.next().unwrap_or_default().trim_matches(['[', ']']);
-    ensure!(
-        ip.is_empty() || ip.parse::<IpAddr>().is_ok(),
-        "{ip:?} is not an IP address"
-    );
+    let mapping = Mapping::parse(text)?;
+    let (ip, protocol) = (mapping.host, mapping.protocol.as_str());
+    ensure!(protocol != "sctp", "the protocol must be tcp or udp");
+    let range = |(first, last)| first..=last;
+    let (targets, mut published) = (range(mapping.target), mapping.published.map(range));
     ensure!(
         published
             .as_ref()
@@ -77,39 +52,19 @@ pub fn ports(text: &str) -> Result<Ports> {
     Ok(targets.map(bind).collect())
 }
 
-fn port_range(text: &str) -> Result<RangeInclusive<u16>> {
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    match (first.parse::<u16>(), last.parse()) {
-        (Ok(first @ 1..), Ok(last)) if first <= last => Ok(first..=last),
-        _ => bail!("{text:?} is not a port from 1 to 65535, or a range such as 8000-8010"),
-    }
-}
-
 /// Parses a number of bytes with an optional binary unit.
 pub fn size(text: &str) -> Result<u64> {
-    let text = text.to_lowercase();
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let unit = unit
-        .strip_suffix("ib")
-        .or(unit.strip_suffix('b'))
-        .unwrap_or(unit);
-    let power = ["", "k", "m", "g", "t"]
-        .iter()
-        .position(|known| *known == unit);
-    power
-        .and_then(|power| scaled(number, 1 << (10 * power)))
-        .context("use a size such as 512m or 2g")
+    let bytes = syntax::size::bytes(text).filter(fits_the_api);
+    bytes.context("use a size such as 512m or 2g")
 }
 
 pub fn nano_cpus(text: &str) -> Result<u64> {
-    scaled(text, 1_000_000_000).context("use a number of cores such as 0.5")
+    let nanos = syntax::size::nano_cpus(text).filter(fits_the_api);
+    nanos.context("use a number of cores such as 0.5")
 }
 
-fn scaled(number: &str, factor: u64) -> Option<u64> {
-    let value = number.parse::<f64>().ok()? * factor as f64;
-    (0.0..i64::MAX as f64)
-        .contains(&value)
-        .then(|| value.round() as u64)
+fn fits_the_api(number: &u64) -> bool {
+    i64::try_from(*number).is_ok()
 }
 
 pub fn nanoseconds(text: &str) -> Result<u64> {
@@ -145,45 +100,36 @@ fn source(text: &str) -> Result<String> {
 }
 
 pub fn mount(text: &str) -> Result<Mount> {
+    let written: MountOption = text.parse()?;
     let mut mount = Mount {
-        typ: Some(MountTypeEnum::VOLUME),
+        typ: Some(
+            written
+                .kind
+                .parse()
+                .ok()
+                .context("type must be bind, volume or tmpfs")?,
+        ),
+        source: written.source.as_deref().map(source).transpose()?,
+        target: Some(written.target),
+        read_only: written.read_only,
         ..Mount::default()
     };
-    for part in text.split(',') {
-        let (key, value) = part.split_once('=').unwrap_or((part, ""));
-        let flag = || match value {
-            "" | "true" | "1" => Ok(Some(true)),
-            "false" | "0" => Ok(Some(false)),
-            _ => bail!("{key} must be true or false"),
-        };
-        match key {
-            "type" => {
-                mount.typ = Some(
-                    value
-                        .parse()
-                        .ok()
-                        .context("type must be bind, volume or tmpfs")?,
-                )
-            }
-            "source" | "src" => mount.source = Some(source(value)?),
-            "target" | "destination" | "dst" => mount.target = Some(value.to_owned()),
-            "readonly" | "ro" => mount.read_only = flag()?,
-            "volume-nocopy" => mount.volume_options.get_or_insert_default().no_copy = flag()?,
-            "bind-propagation" => {
-                let mode = value
-                    .parse()
-                    .ok()
-                    .context("bind-propagation must be [r]private, [r]shared or [r]slave")?;
-                mount.bind_options.get_or_insert_default().propagation = Some(mode);
-            }
-            "tmpfs-size" => {
-                mount.tmpfs_options.get_or_insert_default().size_bytes =
-                    Some(size(value)?.try_into()?)
-            }
-            _ => bail!("the key {key:?} is not supported"),
-        }
+    if let Some(mode) = written.bind_propagation {
+        let mode = mode
+            .parse()
+            .ok()
+            .context("bind-propagation must be [r]private, [r]shared or [r]slave")?;
+        mount.bind_options.get_or_insert_default().propagation = Some(mode);
     }
-    ensure!(mount.target.is_some(), "target=PATH is missing");
+    if written.volume_nocopy.is_some() || written.volume_subpath.is_some() {
+        let options = mount.volume_options.get_or_insert_default();
+        (options.no_copy, options.subpath) = (written.volume_nocopy, written.volume_subpath);
+    }
+    if written.tmpfs_bytes.is_some() || written.tmpfs_mode.is_some() {
+        let options = mount.tmpfs_options.get_or_insert_default();
+        options.size_bytes = written.tmpfs_bytes.map(i64::try_from).transpose()?;
+        options.mode = written.tmpfs_mode.map(i64::from);
+    }
     Ok(mount)
 }
 
@@ -268,6 +214,12 @@ mod tests {
         for wrong in ["", "0", "70000", "2-1", "1:2-3", "x:1:2", "1/sctp"] {
             assert!(ports(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn durations_are_those_of_services() {
+        assert_eq!(nanoseconds("1d").unwrap(), 86_400_000_000_000);
+        assert_eq!(nanoseconds("1m 30s").unwrap(), 90_000_000_000);
     }
 
     #[test]

@@ -12,27 +12,13 @@ pub(super) struct DetachKeys {
 impl DetachKeys {
     /// Parses a list such as `ctrl-a,d`. An empty one stands for `ctrl-p,ctrl-q`.
     pub fn parse(text: &str) -> Result<Self> {
-        let key = |name: &str| match name.as_bytes() {
-            [key] => Ok(*key),
-            [
-                b'c',
-                b't',
-                b'r',
-                b'l',
-                b'-',
-                key @ (b'@'..=b'_' | b'a'..=b'z'),
-            ] => Ok(key & 0x1f),
-            _ => Err(ApiError::invalid(format!(
+        let invalid = || {
+            ApiError::invalid(format!(
                 "invalid detach keys {text:?}; write them like ctrl-a,d"
-            ))),
-        };
-        let names = if text.is_empty() {
-            "ctrl-p,ctrl-q"
-        } else {
-            text
+            ))
         };
         Ok(Self {
-            keys: names.split(',').map(key).collect::<Result<_>>()?,
+            keys: api::syntax::detach_keys::parse(text).ok_or_else(invalid)?,
             held: Vec::new(),
         })
     }

@@ -169,7 +169,7 @@ fn status(task: &Task, service: &Service) -> TaskStatus {
         status.unhealthy || matches!(status.state, Pending | Failed | Rejected | Orphaned);
     let pid = status.pid.filter(|_| !status.state.is_ended());
     let container = task.has_started().then(|| ContainerStatus {
-        container_id: Some(task.id.to_string()),
+        container_id: Some(task.id.container_id()),
         pid: Some(pid.unwrap_or_default().into()),
         exit_code: Some(status.exit_code.unwrap_or_default().into()),
     });

@@ -10,6 +10,7 @@ pub mod image;
 pub mod lenient;
 mod operation;
 pub mod progress;
+pub mod swarm;
 pub mod system;
 
 pub use bollard_stubs::models;

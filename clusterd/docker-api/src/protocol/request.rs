@@ -140,28 +140,3 @@ pub(crate) fn typed<T: DeserializeOwned>(value: &Value) -> Result<T> {
     docker_types::lenient::from_value(value)
         .map_err(|error| ApiError::invalid(format!("invalid request: {error}")))
 }
-
-/// Refuses the fields of `object` that its type doesn't have, unless they are zero or empty. `#[serde(flatten)]` collects
-/// them.
-pub(crate) fn refuse_unknown(object: &str, rest: &Map<String, Value>) -> Result<()> {
-    let set = rest.iter().filter(|(_, value)| !is_zero(value));
-    let names: Vec<String> = set.map(|(key, _)| format!("{object}.{key}")).collect();
-    if names.is_empty() {
-        return Ok(());
-    }
-    Err(ApiError::invalid(format!(
-        "clusterd does not support {}; leave the setting out",
-        names.join(", ")
-    )))
-}
-
-fn is_zero(value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::Bool(set) => !set,
-        Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::String(text) => text.is_empty(),
-        Value::Array(items) => items.iter().all(is_zero),
-        Value::Object(fields) => fields.values().all(is_zero),
-    }
-}

@@ -7,9 +7,6 @@
 //! with a warning. A setting whose absence would change isolation, data or reachability is implemented or refused by name,
 //! and so is a filter.
 
-// For `json!` with the large objects of the API.
-#![recursion_limit = "512"]
-
 mod build;
 mod containers;
 mod context;

@@ -59,7 +59,7 @@ pub(super) async fn inspect(api: &Api, name: &str, request: Request) -> Result<R
             })?;
     }
     let mut shown = show::network(&network);
-    shown.containers = Some(containers(api, &network));
+    shown.network.containers = Some(containers(api, &network));
     Ok(response::json(&shown))
 }
 
@@ -79,7 +79,12 @@ fn containers(api: &Api, network: &NetworkInfo) -> HashMap<String, NetworkContai
                 endpoint_id: Some(record.id.clone()),
                 mac_address: Some(endpoint.mac.clone()),
                 ipv4_address: Some(format!("{}/{}", endpoint.addr, endpoint.prefix_len)),
-                ipv6_address: Some(String::new()),
+                ipv6_address: Some(
+                    endpoint
+                        .addr6
+                        .map(|addr| addr.to_string())
+                        .unwrap_or_default(),
+                ),
             };
             found.insert(record.id.clone(), shown);
         }

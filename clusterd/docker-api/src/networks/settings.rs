@@ -46,6 +46,11 @@ pub(super) fn read(body: NetworkCreateRequest) -> Result<(Driver, NetworkSetting
             warnings.push(format!("the network option {key} has no effect"));
         }
     }
+    if driver == Driver::Bridge && settings.spec.ipv6 && !settings.spec.internal {
+        warnings.push(
+            "IPv6 connects the network's containers; they reach the outside over IPv4".into(),
+        );
+    }
     let ipam_options = ipam.options.and_then(nonzero);
     if ipam_options.is_some() {
         warnings.push("the IPAM options have no effect".into());
@@ -210,11 +215,14 @@ fn add_ipv6_pool(settings: &mut NetworkSettings, subnet: Ipv6Net, pool: &IpamCon
     if settings.spec.subnet6.replace(subnet).is_some() {
         return Err(second_subnet());
     }
-    // A container's IPv6 address follows from its IPv4 address, so these are only checked and stored.
-    parse::<Ipv6Net>("IPv6 range", pool.ip_range.as_deref())?;
-    parse::<Ipv6Addr>("IPv6 gateway", pool.gateway.as_deref())?;
+    // An overlay only stores these, because its containers' IPv6 addresses follow from their IPv4 addresses.
+    let range = parse::<Ipv6Net>("IPv6 range", pool.ip_range.as_deref())?;
+    settings.ip_range6 = range.map(|range| range.trunc());
+    settings.gateway6 = parse("IPv6 gateway", pool.gateway.as_deref())?;
     for (_, addr) in pool.auxiliary_addresses.iter().flatten() {
-        parse::<Ipv6Addr>("auxiliary IPv6 address", Some(addr))?;
+        settings
+            .reserved6
+            .extend(parse::<Ipv6Addr>("auxiliary IPv6 address", Some(addr))?);
     }
     Ok(())
 }

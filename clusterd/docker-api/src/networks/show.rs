@@ -3,8 +3,10 @@
 use crate::protocol::time;
 use crate::swarm::{nonzero, show_map, with_stack};
 use api::model::Labels;
-use docker_types::models::{ConfigReference, Ipam, IpamConfig, Network};
+use docker_types::models::{ConfigReference, IpamConfig, Network};
 use engine::networks::{Driver, NetworkInfo};
+use serde::Serialize;
+use std::collections::HashMap;
 
 pub(super) const MTU_OPTION: &str = "com.docker.network.driver.mtu";
 pub(super) const ENCRYPTED_OPTION: &str = "encrypted";
@@ -22,12 +24,29 @@ pub(super) fn labels(network: &NetworkInfo) -> Labels {
     with_stack(&spec.labels, spec.stack.as_deref())
 }
 
+/// Description of a network. Clients expect `IPAM.Options` to be `null` if there are none, which [`Network`] can't write.
+#[derive(Serialize)]
+pub(super) struct Shown {
+    #[serde(flatten)]
+    pub network: Network,
+    #[serde(rename = "IPAM")]
+    ipam: Ipam,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Ipam {
+    driver: &'static str,
+    config: Vec<IpamConfig>,
+    options: Option<HashMap<String, String>>,
+}
+
 /// Returns the description without containers. Options and pools are those that its client wrote, if it had any.
-pub(super) fn network(network: &NetworkInfo) -> Network {
+pub(super) fn network(network: &NetworkInfo) -> Shown {
     let spec = &network.settings.spec;
     let written: Network = serde_json::from_str(&spec.docker_form).unwrap_or_default();
     let ipam = written.ipam.unwrap_or_default();
-    let mut options = std::collections::HashMap::new();
+    let mut options = HashMap::new();
     options.extend(spec.mtu.map(|mtu| (MTU_OPTION.to_owned(), mtu.to_string())));
     options.extend(
         spec.encrypted
@@ -35,7 +54,12 @@ pub(super) fn network(network: &NetworkInfo) -> Network {
     );
     options.extend(network.settings.options.clone());
     options.extend(written.options.unwrap_or_default());
-    Network {
+    let ipam = Ipam {
+        driver: "default",
+        config: as_written(pools(network), ipam.config.unwrap_or_default()),
+        options: ipam.options,
+    };
+    let network = Network {
         name: Some(network.name.clone()),
         id: Some(network.id.clone()),
         created: Some(time::format(network.created)),
@@ -43,11 +67,7 @@ pub(super) fn network(network: &NetworkInfo) -> Network {
         driver: Some(network.driver.as_str().into()),
         enable_ipv4: Some(true),
         enable_ipv6: Some(spec.ipv6),
-        ipam: Some(Ipam {
-            driver: Some("default".into()),
-            config: Some(as_written(pools(network), ipam.config.unwrap_or_default())),
-            options: Some(ipam.options.unwrap_or_default()),
-        }),
+        ipam: None,
         internal: Some(spec.internal),
         attachable: Some(spec.attachable),
         ingress: Some(false),
@@ -59,7 +79,8 @@ pub(super) fn network(network: &NetworkInfo) -> Network {
         options: Some(options),
         labels: Some(show_map(&labels(network))),
         peers: None,
-    }
+    };
+    Shown { network, ipam }
 }
 
 fn pools(network: &NetworkInfo) -> Vec<IpamConfig> {

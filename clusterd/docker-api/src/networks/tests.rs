@@ -51,7 +51,7 @@ proptest! {
     ) {
         pool.insert("Subnet".into(), "10.77.0.0/24".into());
         let mut body = json!({"Name": "web", "Driver": driver, "Options": options});
-        body["IPAM"] = json!({"Driver": "default", "Config": [pool], "Options": ipam_options});
+        body["IPAM"] = json!({"Driver": "default", "Config": [pool], "Options": (!ipam_options.is_empty()).then_some(ipam_options)});
         body.as_object_mut().unwrap().extend(flags);
         let shown = created(&body);
         if !pool.contains_key("Gateway") {
@@ -104,4 +104,16 @@ fn settings_that_change_isolation_or_reachability_are_refused() {
         let error = read(&body).unwrap_err();
         assert!(error.message.contains(expected), "{body}: {error:?}");
     }
+}
+
+#[test]
+fn a_bridge_gets_the_settings_of_its_ipv6_pool() {
+    let pool = json!({"Subnet": "fd00::/64", "IPRange": "fd00::1:1/112", "Gateway": "fd00::f", "AuxiliaryAddresses": {"a": "fd00::a"}});
+    let body = json!({"Name": "web", "EnableIPv6": true, "IPAM": {"Config": [pool]}});
+    let (_, settings, warnings) = read(&body).unwrap();
+    assert_eq!(
+        json!([settings.ip_range6, settings.gateway6, settings.reserved6]),
+        json!(["fd00::1:0/112", "fd00::f", ["fd00::a"]])
+    );
+    assert!(warnings[0].contains("outside over IPv4"), "{warnings:?}");
 }

@@ -12,7 +12,7 @@ pub(crate) mod upgrade;
 pub(crate) use error::{ApiError, Result};
 pub(crate) use escape::escape_targets;
 pub(crate) use filters::Filters;
-pub(crate) use request::{API_VERSION, API_VERSION_MIN, Request, refuse_unknown, typed};
+pub(crate) use request::{API_VERSION, API_VERSION_MIN, Request, typed};
 pub(crate) use response::Response;
 pub use upgrade::Connection;
 

@@ -271,8 +271,9 @@ fn count_and_remove(lab: &Lab) -> Result<()> {
         .iter()
         .flat_map(|root| ids.iter().map(move |id| (root, id)))
     {
+        let id = id.parse::<api::model::TaskId>()?.container_id();
         assert!(
-            !root.join("clusterd").join(id).exists(),
+            !root.join("clusterd").join(&id).exists(),
             "cgroup {id} is left in {}",
             root.display()
         );

@@ -142,6 +142,9 @@ pub fn cgroups_left(node_dirs: &[PathBuf]) -> BTreeSet<String> {
     for dir in node_dirs {
         folder_names(&dir.join("state"), 3, &mut ids);
     }
+    // The folder of a task has the task's id, and its cgroup that of its container.
+    let tasks: Vec<api::model::TaskId> = ids.iter().filter_map(|id| id.parse().ok()).collect();
+    ids.extend(tasks.iter().map(|task| task.container_id()));
     let mut found = BTreeSet::new();
     for root in cgroup_roots() {
         for entry in fs::read_dir(&root).into_iter().flatten().flatten() {

@@ -202,7 +202,7 @@ fn loopback_cluster(lab: &Lab) -> Result<()> {
     first.start()?;
     let manager = "docker node inspect -f '{{.Status.State}} {{.ManagerStatus.Addr}}' self";
     wait_for_output(first, manager, "ready 127.0.0.1:2400")?;
-    let addresses = "docker inspect -f '{{len .NetworksAttachments}}' $(docker service ps -q -f desired-state=running web)";
+    let addresses = "docker inspect --type task -f '{{len .NetworksAttachments}}' $(docker service ps -q -f desired-state=running web)";
     wait_for_output(first, addresses, "1")?;
 
     let token = sh(first, "docker swarm join-token -q worker")?;

@@ -88,6 +88,7 @@ large: ## Let a manager join a state of 500 MB while others write, and say how l
 bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memory" chooses
 	@tests/deps bench
 	@tests/newest-docker
+	@tests/docker-plugins
 	@tests/images/build
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-tests $(addprefix --bin ,clusterd clusterctl bench lab scale)
 	$(OUT)/$(PROFILE)/bench $(ROWS)
@@ -96,7 +97,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deps tests/newest-docker tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
+	    shellcheck tests/deps tests/newest-docker tests/docker-plugins tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
 	        tests/vm/build-guest tests/vm/in-guest tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/migrate/steps.sh vagrant/provision.sh .ci/run && \
 	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi

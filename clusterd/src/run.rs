@@ -97,6 +97,7 @@ pub async fn run(cli: Cli) -> Result<()> {
     .await?;
     let docker = Arc::new(docker_api::Api {
         builder: builder::Builder::open(&places.state.join("build"), images.clone()),
+        buildkit: Default::default(),
         engine: engine.clone(),
         images: images.clone(),
         fetcher: fetcher.clone(),

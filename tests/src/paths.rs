@@ -64,3 +64,15 @@ pub fn image(name: &str) -> Result<PathBuf> {
         path.display()
     )
 }
+
+/// Returns the folder with buildx and Compose, which `tests/docker-plugins` creates.
+pub fn docker_plugins() -> Result<PathBuf> {
+    let path = bin_dir()?.with_file_name("peers/cli-plugins");
+    if path.is_dir() {
+        return Ok(path);
+    }
+    bail!(
+        "{} is missing: create it with `tests/docker-plugins`",
+        path.display()
+    )
+}

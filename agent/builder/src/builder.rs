@@ -1,40 +1,41 @@
-//! Receives a build context, plans its build, and names the result.
+//! Gets the Dockerfile of a build, plans it, and names the result.
 
+use crate::context::{self, Folders};
 use crate::error::{Error, Result};
-use crate::files::{self, Writer};
 use crate::host::Host;
-use crate::options::Options;
+use crate::options::{CONTEXT_FOLDER, NamedContext, Options};
+use crate::prune::{self, CacheRecord, Prune};
 use crate::scratch::Scratch;
 use crate::stages;
 use crate::steps::{Build, check_platform};
 use crate::workspace::Workspace;
-use dockerfile::{Command, Ignore, Plan, clean_path};
-use images::{ImageId, Platform, Store};
-use jiff::Timestamp;
-use std::fs::{self, File};
-use std::io::{self, Read};
+use dockerfile::{Command, Ignore, Inputs, Plan};
+use images::{Hold, ImageId, Platform, Store};
+use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
 use tokio_util::sync::CancellationToken;
-
-/// Maximum size of a Dockerfile or `.dockerignore`.
-const FILE_BYTES_MAX: u64 = 4 << 20;
-/// Maximum size of all cache mounts after a build.
-const CACHE_MOUNT_BYTES_MAX: u64 = 10 << 30;
-const CONTEXT: &str = "context";
-const IGNORE_FILE: &str = ".dockerignore";
 
 /// A node's builder. Cheap to clone.
 #[derive(Clone)]
 pub struct Builder(Arc<Workspace>);
 
-/// A build whose context has arrived and whose Dockerfile is valid.
+/// A build whose Dockerfile is valid.
 pub struct Prepared {
     workspace: Arc<Workspace>,
-    scratch: Scratch,
+    /// Folder with the context, if it has arrived as an archive.
+    unpacked: Option<Scratch>,
+    /// Rules that replace the `.dockerignore` of the client's folder.
+    ignore: Option<Ignore>,
     options: Options,
+    text: Arc<str>,
     plan: Plan,
+}
+
+/// Result of a build. The image isn't collected before this is dropped.
+pub struct Built {
+    pub id: ImageId,
+    _hold: Hold,
 }
 
 impl Builder {
@@ -48,95 +49,93 @@ impl Builder {
     pub fn prepare(&self, body: &mut (dyn Read + Send), mut options: Options) -> Result<Prepared> {
         check_platform(options.platform.as_deref())?;
         let scratch = self.0.scratch()?;
-        let context = scratch.path().join(CONTEXT);
-        receive(body, &context)
+        let root = scratch.path().join(CONTEXT_FOLDER);
+        context::receive(body, &root)
             .map_err(|error| format!("can't read the build context: {error}"))?;
-        let text = take_dockerfile(&context, &options.dockerfile)?;
+        let text = context::take_dockerfile(&root, &options.dockerfile)?;
         // Clients add a Dockerfile under such a name, which `docker` ends with a random number.
         if let Some(name) = options.dockerfile.strip_prefix(".dockerfile.") {
             let is_random = name.chars().all(|c| c.is_ascii_hexdigit());
             options.dockerfile = if is_random { "Dockerfile" } else { name }.into();
         }
+        Ok(Prepared {
+            unpacked: Some(scratch),
+            ..self.plan(text, options)?
+        })
+    }
+
+    /// Fetches the Dockerfile from the folders of the host's client. The build fetches its context from there too.
+    pub fn prepare_from_folders(&self, host: &dyn Host, options: Options) -> Result<Prepared> {
+        check_platform(options.platform.as_deref())?;
+        let (text, ignore) = context::fetch_dockerfile(&self.0, host, &options.dockerfile)?;
+        Ok(Prepared {
+            ignore,
+            ..self.plan(text, options)?
+        })
+    }
+
+    fn plan(&self, text: String, options: Options) -> Result<Prepared> {
+        let text: Arc<str> = text.into();
+        let inputs = Inputs {
+            args: &options.args,
+            target: options.target.as_deref(),
+            architecture: &Platform::host().architecture,
+            contexts: &Vec::from_iter(options.contexts.keys().map(String::as_str)),
+        };
         let plan = dockerfile::parse(&text)
-            .and_then(|file| {
-                Plan::new(
-                    file,
-                    &options.args,
-                    options.target.as_deref(),
-                    &Platform::host().architecture,
-                )
-            })
+            .and_then(|file| Plan::new(file, inputs))
             .map_err(|error| Error::Dockerfile {
                 file: options.dockerfile.clone(),
+                content: text.clone(),
                 error,
                 code: None,
             })?;
         Ok(Prepared {
             workspace: self.0.clone(),
-            scratch,
+            unpacked: None,
+            ignore: None,
             options,
+            text,
             plan,
         })
     }
 
-    /// Removes the cache mounts that were last used before `until`, and older steps that no image needs. With `all`, the
-    /// other older steps leave the cache too. Returns the removed steps and the freed bytes.
-    pub fn prune(
-        &self,
-        all: bool,
-        until: Timestamp,
-        in_use: &[ImageId],
-    ) -> Result<(Vec<ImageId>, u64)> {
-        let Workspace { images, steps, .. } = &*self.0;
-        let created = |id: &ImageId| {
-            images
-                .describe(&id.to_string())
-                .ok()?
-                .created?
-                .parse::<Timestamp>()
-                .ok()
-        };
-        let mut old = steps.images();
-        old.retain(|id| created(id) < Some(until));
-        let pruned = images.prune(&old, false, in_use)?;
-        if all {
-            steps.retain(|id| !old.contains(&id));
-        }
-        let removed = pruned
-            .removed
-            .iter()
-            .filter_map(|removed| removed.deleted)
-            .collect();
-        Ok((
-            removed,
-            pruned.freed_bytes + self.0.collect(0, until.into())?,
-        ))
+    /// Lists the content of the cache.
+    pub fn cache(&self) -> Vec<CacheRecord> {
+        prune::records(&self.0)
+    }
+
+    /// Removes a part of the cache, and returns it. Images in `in_use` keep their layers.
+    pub fn prune(&self, prune: &Prune<'_>, in_use: &[ImageId]) -> Result<Vec<CacheRecord>> {
+        prune::prune(&self.0, prune, in_use)
     }
 }
 
 impl Prepared {
     /// Builds and names the image. Finished steps stay in the cache if the build fails or is cancelled.
-    pub fn run(self, host: &dyn Host, cancel: &CancellationToken) -> Result<ImageId> {
-        let build = Build {
-            workspace: &self.workspace,
-            context: self.scratch.path().join(CONTEXT),
-            options: &self.options,
+    pub fn run(self, host: &dyn Host, cancel: &CancellationToken) -> Result<Built> {
+        let (workspace, options) = (&*self.workspace, &self.options);
+        let unpacked = self.unpacked.as_ref();
+        let unpacked = unpacked.map(|scratch| scratch.path().join(CONTEXT_FOLDER));
+        let built = self.commit(&Build {
+            workspace,
+            folders: Folders::new(workspace, host, options, self.ignore.as_ref(), unpacked),
+            options,
+            text: &self.text,
             plan: &self.plan,
             host,
             cancel: cancel.child_token(),
             holds: Default::default(),
-        };
-        let built = self.commit(&build);
-        if let Err(error) = self
-            .workspace
-            .collect(CACHE_MOUNT_BYTES_MAX, SystemTime::now())
-        {
+            next_step: Default::default(),
+        });
+        if let Err(error) = workspace.collect() {
             tracing::warn!(%error, "can't shrink the build cache");
         }
         built
     }
 
-    fn commit(&self, build: &Build<'_>) -> Result<ImageId> {
+    fn commit(&self, build: &Build<'_>) -> Result<Built> {
+        self.fetch_sources(build)?;
         let mut state = stages::run(build)?;
         self.warn_of_unused_args(build.host, &state.settings.args);
         for (name, value) in &self.options.labels {
@@ -149,7 +148,26 @@ impl Prepared {
             images.tag(&id.to_string(), tag)?;
         }
         images.sync()?;
-        Ok(id)
+        Ok(Built { id, _hold })
+    }
+
+    /// Fetches the paths in the client's folders that the Dockerfile names.
+    fn fetch_sources(&self, build: &Build<'_>) -> Result<()> {
+        let named = self.options.contexts.iter();
+        let named = named.filter_map(|(name, context)| match context {
+            NamedContext::Folder(folder) => Some((Some(name.as_str()), folder.as_str())),
+            _ => None,
+        });
+        let main = self.unpacked.is_none().then_some((None, CONTEXT_FOLDER));
+        for (name, folder) in main.into_iter().chain(named) {
+            let sources = self.plan.sources(name);
+            if !sources.is_empty() {
+                let text = format!("load build context {}", name.unwrap_or_default());
+                let step = build.step(Some("internal"), None, text.trim_end());
+                step.run(|| build.folders.get(folder, &sources, &|text| step.note(text)))?;
+            }
+        }
+        Ok(())
     }
 
     fn warn_of_unused_args(&self, host: &dyn Host, used: &dockerfile::Variables) {
@@ -170,53 +188,9 @@ impl Prepared {
             }
         }
         for name in unused {
-            host.print(&format!("[Warning] The build argument {name} has no effect: add ARG {name} to the Dockerfile\n"));
+            host.warn(&format!(
+                "The build argument {name} has no effect: add ARG {name} to the Dockerfile"
+            ));
         }
-    }
-}
-
-fn receive(body: &mut (dyn Read + Send), context: &Path) -> io::Result<()> {
-    fs::create_dir(context)?;
-    files::set_access(context, (0, 0), 0o755)?;
-    let (is_tar, mut content) = files::detect_tar(images::decompress(body)?)?;
-    if is_tar {
-        let mut writer = Writer::new(context);
-        writer.owner = Some((0, 0));
-        files::unpack(&mut content, &mut writer, Path::new(""))
-    } else {
-        io::copy(
-            &mut content.take(FILE_BYTES_MAX + 1),
-            &mut File::create(context.join("Dockerfile"))?,
-        )
-        .map(drop)
-    }
-}
-
-/// Reads the Dockerfile. Clients send it and `.dockerignore` even if they are excluded, so they are removed here.
-fn take_dockerfile(context: &Path, name: &str) -> Result<String> {
-    let text = match read(context, name)? {
-        None if name == "Dockerfile" => read(context, "dockerfile")?,
-        found => found,
-    };
-    let text = text
-        .ok_or_else(|| format!("the build context has no {name}; name the Dockerfile with -f"))?;
-    let ignore = Ignore::parse(&read(context, IGNORE_FILE)?.unwrap_or_default());
-    let ignore = ignore.map_err(|problem| format!("{IGNORE_FILE}: {problem}"))?;
-    for name in [&clean_path(name), IGNORE_FILE] {
-        if ignore.excludes(name) || name.starts_with(".dockerfile.") {
-            files::remove(context, Path::new(name)).map_err(Error::io("remove", name))?;
-        }
-    }
-    Ok(dockerfile::decode(&text))
-}
-
-fn read(context: &Path, name: &str) -> Result<Option<Vec<u8>>> {
-    let path = files::resolve(context, Path::new(name)).map_err(Error::io("read", name))?;
-    match path.metadata().ok().filter(fs::Metadata::is_file) {
-        Some(meta) if meta.len() > FILE_BYTES_MAX => {
-            Err(format!("{name} is larger than {FILE_BYTES_MAX} bytes").into())
-        }
-        Some(_) => fs::read(path).map(Some).map_err(Error::io("read", name)),
-        None => Ok(None),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -14,11 +15,14 @@ pub enum Error {
     #[error("{file}: {error}")]
     Dockerfile {
         file: String,
+        /// Text of the Dockerfile.
+        content: Arc<str>,
         error: dockerfile::Error,
         code: Option<i32>,
     },
-    #[error("the command returned a non-zero code: {0}")]
-    Exit(i32),
+    /// Clients match this text.
+    #[error("The command '{command:.300}' returned a non-zero code: {code}")]
+    Exit { command: String, code: i32 },
     #[error("can't {action} {}: {cause}", path.display())]
     Io {
         action: &'static str,
@@ -29,7 +33,7 @@ pub enum Error {
     Download { url: String, reason: String },
     #[error("{}", .0.full())]
     Store(Box<images::Error>),
-    /// The node can't fetch an image or start a container.
+    /// The node can't fetch an image, start a container or reach the client.
     #[error("{0}")]
     Host(String),
     #[error("the build was cancelled")]

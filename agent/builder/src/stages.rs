@@ -1,14 +1,15 @@
 //! Runs each needed stage on its own thread. A stage waits at the instruction that uses another one.
 
 use crate::error::{Error, Result};
+use crate::options::NamedContext;
 use crate::steps::{self, Build, State};
 use dockerfile::{Origin, Settings};
 use images::ImageId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-struct Stages<'a> {
-    build: &'a Build<'a>,
+struct Stages<'a, 'b> {
+    build: &'a Build<'b>,
     /// Result of each stage; `None` after a failure.
     results: Vec<OnceLock<Option<State>>>,
     /// Images by name, so that each is fetched once and means the same in all stages.
@@ -34,7 +35,7 @@ pub(crate) fn run(build: &Build<'_>) -> Result<State> {
     stages.first_error.into_inner().map_or(result, Err)
 }
 
-impl Stages<'_> {
+impl Stages<'_, '_> {
     /// Runs a stage, or waits for the thread that does.
     fn stage(&self, index: usize) -> Result<State> {
         let result = self.results[index].get_or_init(|| {
@@ -50,16 +51,21 @@ impl Stages<'_> {
     }
 
     fn load(&self, origin: &Origin) -> Result<State> {
-        let (image, config) = match origin {
+        let image = match origin {
             Origin::Stage(index) => return self.stage(*index),
-            Origin::Scratch => (
-                None,
-                serde_json::json!({ "created": "1970-01-01T00:00:00Z" }),
-            ),
-            Origin::Image(name) => {
-                let id = self.fetch(name)?;
-                (Some(id), self.build.hold(id)?)
-            }
+            Origin::Scratch => None,
+            Origin::Image(name) => match self.build.options.context(name) {
+                None => Some(self.fetch(name)?),
+                Some(NamedContext::Image(other)) if other == "scratch" => None,
+                Some(NamedContext::Image(other)) => Some(self.fetch(other)?),
+                Some(NamedContext::Built(id)) => Some(*id),
+                // The stage copies the folder.
+                Some(NamedContext::Folder(_)) => None,
+            },
+        };
+        let config = match image {
+            Some(id) => self.build.hold(id)?,
+            None => serde_json::json!({ "created": "1970-01-01T00:00:00Z" }),
         };
         Ok(State {
             image,

@@ -1,4 +1,4 @@
-//! Maps the inputs of a step to the image that it made: one file for each step.
+//! Maps the inputs of a step to the image that it made: one file for each step, with the time of its last use.
 //!
 //! The image store bounds the unnamed images, and an entry is removed after its image. Entries aren't synced, since a
 //! damaged one only causes a cache miss.
@@ -7,6 +7,7 @@ use crate::error::{Error, Result};
 use images::{Digest, ImageId};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 pub(crate) struct StepCache {
     pub dir: PathBuf,
@@ -14,7 +15,11 @@ pub(crate) struct StepCache {
 
 impl StepCache {
     pub fn get(&self, key: Digest) -> Option<ImageId> {
-        read(&self.dir.join(key.hex()))
+        let path = self.dir.join(key.hex());
+        let image = read(&path)?;
+        // Without the time, the step only seems older.
+        let _ = fs::File::open(path).and_then(|file| file.set_modified(SystemTime::now()));
+        Some(image)
     }
 
     pub fn insert(&self, key: Digest, image: ImageId) -> Result<()> {
@@ -24,8 +29,10 @@ impl StepCache {
             .map_err(Error::io("write", &path))
     }
 
-    pub fn images(&self) -> Vec<ImageId> {
-        self.paths().filter_map(|path| read(&path)).collect()
+    /// Returns the image of each step, and the time of its last use.
+    pub fn images(&self) -> Vec<(ImageId, SystemTime)> {
+        let entry = |path: PathBuf| Some((read(&path)?, path.metadata().ok()?.modified().ok()?));
+        self.paths().filter_map(entry).collect()
     }
 
     /// Removes the entries whose image fails the test.

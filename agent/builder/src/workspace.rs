@@ -1,6 +1,6 @@
 //! State that all builds of a node share.
 
-use crate::cache_mounts::CacheMounts;
+use crate::cache_folders::CacheFolders;
 use crate::error::{Error, Result};
 use crate::scratch::Scratch;
 use crate::step_cache::StepCache;
@@ -11,16 +11,21 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::SystemTime;
 
 /// Maximum number of remembered digests.
 const DIGESTS_MAX: usize = 4096;
+/// Maximum size of all cache mounts after a build.
+const CACHE_MOUNT_BYTES_MAX: u64 = 10 << 30;
+/// Maximum size of all copies of clients' folders after a build.
+const CONTEXT_BYTES_MAX: u64 = 5 << 30;
 
 pub(crate) struct Workspace {
     pub images: Store,
     pub steps: StepCache,
-    pub cache_mounts: CacheMounts,
-    /// Digests of files in images, which never change.
+    pub cache_mounts: CacheFolders,
+    /// Copies of clients' folders.
+    pub contexts: CacheFolders,
+    /// Digests of files in images and in versions of contexts, which never change.
     digests: Mutex<BTreeMap<Digest, Digest>>,
     tmp: PathBuf,
     next_scratch: AtomicU64,
@@ -37,7 +42,8 @@ impl Workspace {
             steps: StepCache {
                 dir: dir.join("steps"),
             },
-            cache_mounts: CacheMounts::new(dir.join("mounts")),
+            cache_mounts: CacheFolders::new(dir.join("mounts")),
+            contexts: CacheFolders::new(dir.join("contexts")),
             digests: Mutex::default(),
             tmp,
             // Names differ from those of folders that couldn't be removed.
@@ -78,11 +84,18 @@ impl Workspace {
         Ok(digest)
     }
 
-    /// Removes the cache entries of deleted images, and cache mounts beyond a limit. Returns the freed bytes.
-    pub fn collect(&self, mount_bytes_max: u64, until: SystemTime) -> Result<u64> {
+    /// Removes the cache entries of deleted images, and the folders beyond their limits.
+    pub fn collect(&self) -> Result<()> {
         self.steps
             .retain(|image| self.images.describe(&image.to_string()).is_ok());
-        self.cache_mounts
-            .evict(mount_bytes_max, until, self.scratch()?.path())
+        for (folders, bytes_max) in [
+            (&self.cache_mounts, CACHE_MOUNT_BYTES_MAX),
+            (&self.contexts, CONTEXT_BYTES_MAX),
+        ] {
+            for name in folders.beyond(bytes_max) {
+                folders.remove(name, self.scratch()?.path())?;
+            }
+        }
+        Ok(())
     }
 }

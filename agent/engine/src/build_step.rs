@@ -7,7 +7,7 @@ use crate::networks::EndpointRequest;
 use crate::record::{Config, NetworkMode, Record};
 use crate::{Engine, Error, Result, chroot, names};
 use api::model::ContainerSpec;
-use bytes::Bytes;
+use runtime::logs::Stream;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ impl Engine {
     pub async fn run_step(
         &self,
         step: Step,
-        output: mpsc::Sender<Bytes>,
+        output: mpsc::Sender<(Stream, Vec<u8>)>,
         cancel: &CancellationToken,
     ) -> Result<i32> {
         let Step {
@@ -82,7 +82,7 @@ impl Engine {
         &self,
         record: &Record,
         rootfs: PathBuf,
-        output: mpsc::Sender<Bytes>,
+        output: mpsc::Sender<(Stream, Vec<u8>)>,
         cancel: &CancellationToken,
     ) -> Result<i32> {
         let (launch, volumes) = (record.launch(&self.dir(&record.id)), self.volumes().clone());
@@ -98,9 +98,9 @@ impl Engine {
         let (_, mut attachments) = self.runtime().run_attached(shim, config, held, 1).await?;
         let ended = cancel.run_until_cancelled(async {
             for attachment in &mut attachments {
-                while let Some((_, data)) = attachment.output.next().await {
+                while let Some(piece) = attachment.output.next().await {
                     // The command runs on without a reader.
-                    let _ = output.send(data.into()).await;
+                    let _ = output.send(piece).await;
                 }
             }
             Ok(self.runtime().wait(&record.id).await?.code)

@@ -43,7 +43,7 @@ mod save;
 mod store;
 mod unpack;
 
-pub use archive::decompress;
+pub use archive::{Extent, SparseMap, decompress};
 pub use digest::{BadDigest, Digest, ImageId};
 pub use documents::{ImageConfig, ImageHealthCheck, Platform};
 pub use error::{Error, Result};

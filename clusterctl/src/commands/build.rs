@@ -142,6 +142,7 @@ pub async fn send(engine: &Engine, build: &Build, is_quiet: bool) -> Result<Stri
         .query("labels", json!(build.labels))
         .query("nocache", build.no_cache)
         .query("pull", build.pull)
+        .query("color", false)
         .query_each("t", &build.tags)
         .query_each("target", &build.target)
         .query_each("networkmode", &build.network)

@@ -11,6 +11,7 @@ const MESSAGE_LIMIT: usize = 64 << 20;
 /// Parts of the node that the endpoints use.
 pub struct Api {
     pub builder: builder::Builder,
+    pub buildkit: crate::BuildKit,
     pub engine: engine::Engine,
     pub images: images::Store,
     pub fetcher: distribution::Fetcher,

@@ -20,6 +20,7 @@ mod swarm;
 mod system;
 mod volumes;
 
+pub use build::BuildKit;
 pub use context::Api;
 pub use protocol::Connection;
 pub use server::serve;

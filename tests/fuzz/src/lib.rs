@@ -5,6 +5,10 @@
 //! `tests/corpus.rs` runs the targets on the files in `corpus/TARGET` and on random changes of them, without
 //! cargo-fuzz.
 
+mod dockerfiles;
+
+pub use dockerfiles::dockerfile;
+
 use api::convert;
 use api::model::*;
 use api::proto;
@@ -26,6 +30,7 @@ pub const TARGETS: &[Target] = &[
     ("statuses", statuses),
     ("control", control),
     ("raft", raft),
+    ("dockerfile", dockerfile),
     ("token", token),
     ("log", log),
     ("snapshot", snapshot),

@@ -54,14 +54,16 @@ pub fn measure(
     Ok(())
 }
 
+/// Writes the context of a build with ten steps.
+pub(super) fn write_context(dir: &Path) -> Result<()> {
+    fs::write(dir.join("Dockerfile"), format!("FROM {IMAGE}\n{STEPS}"))?;
+    fs::write(dir.join("requirements.txt"), "flask\n")?;
+    Ok(fs::write(dir.join("app.sh"), "#!/bin/sh\nseq 100000\n")?)
+}
+
 fn build(docker: &Docker, report: Report<'_>) -> Result<()> {
     let context = tempfile::tempdir()?;
-    fs::write(
-        context.path().join("Dockerfile"),
-        format!("FROM {IMAGE}\n{STEPS}"),
-    )?;
-    fs::write(context.path().join("requirements.txt"), "flask\n")?;
-    fs::write(context.path().join("app.sh"), "#!/bin/sh\nseq 100000\n")?;
+    write_context(context.path())?;
     let folder = context.path().display().to_string();
     let build = |cache| docker.cli(&["build", cache, "-t", "built", &folder]);
     report(

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::{
-    NODES, System, Task, docker, figure::Figure, floor, images, loss, memory, net, ports, resolve,
-    scale, services, volumes,
+    NODES, System, Task, buildx, docker, figure::Figure, floor, images, loss, memory, net, ports,
+    resolve, scale, services, volumes,
 };
 use crate::wait_for;
 
 /// Measurements of both systems, in this order.
-pub const ROWS: [&str; 12] = [
+pub const ROWS: [&str; 13] = [
     "deploy-overlay-30",
     "deploy-overlay-100",
     "remove-100",
@@ -21,6 +21,7 @@ pub const ROWS: [&str; 12] = [
     "name-resolves",
     "docker",
     "images",
+    "buildx",
     "worker-loss",
     "writes",
     // Must be the last: not every system recovers completely.
@@ -131,6 +132,9 @@ pub fn measure(
     }
     if rows.contains(&"docker") {
         docker::measure(system, &mut found)?;
+    }
+    if rows.contains(&"buildx") {
+        buildx::measure(system, &mut found)?;
     }
     if rows.contains(&"images") {
         images::measure(system, &mut found)?;

@@ -22,7 +22,7 @@ use cluster_tests::{
 #[command(
     after_help = "Rows: deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
-    published encrypted port-change docker images plan-100 volumes floor-100.\n\
+    published encrypted port-change docker images buildx plan-100 volumes floor-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput"
 )]
 struct Cli {

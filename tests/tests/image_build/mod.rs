@@ -1,6 +1,7 @@
-//! Builds images with `docker`, docker-py and `clusterctl`, and deploys one without a registry.
+//! Builds images with `docker`, buildx, Compose, docker-py and `clusterctl`, and deploys one without a registry.
 //!
-//! Most Dockerfiles check their own results: a RUN instruction fails the build if a file is wrong.
+//! Most Dockerfiles check their own results: a RUN instruction fails the build if a file is wrong. The scripts stop at
+//! the first command that fails.
 
 mod cache;
 mod clients;
@@ -49,6 +50,35 @@ fn all_clients_build() -> Result<()> {
             clients::secrets_on_another_node,
             clients::deploy_builds,
         ],
+    )
+}
+
+/// Runs a script behind `plugins.sh`.
+fn run_with_plugins(lab: &Lab, script: &str) -> Result<()> {
+    let project = project::Project::new(lab, "")?;
+    project.write("test.sh", &[include_str!("plugins.sh"), script].concat())?;
+    let plugins = paths::docker_plugins()?;
+    project
+        .run(&format!("PLUGINS='{}' bash test.sh", plugins.display()))
+        .map(drop)
+}
+
+#[test]
+fn buildx_and_compose_build_with_their_defaults() -> Result<()> {
+    run(
+        1,
+        &[
+            |lab| run_with_plugins(lab, include_str!("buildkit.sh")),
+            |lab| run_with_plugins(lab, include_str!("compose.sh")),
+        ],
+    )
+}
+
+#[test]
+fn dockerfiles_result_in_the_same_files_as_with_docker() -> Result<()> {
+    run(
+        1,
+        &[|lab| run_with_plugins(lab, include_str!("same_as_docker.sh"))],
     )
 }
 

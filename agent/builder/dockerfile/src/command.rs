@@ -1,6 +1,6 @@
 //! The options and arguments of each instruction.
 
-use crate::text::{first_word, words};
+use crate::text::{first_word, parse_bool, unquote, words};
 use serde_json::{Value, json};
 
 /// Meaning of an instruction. Its strings still have their quotes and variables.
@@ -55,7 +55,7 @@ pub struct Run {
 }
 
 /// COPY or ADD.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Transfer {
     pub is_add: bool,
     pub sources: Vec<String>,
@@ -88,22 +88,30 @@ const HEALTH_TIMES: [(&str, &str); 4] = [
     ("start-interval", "StartInterval"),
 ];
 
+/// Shortest duration of a health check other than zero, in nanoseconds.
+const HEALTH_NANOS_MIN: i64 = 1_000_000;
+
 /// Options of an instruction that haven't been read yet.
 struct Flags<'a>(Vec<(&'a str, &'a str)>);
+
+/// Options that need no value.
+const SWITCHES: [&str; 4] = ["link", "parents", "unpack", "keep-git-dir"];
 
 impl Flags<'_> {
     fn take_all(&mut self, name: &str) -> Vec<String> {
         let found = self.0.extract_if(.., |(own, _)| *own == name);
-        found.map(|(_, value)| value.to_owned()).collect()
+        found.map(|(_, value)| unquote(value)).collect()
     }
 
     fn take(&mut self, name: &str) -> Option<String> {
         self.take_all(name).pop()
     }
 
-    fn take_bool(&mut self, name: &str) -> Option<bool> {
-        self.take(name)
-            .map(|value| !value.eq_ignore_ascii_case("false"))
+    fn take_bool(&mut self, name: &str) -> Result<Option<bool>, String> {
+        let parse = |value: String| {
+            parse_bool(&value).ok_or_else(|| format!("--{name} must be true or false"))
+        };
+        self.take(name).map(parse).transpose()
     }
 }
 
@@ -112,26 +120,26 @@ pub(crate) fn parse(text: &str, heredocs: Vec<Heredoc>, escape: char) -> Result<
     let keyword = keyword.to_uppercase();
     let mut flags = Flags(Vec::new());
     while let Some(flag) = rest.strip_prefix("--") {
+        // Two dashes alone end the options.
+        if flag.starts_with(char::is_whitespace) {
+            rest = flag.trim_start();
+            break;
+        }
         let (flag, behind) = first_word(flag, escape);
         flags.0.push(match flag.split_once('=') {
             Some(pair) => pair,
-            None if ["link", "parents", "unpack"].contains(&flag) => (flag, "true"),
+            None if SWITCHES.contains(&flag) => (flag, "true"),
             None => return Err(format!("--{flag} has no value; write --{flag}=VALUE")),
         });
         rest = behind;
     }
     let command = match keyword.as_str() {
         "FROM" => from(&words(rest, escape), &mut flags)?,
-        "ARG" => Command::Arg(
-            words(rest, escape)
-                .iter()
-                .map(|word| assignment(word))
-                .collect(),
-        ),
+        "ARG" => Command::Arg(arguments(rest, escape)?),
         "RUN" => Command::Run(run(rest, &heredocs, &mut flags)?),
         "COPY" | "ADD" => Command::Transfer(transfer(
             &keyword,
-            list(rest, escape),
+            list(rest, escape)?,
             heredocs,
             &mut flags,
         )?),
@@ -140,7 +148,9 @@ pub(crate) fn parse(text: &str, heredocs: Vec<Heredoc>, escape: char) -> Result<
     };
     match flags.0.first() {
         Some((name, _)) => Err(format!("{keyword} does not support the option --{name}")),
-        None if rest.is_empty() => Err(format!("{keyword} needs an argument")),
+        None if rest.is_empty() && !["RUN", "CMD", "ENTRYPOINT"].contains(&keyword.as_str()) => {
+            Err(format!("{keyword} needs an argument"))
+        }
         None => Ok(command),
     }
 }
@@ -152,20 +162,20 @@ fn setting(
     escape: char,
 ) -> Result<Setting, String> {
     Ok(match keyword {
-        "CMD" => Setting::Cmd(command_line(rest)),
-        "ENTRYPOINT" => Setting::Entrypoint(command_line(rest)),
+        "CMD" => Setting::Cmd(command_line(rest)?),
+        "ENTRYPOINT" => Setting::Entrypoint(command_line(rest)?),
         "ENV" => Setting::Env(pairs(rest, escape)?),
         "EXPOSE" => Setting::Expose(rest.into()),
         "HEALTHCHECK" => Setting::Healthcheck(healthcheck(rest, flags)?),
         "LABEL" => Setting::Label(pairs(rest, escape)?),
         "MAINTAINER" => Setting::Maintainer(rest.into()),
-        "SHELL" => match command_line(rest) {
+        "SHELL" => match command_line(rest)? {
             CommandLine::Exec(shell) if !shell.is_empty() => Setting::Shell(shell),
             _ => return Err(r#"SHELL needs a JSON list such as ["/bin/bash", "-c"]"#.into()),
         },
         "STOPSIGNAL" => Setting::StopSignal(rest.into()),
         "USER" => Setting::User(rest.into()),
-        "VOLUME" => Setting::Volume(list(rest, escape)),
+        "VOLUME" => Setting::Volume(list(rest, escape)?),
         "WORKDIR" => Setting::Workdir(rest.into()),
         _ => {
             return Err(format!(
@@ -190,10 +200,18 @@ fn from(words: &[String], flags: &mut Flags<'_>) -> Result<Command, String> {
     })
 }
 
+fn arguments(text: &str, escape: char) -> Result<Vec<(String, Option<String>)>, String> {
+    let argument = |word: &String| match assignment(word) {
+        (name, _) if name.is_empty() => Err(format!("{word:?} has no name; write NAME=VALUE")),
+        pair => Ok(pair),
+    };
+    words(text, escape).iter().map(argument).collect()
+}
+
 fn run(rest: &str, heredocs: &[Heredoc], flags: &mut Flags<'_>) -> Result<Run, String> {
     let is_only_marker = |marker: &str| !marker.trim_start_matches(['-', ' ']).contains(' ');
     let command = match heredocs {
-        [] => command_line(rest),
+        [] => command_line(rest)?,
         [script] if rest.strip_prefix("<<").is_some_and(is_only_marker) => {
             CommandLine::Shell(script.content.clone())
         }
@@ -202,6 +220,9 @@ fn run(rest: &str, heredocs: &[Heredoc], flags: &mut Flags<'_>) -> Result<Run, S
     let network = flags.take("network").filter(|name| name != "default");
     if !matches!(network.as_deref(), None | Some("none" | "host")) {
         return Err("--network must be default, none or host".into());
+    }
+    if flags.take("security").is_some_and(|mode| mode != "sandbox") {
+        return Err("RUN supports the option --security only with the value sandbox".into());
     }
     Ok(Run {
         command,
@@ -221,8 +242,12 @@ fn transfer(
         destination.ok_or_else(|| format!("{keyword} needs a source and a destination"))?;
     sources.retain(|word| !word.starts_with("<<"));
     // The option only affects the cache of BuildKit.
-    flags.take("link");
+    flags.take_bool("link")?;
     let is_add = keyword == "ADD";
+    if is_add {
+        // The option only affects Git repositories, which are refused.
+        flags.take_bool("keep-git-dir")?;
+    }
     Ok(Transfer {
         is_add,
         sources,
@@ -233,9 +258,9 @@ fn transfer(
         chmod: flags.take("chmod"),
         checksum: if is_add { flags.take("checksum") } else { None },
         excludes: flags.take_all("exclude"),
-        parents: flags.take_bool("parents").unwrap_or_default(),
+        parents: flags.take_bool("parents")?.unwrap_or_default(),
         unpack: if is_add {
-            flags.take_bool("unpack")
+            flags.take_bool("unpack")?
         } else {
             Some(false)
         },
@@ -254,7 +279,7 @@ fn onbuild(rest: &str, heredocs: Vec<Heredoc>, escape: char) -> Result<Setting, 
 
 fn healthcheck(rest: &str, flags: &mut Flags<'_>) -> Result<Value, String> {
     let (kind, rest) = first_word(rest, '\\');
-    let test = match (kind.to_uppercase().as_str(), command_line(rest)) {
+    let test = match (kind.to_uppercase().as_str(), command_line(rest)?) {
         ("NONE", _) if rest.is_empty() => vec!["NONE".into()],
         ("CMD", CommandLine::Shell(text)) if !text.is_empty() => vec!["CMD-SHELL".into(), text],
         ("CMD", CommandLine::Exec(args)) if !args.is_empty() => [vec!["CMD".into()], args].concat(),
@@ -263,12 +288,14 @@ fn healthcheck(rest: &str, flags: &mut Flags<'_>) -> Result<Value, String> {
     let mut check = json!({ "Test": test });
     for (name, field) in HEALTH_TIMES {
         if let Some(text) = flags.take(name).filter(|text| text != "0") {
-            let time = text.trim_matches('"').parse::<jiff::SignedDuration>().ok();
+            let time = text.parse::<jiff::SignedDuration>().ok();
             let nanos = time
                 .and_then(|time| i64::try_from(time.as_nanos()).ok())
-                .filter(|nanos| *nanos >= 0);
+                .filter(|nanos| *nanos == 0 || *nanos >= HEALTH_NANOS_MIN);
             check[field] = nanos
-                .ok_or_else(|| format!("--{name}={text} is not a duration such as 30s"))?
+                .ok_or_else(|| {
+                    format!("--{name}={text} is not a duration such as 30s, of at least 1ms")
+                })?
                 .into();
         }
     }
@@ -303,12 +330,30 @@ fn assignment(word: &str) -> (String, Option<String>) {
     }
 }
 
-fn command_line(text: &str) -> CommandLine {
-    serde_json::from_str(text).map_or_else(|_| CommandLine::Shell(text.into()), CommandLine::Exec)
+fn command_line(text: &str) -> Result<CommandLine, String> {
+    Ok(json_list(text)?.map_or_else(|| CommandLine::Shell(text.into()), CommandLine::Exec))
 }
 
-fn list(text: &str, escape: char) -> Vec<String> {
-    serde_json::from_str(text).unwrap_or_else(|_| words(text, escape))
+fn list(text: &str, escape: char) -> Result<Vec<String>, String> {
+    Ok(json_list(text)?.unwrap_or_else(|| words(text, escape)))
+}
+
+/// Returns the items of a JSON list, or `None` for any other text.
+fn json_list(text: &str) -> Result<Option<Vec<String>>, String> {
+    let Ok(items) = serde_json::from_str::<Vec<Value>>(text) else {
+        return Ok(None);
+    };
+    let string = |item| match item {
+        Value::String(text) => Ok(text),
+        other => Err(format!(
+            "a JSON list may hold only strings; put {other} in double quotes"
+        )),
+    };
+    items
+        .into_iter()
+        .map(string)
+        .collect::<Result<_, _>>()
+        .map(Some)
 }
 
 fn with_heredocs(line: &str, heredocs: &[Heredoc]) -> String {

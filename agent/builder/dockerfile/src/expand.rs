@@ -82,8 +82,13 @@ impl Scope {
     /// Expands the text behind a `$`.
     fn variable(&self, chars: &mut Chars<'_>, depth: usize) -> Result<String, String> {
         let has_braces = chars.next_if_eq(&'{').is_some();
-        let name: String =
-            std::iter::from_fn(|| chars.next_if(|c| c.is_alphanumeric() || *c == '_')).collect();
+        // A name that starts with a digit is a position, which ends with the digits.
+        let is_position = !has_braces && chars.peek().is_some_and(char::is_ascii_digit);
+        let continues = |c: &char| match is_position {
+            true => c.is_ascii_digit(),
+            false => c.is_alphanumeric() || *c == '_',
+        };
+        let name: String = std::iter::from_fn(|| chars.next_if(continues)).collect();
         let found = self.variables.get(&name);
         let value = found.cloned().unwrap_or_default();
         if !has_braces {

@@ -9,6 +9,7 @@ pub struct Ignore(Vec<Rule>);
 
 #[derive(Debug, Clone)]
 struct Rule {
+    pattern: String,
     glob: Glob,
     /// The pattern up to its first wildcard.
     literal: String,
@@ -30,10 +31,20 @@ impl Ignore {
                         .take_while(|c| !"*?[\\".contains(*c))
                         .collect(),
                     is_exception: exception.is_some(),
+                    pattern,
                 });
             }
         }
         Ok(Self(rules))
+    }
+
+    /// Returns the rules as patterns. Exceptions start with `!`.
+    pub fn patterns(&self) -> Vec<String> {
+        let text = |rule: &Rule| match rule.is_exception {
+            true => format!("!{}", rule.pattern),
+            false => rule.pattern.clone(),
+        };
+        self.0.iter().map(text).collect()
     }
 
     /// Returns true if a relative path is excluded.

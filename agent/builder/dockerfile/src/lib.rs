@@ -27,6 +27,6 @@ pub use glob::Glob;
 pub use ignore::Ignore;
 pub use mount::{Mount, MountKind, parse_mode};
 pub use parse::{Dockerfile, Instruction, parse};
-pub use plan::{Origin, Plan, Stage};
+pub use plan::{Inputs, Origin, Plan, Stage};
 pub use settings::{Settings, apply_changes};
 pub use text::{clean_path, decode};

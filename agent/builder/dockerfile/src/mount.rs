@@ -1,11 +1,14 @@
 //! `RUN --mount`, and file modes.
 
+use crate::text::parse_bool;
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum MountKind {
     #[default]
     Bind,
     Cache,
     Secret,
+    Ssh,
     Tmpfs,
 }
 
@@ -13,18 +16,18 @@ pub enum MountKind {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Mount {
     pub kind: MountKind,
-    /// Path in the container. Empty for a secret that is only a variable.
+    /// Path in the container. Empty for a secret that is only a variable, and for an SSH agent at the default path.
     pub target: String,
-    /// Stage or image of a bind; absent for the build context.
+    /// Stage or image of a bind, or of a new cache's content. A bind without it uses the build context.
     pub from: Option<String>,
-    /// Path of a bind in its stage, image or context.
+    /// Path in that stage, image or context.
     pub source: String,
-    /// Name of a cache or secret.
+    /// Name of a cache, secret or SSH agent.
     pub id: String,
     /// Variable that gets the secret.
     pub env: Option<String>,
     pub read_only: bool,
-    /// Fails the step if the secret is missing.
+    /// Fails the step if the secret or SSH agent is missing.
     pub required: bool,
     /// Lets only one step at a time use the cache.
     pub locked: bool,
@@ -42,26 +45,29 @@ impl Mount {
         for field in text.split(',') {
             let (key, value) = field.split_once('=').unwrap_or((field, "true"));
             let invalid = || format!("--mount does not support {field}");
-            let flag = || value.parse::<bool>().map_err(|_| invalid());
-            match (key.to_lowercase().as_str(), value) {
+            let flag = || parse_bool(value).ok_or_else(invalid);
+            match (key.to_lowercase().as_str(), value.to_lowercase().as_str()) {
                 ("type", "bind") => mount.kind = MountKind::Bind,
                 ("type", "cache") => mount.kind = MountKind::Cache,
                 ("type", "secret") => mount.kind = MountKind::Secret,
+                ("type", "ssh") => mount.kind = MountKind::Ssh,
                 ("type", "tmpfs") => mount.kind = MountKind::Tmpfs,
-                ("type", _) => return Err(invalid() + "; use bind, cache, secret or tmpfs"),
+                ("type", _) => return Err(invalid() + "; use bind, cache, secret, ssh or tmpfs"),
                 ("target" | "dst" | "destination", _) => mount.target = value.into(),
                 ("source" | "src", _) => mount.source = value.into(),
+                ("from", "") => mount.from = None,
                 ("from", _) => mount.from = Some(value.into()),
                 ("id", _) => mount.id = value.into(),
                 ("env", _) => mount.env = Some(value.into()),
                 ("ro" | "readonly", _) => read_only = Some(flag()?),
                 ("rw" | "readwrite", _) => read_only = Some(!flag()?),
                 ("required", _) => mount.required = flag()?,
-                ("sharing", "shared" | "locked" | "private") => mount.locked = value != "shared",
+                ("sharing", "shared") => mount.locked = false,
+                ("sharing", "locked" | "private") => mount.locked = true,
                 ("mode", _) => mount.mode = Some(parse_mode(value, 0, false)?),
                 ("uid", _) => mount.uid = value.parse().map_err(|_| invalid())?,
                 ("gid", _) => mount.gid = value.parse().map_err(|_| invalid())?,
-                ("size", _) => mount.size = Some(value.trim_end_matches(['b', 'B']).into()),
+                ("size", _) => mount.size = Some(value.trim_end_matches(['b', 'B', 'i']).into()),
                 _ => return Err(invalid()),
             }
         }
@@ -71,8 +77,8 @@ impl Mount {
     }
 
     fn with_defaults(mut self) -> Result<Self, String> {
-        if self.from.is_some() && self.kind != MountKind::Bind {
-            return Err("--mount supports from= only with type=bind".into());
+        if self.from.is_some() && !matches!(self.kind, MountKind::Bind | MountKind::Cache) {
+            return Err("--mount supports from= only with type=bind and type=cache".into());
         }
         if self.kind == MountKind::Secret {
             let name = self.target.rsplit('/').next().unwrap_or_default();
@@ -84,6 +90,10 @@ impl Mount {
                 .into();
             if self.target.is_empty() && self.env.is_none() {
                 self.target = format!("/run/secrets/{}", self.id);
+            }
+        } else if self.kind == MountKind::Ssh {
+            if self.id.is_empty() {
+                self.id = "default".into();
             }
         } else if self.target.is_empty() {
             return Err("--mount has no target; add target=PATH".into());

@@ -3,6 +3,7 @@
 use crate::command::Command;
 use crate::error::Error;
 use crate::expand::{Scope, Variables};
+use crate::mount::{Mount, MountKind};
 use crate::parse::{Dockerfile, Instruction};
 use std::collections::BTreeSet;
 
@@ -36,29 +37,45 @@ pub struct Stage {
 pub enum Origin {
     Scratch,
     Stage(usize),
+    /// An image, or a named context.
     Image(String),
 }
 
+/// Input of a plan besides the Dockerfile.
+#[derive(Clone, Copy)]
+pub struct Inputs<'a> {
+    /// Values of `--build-arg`.
+    pub args: &'a Variables,
+    /// Name of the stage to build; absent for the last one.
+    pub target: Option<&'a str>,
+    /// Architecture of the node, such as `amd64`.
+    pub architecture: &'a str,
+    /// Names of the named contexts. Each replaces the stage with its name.
+    pub contexts: &'a [&'a str],
+}
+
 impl Plan {
-    /// Plans a build with the values of `--build-arg`, on a node with an architecture such as `amd64`.
-    pub fn new(
-        file: Dockerfile,
-        args: &Variables,
-        target: Option<&str>,
-        architecture: &str,
-    ) -> Result<Self, Error> {
+    /// Plans a build.
+    pub fn new(file: Dockerfile, inputs: Inputs<'_>) -> Result<Self, Error> {
+        let Inputs { args, target, .. } = inputs;
         let mut plan = Self {
             stages: Vec::new(),
             target: 0,
             needed: BTreeSet::new(),
             globals: Scope {
-                variables: platform_args(architecture),
+                variables: builtin_args(&file, inputs),
                 escape: file.escape,
             },
         };
         for instruction in &file.instructions {
             plan.add(instruction, args)
                 .map_err(|problem| instruction.error(problem))?;
+        }
+        for stage in &mut plan.stages {
+            if inputs.contexts.contains(&stage.name.as_str()) {
+                stage.base = Origin::Image(stage.name.clone());
+                stage.instructions.clear();
+            }
         }
         plan.target = plan.find_target(target).map_err(Error::File)?;
         plan.needed.insert(plan.target);
@@ -76,7 +93,8 @@ impl Plan {
             .parse::<u16>()
             .ok()
             .map(usize::from)
-            .or_else(|| self.find(name))
+            .or_else(|| self.find(name, user))
+            .or_else(|| self.find(name, self.stages.len()))
         {
             Some(index) if index < user => Ok(Origin::Stage(index)),
             Some(_) => Err(format!(
@@ -95,10 +113,37 @@ impl Plan {
             .sum()
     }
 
-    fn find(&self, name: &str) -> Option<usize> {
-        self.stages
+    /// Returns the paths and patterns that the needed stages read from a named context, or else from the build context.
+    /// Leaves out those with variables, whose values may come from a base image.
+    pub fn sources(&self, context: Option<&str>) -> Vec<String> {
+        let mut sources = Vec::new();
+        let literal = |text: &str| self.globals.word(text).ok().filter(|_| !text.contains('$'));
+        let stages = self.needed.iter().map(|index| &self.stages[*index]);
+        for instruction in stages.flat_map(|stage| &stage.instructions) {
+            match &instruction.command {
+                Command::Transfer(transfer) if transfer.from.as_deref() == context => {
+                    let paths = transfer.sources.iter().filter(|text| !text.contains("://"));
+                    sources.extend(paths.filter_map(|text| literal(text)));
+                }
+                Command::Run(run) => {
+                    let mounts = run.mounts.iter();
+                    let mounts = mounts.filter_map(|text| Mount::parse(&literal(text)?).ok());
+                    let binds = mounts.filter(|mount| {
+                        mount.kind == MountKind::Bind && mount.from.as_deref() == context
+                    });
+                    sources.extend(binds.map(|mount| mount.source));
+                }
+                _ => {}
+            }
+        }
+        sources
+    }
+
+    /// Returns the last stage with this name before the stage `end`.
+    fn find(&self, name: &str, end: usize) -> Option<usize> {
+        self.stages[..end]
             .iter()
-            .position(|stage| stage.name.eq_ignore_ascii_case(name))
+            .rposition(|stage| stage.name.eq_ignore_ascii_case(name))
     }
 
     fn find_target(&self, target: Option<&str>) -> Result<usize, String> {
@@ -108,7 +153,7 @@ impl Plan {
             .checked_sub(1)
             .ok_or("the file has no FROM instruction")?;
         let Some(name) = target else { return Ok(last) };
-        self.find(name).ok_or_else(|| {
+        self.find(name, last + 1).ok_or_else(|| {
             let names: Vec<&str> = self
                 .stages
                 .iter()
@@ -133,9 +178,6 @@ impl Plan {
                 _,
             ) => {
                 let name = name.clone().unwrap_or_else(|| index.to_string());
-                if self.find(&name).is_some() {
-                    return Err(format!("another stage is named {name}; rename one of them"));
-                }
                 let image = self.globals.option(Some(image))?;
                 let image = image.ok_or(
                     "the image name is empty; declare its ARG before the first FROM and set it",
@@ -194,14 +236,29 @@ impl Plan {
     }
 }
 
-fn platform_args(architecture: &str) -> Variables {
-    let platform = format!("linux/{architecture}");
+/// Returns the arguments that exist without a declaration before the first FROM.
+fn builtin_args(file: &Dockerfile, inputs: Inputs<'_>) -> Variables {
+    let platform = format!("linux/{}", inputs.architecture);
     let values = [
         ("PLATFORM", platform.as_str()),
         ("OS", "linux"),
-        ("ARCH", architecture),
+        ("OSVERSION", ""),
+        ("ARCH", inputs.architecture),
         ("VARIANT", ""),
     ];
     let of_side = |side| values.map(|(name, value)| (format!("{side}{name}"), value.to_owned()));
-    ["BUILD", "TARGET"].into_iter().flat_map(of_side).collect()
+    let mut builtin: Variables = ["BUILD", "TARGET"].into_iter().flat_map(of_side).collect();
+    let mut instructions = file.instructions.iter().rev();
+    let last = instructions.find_map(|instruction| match &instruction.command {
+        Command::From { name, .. } => Some(name.as_deref()),
+        _ => None,
+    });
+    let stage = inputs.target.or(last.flatten()).unwrap_or("default");
+    builtin.insert("TARGETSTAGE".into(), stage.into());
+    for (name, value) in &mut builtin {
+        if let Some(given) = inputs.args.get(name) {
+            value.clone_from(given);
+        }
+    }
+    builtin
 }

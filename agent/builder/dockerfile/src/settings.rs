@@ -8,13 +8,16 @@ use crate::text::clean_path;
 use serde_json::{Value, json};
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// Names of Linux's signals, without the numbered real-time signals.
+const SIGNALS: &str = "ABRT ALRM BUS CHLD CLD CONT FPE HUP ILL INT IO IOT KILL PIPE POLL PROF PWR QUIT RTMAX RTMIN SEGV \
+    STKFLT STOP SYS TERM TRAP TSTP TTIN TTOU URG USR1 USR2 VTALRM WINCH XCPU XFSZ";
 
 /// An image's config file while instructions change it. Unknown fields are kept.
 #[derive(Debug, Clone)]
 pub struct Settings {
     /// An object, as is its field `config`.
     file: Value,
-    /// Values of the declared build arguments.
+    /// Values of the declared build arguments, unless a later ENV has set the same name.
     pub args: Variables,
     escape: char,
     /// True if ENTRYPOINT must keep the command, because it doesn't come from the base image.
@@ -64,12 +67,13 @@ impl Settings {
         &self.file
     }
 
-    /// Returns the build arguments and the environment, which wins.
+    /// Returns the environment and the build arguments. Of an ENV and an ARG with one name, the later one applies.
     pub fn scope(&self) -> Scope {
-        let mut variables = self.args.clone();
+        let mut variables = Variables::new();
         let env = self.strings("Env");
         let pairs = env.iter().filter_map(|entry| entry.split_once('='));
         variables.extend(pairs.map(|(name, value)| (name.into(), value.into())));
+        variables.extend(self.args.clone());
         Scope {
             variables,
             escape: self.escape,
@@ -164,7 +168,15 @@ impl Settings {
                 push(&mut self.file["config"]["OnBuild"], trigger.as_str().into())
             }
             Setting::Shell(shell) => self.set("Shell", shell.clone()),
-            Setting::StopSignal(signal) => self.set("StopSignal", scope.word(signal)?),
+            Setting::StopSignal(signal) => {
+                let signal = scope.word(signal)?;
+                if !is_signal(&signal) {
+                    return Err(format!(
+                        "invalid signal: {signal}; use a name such as SIGTERM, or a number"
+                    ));
+                }
+                self.set("StopSignal", signal);
+            }
             Setting::User(user) => self.set("User", scope.word(user)?),
             Setting::Workdir(path) => self.set("WorkingDir", self.absolute(&scope.word(path)?)),
         }
@@ -176,6 +188,7 @@ impl Settings {
     }
 
     fn set_env(&mut self, name: &str, value: &str) {
+        self.args.remove(name);
         let (mut env, start) = (self.strings("Env"), format!("{name}="));
         match env.iter_mut().rfind(|entry| entry.starts_with(&start)) {
             Some(entry) => *entry = start + value,
@@ -206,10 +219,22 @@ fn push(list: &mut Value, item: Value) {
 
 /// Returns the ports of `[HOST:]FIRST[-LAST][/PROTOCOL]`.
 fn ports(word: &str) -> Option<Vec<String>> {
-    let (range, protocol) = word.split_once('/').unwrap_or((word, "tcp"));
+    let (range, protocol) = word.split_once('/').unwrap_or((word, ""));
+    let protocol = if protocol.is_empty() { "tcp" } else { protocol };
     let range = range.rsplit(':').next()?;
     let (first, last) = range.split_once('-').unwrap_or((range, range));
     let range = first.parse::<u16>().ok()?..=last.parse().ok()?;
     let is_valid = !range.is_empty() && ["tcp", "udp", "sctp"].contains(&protocol);
     is_valid.then(|| range.map(|port| format!("{port}/{protocol}")).collect())
+}
+
+fn is_signal(text: &str) -> bool {
+    let text = text.to_uppercase();
+    let name = text.strip_prefix("SIG").unwrap_or(&text);
+    match name.strip_prefix("RTMIN+").or(name.strip_prefix("RTMAX-")) {
+        Some(offset) => matches!(offset.parse::<u8>(), Ok(..=30)),
+        None => {
+            matches!(text.parse::<u8>(), Ok(1..=64)) || SIGNALS.split(' ').any(|own| own == name)
+        }
+    }
 }

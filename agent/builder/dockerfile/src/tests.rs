@@ -3,7 +3,20 @@ use serde_json::json;
 
 fn plan(text: &str, target: Option<&str>) -> Result<Plan, Error> {
     let args = [("BASE".into(), "b".into())].into();
-    Plan::new(parse(text)?, &args, target, "amd64")
+    let inputs = Inputs {
+        args: &args,
+        target,
+        architecture: "amd64",
+        contexts: &["given"],
+    };
+    Plan::new(parse(text)?, inputs)
+}
+
+/// Returns the image's settings after some instructions.
+fn config(changes: &[&str]) -> Result<serde_json::Value, Error> {
+    let mut file = json!({});
+    apply_changes(&mut file, changes)?;
+    Ok(file["config"].take())
 }
 
 #[test]
@@ -21,6 +34,8 @@ fn lines_and_heredocs_become_the_text_for_the_shell() {
             "echo '<<A' $((1 << 2)) <<<b",
         ),
         ("RUN [ -f a ]", "[ -f a ]"),
+        ("RUN", ""),
+        ("RUN --network=\"none\" --security='sandbox' -- --a", "--a"),
     ] {
         let file = parse(&decode(text.as_bytes())).unwrap();
         let Command::Run(run) = &file.instructions[0].command else {
@@ -44,7 +59,12 @@ fn errors_name_line_and_cause() {
         ("FROM a\nHEALTHCHECK --interval=5 CMD a", "such as 30s"),
         ("FROM $NONE", "name is empty"),
         ("FROM a AS b\nCOPY --from=b c d", "defined before"),
-        ("FROM a AS b\nFROM a AS B", "another stage"),
+        ("FROM a\nCMD [\"a\", 1]", "only strings"),
+        ("FROM a\nRUN [null]", "only strings"),
+        ("FROM a\nVOLUME [[\"/a\"]]", "only strings"),
+        ("FROM a\nCOPY --link=maybe a b", "true or false"),
+        ("FROM a\nHEALTHCHECK --timeout=5us CMD a", "at least 1ms"),
+        ("FROM a\nARG =b", "no name"),
     ] {
         let error = plan(text, None).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
@@ -66,6 +86,7 @@ fn variables_expand_as_in_a_shell() {
         (r#"$A'$A'"\$A \n"\ $"#, r"x/y.tar.gz$A$A \n $"),
         ("${E:-a}${E-b}${N-${N:-c}}${A:+d}${E:+e}", "acd"),
         ("${A#*.} ${A##*.} ${A%.*} ${A%%.*}", "tar.gz gz x/y.tar x/y"),
+        ("x$1y$12_", "xy_"),
         ("${A/./-} ${A//./}", "x/y-tar.gz x/ytargz"),
     ] {
         assert_eq!(scope.word(text).unwrap(), expected);
@@ -143,8 +164,81 @@ fn mounts_and_modes_have_dockers_defaults() {
     );
     assert!(Mount::parse("target=/a").unwrap().read_only);
     assert!(!Mount::parse("type=cache,target=/a").unwrap().read_only);
-    assert!(Mount::parse("type=ssh").is_err());
+    assert_eq!(Mount::parse("type=ssh").unwrap().id, "default");
+    let cache = Mount::parse("type=Cache,target=/c,sharing=Locked,ro=1").unwrap();
+    assert!(cache.locked && cache.read_only);
     assert_eq!(parse_mode("+x", 0o644, false), Ok(0o755));
     assert_eq!(parse_mode("u=rwX,go=rX", 0o666, false), Ok(0o644));
     assert!(parse_mode("999", 0, false).is_err());
+}
+
+#[test]
+fn a_name_means_the_last_earlier_stage() {
+    let text =
+        "FROM x AS b\nFROM x AS b\nFROM b AS b\nCOPY --from=\"b\" a b\nFROM x\nCOPY --from=b a b";
+    assert_eq!(plan(text, None).unwrap().needed, [1, 2, 3].into());
+    assert_eq!(plan(text, Some("b")).unwrap().target, 2);
+}
+
+#[test]
+fn a_named_context_replaces_its_stage() {
+    let plan = plan("FROM x AS a\nFROM a AS given\nRUN b\nFROM given", None).unwrap();
+    assert_eq!(plan.needed, [1, 2].into());
+    assert_eq!(plan.stages[1].base, Origin::Image("given".into()));
+    assert_eq!(plan.stages[1].instructions, []);
+}
+
+#[test]
+fn targetstage_is_the_name_of_the_target() {
+    for (text, target, expected) in [
+        ("FROM x AS a\nFROM x", None, "default"),
+        ("FROM x AS a\nFROM x AS b", None, "b"),
+        ("FROM x AS a\nFROM x AS b", Some("a"), "a"),
+    ] {
+        let globals = plan(text, target).unwrap().globals;
+        assert_eq!(globals.variables["TARGETSTAGE"], expected);
+    }
+}
+
+#[test]
+fn sources_are_the_literal_paths_of_needed_stages() {
+    let text = "FROM x\nCOPY unused /\nFROM x\nCOPY a 'b*' $C /\nADD http://d/e /\nCOPY --from=given f /\n\
+                RUN --mount=source=g,target=/g --mount=type=cache,target=/h i";
+    let plan = plan(text, None).unwrap();
+    assert_eq!(plan.sources(None), ["a", "b*", "g"]);
+    assert_eq!(plan.sources(Some("given")), ["f"]);
+}
+
+#[test]
+fn unusual_spellings_are_accepted() {
+    let changes = [
+        "HEALTHCHECK --interval='5s' --retries=\"3\" CMD true",
+        "ENTRYPOINT",
+        "CMD",
+        "EXPOSE 9/",
+        "STOPSIGNAL sigrtmin+3",
+    ];
+    let expected = json!({
+        "Healthcheck": {"Test": ["CMD-SHELL", "true"], "Interval": 5_000_000_000_u64, "Retries": 3},
+        "Entrypoint": ["/bin/sh", "-c", ""],
+        "Cmd": ["/bin/sh", "-c", ""],
+        "ExposedPorts": {"9/tcp": {}},
+        "StopSignal": "sigrtmin+3",
+    });
+    assert_eq!(config(&changes).unwrap(), expected);
+    assert!(parse("ADD --keep-git-dir=false --link=true a.txt /").is_ok());
+}
+
+#[test]
+fn a_stop_signal_must_exist() {
+    for signal in ["9", "TERM", "SIGWINCH", "SEGV", "STKFLT"] {
+        assert!(
+            config(&[&format!("STOPSIGNAL {signal}")]).is_ok(),
+            "{signal}"
+        );
+    }
+    for signal in ["NOPE", "0", "SIG", "SIG9", "RTMIN+31"] {
+        let error = config(&[&format!("STOPSIGNAL {signal}")]).unwrap_err();
+        assert!(error.to_string().starts_with("line 1: invalid signal"));
+    }
 }

@@ -59,3 +59,29 @@ pub(crate) fn words(mut text: &str, escape: char) -> Vec<String> {
     };
     std::iter::from_fn(next).collect()
 }
+
+/// Removes the quotes in the value of an option. Variables and escapes stay.
+pub(crate) fn unquote(text: &str) -> String {
+    let (mut plain, mut closer) = (String::new(), None);
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        match closer {
+            _ if c == '\\' => plain.extend([Some(c), chars.next()].into_iter().flatten()),
+            Some(end) if c == end => closer = None,
+            None if c == '"' || c == '\'' => closer = Some(c),
+            // Expansion would take the character for a quote.
+            _ if c == '"' || c == '\'' => plain.extend(['\\', c]),
+            _ => plain.push(c),
+        }
+    }
+    plain
+}
+
+/// Parses a truth value in any of the spellings that Docker accepts.
+pub(crate) fn parse_bool(text: &str) -> Option<bool> {
+    match text.to_lowercase().as_str() {
+        "true" | "t" | "1" => Some(true),
+        "false" | "f" | "0" => Some(false),
+        _ => None,
+    }
+}

@@ -1,10 +1,13 @@
 //! Unpacks tar archives: build contexts, and the sources of ADD.
 
 use super::writer::{Attributes, CAPABILITY, Content, Writer};
+use images::SparseMap;
 use nix::sys::stat::{SFlag, makedev};
 use nix::sys::time::TimeSpec;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -66,8 +69,15 @@ pub(crate) fn unpack(data: &mut dyn Read, writer: &mut Writer<'_>, into: &Path) 
     for entry in tar::Archive::new(&mut *data).entries()? {
         let mut entry = entry?;
         let header = entry.header().clone();
-        let path = below(into, &entry.path()?)?;
-        if path == into || header.entry_type().is_pax_global_extensions() {
+        if header.entry_type().is_pax_global_extensions() {
+            continue;
+        }
+        let sparse = sparse_records(&mut entry)?;
+        let path = match sparse.iter().find(|(key, _)| key == b"name") {
+            Some((_, name)) => below(into, Path::new(OsStr::from_bytes(name)))?,
+            None => below(into, &entry.path()?)?,
+        };
+        if path == into {
             continue;
         }
         let link = entry.link_name()?.unwrap_or_default().into_owned();
@@ -104,12 +114,34 @@ pub(crate) fn unpack(data: &mut dyn Read, writer: &mut Writer<'_>, into: &Path) 
             EntryType::Fifo => Content::Special(SFlag::S_IFIFO, 0),
             EntryType::Char => Content::Special(SFlag::S_IFCHR, device()?),
             EntryType::Block => Content::Special(SFlag::S_IFBLK, device()?),
-            _ => Content::Stream(&mut entry),
+            // In old archives, a folder is a file whose name ends in a slash.
+            _ if entry.path_bytes().ends_with(b"/") => Content::Dir,
+            _ if sparse.is_empty() => Content::Stream(&mut entry),
+            _ => {
+                let bytes = entry.size();
+                let map = SparseMap::read(&sparse, &mut entry, bytes).ok_or_else(|| {
+                    io::Error::other(format!("the sparse file {} is invalid", path.display()))
+                })?;
+                Content::Sparse(map, &mut entry)
+            }
         };
+        if !matches!(content, Content::Dir) {
+            writer.remove_dir(&path)?;
+        }
         writer.put(&path, content, &attributes)?;
     }
     // The checksum of the compression comes after the archive.
     io::copy(data, &mut io::sink()).map(drop)
+}
+
+/// Returns the records of a sparse file in the PAX format, by the last part of their keys.
+fn sparse_records(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let records = entry.pax_extensions()?.into_iter().flatten().flatten();
+    let sparse = records.filter_map(|record| {
+        let key = record.key_bytes().strip_prefix(b"GNU.sparse.")?;
+        Some((key.to_vec(), record.value_bytes().to_vec()))
+    });
+    Ok(sparse.collect())
 }
 
 fn below(folder: &Path, name: &Path) -> io::Result<PathBuf> {

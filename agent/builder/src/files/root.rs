@@ -64,8 +64,9 @@ pub(crate) fn remove(root: &Path, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Returns the files that match a pattern, ordered by name. A file with exactly that name wins.
-pub(crate) fn select(root: &Path, pattern: &str) -> Result<Vec<Selected>> {
+/// Returns the files that match a pattern, ordered by name. A file with exactly that name wins. With `is_deep`, `**`
+/// stands for any number of folders; otherwise it is the same as `*`.
+pub(crate) fn select(root: &Path, pattern: &str, is_deep: bool) -> Result<Vec<Selected>> {
     let locate = |name: &Path| resolve(root, name).map_err(Error::io("read", name));
     let pattern = clean_path(pattern);
     let mut names = BTreeSet::from([PathBuf::new()]);
@@ -76,7 +77,7 @@ pub(crate) fn select(root: &Path, pattern: &str) -> Result<Vec<Selected>> {
             continue;
         }
         let glob = Glob::new(part)?;
-        let is_recursive = part == "**";
+        let is_recursive = is_deep && part == "**";
         let mut folders = Vec::from_iter(std::mem::take(&mut names));
         while let Some(folder) = folders.pop() {
             let path = locate(&folder)?;

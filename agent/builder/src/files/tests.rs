@@ -36,7 +36,10 @@ fn links_lead_no_read_or_write_out_of_the_root() {
         "direct",
         "**/file",
     ] {
-        assert!(select(&root, pattern).unwrap().is_empty(), "{pattern}");
+        assert!(
+            select(&root, pattern, true).unwrap().is_empty(),
+            "{pattern}"
+        );
     }
     let (mut writer, all) = (Writer::new(&root), Ignore::default());
     for to in [
@@ -54,7 +57,7 @@ fn links_lead_no_read_or_write_out_of_the_root() {
         b"new/relative/file"
     );
     symlink("loop", root.join("loop")).unwrap();
-    assert!(select(&root, "loop").is_err());
+    assert!(select(&root, "loop", false).is_err());
 }
 
 #[test]
@@ -69,7 +72,7 @@ fn patterns_select_by_name() {
         ("z*", 0),
     ] {
         assert_eq!(
-            select(root.path(), pattern).unwrap().len(),
+            select(root.path(), pattern, true).unwrap().len(),
             count,
             "{pattern}"
         );
@@ -79,7 +82,8 @@ fn patterns_select_by_name() {
 #[test]
 fn a_copy_keeps_hard_links_and_digest() {
     let (from, to, all) = (tree(&["d/a"]), tree(&[]), Ignore::default());
-    let digest = |dir: &TempDir| digest(&select(dir.path(), "d").unwrap(), &all).unwrap();
+    let digest =
+        |dir: &TempDir| digest(&select(dir.path(), "d", false).unwrap(), &all, &|_| None).unwrap();
     fs::hard_link(from.path().join("d/a"), from.path().join("d/b")).unwrap();
     copy(
         from.path(),

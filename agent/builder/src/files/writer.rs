@@ -1,11 +1,12 @@
 //! Creates files in a folder that is treated as `/`.
 
 use super::root::{resolve, resolve_parent};
+use images::SparseMap;
 use nix::fcntl::AT_FDCWD;
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::time::TimeSpec;
 use std::fs::{self, File, Permissions};
-use std::io::{self, BufWriter, Read, Write};
+use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 use tokio_util::sync::CancellationToken;
@@ -14,12 +15,14 @@ use tokio_util::sync::CancellationToken;
 pub(crate) type Owner = (u32, u32);
 
 /// The extended attribute that is copied: that of `setcap`.
-pub(super) const CAPABILITY: &str = "security.capability";
+pub const CAPABILITY: &str = "security.capability";
 
-pub(super) enum Content<'a> {
+pub(crate) enum Content<'a> {
     Dir,
     File(File),
     Stream(&'a mut dyn Read),
+    /// A file with holes, and the data of its extents.
+    Sparse(SparseMap, &'a mut dyn Read),
     Symlink(PathBuf),
     /// Further name of the file with this path inside the root.
     HardLink(PathBuf),
@@ -27,7 +30,8 @@ pub(super) enum Content<'a> {
     Special(SFlag, u64),
 }
 
-pub(super) struct Attributes {
+#[derive(Clone)]
+pub(crate) struct Attributes {
     pub owner: Owner,
     pub mode: u32,
     pub modified: TimeSpec,
@@ -78,8 +82,23 @@ impl<'a> Writer<'a> {
         Ok(path)
     }
 
+    /// Removes the path with its content if it is a folder, and no link to one.
+    pub fn remove_dir(&mut self, path: &Path) -> io::Result<()> {
+        let at = resolve_parent(self.root, path)?;
+        match at != self.root && at.symlink_metadata().is_ok_and(|meta| meta.is_dir()) {
+            true => fs::remove_dir_all(at),
+            false => Ok(()),
+        }
+    }
+
+    /// Creates an empty file in an existing folder. Returns its path on the node, for [`Attributes::apply`].
+    pub fn create_file(&mut self, path: &Path) -> io::Result<(File, PathBuf)> {
+        let at = resolve_parent(self.root, path)?;
+        Ok((File::create_new(&at)?, at))
+    }
+
     /// Creates or replaces a file. A folder is merged into an existing one, also behind a link such as `/lib`.
-    pub(super) fn put(
+    pub fn put(
         &mut self,
         path: &Path,
         content: Content<'_>,
@@ -133,18 +152,32 @@ impl<'a> Writer<'a> {
                 io::copy(data, &mut file)?;
                 file.flush()?;
             }
+            Content::Sparse(map, data) => {
+                let mut file = File::create_new(&at)?;
+                file.set_len(map.size)?;
+                for extent in map.extents {
+                    file.seek(SeekFrom::Start(extent.offset))?;
+                    io::copy(&mut Read::take(&mut *data, extent.length), &mut file)?;
+                }
+            }
         }
-        set_access(&at, owner, mode)?;
-        if let Some(value) = &attributes.capability {
-            xattr::set(&at, CAPABILITY, value)?;
+        let changed = Attributes {
+            owner,
+            mode,
+            ..attributes.clone()
+        };
+        changed.apply(&at)
+    }
+}
+
+impl Attributes {
+    /// Sets the attributes of a path on the node that is no link.
+    pub fn apply(&self, path: &Path) -> io::Result<()> {
+        set_access(path, self.owner, self.mode & 0o7777)?;
+        if let Some(value) = &self.capability {
+            xattr::set(path, CAPABILITY, value)?;
         }
-        let time = &attributes.modified;
-        Ok(utimensat(
-            AT_FDCWD,
-            &at,
-            time,
-            time,
-            UtimensatFlags::NoFollowSymlink,
-        )?)
+        let (time, flags) = (&self.modified, UtimensatFlags::NoFollowSymlink);
+        Ok(utimensat(AT_FDCWD, path, time, time, flags)?)
     }
 }

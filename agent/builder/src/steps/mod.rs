@@ -1,6 +1,6 @@
 //! Executes the instructions of one stage.
 
-mod output;
+mod reporter;
 mod run;
 mod source;
 mod stage;
@@ -11,44 +11,50 @@ pub(crate) use stage::{Build, State};
 
 use crate::error::{Error, Result};
 use crate::files::Writer;
-use dockerfile::{Command, Instruction, Setting};
-use output::Output;
+use crate::options::NamedContext;
+use dockerfile::{Command, Instruction, Origin, Setting, Transfer};
 use stage::{Load, Stage};
 use std::path::Path;
 
 pub(crate) fn run_stage(build: &Build<'_>, index: usize, load: Load<'_>) -> Result<State> {
     let (plan, planned) = (build.plan, &build.plan.stages[index]);
-    let output = Output::new(build.host, (plan.needed.len() > 1).then_some(&planned.name));
+    let is_planned = plan.needed.contains(&index);
+    let name = (plan.needed.len() > 1 || !is_planned).then_some(planned.name.as_str());
     let (first, total) = (
         plan.steps_before(index) + 1,
         plan.steps_before(plan.stages.len()),
     );
-    let announce = |number: usize, instruction: &Instruction| match plan.needed.contains(&index) {
-        true => output.line(&format!("Step {number}/{total} : {}", instruction.text)),
-        false => output.line(&format!("Step of {} : {}", planned.name, instruction.text)),
-    };
-    let start = || -> Result<_> {
-        announce(first, &planned.from);
+    let position = |number| is_planned.then_some((number, total));
+    let step = &build.step(name, position(first), &planned.from.text);
+    let started = step.run(|| {
         check_platform(planned.platform.as_deref())?;
-        let mut stage = Stage {
+        let state = load(&planned.base)?;
+        start(Stage {
             build,
             index,
             load,
-            output: &output,
-            state: load(&planned.base)?,
-        };
-        run_triggers(&mut stage)?;
-        Ok(stage)
-    };
-    let mut stage = start().map_err(|error| locate(build, &planned.from, &error))?;
+            step,
+            state,
+        })
+    });
+    let mut state = started.map_err(|error| locate(build, &planned.from, &error))?;
     for (number, instruction) in (first + 1..).zip(&planned.instructions) {
         if build.cancel.is_cancelled() {
             return Err(Error::Cancelled);
         }
-        announce(number, instruction);
-        execute(&mut stage, instruction).map_err(|error| locate(build, instruction, &error))?;
+        let step = &build.step(name, position(number), &instruction.text);
+        let mut stage = Stage {
+            build,
+            index,
+            load,
+            step,
+            state,
+        };
+        step.run(|| execute(&mut stage, instruction))
+            .map_err(|error| locate(build, instruction, &error))?;
+        state = stage.state;
     }
-    Ok(stage.state)
+    Ok(state)
 }
 
 /// Refuses a platform other than the node's.
@@ -68,29 +74,61 @@ pub(crate) fn check_platform(platform: Option<&str>) -> Result<()> {
 /// Adds the failed instruction to an error.
 fn locate(build: &Build<'_>, instruction: &Instruction, error: &Error) -> Error {
     let code = match error {
-        Error::Exit(code) => Some(*code),
+        Error::Exit { code, .. } => Some(*code),
         _ => None,
     };
     Error::Dockerfile {
         file: build.options.dockerfile.clone(),
+        content: build.text.clone(),
         error: instruction.error(error),
         code,
     }
 }
 
-/// Executes the ONBUILD instructions of the base image.
-fn run_triggers(stage: &mut Stage<'_>) -> Result<()> {
+/// Copies a base that is a folder of the client, and executes the ONBUILD instructions of a base image.
+fn start(mut stage: Stage<'_, '_>) -> Result<State> {
+    let build = stage.build;
+    if let Origin::Image(name) = &build.plan.stages[stage.index].base
+        && let Some(NamedContext::Folder(folder)) = build.options.context(name)
+    {
+        let source = source::Source::of_folder(&stage, folder);
+        let all = Transfer {
+            sources: vec!["/".into()],
+            destination: "/".into(),
+            unpack: Some(false),
+            ..Transfer::default()
+        };
+        let text = format!("COPY --from={name} / /");
+        stage.state = transfer::copy_from(&stage, &text, &all, &source)?;
+    }
     let triggers = dockerfile::parse(&stage.state.settings.start_stage().join("\n"));
     let triggers =
         triggers.map_err(|error| format!("the base image has an invalid ONBUILD: {error}"))?;
+    let Stage {
+        index,
+        load,
+        step: from,
+        mut state,
+        ..
+    } = stage;
     for trigger in &triggers.instructions {
-        stage.output.line(&format!("ONBUILD {}", trigger.text));
-        execute(stage, trigger).map_err(|error| format!("ONBUILD {}: {error}", trigger.text))?;
+        let text = format!("ONBUILD {}", trigger.text);
+        let step = &build.step(from.step.stage, None, &text);
+        let mut stage = Stage {
+            build,
+            index,
+            load,
+            step,
+            state,
+        };
+        step.run(|| execute(&mut stage, trigger))
+            .map_err(|error| format!("{text}: {error}"))?;
+        state = stage.state;
     }
-    Ok(())
+    Ok(state)
 }
 
-fn execute(stage: &mut Stage<'_>, instruction: &Instruction) -> Result<()> {
+fn execute(stage: &mut Stage<'_, '_>, instruction: &Instruction) -> Result<()> {
     let text = &instruction.text;
     match &instruction.command {
         Command::From { .. } => return Err(Error::Invalid("FROM can't be a trigger".into())),
@@ -108,7 +146,7 @@ fn execute(stage: &mut Stage<'_>, instruction: &Instruction) -> Result<()> {
     Ok(())
 }
 
-fn declare(stage: &mut Stage<'_>, declared: &[(String, Option<String>)]) -> Result<()> {
+fn declare(stage: &mut Stage<'_, '_>, declared: &[(String, Option<String>)]) -> Result<()> {
     let settings = &mut stage.state.settings;
     for (name, default) in declared {
         let value = match (stage.build.options.args.get(name), default) {
@@ -124,17 +162,15 @@ fn declare(stage: &mut Stage<'_>, declared: &[(String, Option<String>)]) -> Resu
 }
 
 /// Creates the working directory. New folders belong to the current user, as with BuildKit.
-fn create_workdir(stage: &Stage<'_>, text: &str) -> Result<State> {
+fn create_workdir(stage: &Stage<'_, '_>, text: &str) -> Result<State> {
     let (path, user) = (
         stage.state.settings.absolute("."),
         stage.state.settings.user(),
     );
-    stage.add_layer(text, &(&path, user), &|root| {
+    stage.add_layer(text, &(&path, "owner", user), &|root| {
         let mut writer = Writer::new(root);
         // A later instruction may create the user.
-        writer.owner = images::resolve_user(root, user)
-            .ok()
-            .map(|user| (user.uid, user.gid));
+        writer.owner = transfer::owner(root, user).ok();
         writer
             .create_dirs(Path::new(&path))
             .map(drop)

@@ -1,28 +1,33 @@
 //! A stage in progress, and the caching of its layers.
 
-use super::output::Output;
+use super::reporter::Reporter;
+use crate::context::Folders;
 use crate::error::Result;
 use crate::host::Host;
 use crate::options::Options;
+use crate::progress::{Event, Step};
 use crate::workspace::Workspace;
 use dockerfile::{Origin, Plan, Settings};
 use images::{Digest, Hold, ImageId};
 use serde_json::Value;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio_util::sync::CancellationToken;
 
 /// State that the stages of one build share.
 pub(crate) struct Build<'a> {
     pub workspace: &'a Workspace,
-    /// Folder of the unpacked context.
-    pub context: PathBuf,
+    pub folders: Folders<'a>,
     pub options: &'a Options,
+    /// Text of the Dockerfile.
+    pub text: &'a Arc<str>,
     pub plan: &'a Plan,
     pub host: &'a dyn Host,
     pub cancel: CancellationToken,
     pub holds: Mutex<Vec<Hold>>,
+    pub next_step: AtomicUsize,
 }
 
 /// Result of the instructions so far.
@@ -36,15 +41,34 @@ pub(crate) struct State {
 /// Fetches an image, or waits for another stage.
 pub(crate) type Load<'a> = &'a dyn Fn(&Origin) -> Result<State>;
 
-pub(super) struct Stage<'a> {
-    pub build: &'a Build<'a>,
+/// A stage during one of its steps.
+pub(super) struct Stage<'a, 'b> {
+    pub build: &'a Build<'b>,
     pub index: usize,
     pub load: Load<'a>,
-    pub output: &'a Output<'a>,
+    pub step: &'a Reporter<'a>,
     pub state: State,
 }
 
 impl Build<'_> {
+    pub fn step<'a>(
+        &'a self,
+        stage: Option<&'a str>,
+        position: Option<(usize, usize)>,
+        text: &'a str,
+    ) -> Reporter<'a> {
+        let id = self.next_step.fetch_add(1, Ordering::Relaxed);
+        Reporter {
+            host: self.host,
+            step: Step {
+                id,
+                stage,
+                position,
+                text,
+            },
+        }
+    }
+
     /// Keeps an image until the build ends, and returns its config. Fails if the image is gone.
     pub fn hold(&self, id: ImageId) -> Result<Value> {
         let hold = self.workspace.images.hold(id);
@@ -68,7 +92,7 @@ pub(super) fn key(inputs: &dyn Debug) -> Digest {
     Digest::of(format!("{inputs:?}").as_bytes())
 }
 
-impl Stage<'_> {
+impl Stage<'_, '_> {
     /// Returns the state with one more layer: from the cache, or with the changes that `change` makes to the mounted root.
     /// `inputs` must cover all that the changes depend on, besides the lower layers and the instruction's text.
     pub fn add_layer(
@@ -83,13 +107,14 @@ impl Stage<'_> {
             mut settings,
         } = self.state.clone();
         let key = key(&(parent.map(|id| id.hex()), text, inputs));
-        let id = if !build.options.no_cache
+        let (id, is_cached) = if build
+            .options
+            .uses_cache(&build.plan.stages[self.index].name)
             && let Some(id) = workspace.steps.get(key)
             && let Ok(config) = build.hold(id)
         {
-            self.output.line(" ---> Using cache");
             settings.record(text, config["created"].as_str());
-            id
+            (id, true)
         } else {
             let scratch = workspace.scratch()?;
             change(&scratch.mount_layers(&build.layers(parent)?)?)?;
@@ -101,9 +126,12 @@ impl Stage<'_> {
                     .commit_moving(parent, Some(&upper), settings.file().clone())?;
             build.hold(id)?;
             workspace.steps.insert(key, id)?;
-            id
+            (id, false)
         };
-        self.output.line(&format!(" ---> {}", id.short()));
+        self.step.report(Event::Layer {
+            image: id,
+            is_cached,
+        });
         Ok(State {
             image: Some(id),
             settings,

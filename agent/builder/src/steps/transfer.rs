@@ -1,6 +1,6 @@
 //! COPY and ADD.
 
-use super::source::Source;
+use super::source::{Pattern, Source};
 use super::stage::{Stage, State};
 use crate::error::{Error, Result};
 use crate::files::{self, Owner, Selected, Writer};
@@ -15,12 +15,23 @@ enum Input {
     File(Selected),
 }
 
-pub(super) fn execute(stage: &Stage<'_>, text: &str, transfer: &Transfer) -> Result<State> {
-    let scope = stage.state.settings.scope();
+pub(super) fn execute(stage: &Stage<'_, '_>, text: &str, transfer: &Transfer) -> Result<State> {
     let mut with_globals = stage.build.plan.globals.clone();
-    with_globals.variables.extend(scope.variables.clone());
-    let from = transfer.from.as_deref().map(|name| with_globals.word(name));
-    let source = Source::open(stage, from.transpose()?)?;
+    with_globals
+        .variables
+        .extend(stage.state.settings.scope().variables);
+    let from = with_globals.option(transfer.from.as_deref())?;
+    copy_from(stage, text, transfer, &Source::open(stage, from)?)
+}
+
+pub(super) fn copy_from(
+    stage: &Stage<'_, '_>,
+    text: &str,
+    transfer: &Transfer,
+    source: &Source<'_, '_>,
+) -> Result<State> {
+    let scope = stage.state.settings.scope();
+    let is_deep = transfer.parents;
     let ignore = Ignore::parse(scope.word(&transfer.excludes.join("\n"))?.as_bytes())?;
     let (chown, chmod) = (
         scope.option(transfer.chown.as_deref())?,
@@ -33,8 +44,10 @@ pub(super) fn execute(stage: &Stage<'_>, text: &str, transfer: &Transfer) -> Res
     let scratch = stage.build.workspace.scratch()?;
     let inputs = inputs(stage, transfer, &scope, scratch.path())?;
     let digests = inputs.iter().map(|input| match input {
-        Input::Pattern(pattern) => source.digest(pattern, &ignore),
-        Input::File(file) => Ok(files::digest(std::slice::from_ref(file), &ignore)?.hex()),
+        Input::Pattern(text) => source.digest(Pattern { text, is_deep }, &ignore),
+        Input::File(file) => {
+            Ok(files::digest(std::slice::from_ref(file), &ignore, &|_| None)?.hex())
+        }
     });
     let key = (
         digests.collect::<Result<Vec<_>>>()?,
@@ -58,19 +71,24 @@ pub(super) fn execute(stage: &Stage<'_>, text: &str, transfer: &Transfer) -> Res
         };
         inputs.iter().try_for_each(|input| match input {
             Input::File(file) => target.add(file, "", transfer.unpack.unwrap_or(false)),
-            Input::Pattern(pattern) => {
+            Input::Pattern(text) => {
                 let unpack = transfer.unpack.unwrap_or(true);
                 source
-                    .select(pattern)?
+                    .select(Pattern { text, is_deep })?
                     .iter()
-                    .try_for_each(|file| target.add(file, pattern, unpack))
+                    .try_for_each(|file| target.add(file, text, unpack))
             }
         })
     })
 }
 
 /// Expands the sources, and writes downloads and heredocs to `dir`.
-fn inputs(stage: &Stage<'_>, transfer: &Transfer, scope: &Scope, dir: &Path) -> Result<Vec<Input>> {
+fn inputs(
+    stage: &Stage<'_, '_>,
+    transfer: &Transfer,
+    scope: &Scope,
+    dir: &Path,
+) -> Result<Vec<Input>> {
     let checksum = scope.option(transfer.checksum.as_deref())?;
     let mut inputs = Vec::new();
     for source in &transfer.sources {
@@ -92,7 +110,7 @@ fn inputs(stage: &Stage<'_>, transfer: &Transfer, scope: &Scope, dir: &Path) -> 
             }
             false => Input::Pattern(source),
             true => {
-                stage.output.line(" ---> Downloading");
+                stage.step.note("Downloading");
                 let path = dir.join(inputs.len().to_string());
                 Input::File(files::download(
                     &source,
@@ -121,13 +139,27 @@ fn inputs(stage: &Stage<'_>, transfer: &Transfer, scope: &Scope, dir: &Path) -> 
     Ok(inputs)
 }
 
-/// Resolves `--chown`. A number without a group is also the group's number.
-fn owner(root: &Path, text: &str) -> Result<Owner> {
-    if let Ok(id) = text.parse() {
-        return Ok((id, id));
-    }
-    let user = images::resolve_user(root, text)?;
-    Ok((user.uid, user.gid))
+/// Resolves `user[:group]`. A number without a group is also the group's number, and `root` needs no entry.
+pub(super) fn owner(root: &Path, text: &str) -> Result<Owner> {
+    let number = |name: &str| {
+        if name == "root" {
+            Some(0)
+        } else {
+            name.parse().ok()
+        }
+    };
+    let (user, group) = text.split_once(':').unwrap_or((text, ""));
+    let (uid, own_gid) = match number(user) {
+        Some(id) => (id, id),
+        None if user.is_empty() => (0, 0),
+        None => images::resolve_user(root, user).map(|user| (user.uid, user.gid))?,
+    };
+    let gid = match number(group) {
+        Some(id) => id,
+        None if group.is_empty() => own_gid,
+        None => images::resolve_user(root, &format!("0:{group}"))?.gid,
+    };
+    Ok((uid, gid))
 }
 
 /// The destination of an instruction.
@@ -158,9 +190,18 @@ impl Target<'_> {
         let to = if self.transfer.parents {
             // The folders before `/./` are left out.
             let start = clean_path(pattern.split_once("/./").unwrap_or_default().0);
-            self.path.join(PathBuf::from_iter(
-                source.name.iter().skip(Path::new(&start).iter().count()),
-            ))
+            let kept = source.name.iter().skip(Path::new(&start).iter().count());
+            let kept = PathBuf::from_iter(kept);
+            // Behind a link, the folders of the name are others than those of the file.
+            let depth = if source.path.ends_with(&kept) {
+                kept.iter().count()
+            } else {
+                0
+            };
+            let to = self.path.join(kept);
+            files::copy_dirs(&source.path, &mut self.writer, &to, depth)
+                .map_err(Error::io("copy", &source.name))?;
+            to
         } else if source.path.is_dir() {
             self.path.into()
         } else if self.names_folder || self.writer.is_dir(self.path) {

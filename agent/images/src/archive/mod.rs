@@ -13,6 +13,6 @@ mod tests;
 pub use decompress::decompress;
 pub(crate) use decompress::{Format, read_error, sniff};
 pub(crate) use entry::{Entry, Kind, normalise, printable};
-pub(crate) use sparse::{Extent, SparseMap};
+pub use sparse::{Extent, SparseMap};
 pub(crate) use tar_reader::{TarError, TarReader};
 pub(crate) use tar_writer::{TAR_END, padding};

@@ -7,21 +7,52 @@
 //! | 1.0 | lines at the start of the data, after a line with their count, padded to whole blocks |
 
 use super::fields::text;
+use std::io::Read;
+
+const BLOCK_BYTES: u64 = 512;
 
 /// Part of a sparse file that has data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Extent {
-    pub(crate) offset: u64,
-    pub(crate) length: u64,
+pub struct Extent {
+    /// Position in the file, in bytes.
+    pub offset: u64,
+    /// Size in bytes.
+    pub length: u64,
 }
 
 /// Layout of a sparse file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SparseMap {
+pub struct SparseMap {
     /// Size with the holes, in bytes.
-    pub(crate) size: u64,
+    pub size: u64,
     /// Extents in ascending order.
-    pub(crate) extents: Vec<Extent>,
+    pub extents: Vec<Extent>,
+}
+
+impl SparseMap {
+    /// Reads the layout of an entry from its records, by the part of their keys behind `GNU.sparse.`, and from the start
+    /// of its `data_bytes` of data. Returns `None` if the layout is invalid or exceeds the default limits.
+    pub fn read(
+        records: &[(Vec<u8>, Vec<u8>)],
+        data: &mut dyn Read,
+        data_bytes: u64,
+    ) -> Option<Self> {
+        let (mut sparse, limits) = (SparseRecords::default(), crate::Limits::default());
+        for (key, value) in records {
+            sparse.record(key, value)?;
+        }
+        let mut map_bytes = 0;
+        if sparse.has_map_in_data() {
+            sparse.read_map(|| {
+                let mut block = vec![0; BLOCK_BYTES as usize];
+                map_bytes += BLOCK_BYTES;
+                data.read_exact(&mut block).ok()?;
+                (map_bytes <= limits.metadata_bytes_max).then_some(block)
+            })?;
+        }
+        let map = sparse.into_map(data_bytes.checked_sub(map_bytes)?)?;
+        (map.size <= limits.unpacked_bytes_max).then_some(map)
+    }
 }
 
 /// Values of an entry's records `GNU.sparse.*`.

@@ -2,8 +2,10 @@
 
 use anyhow::{Context, Result, anyhow};
 use dockerfile::Ignore;
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Write};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 pub struct Archive {
@@ -35,12 +37,14 @@ impl Archive {
         })
     }
 
-    /// Writes the tar archive. Links stay links; sockets, FIFOs and devices are left out.
+    /// Writes the tar archive. Links stay links; sockets and devices are left out.
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut tar = tar::Builder::new(out);
         tar.follow_symlinks(false);
         tar.sparse(false);
         let mut folders = vec![PathBuf::new()];
+        // Excluded folders, which are sent with the first file that an exception includes.
+        let mut unsent = BTreeSet::new();
         while let Some(folder) = folders.pop() {
             let path = self.root.join(&folder);
             let entries = match fs::read_dir(&path) {
@@ -52,11 +56,15 @@ impl Archive {
                 let (name, kind) = (folder.join(entry.file_name()), entry.file_type()?);
                 let text = name.to_string_lossy();
                 let is_included = !self.ignore.excludes(&text);
-                if is_included && (kind.is_file() || kind.is_dir() || kind.is_symlink()) {
-                    tar.append_path_with_name(entry.path(), &name)
-                        .map_err(|error| unreadable(&entry.path(), &error))?;
+                if is_included {
+                    let above = folder.ancestors().filter(|dir| unsent.remove(*dir));
+                    for name in Vec::from_iter(above).into_iter().rev().chain([&*name]) {
+                        let path = self.root.join(name);
+                        append(&mut tar, &path, name).map_err(|error| unreadable(&path, &error))?;
+                    }
                 }
                 if kind.is_dir() && (is_included || self.ignore.may_include_below(&text)) {
+                    unsent.extend((!is_included).then(|| name.clone()));
                     folders.push(name);
                 }
             }
@@ -72,6 +80,18 @@ impl Archive {
         )?;
         tar.finish()
     }
+}
+
+fn append(tar: &mut tar::Builder<&mut dyn Write>, path: &Path, name: &Path) -> io::Result<()> {
+    let meta = path.symlink_metadata()?;
+    if meta.is_file() || meta.is_dir() || meta.is_symlink() {
+        tar.append_path_with_name(path, name)?;
+    } else if meta.file_type().is_fifo() {
+        let mut header = tar::Header::new_gnu();
+        header.set_metadata(&meta);
+        tar.append_data(&mut header, name, io::empty())?;
+    }
+    Ok(())
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> io::Error {

@@ -1,14 +1,20 @@
 //! Connects a build to the node's images and containers, and to its client.
 
-use super::query;
-use crate::protocol::{ApiError, Request, Result, response::BodySender};
-use crate::{Api, image};
-use api::model::{ContainerSpec, Mount, MountSource};
-use builder::{Error, Host, Process, ProcessMount};
+use super::display::Display;
+use super::file_sync::{Blocking, DiffCopy};
+use super::query::Settings;
+use super::session::Session;
+use crate::Api;
+use crate::protocol::ApiError;
+use api::model::{ContainerSpec, Mount, MountSource, registry_of};
+use builder::{Built, Download, Error, Event, Host, Prepared, Process, ProcessMount, Step, Wanted};
 use images::{ImageId, ProgressFn, Reference};
-use serde_json::{Value, json};
+use runtime::logs::Stream;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::os::unix::net::UnixListener;
 use std::sync::Arc;
-use tokio::runtime::Handle;
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 /// Number of pieces of output, or of progress reports, that wait for the client.
@@ -16,133 +22,175 @@ const QUEUE_LEN: usize = 64;
 
 /// The node, for one build. Its methods block.
 pub(super) struct NodeHost {
-    api: Arc<Api>,
-    runtime: Handle,
-    client: BodySender,
-    container: ContainerSpec,
-    network: String,
-    /// Value of `X-Registry-Config`.
-    credentials: String,
-    always_pulls: bool,
-    is_quiet: bool,
-    has_cache_from: bool,
+    pub api: Arc<Api>,
+    pub blocking: Blocking,
+    pub display: Box<dyn Display>,
+    pub session: Option<Session>,
+    pub settings: Settings,
 }
 
-/// Returns the last message of a failed build. `docker` exits with the code.
-pub(super) fn failure(message: &str, code: Option<i32>) -> Value {
-    json!({ "error": message, "errorDetail": { "message": message, "code": code.unwrap_or(1) } })
+/// An entry of `X-Registry-Config`.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Login {
+    Password { username: String, password: String },
+    Token { identitytoken: String },
 }
 
 impl NodeHost {
-    pub fn new(api: &Arc<Api>, request: &Request, client: BodySender) -> Result<Self> {
-        let network = request
-            .param("networkmode")
-            .filter(|name| *name != "default");
-        Ok(Self {
-            api: api.clone(),
-            runtime: Handle::current(),
-            client,
-            container: query::container(request)?,
-            network: network.unwrap_or("bridge").into(),
-            credentials: request
-                .header("x-registry-config")
-                .unwrap_or_default()
-                .into(),
-            always_pulls: request.flag("pull"),
-            is_quiet: request.flag("q"),
-            has_cache_from: query::is_set(request, "cachefrom"),
-        })
-    }
-
-    /// Sends the result of the build, in the words that clients parse.
-    pub fn report(&self, result: builder::Result<ImageId>, tags: &[Reference]) {
-        let id = match result {
-            Ok(id) => id,
-            Err(ref error @ Error::Dockerfile { code, .. }) => {
-                return self.send(&failure(&error.to_string(), code));
-            }
-            Err(error) => return self.send(&failure(&error.to_string(), None)),
-        };
-        if self.has_cache_from {
-            self.print("[Warning] --cache-from has no effect: builds use the node's own cache\n");
-        }
-        self.send(&json!({ "aux": { "ID": id } }));
-        self.print(&format!("Successfully built {}\n", id.short()));
+    /// Runs a build, and announces its image.
+    pub fn build(&self, prepared: Prepared, tags: &[Reference]) -> builder::Result<Built> {
+        let built = prepared.run(self, &self.blocking.cancel)?;
+        let (events, id) = (self.api.engine.events(), built.id.to_string());
         for name in tags.iter().map(Reference::familiar) {
-            self.api
-                .engine
-                .events()
-                .publish("image", "tag", &id.to_string(), &[("name", &name)]);
-            self.print(&format!("Successfully tagged {name}\n"));
+            events.publish("image", "tag", &id, &[("name", &name)]);
         }
-        if self.is_quiet {
-            self.send(&json!({ "stream": format!("{id}\n") }));
-        }
+        self.display.built(built.id, tags);
+        Ok(built)
     }
 
-    fn send(&self, message: &Value) {
-        self.runtime.block_on(self.client.json(message));
+    /// Returns the credentials for an image in the form of `X-Registry-Config`.
+    fn credentials(&self, name: &str) -> builder::Result<String> {
+        let Settings {
+            credentials,
+            always_pulls,
+            ..
+        } = &self.settings;
+        // The client may have to run a credential helper, which is slow.
+        let is_needed = || *always_pulls || self.api.images.describe(name).is_err();
+        let session = self.session.as_ref();
+        let Some(session) = session.filter(|_| credentials.is_empty() && is_needed()) else {
+            return Ok(credentials.clone());
+        };
+        let registry = registry_of(name);
+        let host = if registry == "docker.io" {
+            "registry-1.docker.io"
+        } else {
+            registry
+        };
+        let found = self
+            .blocking
+            .wait(session.credentials(host))?
+            .unwrap_or_default();
+        let login = match (found.username, found.secret) {
+            (username, identitytoken) if username.is_empty() => Login::Token { identitytoken },
+            (username, password) => Login::Password { username, password },
+        };
+        let json = serde_json::to_vec(&BTreeMap::from([(registry, login)])).unwrap_or_default();
+        Ok(data_encoding::BASE64URL.encode(&json))
     }
 }
 
 impl Host for NodeHost {
-    fn print(&self, text: &str) {
-        if !self.is_quiet {
-            self.send(&json!({ "stream": text }));
+    fn report(&self, step: &Step<'_>, event: Event<'_>) {
+        self.display.step(step, event);
+    }
+
+    fn warn(&self, text: &str) {
+        self.display.warn(text);
+    }
+
+    fn secret(&self, id: &str) -> builder::Result<Option<Vec<u8>>> {
+        match (self.settings.secrets.get(id), &self.session) {
+            (None, Some(session)) => self.blocking.wait(session.secret(id)),
+            (secret, _) => Ok(secret.cloned()),
         }
     }
 
+    fn forward_agent(
+        &self,
+        id: &str,
+        listener: UnixListener,
+        stop: CancellationToken,
+    ) -> builder::Result<bool> {
+        let Some(session) = self.session.clone() else {
+            return Ok(false);
+        };
+        if !self.blocking.wait(session.has_agent(id))? {
+            return Ok(false);
+        }
+        let _context = self.blocking.runtime.enter();
+        let listener = listener
+            .set_nonblocking(true)
+            .and_then(|()| tokio::net::UnixListener::from_std(listener))
+            .map_err(|error| {
+                Error::Host(format!("can't listen for the SSH agent {id}: {error}"))
+            })?;
+        tokio::spawn(stop.run_until_cancelled_owned(session.forward_agent(id.into(), listener)));
+        Ok(true)
+    }
+
+    fn open_folder(&self, wanted: &Wanted<'_>) -> builder::Result<Box<dyn Download + '_>> {
+        let session = self.session.as_ref();
+        let session = session.ok_or_else(|| Error::Host("the build has no session".into()))?;
+        Ok(Box::new(DiffCopy::open(
+            session,
+            self.blocking.clone(),
+            wanted,
+        )?))
+    }
+
     fn fetch(&self, name: &str, cancel: &CancellationToken) -> builder::Result<ImageId> {
-        let (sender, mut reports) = tokio::sync::mpsc::channel(QUEUE_LEN);
+        let (sender, mut reports) = mpsc::channel(QUEUE_LEN);
         let progress: ProgressFn = Arc::new(move |report| drop(sender.try_send(report)));
-        self.runtime.block_on(async {
-            let mut fetching = Box::pin(self.api.image(name, &self.credentials, self.always_pulls, &progress));
-            loop {
+        let (api, credentials) = (self.api.clone(), self.credentials(name)?);
+        let (image, renew) = (name.to_owned(), self.settings.always_pulls);
+        let fetching = async move { api.image(&image, &credentials, renew, &progress).await };
+        let runtime = &self.blocking.runtime;
+        let mut fetching =
+            runtime.spawn(cancel.clone().run_until_cancelled_owned(Box::pin(fetching)));
+        let fetched = loop {
+            let next = runtime.block_on(async {
                 tokio::select! {
                     biased;
-                    () = cancel.cancelled() => return Err(Error::Cancelled),
-                    Some(report) = reports.recv(), if !self.is_quiet => {
-                        self.client.json(&image::progress_message(&report)).await;
-                    }
-                    fetched = &mut fetching => {
-                        return Ok(fetched.map_err(|error| Error::Host(ApiError::from(error).message))?.id);
-                    }
+                    Some(report) = reports.recv() => Ok(report),
+                    fetched = &mut fetching => Err(fetched),
                 }
+            });
+            match next {
+                Ok(report) => self.display.pull(name, &report),
+                Err(fetched) => break fetched.map_err(|error| Error::Host(error.to_string()))?,
             }
-        })
+        };
+        self.display.pulled(name);
+        let fetched = fetched.ok_or(Error::Cancelled)?;
+        Ok(fetched
+            .map_err(|error| Error::Host(ApiError::from(error).message))?
+            .id)
     }
 
     fn run(
         &self,
         process: Process,
-        output: &mut dyn FnMut(&[u8]),
+        output: &dyn Fn(Event<'_>),
         cancel: &CancellationToken,
     ) -> builder::Result<i32> {
+        let network = process.network.or_else(|| self.settings.network.clone());
         let step = engine::Step {
             rootfs: process.rootfs,
-            network: process.network.unwrap_or_else(|| self.network.clone()),
+            network: network.unwrap_or_else(|| "bridge".into()),
             spec: ContainerSpec {
                 command: Some(process.argv),
                 env: process.env,
                 user: Some(process.user).filter(|user| !user.is_empty()),
                 working_dir: Some(process.working_dir),
                 mounts: process.mounts.into_iter().map(mount).collect(),
-                ..self.container.clone()
+                ..self.settings.container.clone()
             },
         };
-        let (sender, mut pieces) = tokio::sync::mpsc::channel::<bytes::Bytes>(QUEUE_LEN);
-        let (api, cancel) = (self.api.clone(), cancel.clone());
-        let running = self
-            .runtime
-            .spawn(async move { api.engine.run_step(step, sender, &cancel).await });
-        while let Some(piece) = pieces.blocking_recv() {
-            output(&piece);
+        let (sender, mut pieces) = mpsc::channel(QUEUE_LEN);
+        let (api, stop, runtime) = (self.api.clone(), cancel.clone(), &self.blocking.runtime);
+        let running = runtime.spawn(async move { api.engine.run_step(step, sender, &stop).await });
+        while let Some((stream, data)) = pieces.blocking_recv() {
+            let (is_stderr, data) = (stream == Stream::Stderr, data.as_slice());
+            output(Event::Output { is_stderr, data });
         }
-        let ended = self
-            .runtime
-            .block_on(running)
-            .map_err(|error| Error::Host(error.to_string()))?;
-        ended.map_err(|error| Error::Host(error.to_string()))
+        match runtime.block_on(running) {
+            Ok(Ok(code)) => Ok(code),
+            _ if cancel.is_cancelled() => Err(Error::Cancelled),
+            Ok(Err(error)) => Err(Error::Host(error.to_string())),
+            Err(error) => Err(Error::Host(error.to_string())),
+        }
     }
 }
 

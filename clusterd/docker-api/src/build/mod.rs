@@ -1,91 +1,87 @@
-//! Endpoints of the section `build`.
+//! Endpoints of the section `build`: the classic `POST /build`, and BuildKit's protocol for buildx and Compose.
+//!
+//! Both drive the same builder. Modules, each importing only from those below it:
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `classic` | `POST /build` |
+//! | `control`, `solve`, `frontend` | the gRPC calls on `POST /grpc`; one build; its options |
+//! | `cache` | lists and prunes the cache, in both protocols |
+//! | `host` | the node's images and containers, for one build |
+//! | `text`, `vertexes`, `display` | progress as lines, and as BuildKit's graph |
+//! | `session`, `file_sync` | calls to the client on `POST /session`: files, secrets, credentials, SSH |
+//! | `rendezvous`, `grpc`, `messages`, `query` | connections that meet by an id, and wire formats |
 
+mod cache;
+mod classic;
+mod control;
+mod display;
+mod file_sync;
+mod frontend;
+mod grpc;
 mod host;
+mod messages;
 mod query;
+mod rendezvous;
+mod session;
+mod solve;
+mod text;
+mod vertexes;
 
 use crate::Api;
-use crate::protocol::{ApiError, Request, Response, Result, response};
+use crate::protocol::{ApiError, Connection, Request, Response, Result, response, upgrade};
 use docker_types::BuildOp;
-use host::NodeHost;
-use serde_json::json;
+use http::{HeaderValue, StatusCode, header};
+use rendezvous::Rendezvous;
 use std::sync::Arc;
-use tokio::task::spawn_blocking;
-use tokio_util::sync::CancellationToken;
+
+/// Builds and sessions of BuildKit's clients.
+#[derive(Default)]
+pub struct BuildKit {
+    builds: Rendezvous<solve::Build>,
+    sessions: session::Sessions,
+}
 
 pub(crate) async fn route(
     api: &Arc<Api>,
     operation: BuildOp,
     request: Request,
 ) -> Result<Response> {
+    let api = api.clone();
     match operation {
-        BuildOp::Build if request.param("version") != Some("2") => build(api, request).await,
-        BuildOp::Prune => prune(api, request).await,
-        BuildOp::Build | BuildOp::Session | BuildOp::Grpc | BuildOp::Cancel => {
-            Err(ApiError::unsupported(
-                "clusterd does not serve BuildKit's protocol; set DOCKER_BUILDKIT=0, or use `clusterctl build`",
-            ))
+        BuildOp::Build => classic::build(api, request).await,
+        BuildOp::Prune => cache::prune(api, request).await,
+        BuildOp::Cancel => {
+            let id = request.param("id").unwrap_or_default();
+            api.buildkit.builds.meet(id)?.cancel.cancel();
+            Ok(response::empty(StatusCode::OK))
         }
+        BuildOp::Session => {
+            let invitation = api.buildkit.sessions.invite(&request.headers)?;
+            switch_to_http2(request, |connection| invitation.serve(connection))
+        }
+        BuildOp::Grpc => switch_to_http2(request, |connection| control::serve(api, connection)),
     }
 }
 
-async fn build(api: &Arc<Api>, request: Request) -> Result<Response> {
-    let (client, response) = response::stream(response::JSON);
-    let settings = query::options(&request)
-        .and_then(|options| Ok((options, NodeHost::new(api, &request, client.clone())?)));
-    let (builder, mut body) = (api.builder.clone(), request.into_reader());
-    let prepare = move || {
-        let prepared = settings.and_then(|(options, host)| {
-            Ok((
-                options.tags.clone(),
-                builder.prepare(&mut body, options)?,
-                host,
-            ))
-        });
-        // A client that is still sending would report a broken pipe instead of the refusal.
-        let _ = std::io::copy(&mut body, &mut std::io::sink());
-        prepared
-    };
-    let (tags, prepared, host) = spawn_blocking(prepare).await??;
-    let cancel = CancellationToken::new();
-    let guard = cancel.clone().drop_guard();
-    let running = spawn_blocking(move || host.report(prepared.run(&host, &cancel), &tags));
+/// Agrees to the upgrade, and then passes the connection to `serve`.
+fn switch_to_http2<F: Future<Output = ()> + Send>(
+    request: Request,
+    serve: impl FnOnce(Box<dyn Connection>) -> F + Send + 'static,
+) -> Result<Response> {
+    let is_http2 = request.header("upgrade") == Some("h2c");
+    let pending = request.upgrade.filter(|_| is_http2);
+    let pending = pending.ok_or_else(|| ApiError::invalid("the request needs Upgrade: h2c"))?;
     tokio::spawn(async move {
-        let _cancel_on_disconnect = guard;
-        tokio::select! {
-            () = client.closed() => {}
-            ended = running => if let Err(error) = ended {
-                client.json(&host::failure(&error.to_string(), None)).await;
-            },
+        if let Some(connection) = upgrade::connection(pending).await {
+            serve(Box::new(connection)).await;
         }
     });
+    let mut response = response::empty(StatusCode::SWITCHING_PROTOCOLS);
+    let headers = [(header::CONNECTION, "Upgrade"), (header::UPGRADE, "h2c")];
+    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
+    response.headers_mut().extend(headers);
     Ok(response)
-}
-
-async fn prune(api: &Arc<Api>, request: Request) -> Result<Response> {
-    query::refuse(
-        &request,
-        &[
-            "keep-storage",
-            "reserved-space",
-            "max-used-space",
-            "min-free-space",
-        ],
-    )?;
-    // `docker system prune` passes its filters on. The cache has no labels.
-    let filters = request.filters(&["until", "label", "label!"])?;
-    let until = filters.until()?.unwrap_or_else(jiff::Timestamp::now);
-    let (api, all) = (api.clone(), request.flag("all"));
-    let (steps, bytes) = match filters.labels(&Default::default()) {
-        true => {
-            spawn_blocking(move || api.builder.prune(all, until, &api.engine.images_in_use()))
-                .await??
-        }
-        false => Default::default(),
-    };
-    let steps: Vec<String> = steps.iter().map(images::Digest::short).collect();
-    Ok(response::json(
-        &json!({ "CachesDeleted": steps, "SpaceReclaimed": bytes }),
-    ))
 }
 
 impl From<builder::Error> for ApiError {

@@ -17,17 +17,35 @@ struct Limit {
     hard: i64,
 }
 
+/// The settings of a build that the builder leaves to its host.
+#[derive(Default)]
+pub(super) struct Settings {
+    /// Settings that the containers of all RUN instructions share.
+    pub container: ContainerSpec,
+    /// Absent for the default bridge.
+    pub network: Option<String>,
+    pub always_pulls: bool,
+    /// Value of `X-Registry-Config`. If it is empty, the session has the credentials.
+    pub credentials: String,
+    /// Secrets that came with the request, by id.
+    pub secrets: BTreeMap<String, Vec<u8>>,
+}
+
 pub(super) fn options(request: &Request) -> Result<builder::Options> {
-    refuse(
-        request,
-        &["remote", "squash", "outputs", "cpusetmems", "securityopt"],
-    )?;
-    let tag = |name: &str| match name.parse::<images::Reference>()? {
-        tag if tag.digest().is_none() => Ok(tag),
-        _ => Err(ApiError::invalid(format!(
-            "the name {name} has a digest; write NAME:TAG"
-        ))),
-    };
+    refuse(request, &["squash", "outputs", "cpusetmems", "securityopt"])?;
+    // Docker 20.10 announces the archive in one request, and sends it in a second one.
+    let is_upload = |text: &str| text.starts_with("upload-request");
+    if ["remote", "buildid"]
+        .iter()
+        .any(|name| request.param(name).is_some_and(is_upload))
+    {
+        return Err(ApiError::invalid(
+            "this client can't send a context from standard input with BuildKit; set DOCKER_BUILDKIT=0, or name a folder",
+        ));
+    }
+    if !has_folders(request) {
+        refuse(request, &["remote"])?;
+    }
     Ok(builder::Options {
         dockerfile: request.param("dockerfile").unwrap_or("Dockerfile").into(),
         tags: request
@@ -35,24 +53,49 @@ pub(super) fn options(request: &Request) -> Result<builder::Options> {
             .into_iter()
             .map(tag)
             .collect::<Result<_>>()?,
-        args: json(request, "buildargs")?,
+        args: arguments(request)?,
         labels: json(request, "labels")?,
         target: request.param("target").map(Into::into),
         platform: request.param("platform").map(Into::into),
-        secrets: secrets(request)?,
-        no_cache: request.flag("nocache"),
+        no_cache: match request.flag("nocache") {
+            true => builder::NoCache::All,
+            false => builder::NoCache::None,
+        },
+        ..builder::Options::default()
     })
 }
 
-/// Returns the settings that the containers of all RUN instructions share.
-pub(super) fn container(request: &Request) -> Result<ContainerSpec> {
-    let positive = |name| -> Result<Option<u64>> {
-        Ok(request
-            .number::<i64>(name)?
-            .filter(|value| *value > 0)
-            .map(i64::unsigned_abs))
-    };
-    let host = |text: &str| match text.split_once([':', '=']) {
+/// Returns true if the session has the Dockerfile and the context, instead of the body.
+pub(super) fn has_folders(request: &Request) -> bool {
+    request.param("remote") == Some("client-session") && request.param("session").is_some()
+}
+
+pub(super) fn settings(request: &Request) -> Result<Settings> {
+    let network = request.param("networkmode");
+    Ok(Settings {
+        container: container(request)?,
+        network: network.filter(|name| *name != "default").map(Into::into),
+        always_pulls: request.flag("pull"),
+        credentials: request
+            .header("x-registry-config")
+            .unwrap_or_default()
+            .into(),
+        secrets: secrets(request)?,
+    })
+}
+
+pub(super) fn tag(name: &str) -> Result<images::Reference> {
+    match name.parse::<images::Reference>()? {
+        tag if tag.digest().is_none() => Ok(tag),
+        _ => Err(ApiError::invalid(format!(
+            "the name {name} has a digest; write NAME:TAG"
+        ))),
+    }
+}
+
+/// Parses `NAME:ADDRESS` or `NAME=ADDRESS`.
+pub(super) fn host(text: &str) -> Result<HostEntry> {
+    match text.split_once([':', '=']) {
         Some((name, address))
             if address == "host-gateway" || address.parse::<std::net::IpAddr>().is_ok() =>
         {
@@ -64,6 +107,15 @@ pub(super) fn container(request: &Request) -> Result<ContainerSpec> {
         _ => Err(ApiError::invalid(format!(
             "the extra host {text:?} is invalid; write NAME:ADDRESS"
         ))),
+    }
+}
+
+fn container(request: &Request) -> Result<ContainerSpec> {
+    let positive = |name| -> Result<Option<u64>> {
+        Ok(request
+            .number::<i64>(name)?
+            .filter(|value| *value > 0)
+            .map(i64::unsigned_abs))
     };
     let period = positive("cpuperiod")?.unwrap_or(CPU_PERIOD_DEFAULT_US);
     let limits: Vec<Limit> = json(request, "ulimits")?;
@@ -97,13 +149,22 @@ pub(super) fn is_set(request: &Request, name: &str) -> bool {
     request.flag(name) && !matches!(request.param(name), Some("[]" | "null"))
 }
 
-pub(super) fn refuse(request: &Request, names: &[&str]) -> Result<()> {
+fn refuse(request: &Request, names: &[&str]) -> Result<()> {
     match names.iter().find(|name| is_set(request, name)) {
         Some(name) => Err(ApiError::invalid(format!(
             "clusterd does not support the build option {name}; leave it out"
         ))),
         None => Ok(()),
     }
+}
+
+/// Returns the build arguments. `docker` sends null for one whose variable is not set.
+fn arguments(request: &Request) -> Result<BTreeMap<String, String>> {
+    let all: BTreeMap<String, Option<String>> = json(request, "buildargs")?;
+    let set = all
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value?)));
+    Ok(set.collect())
 }
 
 fn json<T: DeserializeOwned + Default>(request: &Request, name: &str) -> Result<T> {

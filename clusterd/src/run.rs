@@ -97,6 +97,7 @@ pub async fn run(cli: Cli) -> Result<()> {
     .await?;
     let docker = Arc::new(docker_api::Parts {
         builder: builder::Builder::open(&places.state.join("build"), images.clone()),
+        buildkit: Default::default(),
         engine,
         images,
         fetcher,

@@ -21,6 +21,7 @@ mod swarm;
 mod system;
 mod volumes;
 
+pub use build::BuildKit;
 use context::Api;
 pub use context::Parts;
 pub use protocol::Connection;

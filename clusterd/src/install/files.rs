@@ -57,7 +57,7 @@ mod tests {
         let path = dir.path().join("bin/program");
         assert!(replace(&path, b"old", 0o755).unwrap());
         assert!(!replace(&path, b"old", 0o755).unwrap());
-        let reader = File::open(&path).unwrap();
+        let reader = fs::File::open(&path).unwrap();
         assert!(replace(&path, b"new", 0o755).unwrap());
         assert_eq!(io::read_to_string(reader).unwrap(), "old");
         assert_eq!(fs::read(&path).unwrap(), b"new");

@@ -127,6 +127,26 @@ fn describe(record: &CacheRecord) -> UsageRecord {
     }
 }
 
+/// Returns the cache as `/system/df` lists it. Blocks.
+pub(crate) fn disk_usage(api: &crate::Api) -> Vec<docker_types::models::BuildCache> {
+    let show = |record: CacheRecord| {
+        let used_at = jiff::Timestamp::try_from(record.used_at).ok();
+        let used_at = used_at.map(crate::protocol::time::format);
+        docker_types::models::BuildCache {
+            id: Some(record.id.short()),
+            typ: kind(&record).parse().ok(),
+            in_use: Some(record.is_in_use),
+            shared: Some(record.is_shared),
+            size: Some(record.bytes.cast_signed()),
+            created_at: used_at.clone(),
+            last_used_at: used_at,
+            description: Some(record.description),
+            ..Default::default()
+        }
+    };
+    api.builder.cache().into_iter().map(show).collect()
+}
+
 /// BuildKit's filters: alternatives, each a list of conditions such as `type==regular`.
 struct Filter(Vec<Vec<Condition>>);
 

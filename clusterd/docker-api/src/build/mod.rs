@@ -28,6 +28,8 @@ mod solve;
 mod text;
 mod vertexes;
 
+pub(crate) use cache::disk_usage;
+
 use crate::Api;
 use crate::protocol::{ApiError, Connection, Request, Response, Result, response, upgrade};
 use docker_types::BuildOp;

@@ -58,6 +58,7 @@ async fn disk_usage(api: &Arc<Api>, request: &Request) -> Result<DiskUsage> {
         (usage.layers_size, usage.images) = image::disk_usage(api).await?;
     }
     let (with_containers, with_volumes) = (wants("container"), wants("volume"));
+    let with_cache = wants("build-cache");
     let (api, version) = (api.clone(), request.version);
     let measure = move || {
         if with_containers {
@@ -68,6 +69,9 @@ async fn disk_usage(api: &Arc<Api>, request: &Request) -> Result<DiskUsage> {
         }
         if with_volumes {
             usage.volumes = volume_usage(&api);
+        }
+        if with_cache {
+            usage.build_cache = crate::build::disk_usage(&api);
         }
         usage
     };

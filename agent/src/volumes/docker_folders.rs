@@ -12,6 +12,9 @@ use crate::container::BindMount;
 use api::model::{DockerFolder, Mount, MountSource};
 use std::path::{Path, PathBuf};
 
+/// Name of the folder in the state directory. Not `docker`: the engine deletes in it, and Docker's data may be beside clusterd's.
+const STAND_IN: &str = "docker-stand-in";
+
 /// Returns true if Docker's daemon is installed. It need not run.
 #[must_use]
 pub fn is_docker_installed() -> bool {
@@ -19,22 +22,29 @@ pub fn is_docker_installed() -> bool {
     std::env::split_paths(&folders).any(|folder| folder.join("dockerd").is_file())
 }
 
-/// Returns a notice if one of the mounts gets the folder of an installed Docker.
+/// Returns a notice if one of the mounts gets a folder of Docker's.
 pub(crate) fn notice(mounts: &[Mount]) -> Option<String> {
-    let path = mounts.iter().find_map(|mount| match &mount.source {
-        MountSource::Bind(path) => DockerFolder::at(path).map(|_| path),
+    mounts.iter().find_map(|mount| match &mount.source {
+        MountSource::Bind(path) if DockerFolder::at(path).is_none() => None,
+        MountSource::Bind(path) if is_docker_installed() => Some(format!(
+            "{path} belongs to the Docker that is installed on this node, and lacks clusterd's volumes and containers"
+        )),
+        MountSource::Bind(path) if has_files(path) => Some(format!(
+            "{path} has files on this node, and lacks clusterd's volumes and containers; move the files away and restart the service"
+        )),
         _ => None,
-    })?;
-    is_docker_installed().then(|| {
-        format!("{path} belongs to the Docker that is installed on this node, and lacks clusterd's volumes and containers")
     })
+}
+
+fn has_files(path: &str) -> bool {
+    Path::new(path).is_file() || is_empty(Path::new(path)).is_ok_and(|empty| !empty)
 }
 
 impl Volumes {
     /// Returns the folder that stands for `/var/lib/docker`.
     #[must_use]
     pub fn docker_root(&self) -> PathBuf {
-        self.dir().with_file_name("docker")
+        self.dir().with_file_name(STAND_IN)
     }
 
     /// Returns the path that is mounted in place of one of Docker's, or `None` if the bind gets the node's path.
@@ -46,13 +56,14 @@ impl Volumes {
             DockerFolder::Volumes => self.dir().to_owned(),
             DockerFolder::Containers => self.docker_root().join("containers"),
         };
-        if rest.as_os_str().is_empty() {
-            return Some(own);
+        // The files of an uninstalled Docker stay reachable by their path.
+        if has_files(path) {
+            return None;
         }
-        // The volume of an uninstalled Docker stays reachable by its path.
-        let has_files =
-            Path::new(path).is_file() || is_empty(Path::new(path)).is_ok_and(|empty| !empty);
-        Some(own.join(rest)).filter(|own| !has_files && own.exists())
+        match rest.as_os_str().is_empty() {
+            true => Some(own),
+            false => Some(own.join(rest)).filter(|own| own.exists()),
+        }
     }
 
     /// Returns the source for a bind of one of Docker's paths, and a further bind that belongs to it.

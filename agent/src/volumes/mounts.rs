@@ -116,6 +116,7 @@ impl Preparation<'_> {
             let seed = find_seed(self.input.rootfs, &mount.target);
             seed.filter(|_| !mount.options.no_copy && mount.options.subpath.is_none())
         };
+        let mut is_stand_in = false;
         let source = match &mount.source {
             MountSource::Volume(name) => {
                 let options = &mount.options;
@@ -159,6 +160,8 @@ impl Preparation<'_> {
                 Some((source, inner)) => {
                     // First, so that the service's own mount at that path replaces it.
                     self.made.binds.splice(..0, inner);
+                    // The engine writes and deletes there as root, so no container may place links in it.
+                    is_stand_in = source.starts_with(self.volumes.docker_root());
                     source
                 }
                 None => bind_source(self.volumes, path, &mount)?,
@@ -178,7 +181,8 @@ impl Preparation<'_> {
                 self.prepare(number, &file, wanted.unwrap_or(Propagation::Slave))?
             }
         };
-        self.push(source, mount);
+        let read_only = mount.read_only || is_stand_in;
+        self.push(source, Mount { read_only, ..mount });
         Ok(())
     }
 

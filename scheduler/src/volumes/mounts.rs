@@ -55,7 +55,8 @@ fn source(mount: &Mount) -> Option<&str> {
     };
     let is_system = path == "/"
         || path.ends_with(".sock")
-        || DockerFolder::at(path).is_some()
+        // A dockerd in a container keeps its data in the root.
+        || DockerFolder::at(path).is_some_and(|folder| folder != DockerFolder::Root || mount.read_only)
         || SYSTEM_PATHS
             .iter()
             .any(|system| Path::new(path).starts_with(system));

@@ -154,12 +154,16 @@ beside_docker() {
     for program in $(type -Pa dockerd); do
         mount --bind /dev/null "$program"
     done
+    # The files of an uninstalled Docker stay what the path names.
+    prints old docker run --rm -v /var/lib/docker/volumes:/v busybox:1 ls /v
+    prints docker docker run --rm -v /var/lib/docker/volumes/old:/d busybox:1 cat /d/file
+    mv /var/lib/docker/volumes /var/lib/old-volumes
 }
 
 docker_folders() {
     docker run -d --name talker -v data:/data busybox:1 sh -c 'echo mine >/data/file; echo first; sleep 1000'
     eventually prints first docker logs talker
-    [[ ! -e /var/lib/clusterd/docker ]]
+    [[ ! -e /var/lib/clusterd/docker-stand-in ]]
     create agent --mount type=bind,src=/var/lib/docker/volumes,dst=/v --mount type=bind,src=/var/lib/docker,dst=/d,readonly \
         --mount type=bind,src=/var/lib/docker/containers,dst=/c,readonly busybox:1 sh -c "$IDLE"
     local agent talker root
@@ -175,11 +179,11 @@ docker_folders() {
     docker exec talker sh -c 'echo second >/proc/1/fd/2'
     eventually json '.log == "second\n" and .stream == "stderr"' docker exec "$agent" tail -n +2 "/c/$talker/$talker-json.log"
     prints mine docker run --rm -v /var/lib/docker/volumes/data/_data:/d busybox:1 cat /d/file
-    prints docker docker run --rm -v /var/lib/docker/volumes/old:/d busybox:1 cat /d/file
+    fails 1 'Read-only' docker run --rm -v /var/lib/docker/containers:/c busybox:1 ln -s /etc /c/link
     docker rm -f talker
     eventually prints "$agent" docker exec "$agent" ls /c
     /usr/bin/python3 "$HERE/cadvisor.py"
-    prints $'volumes\nvolumes/old\nvolumes/old/file' find /var/lib/docker -mindepth 1 -printf '%P\n'
+    [[ -z $(ls -A /var/lib/docker) ]]
     docker service rm agent
 }
 

@@ -212,7 +212,7 @@ fn add_layer(root: &Path, dir: &TaskDir) -> io::Result<()> {
         layer.join("diff"),
     )?;
     for name in ["image", "overlay2"] {
-        link(format!("docker/{name}"), root.with_file_name(name))?;
+        link(below(root, name), root.with_file_name(name))?;
     }
     fs::write(mount.join("mount-id"), dir.name())
 }
@@ -222,10 +222,21 @@ fn clear(root: &Path) -> io::Result<()> {
     let containers = root.join("containers");
     names(&containers).try_for_each(|id| remove(containers.join(id)))?;
     for name in ["overlay2", "image"] {
-        remove(root.with_file_name(name))?;
+        let link = root.with_file_name(name);
+        if link
+            .read_link()
+            .is_ok_and(|target| target == Path::new(&below(root, name)))
+        {
+            fs::remove_file(link)?;
+        }
         remove(root.join(name))?;
     }
     Ok(())
+}
+
+/// Returns the path of a folder in `root`, relative to the state directory.
+fn below(root: &Path, name: &str) -> String {
+    format!("{}/{name}", root.file_name().unwrap_or_default().display())
 }
 
 fn names(dir: &Path) -> impl Iterator<Item = String> + use<> {
@@ -251,5 +262,21 @@ fn remove(path: PathBuf) -> io::Result<()> {
 fn log_error(result: io::Result<()>) {
     if let Err(error) = result {
         tracing::warn!(%error, "can't update the folder that stands for /var/lib/docker");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clearing_keeps_folders_that_have_the_names_of_the_links() {
+        let state = tempfile::tempdir().unwrap();
+        let (root, own) = (state.path().join("root"), state.path().join("image/photo"));
+        fs::create_dir_all(&own).unwrap();
+        link(below(&root, "overlay2"), state.path().join("overlay2")).unwrap();
+        clear(&root).unwrap();
+        assert!(own.exists());
+        assert!(!state.path().join("overlay2").is_symlink());
     }
 }

@@ -5,6 +5,7 @@ use super::stage::{Stage, State};
 use crate::error::{Error, Result};
 use crate::files::{self, Owner, Selected, Writer};
 use dockerfile::{Ignore, Scope, Transfer, clean_path};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 /// One source of an instruction.
@@ -55,6 +56,10 @@ pub(super) fn copy_from(
         names_folder,
         &chown,
         &chmod,
+        match transfer.parents {
+            true => parents(&source, &inputs)?,
+            false => Vec::new(),
+        },
     );
     stage.add_layer(text, &key, &|root| {
         let mut writer = Writer::new(root);
@@ -80,6 +85,27 @@ pub(super) fn copy_from(
             }
         })
     })
+}
+
+/// Describes what `--parents` copies besides the files: each pattern, with mode and owner of its matches' folders.
+fn parents(source: &Source<'_, '_>, inputs: &[Input]) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for input in inputs {
+        let Input::Pattern(text) = input else {
+            continue;
+        };
+        found.push(text.clone());
+        for file in source.select(Pattern {
+            text,
+            is_deep: true,
+        })? {
+            for folder in file.path.ancestors().take(file.name.iter().count()).skip(1) {
+                let stat = folder.metadata().map_err(Error::io("read", &file.name))?;
+                found.push(format!("{:o} {}:{}", stat.mode(), stat.uid(), stat.gid()));
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// Expands the sources, and writes downloads and heredocs to `dir`.

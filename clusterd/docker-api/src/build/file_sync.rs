@@ -75,7 +75,8 @@ impl DiffCopy {
                 wanted.excludes,
             ),
         ] {
-            let is_plain = |value: &String| value.bytes().all(|byte| byte.is_ascii_graphic());
+            // Only where a header can't hold the text: earlier clients don't decode, and would exclude nothing.
+            let is_plain = |value: &String| value.bytes().all(|byte| matches!(byte, b' '..=b'~'));
             let encodes = !values.iter().all(is_plain);
             headers.extend(encodes.then(|| (marker, "1".to_owned())));
             headers.extend(values.iter().map(|value| match encodes {

@@ -40,7 +40,7 @@ report_failed_start() {
 remove_links() {
     for link in /usr/local/bin/clusterd /usr/local/bin/clusterctl /run/docker.sock; do
         case $(readlink "$link") in
-        /usr/bin/cluster* | /run/clusterd/docker.sock) rm "$link" ;;
+        /usr/bin/cluster* | /run/clusterd/docker.sock | clusterd/docker.sock) rm "$link" ;;
         esac
     done
 }

@@ -53,7 +53,7 @@ pub fn uninstall(cli: &Cli) -> Result<()> {
     let link = Path::new(DOCKER_LINK);
     if link
         .read_link()
-        .is_ok_and(|to| to.starts_with(&cli.run_dir))
+        .is_ok_and(|to| Path::new("/run").join(to).starts_with(&cli.run_dir))
     {
         files::remove(link)?;
     }

@@ -62,7 +62,10 @@ impl Powers {
                     alone.network_mode = NetworkMode::None;
                 }
                 (alone.container.pid_service, alone.container.ipc_service) = (None, None);
-                self.joined.extend(alone.power().map(|_| host.to_owned()));
+                // Shared processes show their files in /proc, whatever power those may have.
+                if alone.power().is_some() || template.container.pid_service.is_some() {
+                    self.joined.insert(host.to_owned());
+                }
             }
         }
     }

@@ -33,6 +33,14 @@ pub(super) fn plan<'v, 'a>(
         fits(index)
             && node(index).is_some_and(|n| template.missing_device(&n.description).is_none())
     };
+    // A running task already has its image and its devices.
+    let stays = |slot: &Slot<'v, 'a>, index: u32| {
+        let mut constraints = filters.iter().filter(|f| !f.is_of_image());
+        slot.tasks
+            .iter()
+            .any(|t| t.is_current && t.task.is_running())
+            && node(index).is_some_and(|node| constraints.all(|f| f.matches(node)))
+    };
     let is_served = service
         .tasks
         .iter()
@@ -79,7 +87,7 @@ pub(super) fn plan<'v, 'a>(
                 .tasks
                 .iter()
                 .any(|t| !t.is_current && t.task.is_ready());
-        if !(fits(index) || is_irreplaceable) || !taken.insert(index) {
+        if !(fits(index) || stays(&slot, index) || is_irreplaceable) || !taken.insert(index) {
             let blocking = slot.tasks.iter().filter(|t| t.blocks_slot());
             stopping.extend(blocking.filter_map(|t| t.node));
             run.remove(&slot);

@@ -41,13 +41,18 @@ impl<'a> ConstraintFilter<'a> {
     /// Returns the filters for all constraints of a service, and for its platforms.
     pub fn of(service: &'a Service) -> Vec<Self> {
         let constraints = service.spec.template.placement.constraints.iter();
-        let of_image = service.spec.template.container.platform.as_deref();
-        let of_image = of_image.map(Platform::named).into_iter();
-        let of_image = of_image.flat_map(|platform| [Some(platform.clone()), platform.wider()]);
-        let lists = [of_image.flatten().collect(), service.spec.platforms.clone()];
-        let lists = lists.into_iter().filter(|list| !list.is_empty());
-        let platforms = lists.map(|list| Self(Rule::Platforms(list)));
+        let listed = service.spec.platforms.iter();
+        let list: Vec<_> = listed
+            .flat_map(|one| [Some(one.clone()), one.wider()])
+            .flatten()
+            .collect();
+        let platforms = (!list.is_empty()).then_some(Self(Rule::Platforms(list)));
         constraints.map(Self::new).chain(platforms).collect()
+    }
+
+    /// Returns true for the platforms of the image, which only matter to new tasks.
+    pub fn is_of_image(&self) -> bool {
+        matches!(self.0, Rule::Platforms(_))
     }
 
     /// Returns true if the constraint holds for a node. A missing label equals no value.

@@ -159,12 +159,19 @@ fn platforms_select_nodes_and_replace_no_task() {
     let only = |name| move |spec: &mut ServiceSpec| spec.platforms = vec![Platform::named(name)];
     let listed = cluster.service(1, 2, only("linux/arm64"));
     let nowhere = cluster.service(2, 1, only("windows/amd64"));
-    let of_image = cluster.service(3, 2, |spec| {
-        spec.template.container.platform = Some("linux/386".into());
+    let narrow = cluster.service(3, 2, only("linux/386"));
+    // A node may run this image by emulation.
+    let emulated = cluster.service(4, 2, |spec| {
+        spec.template.container.platform = Some("linux/amd64".into());
     });
+    let global = cluster.service(5, 1, |spec| spec.mode = api::model::ServiceMode::Global);
     cluster.settle();
     assert_eq!(cluster.count_on(listed, NodeId(2)), 2);
-    assert_eq!(cluster.count_on(of_image, NodeId(1)), 2);
+    assert_eq!(cluster.count_on(narrow, NodeId(1)), 2);
+    assert_eq!(cluster.count_on(emulated, NodeId(2)), 1);
+    cluster.update(global, only("linux/arm64"));
+    cluster.settle();
+    assert_eq!(cluster.count_on(global, NodeId(1)), 1);
     assert_eq!(
         cluster.message(nowhere, 1),
         "no suitable node: 2 of 2 nodes fail the platform windows/amd64"

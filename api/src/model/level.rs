@@ -47,6 +47,17 @@ impl ContainerSpec {
     }
 }
 
+impl super::ServiceSpec {
+    /// Returns the first setting that a leader before [`LEVEL_GUARDS`] would drop without an error.
+    #[must_use]
+    pub fn guards_setting(&self) -> Option<&'static str> {
+        let container = &self.template.container;
+        let is_counted = self.max_concurrent.is_some() || !container.resources.generic.is_empty();
+        let counted = is_counted.then_some("generic resources and a limit of concurrent tasks");
+        container.guards_setting().or(counted)
+    }
+}
+
 impl TaskTemplate {
     /// Returns the lowest level of a node that honours all settings, and the settings that need this level.
     #[must_use]

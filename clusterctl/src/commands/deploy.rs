@@ -97,6 +97,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     };
     args.registry_auth
         .attach(spec.services.values_mut().map(|service| &mut service.spec));
+    check_level(client, &spec).await?;
     let mut project = project::Project::read(client, &mut spec).await?;
     let is_built =
         |image: &String| !args.no_build && builds.iter().any(|build| build.tags.contains(image));
@@ -202,4 +203,22 @@ async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) 
             }
         }
     }
+}
+
+/// Refuses settings that a leader of an earlier release would drop without an error.
+async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<()> {
+    let template = stack.payloads.iter().any(|payload| payload.is_template);
+    let mut services = stack.services.values();
+    let setting = services.find_map(|service| service.spec.guards_setting());
+    if let Some(setting) = setting.or(template.then_some("templates in secrets and configs")) {
+        let status = client
+            .control()
+            .get_status(api::proto::GetStatusRequest {})
+            .await?;
+        anyhow::ensure!(
+            status.get_ref().level >= api::model::LEVEL_GUARDS,
+            "{setting}: a manager runs an earlier release; upgrade clusterd on all managers first"
+        );
+    }
+    Ok(())
 }

@@ -156,6 +156,7 @@ fn read(kind: PayloadKind, body: docker::PayloadSpec) -> Result<PayloadSpec> {
 
 pub(super) async fn create(api: &Api, kind: PayloadKind, mut request: Request) -> Result<Response> {
     let spec = read(kind, request.json().await?)?;
+    super::refusals::check_level(api, spec.is_template.then_some("templates")).await?;
     let taken = of_manager(
         Code::AlreadyExists,
         format!("{} already exists", spec.key()),

@@ -39,6 +39,23 @@ pub(super) fn missing(kind: impl Display, name: &str, status: Status) -> ApiErro
     reworded(status, Code::NotFound, format!("{kind} {name} not found"))
 }
 
+/// Refuses a setting while the cluster may have a leader of an earlier release, which would drop it without an error.
+pub(super) async fn check_level(api: &crate::Api, setting: Option<&str>) -> Result<(), ApiError> {
+    let Some(setting) = setting else {
+        return Ok(());
+    };
+    let status = api
+        .control()
+        .get_status(api::proto::GetStatusRequest {})
+        .await?;
+    match status.get_ref().level < api::model::LEVEL_GUARDS {
+        true => Err(ApiError::invalid(format!(
+            "{setting}: a manager runs an earlier release; upgrade clusterd on all managers first"
+        ))),
+        false => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -251,6 +251,7 @@ async fn put(
             problems.join("; ")
         )));
     }
+    refusals::check_level(api, spec.guards_setting()).await?;
     let taken = format!(
         "name conflicts with an existing object: service {} already exists",
         spec.name

@@ -110,6 +110,8 @@ ok docker run --rm posted ls /posted
 
 ok docker buildx du --verbose
 has source.local exec.cachemount 'RUN touch /posted'
+ok docker system df --verbose
+has source.local
 fails 'invalid filter' docker builder prune -f --filter color=red
 ok docker builder prune -f --filter until=1h
 ok docker builder prune -f --filter type=exec.cachemount

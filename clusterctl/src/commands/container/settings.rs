@@ -196,7 +196,7 @@ impl Settings {
             auto_remove: self.rm,
             restart_policy: self.restart.clone().unwrap_or_default(),
             group_add: given(self.group_add.clone()),
-            init: given(self.init),
+            init: Some(self.init),
             publish_all_ports: self.publish_all,
             links: given(self.link.clone()),
             extra_hosts: given(self.add_host.clone()),

@@ -277,7 +277,7 @@ mod tests {
                 "\"70000\" is not a port from 1 to 65535; write PUBLISHED:TARGET, such as \"8080:80\" or \"53:53/udp\"",
             ),
             (
-                "0:80",
+                "80:0",
                 "\"0\" is not a port from 1 to 65535; write PUBLISHED:TARGET, such as \"8080:80\" or \"53:53/udp\"",
             ),
             (

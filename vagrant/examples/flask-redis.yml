@@ -1,4 +1,5 @@
-# A page that counts its visits in redis, on another machine. Network and images come first:
+# A page that counts its visits in redis, on another machine. It needs nodes with the host names node1 and node2.
+# Network and images come first:
 #
 #   clusterctl network create -d overlay demo
 #   clusterctl image load -i flask-redis.tar     # on any node

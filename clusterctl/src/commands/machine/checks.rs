@@ -65,7 +65,7 @@ pub fn joining(machines: &[&Facts], cluster: Option<ClusterId>, nodes: &[NodeRow
         let rename = "run `hostnamectl set-hostname NAME` on";
         match facts.member() {
             Some(member) if Some(member.cluster) != cluster => problems.push(format!(
-                "{name} belongs to another cluster, {}; take it out with `clusterctl machine rm`, or `clusterctl leave` on it",
+                "{name} belongs to another cluster, {}; to add machines to that cluster, use `clusterctl machine add` with its context; to move this one, take it out with `clusterctl machine rm` first",
                 member.cluster
             )),
             Some(member) if !nodes.iter().any(|row| row.node.id == member.node) => problems.push(format!(

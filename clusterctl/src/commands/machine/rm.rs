@@ -1,7 +1,7 @@
 //! `clusterctl machine rm`
 
 use super::facts::Machine;
-use super::logins::{Logins, SshArg};
+use super::logins::{LABEL, Logins, SshArg};
 use super::report::{Change, Report, Row};
 use super::version::Version;
 use super::{board, cluster, install, roles};
@@ -40,17 +40,25 @@ pub struct Args {
     ssh: SshArg,
     #[command(flatten)]
     format: FormatArg,
-    /// Hostname, id or id prefix
+    /// Hostname, id or id prefix of the node, or the SSH destination with which it was added
     #[arg(value_name = "NODE")]
     node: String,
 }
 
 pub async fn run(host: &str, args: Args) -> Result<()> {
     let client = client::connect(host, false).await?;
-    let (row, nodes) = (
-        cluster::find(&client, &args.node).await?,
-        cluster::nodes(&client).await?,
-    );
+    let nodes = cluster::nodes(&client).await?;
+    let mut at_destination = nodes
+        .iter()
+        .filter(|row| row.node.spec.labels.get(LABEL) == Some(&args.node));
+    let row = match (
+        cluster::find(&client, &args.node).await,
+        at_destination.next(),
+        at_destination.next(),
+    ) {
+        (Err(_), Some(only), None) => cluster::find(&client, &only.node.id.to_string()).await?,
+        (found, ..) => found?,
+    };
     let (id, name) = (row.node.id, &row.node.description.hostname);
     check(&row, &nodes)?;
     if !args.force {

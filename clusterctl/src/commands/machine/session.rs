@@ -41,11 +41,17 @@ impl LoginError {
     }
 
     fn cure(&self) -> &'static str {
-        match self.needs_user() {
-            true => {
-                "; run this at a terminal, or add the machine's host key to known_hosts and your key to its authorized_keys"
+        match (
+            self.needs_user(),
+            self.messages.contains("Permission denied"),
+        ) {
+            (true, true) => {
+                "\n  add your key to the machine's authorized_keys, or run this at a terminal to give a password"
             }
-            false => "",
+            (true, false) => {
+                "\n  add the machine's host key to known_hosts, or run this at a terminal to confirm it"
+            }
+            (false, _) => "",
         }
     }
 }

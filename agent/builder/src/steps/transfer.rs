@@ -57,7 +57,7 @@ pub(super) fn copy_from(
         &chown,
         &chmod,
         match transfer.parents {
-            true => parents(&source, &inputs)?,
+            true => parents(source, &inputs)?,
             false => Vec::new(),
         },
     );

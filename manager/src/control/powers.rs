@@ -123,6 +123,14 @@ mod tests {
     }
 
     #[test]
+    fn a_service_whose_processes_are_shared_has_power() {
+        let (app, mut powers) = (TaskTemplate::default(), Powers::default());
+        assert_eq!(powers.of("app", &app), None);
+        powers.add([&with(|t| t.container.pid_service = Some("app".into()))]);
+        assert!(powers.of("app", &app).is_some());
+    }
+
+    #[test]
     fn each_way_out_of_a_container_is_a_power() {
         let ways: [fn(&mut TaskTemplate); 16] = [
             |t| t.container.privileged = true,

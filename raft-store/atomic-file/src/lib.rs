@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 /// Replaces a file, and waits until the change is on disk.
 ///
 /// # Errors
-/// As [`Options::write`].
+/// Fails like [`Options::write`].
 pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
     Options::DURABLE.write(path, content)
 }

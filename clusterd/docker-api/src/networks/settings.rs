@@ -140,7 +140,7 @@ fn add_option(
     key: &str,
     value: &str,
 ) -> Result<bool> {
-    // As Go reads a boolean.
+    // Accepts the spellings of a boolean that Go does.
     let is_false = ["0", "f", "false"].contains(&value.to_lowercase().as_str());
     let of_bridge = key
         .strip_prefix("com.docker.network.")

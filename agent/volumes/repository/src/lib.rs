@@ -1,0 +1,1 @@
+//! Backups in restic's format, in a folder or on S3.

@@ -1,0 +1,1 @@
+//! Routes HTTP and HTTPS requests to back ends.

@@ -109,13 +109,14 @@ impl<'a> Folders<'a> {
     }
 
     fn fetch(&self, folder: &str, paths: Vec<String>, note: &dyn Fn(&str)) -> Result<Fetched<'a>> {
-        let excludes = match self.ignore.filter(|_| folder == CONTEXT_FOLDER) {
-            Some(ignore) => ignore.patterns(),
+        let ignore = match self.ignore.filter(|_| folder == CONTEXT_FOLDER) {
+            Some(ignore) => ignore.clone(),
             None => {
                 let [rules] = fetch_files(self.workspace, self.host, folder, [IGNORE_FILE])?;
-                parse_ignore(IGNORE_FILE, &rules.unwrap_or_default())?.patterns()
+                parse_ignore(IGNORE_FILE, &rules.unwrap_or_default())?
             }
         };
+        let excludes = ignore.patterns();
         let (mut lease, mut scratch) = (None, None);
         let dir = match &self.options.project {
             Some(project) => {
@@ -133,6 +134,7 @@ impl<'a> Folders<'a> {
         };
         let mut download = self.host.open_folder(&wanted)?;
         let listing = Listing::receive(&mut *download)?;
+        listing.check_ignored(&ignore)?;
         let (root, file, bytes) = (dir.join(DATA), dir.join(MANIFEST), listing.bytes());
         // A file may change and keep its size and time. A build without the cache fetches it anyway.
         let old = Manifest::read(&file).filter(|_| self.options.no_cache != NoCache::All);

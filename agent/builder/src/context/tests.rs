@@ -136,3 +136,21 @@ fn patterns_for_the_client_cover_literal_names() {
         assert_eq!(client_pattern(source), expected);
     }
 }
+
+#[test]
+fn a_client_that_sends_excluded_files_is_refused() {
+    let ignore = dockerfile::Ignore::parse(".env\nbücher".as_bytes()).unwrap();
+    let check = |path: &str| {
+        let mut client = Client {
+            entries: vec![entry(path)],
+            listed: 0,
+            requested: Vec::new(),
+            pieces: VecDeque::new(),
+            piece: Vec::new(),
+        };
+        Listing::receive(&mut client)?.check_ignored(&ignore)
+    };
+    check("app.py=1").unwrap();
+    let error = check(".env=1").unwrap_err().to_string();
+    assert!(error.contains("offers .env although"), "{error}");
+}

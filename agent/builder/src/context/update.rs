@@ -7,6 +7,7 @@ use super::manifest::{Manifest, Record};
 use crate::error::{Error, Result};
 use crate::files::{self, Attributes, Content, Writer};
 use crate::host::{Download, Entry, EntryKind};
+use dockerfile::Ignore;
 use images::Limits;
 use nix::sys::stat::{SFlag, makedev};
 use nix::sys::time::TimeSpec;
@@ -59,6 +60,26 @@ impl Listing {
             entries.push(entry);
         }
         Ok(Self { entries, manifest })
+    }
+
+    /// Refuses the list of a client that hasn't applied the rules. Earlier clients can't read rules beyond ASCII, and then
+    /// exclude nothing, which would put files such as `.env` into the image.
+    pub fn check_ignored(&self, ignore: &Ignore) -> Result<()> {
+        let Some(rule) = ignore.patterns().into_iter().find(|rule| !rule.is_ascii()) else {
+            return Ok(());
+        };
+        let files = self
+            .entries
+            .iter()
+            .filter(|entry| !matches!(entry.kind, EntryKind::Dir));
+        let mut paths = files.map(|entry| entry.path.to_string_lossy());
+        match paths.find(|path| ignore.excludes(path)) {
+            None => Ok(()),
+            Some(path) => Err(Error::Invalid(format!(
+                "the client offers {path:.300} although .dockerignore excludes it, since it can't read the pattern {rule:?}; \
+                 upgrade the client, or write ? for each character beyond ASCII"
+            ))),
+        }
     }
 
     /// Returns the disk space that a copy takes, approximately.

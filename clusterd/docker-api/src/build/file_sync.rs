@@ -58,35 +58,40 @@ pub(super) struct DiffCopy {
     piece: Bytes,
 }
 
+fn headers(wanted: &Wanted<'_>) -> Vec<(&'static str, String)> {
+    let folder = [wanted.folder.to_owned()];
+    let mut headers = Vec::new();
+    for (name, marker, values) in [
+        ("dir-name", "dir-name-encoded", &folder[..]),
+        ("followpaths", "followpaths-encoded", wanted.paths),
+        (
+            "exclude-patterns",
+            "exclude-patterns-encoded",
+            wanted.excludes,
+        ),
+    ] {
+        // Only where a header can't hold the text: earlier clients don't decode, and would exclude nothing.
+        let is_plain = |value: &String| value.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        let encodes = !values.iter().all(is_plain);
+        headers.extend(encodes.then(|| (marker, "1".to_owned())));
+        headers.extend(values.iter().map(|value| match encodes {
+            true => (
+                name,
+                form_urlencoded::byte_serialize(value.as_bytes()).collect(),
+            ),
+            false => (name, value.clone()),
+        }));
+    }
+    headers
+}
+
 impl DiffCopy {
     pub fn open(
         session: &Session,
         blocking: Blocking,
         wanted: &Wanted<'_>,
     ) -> builder::Result<Self> {
-        let folder = [wanted.folder.to_owned()];
-        let mut headers = Vec::new();
-        for (name, marker, values) in [
-            ("dir-name", "dir-name-encoded", &folder[..]),
-            ("followpaths", "followpaths-encoded", wanted.paths),
-            (
-                "exclude-patterns",
-                "exclude-patterns-encoded",
-                wanted.excludes,
-            ),
-        ] {
-            // Only where a header can't hold the text: earlier clients don't decode, and would exclude nothing.
-            let is_plain = |value: &String| value.bytes().all(|byte| matches!(byte, b' '..=b'~'));
-            let encodes = !values.iter().all(is_plain);
-            headers.extend(encodes.then(|| (marker, "1".to_owned())));
-            headers.extend(values.iter().map(|value| match encodes {
-                true => (
-                    name,
-                    form_urlencoded::byte_serialize(value.as_bytes()).collect(),
-                ),
-                false => (name, value.clone()),
-            }));
-        }
+        let headers = headers(wanted);
         let (outgoing, queue) = mpsc::unbounded_channel();
         let body = grpc::request_body(UnboundedReceiverStream::new(queue));
         let call = session.call("moby.filesync.v1.FileSync/DiffCopy", &headers, body);
@@ -170,5 +175,30 @@ fn entry(mut stat: Stat) -> Entry {
         bytes: stat.bytes.unsigned_abs(),
         modified_ns: stat.modified_ns,
         capability: stat.xattrs.remove(builder::CAPABILITY),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_patterns_that_no_header_can_hold_are_encoded() {
+        let sent = |pattern: &str| {
+            let all = headers(&Wanted {
+                folder: "context",
+                paths: &[],
+                excludes: &[pattern.to_owned()],
+            });
+            let lines = all[1..]
+                .iter()
+                .map(|(name, text)| format!("{name}: {text}"));
+            lines.collect::<Vec<_>>()
+        };
+        assert_eq!(sent("my keys/*"), ["exclude-patterns: my keys/*"]);
+        assert_eq!(
+            sent("ü x"),
+            ["exclude-patterns-encoded: 1", "exclude-patterns: %C3%BC+x"]
+        );
     }
 }

@@ -77,6 +77,10 @@ pub(super) async fn update(api: &Api, mut request: Request) -> Result<Response> 
     check_version(&request, decode(cluster.meta)?)?;
     let old = present(cluster.spec)?;
     let settings = settings::read(body, &old.docker_tuning)?;
+    let new_expiry = settings
+        .cert_expiry_ms
+        .filter(|ms| *ms != old.cert_expiry_ms);
+    super::refusals::check_level(api, new_expiry.map(|_| "NodeCertExpiry")).await?;
     let mut control = api.control();
     let change = UpdateClusterRequest {
         heartbeat_ms: settings.heartbeat_ms,

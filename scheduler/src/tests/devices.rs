@@ -28,4 +28,11 @@ fn tasks_run_only_on_nodes_that_have_their_devices() {
         (cluster.nodes_of(replicated), cluster.nodes_of(global)),
         (vec![2, 2], vec![2])
     );
+    // A driver's upgrade rewrites its CDI file.
+    cluster.describe(NodeId(2), |node| node.devices.clear());
+    cluster.settle();
+    assert_eq!(
+        (cluster.nodes_of(replicated), cluster.nodes_of(global)),
+        (vec![2, 2], vec![2])
+    );
 }

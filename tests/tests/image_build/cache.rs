@@ -35,3 +35,18 @@ pub fn only_changed_steps_run(lab: &Lab) -> Result<()> {
     check("true", "--no-cache", 0, "run 4")?;
     check("docker builder prune -af", "", 0, "run 1")
 }
+
+pub fn the_folders_of_parents_are_part_of_the_key(lab: &Lab) -> Result<()> {
+    let dockerfile = "
+        FROM busybox:1
+        COPY --parents d/f /
+        RUN echo mode $(stat -c %a /d)";
+    let project = Project::new(lab, dockerfile)?;
+    for mode in ["750", "700"] {
+        let output = project.run(&format!(
+            "mkdir -p d; touch d/f; chmod {mode} d; docker build ."
+        ))?;
+        ensure!(output.contains(&format!("mode {mode}")), "{output}");
+    }
+    Ok(())
+}

@@ -35,6 +35,7 @@ fn dockerfiles_are_built_and_cached() -> Result<()> {
             instructions::downloads,
             instructions::stages_run_in_parallel,
             cache::only_changed_steps_run,
+            cache::the_folders_of_parents_are_part_of_the_key,
             failures::errors_show_the_line,
             failures::a_disconnect_leaves_nothing,
         ],

@@ -63,7 +63,7 @@ fn the_third_machine_brings_three_managers() {
             "unchanged unchanged unchanged",
         )?;
 
-        client.ok("clusterctl machine rm third")?;
+        client.ok("clusterctl machine rm admin@node3")?;
         same(nodes(client, "/description/hostname")?, "node1 node2")
     };
     machines.passes(scenario());

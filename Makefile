@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages demo images test test-vm test-machines test-arm64 soak sim blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages demo images test test-long test-vm test-machines test-arm64 soak sim blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -44,6 +44,12 @@ test: ## Run all tests, those with namespaces and containers too (root)
 	@tests/deps test
 	@tests/run
 
+test-long: ## Run the lab tests that take minutes each: faults during moves, earlier releases (root); FILTER=text chooses
+	@tests/deps test
+	$(CARGO) build --workspace --bins --tests
+	@TARGETS=--tests tests/images/build
+	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 long::$(FILTER)
+
 test-vm: ## Run the tests of containers, limits and networks in a guest with Debian's kernel (root); FILTER=regex chooses
 	@tests/deps test-vm
 	@tests/vm/run "$$FILTER"
@@ -62,6 +68,7 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 soak: ## Run the long tests for about an hour: simulator, black box, crashes, large state (root)
 	$(MAKE) sim SEEDS=20000
 	$(MAKE) sim BUGS=1
+	$(MAKE) test-long
 	$(MAKE) crashes
 	$(MAKE) large
 	$(MAKE) blackbox SECONDS=600

@@ -26,6 +26,7 @@ mod image_distribution;
 mod lab;
 mod migrate;
 mod networks;
+mod older_nodes;
 mod outage;
 mod packets;
 mod recovery;

@@ -168,31 +168,39 @@ fn check_rows(client: Shell<'_>) -> Result<()> {
 }
 
 #[test]
-fn the_source_is_killed() {
-    in_lab::<3>(1, |nodes| scenario(&nodes, Fault::KillSource));
-}
-
-#[test]
 fn the_target_is_killed() {
     in_lab::<3>(1, |nodes| scenario(&nodes, Fault::KillTarget));
 }
 
 #[test]
-fn the_leader_is_killed() {
-    in_lab::<5>(3, |nodes| scenario(&nodes, Fault::KillLeader));
-}
-
-#[test]
-fn the_link_is_cut() {
-    in_lab::<3>(1, |nodes| scenario(&nodes, Fault::CutLink));
-}
-
-#[test]
-fn the_targets_disk_fills() {
-    in_lab::<3>(1, |nodes| scenario(&nodes, Fault::FillDisk));
-}
-
-#[test]
 fn the_user_presses_ctrl_c() {
     in_lab::<3>(1, |nodes| scenario(&nodes, Fault::Interrupt));
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn the_source_is_killed() {
+        in_lab::<3>(1, |nodes| scenario(&nodes, Fault::KillSource));
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn the_leader_is_killed() {
+        in_lab::<5>(3, |nodes| scenario(&nodes, Fault::KillLeader));
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn the_link_is_cut() {
+        in_lab::<3>(1, |nodes| scenario(&nodes, Fault::CutLink));
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn the_targets_disk_fills() {
+        in_lab::<3>(1, |nodes| scenario(&nodes, Fault::FillDisk));
+    }
 }

@@ -97,6 +97,9 @@ fn only_changed_files_are_fetched() {
         ("a/ a/b=3 d->a", "a/b", "d/b", Some("3")),
         ("a/ a/b=3 d/ d/b=4", "d/b", "a/b", Some("3")),
         ("a=5", "a", "a", Some("5")),
+        // A whole second doesn't identify the content.
+        ("a=0", "a", "a", Some("0")),
+        ("a=0", "a", "a", Some("0")),
         // The file has grown since it was listed.
         ("a=66", "a", "a", Some("66")),
         ("a=66", "a", "a", Some("66")),

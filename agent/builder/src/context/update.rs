@@ -29,7 +29,9 @@ const BLOCK_BYTES: u64 = 4096;
 /// Start of the stamps of folders, and of regular files.
 const DIR: &str = "Dir";
 const FILE: &str = "File";
-/// End of the stamp of a file that has changed during the transfer.
+/// Largest file that is fetched for each build if its time is a whole second, in bytes.
+const AMBIGUOUS_BYTES_MAX: u64 = 256 << 10;
+/// End of the stamp of a file that the next build fetches again, such as one that has changed during the transfer.
 const CHANGED: &str = " changed";
 
 /// A client's list.
@@ -234,10 +236,13 @@ impl Listing {
 
     /// Records a file's digest. A file that has changed since it was listed gets a stamp that no entry has.
     fn complete(&mut self, position: usize, content: files::ContentHash, is_stable: bool) {
-        let path = self.entries[position].path.as_os_str();
-        if let Some(record) = self.manifest.0.get_mut(path) {
+        let entry = &self.entries[position];
+        // Archives and reproducible builds give different files the same time, and a version number keeps its length.
+        let is_ambiguous =
+            entry.modified_ns % 1_000_000_000 == 0 && entry.bytes <= AMBIGUOUS_BYTES_MAX;
+        if let Some(record) = self.manifest.0.get_mut(entry.path.as_os_str()) {
             record.content = content;
-            if !is_stable {
+            if !is_stable || is_ambiguous {
                 record.stamp += CHANGED;
             }
         }

@@ -16,7 +16,7 @@ pub(super) fn find(text: &str) -> Option<(u64, u64)> {
     let mut block = None;
     for (line, number) in text.lines().zip(1..) {
         let indent = line.len() - line.trim_start_matches(' ').len();
-        if line.trim().is_empty() || block.is_some_and(|outer| indent > outer) {
+        if line.trim_ascii().is_empty() || block.is_some_and(|outer| indent > outer) {
             continue;
         }
         let begins_block = line

@@ -141,10 +141,15 @@ fn read_permissions(
                 let decimal = decimal.filter(|mode| *mode <= decimal_most);
                 let meant = octal(text).filter(|_| text.len() > 2);
                 let mode = decimal.or(meant);
-                if let (Some(mode), Some(_)) = (mode, meant) {
-                    let notice = format!(
-                        "{text} is read as {mode:04o}; write 0{text} if you mean that, and 0{mode:o} otherwise"
-                    );
+                if let (Some(mode), Some(meant)) = (mode, meant) {
+                    let notice = match mode == meant {
+                        true => format!(
+                            "{text} is read as octal, but by Docker as decimal; write 0{text}"
+                        ),
+                        false => format!(
+                            "{text} is read as {mode:04o}; write 0{text} if you mean that, and 0{mode:o} otherwise"
+                        ),
+                    };
                     report.warn(key, notice);
                 }
                 mode

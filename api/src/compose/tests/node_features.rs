@@ -108,6 +108,10 @@ fn a_no_break_space_is_named_as_the_cause() {
     for (text, line) in [
         ("services:\n\u{a0} web:\n    image: nginx\n".to_owned(), 2),
         ("services:\n  web:\n    image:\u{a0}nginx\n".into(), 3),
+        (
+            "services:\n  web:\n    image: a\n\u{a0}\n  db: {image: b}\n".into(),
+            4,
+        ),
         (web("ports:\n  -\u{a0}80:80"), 5),
         (web("\u{a0}\u{a0}tty: true"), 4),
     ] {

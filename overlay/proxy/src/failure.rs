@@ -1,0 +1,79 @@
+//! The reasons for which a request gets no complete response from a back end.
+
+use serde::{Deserialize, Serialize};
+
+/// Reason for a refused or failed request. Clients see the text, so it names no back end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "snake_case")]
+pub enum Failure {
+    #[error("the request needs exactly one valid host name")]
+    InvalidHost,
+    #[error("the path has an invalid escape, a control character or a disguised `..`")]
+    InvalidPath,
+    #[error("the path is another spelling of a route's path; check its case and escapes")]
+    AmbiguousPath,
+    #[error("the length of the request's body is ambiguous")]
+    AmbiguousLength,
+    #[error("the request's body is incomplete or malformed")]
+    InvalidBody,
+    #[error("a user name and password are required")]
+    Unauthorized,
+    #[error("the client's address is not allowed")]
+    Forbidden,
+    #[error("no route has this host name and path")]
+    NoRoute,
+    #[error("the method CONNECT is not supported")]
+    Connect,
+    #[error("the client sent the request's body too slowly")]
+    SlowClient,
+    #[error("the request's body is larger than the route allows")]
+    BodyTooLarge,
+    #[error("the connection's certificate is for another host name; open a new connection")]
+    Misdirected,
+    #[error("too many passwords were tried; retry later")]
+    TooManyPasswords,
+    #[error("the client left, or stopped reading, before the end of the response")]
+    Cancelled,
+    #[error("the route's settings are invalid")]
+    InvalidRoute,
+    #[error("the service accepts no connection")]
+    Unreachable,
+    #[error("the service closed the connection before the end of its response")]
+    BackendClosed,
+    #[error("the service sent an invalid response")]
+    InvalidResponse,
+    #[error("the service is not ready; retry later")]
+    NoBackend,
+    #[error("too many requests are in progress; retry later")]
+    Overloaded,
+    #[error("the service did not respond in time")]
+    Timeout,
+}
+
+impl Failure {
+    /// Returns the HTTP status for a request that fails before its response has begun.
+    #[must_use]
+    pub fn status(self) -> u16 {
+        match self {
+            Self::InvalidHost
+            | Self::InvalidPath
+            | Self::AmbiguousPath
+            | Self::AmbiguousLength
+            | Self::InvalidBody => 400,
+            Self::Unauthorized => 401,
+            Self::Forbidden => 403,
+            Self::NoRoute => 404,
+            Self::SlowClient => 408,
+            Self::BodyTooLarge => 413,
+            Self::Misdirected => 421,
+            Self::TooManyPasswords => 429,
+            // Appears in records only. nginx uses the same number.
+            Self::Cancelled => 499,
+            Self::InvalidRoute => 500,
+            Self::Connect => 501,
+            Self::Unreachable | Self::BackendClosed | Self::InvalidResponse => 502,
+            Self::NoBackend | Self::Overloaded => 503,
+            Self::Timeout => 504,
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The account of one request. Dropping it counts and records the request, however that has ended.
+
+use crate::{
+    Failure, active::ActiveRoute, backend::Pool, client::Client, records::set_text, upload::Upload,
+};
+use http::{HeaderValue, Method, Uri, header::HOST, request::Parts};
+use std::{
+    fmt::Display,
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
+use tokio::time::Instant;
+
+pub(super) struct Exchange {
+    client: Arc<Client>,
+    pub is_within_limits: bool,
+    pub start: Instant,
+    pub method: Method,
+    uri: Uri,
+    host: Option<HeaderValue>,
+    pub address: Option<IpAddr>,
+    pub upload: Upload,
+    pub route: Option<Arc<ActiveRoute>>,
+    pub pool: Option<Arc<Pool>>,
+    /// Absent until the response begins.
+    pub status: Option<u16>,
+    pub failure: Option<Failure>,
+    /// Bytes from the client in a tunnel.
+    pub tunnel_bytes: u64,
+    pub response_bytes: u64,
+}
+
+impl Exchange {
+    pub fn begin(client: Arc<Client>, head: &Parts, upload: Upload) -> Self {
+        Self {
+            is_within_limits: client.begin_request(),
+            start: Instant::now(),
+            method: head.method.clone(),
+            uri: head.uri.clone(),
+            host: head.headers.get(HOST).cloned(),
+            address: Some(client.peer),
+            upload,
+            route: None,
+            pool: None,
+            status: None,
+            failure: None,
+            tunnel_bytes: 0,
+            response_bytes: 0,
+            client,
+        }
+    }
+
+    /// Returns the longest silence in the response.
+    pub fn silence_max(&self) -> Duration {
+        let own = self.route.as_ref().and_then(|r| r.spec.timeouts.silence_ms);
+        millis_or(own, self.client.shared.limits.silence)
+    }
+
+    /// Notes a failure of the current back end as the route's last error.
+    pub fn blame_backend(&self, cause: impl Display) {
+        if let (Some(route), Some(pool)) = (&self.route, &self.pool) {
+            let (id, address) = (&pool.backend.id, pool.backend.address);
+            let message = format!("back end {id} at {address}: {cause}");
+            route.counters.count_error(message);
+        }
+    }
+}
+
+pub(super) fn millis_or(millis: Option<u32>, default: Duration) -> Duration {
+    millis.map_or(default, |millis| Duration::from_millis(millis.into()))
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        let (shared, route) = (&self.client.shared, self.route.as_deref());
+        let status = self.status.unwrap_or(Failure::Cancelled.status());
+        let failure = self
+            .status
+            .map_or(Some(Failure::Cancelled), |_| self.failure);
+        let request_bytes = self.upload.bytes() + self.tunnel_bytes;
+        match route {
+            Some(route) => {
+                route.counters.count_response(status, now - self.start);
+                route.counters.request_bytes.add(request_bytes);
+                route.counters.response_bytes.add(self.response_bytes);
+            }
+            None => shared.counters.unrouted.add(1),
+        }
+        let header = || self.host.as_ref()?.to_str().ok();
+        let host = self.uri.authority().map(|a| a.as_str()).or_else(header);
+        let time_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+        shared.records.push(|record| {
+            record.time_ms = time_ms;
+            record.duration_us = (now - self.start).as_micros() as u64;
+            record.client = self.address;
+            set_text(&mut record.method, self.method.as_str());
+            set_text(&mut record.host, host.unwrap_or_default());
+            set_text(&mut record.path, self.uri.path());
+            set_text(&mut record.route, route.map_or("", |route| &route.url));
+            set_text(
+                &mut record.service,
+                route.map_or("", |route| &route.spec.service),
+            );
+            set_text(
+                &mut record.backend,
+                self.pool.as_ref().map_or("", |p| &p.backend.id),
+            );
+            record.status = status;
+            record.failure = failure;
+            record.request_bytes = request_bytes;
+            record.response_bytes = self.response_bytes;
+        });
+        self.client
+            .end_request(now, failure == Some(Failure::Cancelled));
+    }
+}

@@ -1,0 +1,83 @@
+//! One request, from its head to the end of the response.
+//!
+//! ```text
+//! admit ──> choose a back end ──> connect ──> send ──> response or tunnel
+//!   ^             │ none              │ failed   │ lost, and safe to repeat
+//!   ├─── wait <───┘                   │          │
+//!   └─────────────────────────────────┴──────────┘
+//! ```
+//!
+//! Each round reads the latest table, so a request that has waited meets the rules of the route that serves it.
+
+mod admit;
+mod exchange;
+mod forward;
+mod reply;
+mod tunnel;
+
+pub(crate) use reply::ReplyBody;
+pub(crate) use tunnel::Tunnel;
+
+use crate::{
+    Failure,
+    client::Client,
+    rules::target::{self, Target},
+    stall,
+    upload::Upload,
+};
+use admit::Admission;
+use exchange::Exchange;
+use forward::Forwarder;
+use http::{HeaderValue, Request, Response, Version, header::CONNECTION, request::Parts};
+use hyper::body::Incoming;
+use reply::Source;
+use std::sync::Arc;
+
+/// Returns the response to a request. With the status 101, the caller runs the tunnel after sending the response.
+pub(crate) async fn handle(
+    client: Arc<Client>,
+    request: Request<Incoming>,
+) -> (Response<ReplyBody>, Option<Box<Tunnel>>) {
+    let (head, body) = request.into_parts();
+    // Streams of gRPC may pause for any time.
+    let stall_max = (!target::is_grpc(&head)).then_some(client.shared.limits.stall);
+    let upload = Upload::new(body, head.version, stall_max);
+    let mut exchange = Exchange::begin(client.clone(), &head, upload);
+    let result = respond(&client, &head, &mut exchange).await;
+    exchange.failure = result.as_ref().err().copied();
+    let (mut parts, source) = result.unwrap_or_else(reply::refusal).into_parts();
+    exchange.status = Some(parts.status.as_u16());
+    let (body, tunnel) = ReplyBody::new(source, exchange);
+    let is_last = client.drain.has_begun() || client.is_ambiguous();
+    if is_last && tunnel.is_none() && head.version != Version::HTTP_2 {
+        parts
+            .headers
+            .insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    stall::note(true);
+    (Response::from_parts(parts, body), tunnel)
+}
+
+async fn respond(
+    client: &Client,
+    head: &Parts,
+    exchange: &mut Exchange,
+) -> Result<Response<Source>, Failure> {
+    if client.is_ambiguous() {
+        return Err(Failure::AmbiguousLength);
+    }
+    if !exchange.is_within_limits {
+        return Err(Failure::Overloaded);
+    }
+    let target = Target::read(head)?;
+    let mut forwarder = Forwarder::new(client, head, &target);
+    loop {
+        let admitted = match admit::admit(client, head, &target, exchange).await? {
+            Admission::Answered(response) => return Ok(response),
+            Admission::Forward(admitted) => admitted,
+        };
+        if let Some(response) = forwarder.round(&admitted, exchange).await? {
+            return Ok(response);
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The proxy's own responses, and the body of all responses.
+
+use super::{exchange::Exchange, tunnel::Tunnel};
+use crate::{
+    Failure,
+    backend::{Download, Wire},
+    stall,
+};
+use bytes::Bytes;
+use http::{
+    HeaderValue, Method, Response, StatusCode,
+    header::{CONTENT_TYPE, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE},
+};
+use http_body::{Body, Frame, SizeHint};
+use std::{
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+use tokio::time::{Instant, Sleep, sleep};
+
+/// Origin of the bytes behind a response's head.
+pub(super) enum Source {
+    Text(Bytes),
+    Backend(Download),
+    /// A back end's socket, and the bytes that were already read from it.
+    Tunnel(Wire, Bytes),
+}
+
+pub(super) fn text(status: StatusCode, text: Bytes) -> Response<Source> {
+    let mut response = Response::new(Source::Text(text));
+    *response.status_mut() = status;
+    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
+    response.headers_mut().insert(CONTENT_TYPE, plain);
+    response
+}
+
+pub(super) fn redirect(status: StatusCode, location: String) -> Result<Response<Source>, Failure> {
+    let location = location.try_into().or(Err(Failure::InvalidPath))?;
+    let mut response = text(status, Bytes::new());
+    response.headers_mut().insert(LOCATION, location);
+    Ok(response)
+}
+
+pub(super) fn refusal(failure: Failure) -> Response<Source> {
+    let status = StatusCode::from_u16(failure.status()).unwrap_or(StatusCode::BAD_GATEWAY);
+    let mut response = text(status, format!("{failure}\n").into());
+    let (name, value) = match status.as_u16() {
+        401 => (
+            WWW_AUTHENTICATE,
+            r#"Basic realm="restricted", charset="UTF-8""#,
+        ),
+        429 | 503 => (RETRY_AFTER, "1"),
+        _ => return response,
+    };
+    response
+        .headers_mut()
+        .insert(name, HeaderValue::from_static(value));
+    response
+}
+
+/// The body of a response. The request ends when it is dropped.
+pub(crate) struct ReplyBody {
+    /// The proxy's own text, until it is sent.
+    text: Bytes,
+    download: Option<Download>,
+    /// Absent if a tunnel continues the request.
+    exchange: Option<Exchange>,
+    /// Allocated when the back end first has no data.
+    silence: Option<Pin<Box<Sleep>>>,
+    is_silent: bool,
+    is_done: bool,
+}
+
+impl ReplyBody {
+    pub(super) fn new(source: Source, exchange: Exchange) -> (Self, Option<Box<Tunnel>>) {
+        let mut body = Self {
+            text: Bytes::new(),
+            download: None,
+            exchange: None,
+            silence: None,
+            is_silent: false,
+            is_done: false,
+        };
+        match source {
+            Source::Text(_) if exchange.method == Method::HEAD => {}
+            Source::Text(text) => body.text = text,
+            Source::Backend(download) => body.download = Some(download),
+            Source::Tunnel(wire, early) => {
+                return (body, Some(Box::new(Tunnel::new(wire, early, exchange))));
+            }
+        }
+        body.exchange = Some(exchange);
+        (body, None)
+    }
+
+    fn poll_source(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
+        let (Some(download), Some(exchange)) = (&mut self.download, &self.exchange) else {
+            let text = std::mem::take(&mut self.text);
+            return Poll::Ready((!text.is_empty()).then(|| Ok(Frame::data(text))));
+        };
+        if let ready @ Poll::Ready(_) = Pin::new(download).poll_frame(cx) {
+            self.is_silent = false;
+            return ready;
+        }
+        let limit = exchange.silence_max();
+        let timer = self.silence.get_or_insert_with(|| Box::pin(sleep(limit)));
+        if !std::mem::replace(&mut self.is_silent, true) {
+            timer.as_mut().reset(Instant::now() + limit);
+        }
+        loop {
+            ready!(timer.as_mut().poll(cx));
+            match exchange.upload.progress().map(|at| at + limit) {
+                Some(deadline) if deadline > Instant::now() => timer.as_mut().reset(deadline),
+                _ => return Poll::Ready(Some(Err(Failure::Timeout))),
+            }
+        }
+    }
+}
+
+impl Body for ReplyBody {
+    type Data = Bytes;
+    type Error = Failure;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
+        let polled = self.poll_source(cx);
+        stall::note(polled.is_ready());
+        let frame = ready!(polled);
+        let data = frame.as_ref().and_then(|f| f.as_ref().ok()?.data_ref());
+        self.is_done = data.is_none();
+        if let Some(exchange) = &mut self.exchange {
+            exchange.response_bytes += data.map_or(0, |data| data.len() as u64);
+            if let Some(Err(failure)) = frame {
+                let of_client = exchange.upload.failure();
+                if of_client.is_none() {
+                    exchange.blame_backend(failure);
+                }
+                exchange.failure = of_client.or(Some(failure));
+            }
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.download {
+            Some(download) => self.is_done || download.is_end_stream(),
+            None => self.text.is_empty(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.download {
+            Some(download) => download.size_hint(),
+            None => SizeHint::with_exact(self.text.len() as u64),
+        }
+    }
+}
+
+impl Drop for ReplyBody {
+    fn drop(&mut self) {
+        stall::note(false);
+        if !self.is_end_stream()
+            && let Some(exchange) = &mut self.exchange
+        {
+            exchange.failure.get_or_insert(Failure::Cancelled);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! The normal form of paths, and the other readings that servers have of them.
+
+use std::borrow::Cow;
+
+/// Returns the path with unreserved characters unescaped, and without dot segments and doubled slashes. Returns `None`
+/// if it has an invalid escape, a control character, or a `..` that only some servers recognise.
+pub fn normalise(path: &str) -> Option<Cow<'_, str>> {
+    let segments = path.strip_prefix('/')?;
+    let is_special = |b: u8| matches!(b, b'%' | b'\\' | b';');
+    let is_nested = |pair: &[u8]| pair == b"//" || pair == b"/.";
+    if !path.bytes().any(is_special) && !path.as_bytes().windows(2).any(is_nested) {
+        return Some(path.into());
+    }
+    let mut normal = String::with_capacity(path.len());
+    let mut is_folder = false;
+    for segment in segments.split('/') {
+        let segment = unescape_unreserved(segment)?;
+        is_folder = matches!(&*segment, "" | "." | "..");
+        if segment == ".." {
+            normal.truncate(normal.rfind('/').unwrap_or(0));
+        } else if !is_folder {
+            if is_dangerous(&segment) {
+                return None;
+            }
+            normal.push('/');
+            normal.push_str(&segment);
+        }
+    }
+    if is_folder {
+        normal.push('/');
+    }
+    Some(normal.into())
+}
+
+/// Returns a normal path without its first `depth` segments. The result is empty or starts with a slash.
+pub fn behind(path: &str, depth: usize) -> &str {
+    let slash = path.match_indices('/').nth(depth);
+    slash.map_or("", |(at, _)| &path[at..])
+}
+
+/// Returns a segment with its escapes replaced once.
+pub fn decode(segment: &str) -> Cow<'_, [u8]> {
+    match segment.contains('%') {
+        true => percent_encoding::percent_decode_str(segment).into(),
+        false => segment.as_bytes().into(),
+    }
+}
+
+/// Returns the name that the most lenient server reads at the start of a segment. That server unescapes repeatedly,
+/// splits at backslashes, drops `;parameters`, and ignores case, outer spaces and trailing dots.
+pub fn lenient_name(segment: &str) -> Cow<'_, [u8]> {
+    let is_plain = |b: u8| !b.is_ascii_uppercase() && !matches!(b, b'%' | b'\\' | b';');
+    if segment.bytes().all(is_plain) && !segment.ends_with('.') {
+        return segment.as_bytes().into();
+    }
+    let decoded = decode_repeatedly(segment);
+    let mut name = first_name(&decoded);
+    while let [rest @ .., b'.' | b' '] = name {
+        name = rest;
+    }
+    name.to_ascii_lowercase().into()
+}
+
+/// Returns true if some servers read more than one segment.
+pub fn hides_slash(segment: &str) -> bool {
+    decode_repeatedly(segment).iter().any(is_slash)
+}
+
+fn is_slash(byte: &u8) -> bool {
+    matches!(byte, b'/' | b'\\')
+}
+
+fn first_name(decoded: &[u8]) -> &[u8] {
+    let mut names = decoded.split(|b| is_slash(b) || matches!(b, b';' | b'?' | b'#'));
+    names.next().unwrap_or_default().trim_ascii()
+}
+
+fn is_dangerous(segment: &str) -> bool {
+    let decoded = decode_repeatedly(segment);
+    let is_parent = |piece| first_name(piece) == b"..";
+    decoded.iter().any(u8::is_ascii_control) || decoded.split(is_slash).any(is_parent)
+}
+
+fn hex_byte(high: u8, low: u8) -> Option<u8> {
+    let digit = |b| char::from(b).to_digit(16);
+    u8::try_from(digit(high)? * 16 + digit(low)?).ok()
+}
+
+fn unescape_unreserved(segment: &str) -> Option<Cow<'_, str>> {
+    let Some((start, escapes)) = segment.split_once('%') else {
+        return Some(segment.into());
+    };
+    let mut unescaped = start.to_owned();
+    for piece in escapes.split('%') {
+        let &[high, low] = piece.as_bytes().first_chunk()?;
+        let byte = hex_byte(high, low)?;
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            unescaped.push(byte.into());
+            unescaped.push_str(&piece[2..]);
+        } else {
+            unescaped.push('%');
+            unescaped.push_str(piece);
+        }
+    }
+    Some(unescaped.into())
+}
+
+/// Replaces escapes until none is left, in linear time.
+fn decode_repeatedly(segment: &str) -> Vec<u8> {
+    let mut decoded = Vec::with_capacity(segment.len());
+    for byte in segment.bytes() {
+        decoded.push(byte);
+        while let [.., b'%', high, low] = decoded[..]
+            && let Some(byte) = hex_byte(high, low)
+        {
+            decoded.truncate(decoded.len() - 3);
+            decoded.push(byte);
+        }
+    }
+    decoded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn paths_are_normalised() {
+        for (path, normal) in [
+            ("/", "/"),
+            ("/a/b/", "/a/b/"),
+            ("/x/../admin", "/admin"),
+            ("/x/%2e%2E/admin", "/admin"),
+            ("/../../a", "/a"),
+            ("//a///b", "/a/b"),
+            ("/a/.", "/a/"),
+            ("/a/b/..", "/a/"),
+            ("/a/..", "/"),
+            ("/%61dmin/%7e", "/admin/~"),
+            ("/.well-known/a..b/...", "/.well-known/a..b/..."),
+            ("/group%2fproject/a%20b", "/group%2fproject/a%20b"),
+            ("/100%25;v=1/%C3%A4", "/100%25;v=1/%C3%A4"),
+        ] {
+            assert_eq!(normalise(path).as_deref(), Some(normal), "{path}");
+        }
+    }
+
+    #[test]
+    fn disguised_parents_and_invalid_escapes_are_refused() {
+        let paths = r"* /% /%a /%zz /%ä /%%32%65 /a%00 /a%0d%0a /a/..%2fb /a%2f../b /a/..;/b /a\..\b
+            /a/..%5cb /a/%252e%252e/b /a/..%20/b /a/.%09./b /a/..%3bx/b";
+        for path in paths.split_whitespace() {
+            assert_eq!(normalise(path), None, "{path}");
+        }
+    }
+
+    #[test]
+    fn whole_segments_are_removed() {
+        assert_eq!(behind("/a/b", 0), "/a/b");
+        assert_eq!(behind("/a/b", 1), "/b");
+        assert_eq!(behind("/a/", 1), "/");
+        assert_eq!(behind("/a", 1), "");
+    }
+
+    proptest! {
+        #[test]
+        fn the_normal_form_is_stable(path in r"/(/|\.|\.\.|a|ä|%|%2e|%2F|%25|%32|e|;|\\){0,12}") {
+            if let Some(normal) = normalise(&path) {
+                prop_assert_eq!(normalise(&normal), Some(normal.clone()));
+                prop_assert!(normal.starts_with('/') && !normal.contains("//"));
+                prop_assert!(normal.split('/').all(|segment| segment != "." && segment != ".."));
+            }
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Accepts connections, and drains them at the end.
+//!
+//! Each listener has a task, which owns one task for each of its connections. HTTP/2 adds a task for each request, which
+//! ends with its connection.
+
+mod connection;
+mod scanned;
+mod tls;
+mod watchdog;
+
+use crate::{
+    Connector, Limits, Metrics, Problem, Record, Scheme, Table,
+    client::{Client, Drain},
+    rules::origin,
+    shared::Shared,
+};
+use socket2::{SockRef, TcpKeepalive};
+use std::{
+    fmt, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc, task::Poll, time::Duration,
+};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::OwnedSemaphorePermit,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tokio_rustls::TlsAcceptor;
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// Pause after the process has run out of descriptors or memory.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// A listening socket, which other processes may hold too.
+#[derive(Debug)]
+pub struct Listener {
+    pub socket: std::net::TcpListener,
+    pub scheme: Scheme,
+}
+
+/// A reverse proxy. Its clones share all state.
+#[derive(Clone)]
+pub struct Proxy {
+    shared: Arc<Shared>,
+}
+
+impl fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Proxy").finish_non_exhaustive()
+    }
+}
+
+impl Proxy {
+    /// Returns a proxy with an empty table.
+    #[must_use]
+    pub fn new(limits: Limits, connector: impl Connector) -> Self {
+        let shared = Arc::new(Shared::new(limits, Box::new(connector)));
+        Self { shared }
+    }
+
+    /// Serves new and waiting requests by another table. Requests that have reached a back end finish there.
+    ///
+    /// Returns the problems of single entries; all others take effect. A route with an invalid option answers with the
+    /// status 500. Other invalid entries are left out.
+    #[must_use]
+    pub fn replace(&self, table: &Table) -> Vec<Problem> {
+        self.shared.replace(table)
+    }
+
+    /// Serves the listeners until `shutdown` completes. Then leaves new connections to other holders of the sockets, and
+    /// returns when the present ones have ended, or after [`Limits::drain`]. Dropping the future closes all connections.
+    ///
+    /// Several calls may run at once, each with its own listeners.
+    ///
+    /// # Errors
+    /// If a listener can't be registered with the runtime, or the system has no source of randomness.
+    pub async fn serve(
+        &self,
+        listeners: Vec<Listener>,
+        shutdown: impl Future<Output = ()>,
+    ) -> io::Result<()> {
+        let tls = tls::acceptor(self.shared.clone()).map_err(io::Error::other)?;
+        let drain = Arc::new(Drain::default());
+        let mut tasks = JoinSet::new();
+        for Listener { socket, scheme } in listeners {
+            socket.set_nonblocking(true)?;
+            // Connections inherit it. It finds clients that have vanished from a silent stream.
+            let keepalive = TcpKeepalive::new()
+                .with_time(Duration::from_secs(60))
+                .with_interval(Duration::from_secs(10))
+                .with_retries(6);
+            SockRef::from(&socket).set_tcp_keepalive(&keepalive)?;
+            let acceptor = Acceptor {
+                shared: self.shared.clone(),
+                drain: drain.clone(),
+                scheme,
+                tls: (scheme == Scheme::Https).then(|| tls.clone()),
+            };
+            tasks.spawn(acceptor.run(TcpListener::from_std(socket)?));
+        }
+        let serving = async {
+            shutdown.await;
+            drain.begin();
+            while tasks.join_next().await.is_some() {}
+        };
+        tokio::select! {
+            () = serving => {}
+            () = self.sweep() => {}
+        }
+        Ok(())
+    }
+
+    async fn sweep(&self) {
+        loop {
+            sleep(SWEEP_INTERVAL).await;
+            let table = self.shared.active.load();
+            table.pools.values().for_each(|pool| pool.sweep());
+        }
+    }
+
+    /// Returns the kept records whose number is above `after`, the oldest first.
+    #[must_use]
+    pub fn records(&self, after: u64) -> Vec<Record> {
+        self.shared.records.after(after)
+    }
+
+    /// Returns the present values of all counters.
+    #[must_use]
+    pub fn metrics(&self) -> Metrics {
+        let table = self.shared.active.load();
+        let routes = table.routes.values().map(|route| {
+            let backends = route.pools.len();
+            route
+                .counters
+                .snapshot(&route.url, &route.spec.service, backends)
+        });
+        self.shared.counters.snapshot(routes.collect())
+    }
+}
+
+/// The task of one listener.
+struct Acceptor {
+    shared: Arc<Shared>,
+    drain: Arc<Drain>,
+    scheme: Scheme,
+    tls: Option<TlsAcceptor>,
+}
+
+impl Acceptor {
+    /// All branches of the `select!` are cancel-safe.
+    async fn run(self, listener: TcpListener) {
+        let mut connections = JoinSet::new();
+        let mut begun = pin!(self.drain.begun.notified());
+        while !self.drain.has_begun() {
+            tokio::select! {
+                () = &mut begun => break,
+                Some(_) = connections.join_next() => {}
+                Some((stream, peer, vacancy)) = self.accept(&listener) => {
+                    let Some(client) = self.admit(peer) else { continue };
+                    let tls = self.tls.clone();
+                    connections.spawn(async move {
+                        connection::serve(stream, Arc::new(client), tls).await;
+                        drop(vacancy);
+                    });
+                }
+            }
+        }
+        drop(listener);
+        let finished = async { while connections.join_next().await.is_some() {} };
+        let _ = timeout(self.shared.limits.drain, finished).await;
+        connections.shutdown().await;
+    }
+
+    /// Accepts a connection once there is room for it. A listener without clients takes no room from the others.
+    async fn accept(
+        &self,
+        listener: &TcpListener,
+    ) -> Option<(TcpStream, SocketAddr, OwnedSemaphorePermit)> {
+        let vacancies = &self.shared.vacancies;
+        loop {
+            drop(vacancies.acquire().await.ok()?);
+            let accepted = poll_fn(|cx| {
+                let Ok(vacancy) = vacancies.clone().try_acquire_owned() else {
+                    return Poll::Ready(None);
+                };
+                listener
+                    .poll_accept(cx)
+                    .map(|result| Some((result, vacancy)))
+            });
+            match accepted.await {
+                Some((Ok((stream, peer)), vacancy)) => return Some((stream, peer, vacancy)),
+                Some((Err(error), _)) if error.kind() != io::ErrorKind::ConnectionAborted => {
+                    sleep(ACCEPT_PAUSE).await;
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn admit(&self, peer: SocketAddr) -> Option<Client> {
+        let (shared, peer) = (self.shared.clone(), peer.ip().to_canonical());
+        shared.counters.accepted.add(1);
+        let mut permit = None;
+        if !origin::contains(&shared.active.load().trusted_proxies, peer) {
+            permit = shared
+                .peers
+                .admit(peer, shared.limits.connections_per_address);
+            if permit.is_none() {
+                shared.counters.refused.add(1);
+                return None;
+            }
+        }
+        Some(Client::new(
+            shared,
+            self.drain.clone(),
+            peer,
+            self.scheme,
+            permit,
+        ))
+    }
+}

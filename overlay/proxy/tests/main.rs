@@ -1,0 +1,9 @@
+//! The proxy between clients and back ends on loopback. No test needs root.
+
+mod bad_input;
+mod failures;
+mod lifecycle;
+mod options;
+mod protocols;
+mod routing;
+mod support;

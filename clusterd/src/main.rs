@@ -47,6 +47,9 @@ fn main() -> std::process::ExitCode {
     if first == "shim" {
         return std::process::ExitCode::from(u8::try_from(runtime::shim_main(args)).unwrap_or(1));
     }
+    if first == repository::ARGUMENT {
+        return repository::child_main();
+    }
     spare_memory();
     if first == overlay::companion::ARGUMENT {
         return overlay::companion::main::<overlay::NetworkService>(args);

@@ -19,6 +19,7 @@ pub mod paths;
 pub mod procfs;
 pub mod requests;
 pub mod run;
+pub mod s3;
 pub mod scale;
 pub mod wait;
 

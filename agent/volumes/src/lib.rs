@@ -16,5 +16,13 @@ mod writeback;
 
 pub use sync::{Progress, receive, send};
 
+/// Reads and writes a folder entry by entry, for other formats.
+pub mod tree {
+    pub use crate::entry::{Attributes, Entry, Kind, check_depth};
+    pub use crate::inode::Inode;
+    pub use crate::target::Target;
+    pub use crate::walk::{Mounts, Walk};
+}
+
 /// Size of the reads and writes on streams.
 const BUFFER_BYTES: usize = 256 << 10;

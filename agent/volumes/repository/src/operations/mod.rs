@@ -1,0 +1,82 @@
+//! The operations, as the child process performs them.
+
+mod backup;
+mod blobs;
+mod check;
+mod forget;
+mod open;
+mod restore;
+mod snapshots;
+mod source;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustic_core::{OpenStatus, Repository};
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::cipher::Cipher;
+use crate::error::{ErrorKind, Result};
+use crate::lock::{Locks, Mode};
+use crate::request::{AnyOperation, Open, Request};
+use crate::store::Store;
+
+/// An open repository.
+struct Session {
+    repository: Repository<OpenStatus>,
+    store: Arc<dyn Store>,
+    cipher: Cipher,
+    locks: Arc<Locks>,
+    lock_wait: Duration,
+}
+
+impl Session {
+    /// Keeps prunes away until the operation ends.
+    fn lock(&self) -> Result<()> {
+        (self.locks).acquire(&self.cipher, Mode::Shared, self.lock_wait)
+    }
+
+    /// Locks the repository unless it is read-only or full. A prune can then fail the operation,
+    /// but can't falsify its result.
+    fn lock_for_reading(&self) -> Result<()> {
+        match self.lock() {
+            Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Storage) => {
+                self.locks.release();
+                Ok(())
+            }
+            result => result,
+        }
+    }
+}
+
+pub fn perform(
+    request: Request<AnyOperation>,
+    store: Arc<dyn Store>,
+    locks: Arc<Locks>,
+) -> Result<Value> {
+    let create = matches!(request.operation, AnyOperation::Open(Open { create: true }));
+    let (repository, opened) = open::open(&request.access, create, &store, &locks)?;
+    let session = Session {
+        cipher: Cipher::new(&repository.key()),
+        repository,
+        store,
+        locks: locks.clone(),
+        lock_wait: request.lock_wait,
+    };
+    let output = match request.operation {
+        AnyOperation::Open(_) if create => open::prove_writable(&session).and(json(opened)),
+        AnyOperation::Open(_) => json(opened),
+        AnyOperation::Backup(backup) => json(backup::backup(session, backup)?),
+        AnyOperation::List(filter) => json(snapshots::list(&session, &filter)?),
+        AnyOperation::Restore(restore) => json(restore::restore(session, &restore)?),
+        AnyOperation::Forget(forget) => json(forget::forget(&session, &forget)?),
+        AnyOperation::Check(check) => json(check::check(&session, &check)?),
+    }?;
+    locks.release();
+    Ok(output)
+}
+
+fn json(output: impl Serialize) -> Result<Value> {
+    serde_json::to_value(output).map_err(crate::error::damaged)
+}

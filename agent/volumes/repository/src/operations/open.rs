@@ -1,0 +1,108 @@
+//! Opens a repository, or creates one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustic_core::repofile::{KeyFile, MasterKey};
+use rustic_core::{
+    ConfigOptions, Credentials, KeyOptions, OpenStatus, Repository, RepositoryBackends,
+    RepositoryOptions,
+};
+
+use super::Session;
+use crate::backend::Backend;
+use crate::child::progress::ByteCounter;
+use crate::error::{ErrorKind, Result, damaged, wrong_passphrase};
+use crate::lock::{Locks, Mode};
+use crate::request::{Access, Opened};
+use crate::store::{CONFIG, Store};
+
+/// restic's default. About eight packs are in memory during a backup.
+const PACK_SIZE: &str = "16 MiB";
+
+pub fn open(
+    access: &Access,
+    may_create: bool,
+    store: &Arc<dyn Store>,
+    locks: &Arc<Locks>,
+) -> Result<(Repository<OpenStatus>, Opened)> {
+    let location = &access.location;
+    if access.passphrase.0.is_empty() {
+        return Err(ErrorKind::Invalid.error("the passphrase of a repository must not be empty"));
+    }
+    let backend = Arc::new(Backend::new(store.clone(), locks.clone()));
+    let closed = Repository::new_with_progress(
+        &RepositoryOptions::default().no_cache(true),
+        &RepositoryBackends::new(backend, None),
+        ByteCounter,
+    )?;
+    let created = store.read(CONFIG, None)?.is_none();
+    let repository = if !created {
+        closed.open(&Credentials::Password(access.passphrase.0.clone()))?
+    } else if may_create && access.id.is_empty() {
+        create(closed, &**store, &access.passphrase.0)?
+    } else {
+        let cure = match location.starts_with("s3:") {
+            true => "check the bucket and the prefix",
+            false => "check the path, and that its disk is mounted on this node",
+        };
+        let message = format!("there is no repository at {location}: {cure}");
+        return Err(ErrorKind::NoRepository.error(message));
+    };
+    let id = repository.config().id.to_hex().to_string();
+    if !access.id.is_empty() && access.id != id {
+        return Err(ErrorKind::NoRepository.error(format!(
+            "{location} holds the repository {id:.8} instead of {:.8}: bring that one back, or add this one as a new repository",
+            access.id
+        )));
+    }
+    Ok((repository, Opened { id, created }))
+}
+
+fn create(
+    closed: Repository<()>,
+    store: &dyn Store,
+    passphrase: &str,
+) -> Result<Repository<OpenStatus>> {
+    store.create()?;
+    for folder in ["snapshots", "index", "data"] {
+        if !store.list(folder)?.is_empty() {
+            return Err(ErrorKind::Damaged.error(format!(
+                "the location has files in {folder}/ but no file `config`: bring that file back, or choose an empty location"
+            )));
+        }
+    }
+    let credentials = match leftover_key(store, passphrase)? {
+        Some(key) => Credentials::Masterkey(key),
+        None => Credentials::Password(passphrase.to_owned()),
+    };
+    let mut config = ConfigOptions::default();
+    config.set_datapack_size = PACK_SIZE.parse().ok();
+    config.set_datapack_growfactor = Some(0);
+    config.set_treepack_growfactor = Some(0);
+    Ok(closed.init(&credentials, &KeyOptions::default(), &config)?)
+}
+
+/// Returns the key of an interrupted creation. A second key with the same passphrase would make
+/// it a matter of chance which one opens.
+fn leftover_key(store: &dyn Store, passphrase: &str) -> Result<Option<MasterKey>> {
+    let Some(file) = store.list("keys")?.pop() else {
+        return Ok(None);
+    };
+    let path = format!("keys/{}", file.name);
+    let content = store.read(&path, None)?.unwrap_or_default();
+    let file: KeyFile =
+        serde_json::from_slice(&content).map_err(|_| damaged(format!("{path} is no key")))?;
+    let key = file.key_from_password(&passphrase);
+    let mut master = MasterKey::new();
+    (master.encrypt, master.mac.k, master.mac.r) = key.map_err(|_| wrong_passphrase())?.to_keys();
+    Ok(Some(master))
+}
+
+/// Writes, lists and removes a lock.
+pub(super) fn prove_writable(session: &Session) -> Result<()> {
+    match (session.locks).acquire(&session.cipher, Mode::Shared, Duration::ZERO) {
+        Err(error) if error.kind != ErrorKind::Locked => Err(error),
+        _ => session.locks.try_release(),
+    }
+}

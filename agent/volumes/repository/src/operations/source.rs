@@ -1,0 +1,166 @@
+//! Feeds local folders to rustic_core under their paths in the snapshot.
+//!
+//! Each error is recorded as the failure of the process, because rustic_core would skip the file.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, BufReader, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, SyncSender};
+use std::thread;
+
+use rustic_core::{ReadSource, ReadSourceEntry, ReadSourceOpen, RusticResult};
+use volume_data::tree::{Mounts, Walk};
+
+use crate::child::failure;
+use crate::error::{Error, ErrorKind};
+use crate::nodes;
+use crate::request::Folder;
+
+/// Each waiting entry holds a descriptor.
+const ENTRIES_AHEAD: usize = 64;
+/// rustic_core reads in pieces of 4 KiB.
+const BUFFER_BYTES: u64 = 256 << 10;
+
+type Item = RusticResult<ReadSourceEntry<Content>>;
+
+pub struct Source {
+    /// Sorted by path.
+    pub folders: Vec<Folder>,
+}
+
+impl ReadSource for Source {
+    type Open = Content;
+    type Iter = mpsc::IntoIter<Item>;
+
+    /// Only for the progress. The other walk reports errors.
+    fn size(&self) -> RusticResult<Option<u64>> {
+        let mut bytes = 0;
+        for folder in &self.folders {
+            let mut walk = Walk::new(&folder.source, Mounts::Refuse);
+            let _ = walk.open();
+            while walk.advance() {
+                match walk.peek() {
+                    Some(stat) if stat.st_mode & libc::S_IFMT == libc::S_IFREG => {
+                        bytes += stat.st_size as u64;
+                    }
+                    Some(_) => {}
+                    None => drop(walk.open()),
+                }
+            }
+        }
+        Ok(Some(bytes))
+    }
+
+    fn entries(&self) -> Self::Iter {
+        let (sender, receiver) = mpsc::sync_channel(ENTRIES_AHEAD);
+        let folders = self.folders.clone();
+        thread::spawn(move || {
+            let mut ancestors = BTreeSet::new();
+            for folder in &folders {
+                send_ancestors(Path::new(&folder.path), &mut ancestors, &sender);
+                if let Err(error) = send_folder(folder, &sender) {
+                    failure::record(unreadable(&error));
+                    return;
+                }
+            }
+        });
+        receiver.into_iter()
+    }
+}
+
+fn send_ancestors(path: &Path, sent: &mut BTreeSet<PathBuf>, sender: &SyncSender<Item>) {
+    if let Some(parent) = path.parent()
+        && let Some(name) = parent.file_name()
+        && sent.insert(parent.to_owned())
+    {
+        send_ancestors(parent, sent, sender);
+        let _ = sender.send(Ok(ReadSourceEntry {
+            path: parent.to_owned(),
+            node: nodes::ancestor(name),
+            open: None,
+        }));
+    }
+}
+
+fn send_folder(folder: &Folder, sender: &SyncSender<Item>) -> io::Result<()> {
+    let mut walk = Walk::new(&folder.source, Mounts::Refuse);
+    loop {
+        let [source, path] = [&*folder.source, Path::new(&folder.path)].map(|root| {
+            match OsStr::from_bytes(&walk.path) {
+                relative if relative.is_empty() => root.to_owned(),
+                relative => root.join(relative),
+            }
+        });
+        if let Some(inode) = walk.open()? {
+            let name = path.file_name().expect("the paths are checked");
+            let node = (inode.describe(&walk.path))
+                .and_then(|entry| nodes::from_entry(name, entry, &inode.stat))
+                .map_err(|error| at(&source, error))?;
+            if walk.path.is_empty() && !node.is_dir() {
+                return Err(at(&source, "is not a folder"));
+            }
+            let open = node.is_file().then_some(Content {
+                file: inode.file,
+                path: source,
+                remaining: node.meta.size,
+            });
+            if sender
+                .send(Ok(ReadSourceEntry { path, node, open }))
+                .is_err()
+            {
+                return Ok(());
+            }
+        } else if (walk.peek()).is_none_or(|stat| stat.st_mode & libc::S_IFMT != libc::S_IFSOCK) {
+            return Err(at(&source, "doesn't exist"));
+        }
+        if !walk.advance() {
+            return Ok(());
+        }
+    }
+}
+
+fn at(path: &Path, problem: impl std::fmt::Display) -> io::Error {
+    io::Error::other(format!("{path:?}: {problem}"))
+}
+
+fn unreadable(error: &io::Error) -> Error {
+    ErrorKind::Files.error(format!("can't back up {error}"))
+}
+
+pub struct Content {
+    file: File,
+    path: PathBuf,
+    remaining: u64,
+}
+
+pub struct Reader(Content);
+
+impl ReadSourceOpen for Content {
+    type Reader = BufReader<Reader>;
+
+    fn open(self) -> RusticResult<Self::Reader> {
+        let capacity = self.remaining.clamp(1, BUFFER_BYTES) as usize;
+        Ok(BufReader::with_capacity(capacity, Reader(self)))
+    }
+}
+
+impl Read for Reader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let content = &mut self.0;
+        let error = match content.file.read(buffer) {
+            Ok(0) if content.remaining == 0 || buffer.is_empty() => return Ok(0),
+            Ok(bytes) if (1..=content.remaining).contains(&(bytes as u64)) => {
+                content.remaining -= bytes as u64;
+                return Ok(bytes);
+            }
+            Ok(_) => at(&content.path, "its size changed while it was read"),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => return Err(error),
+            Err(error) => at(&content.path, error),
+        };
+        failure::record(unreadable(&error));
+        Err(error)
+    }
+}

@@ -1,0 +1,261 @@
+//! The requests to the child process, and its progress and results.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// Text that `Debug` doesn't show.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secret(pub String);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("(secret)")
+    }
+}
+
+/// Everything that opens a repository.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Access {
+    /// See [`crate::Location`].
+    pub location: String,
+    pub passphrase: Secret,
+    pub access_key: Secret,
+    pub secret_key: Secret,
+    /// If empty, the region in the host's name, else `us-east-1`.
+    pub region: String,
+    /// Certificates in PEM that replace the system's roots, or empty.
+    pub ca: String,
+    /// Unless empty, a repository with another ID is refused.
+    pub id: String,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Request<O> {
+    pub access: Access,
+    pub operation: O,
+    /// Longest wait for a conflicting lock.
+    pub lock_wait: Duration,
+}
+
+impl<O> Request<O> {
+    /// Returns a request that waits long enough for the lock of a dead node to expire.
+    pub fn new(access: Access, operation: O) -> Self {
+        Self {
+            access,
+            operation,
+            lock_wait: Duration::from_mins(35),
+        }
+    }
+}
+
+/// An operation with the type of its result.
+pub trait Operation: Into<AnyOperation> {
+    type Output: Serialize + DeserializeOwned;
+}
+
+macro_rules! operations {
+    ($($name:ident -> $output:ty,)*) => {
+        #[derive(Debug, Serialize, Deserialize)]
+        pub enum AnyOperation {
+            $($name($name),)*
+        }
+
+        $(
+            impl Operation for $name {
+                type Output = $output;
+            }
+
+            impl From<$name> for AnyOperation {
+                fn from(operation: $name) -> Self {
+                    Self::$name(operation)
+                }
+            }
+        )*
+    };
+}
+
+operations! {
+    Open -> Opened,
+    Backup -> Saved,
+    List -> Vec<Snapshot>,
+    Restore -> Restored,
+    Forget -> Forgotten,
+    Check -> Checked,
+}
+
+/// Opens the repository, which proves location, keys and passphrase.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Open {
+    /// Creates the repository if the location has none, and proves that it accepts writes.
+    pub create: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Opened {
+    pub id: String,
+    pub created: bool,
+}
+
+/// Saves folders as one snapshot. The folders must not change meanwhile.
+///
+/// A file is read unless the latest snapshot of the same cluster, group and host has it with the
+/// same inode, size, mtime and ctime.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Backup {
+    pub folders: Vec<Folder>,
+    pub cluster: String,
+    /// Names the series of snapshots that [`Forget`] thins out.
+    pub group: String,
+    pub host: String,
+    /// The instant that the folders show.
+    pub time: SystemTime,
+    pub tags: Vec<String>,
+    /// At most 1 MiB.
+    pub metadata: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Folder {
+    pub source: PathBuf,
+    /// Absolute path in the snapshot, such as `/volumes/db`. No path may be inside another.
+    pub path: String,
+    /// The index of `source`, if that is a copy by `volume-data`. Files that are unchanged in the
+    /// original then count as unchanged even in a new copy.
+    pub index: Option<PathBuf>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Saved {
+    pub snapshot: Snapshot,
+    /// Files that were new or changed.
+    pub files_read: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Snapshot {
+    /// 64 hexadecimal digits. restic shows the first 8.
+    pub id: String,
+    pub time: SystemTime,
+    /// Empty, like `group`, in a snapshot of another program.
+    pub cluster: String,
+    pub group: String,
+    pub host: String,
+    pub paths: Vec<String>,
+    pub tags: Vec<String>,
+    pub metadata: BTreeMap<String, String>,
+    pub files: u64,
+    pub bytes: u64,
+    /// Growth of the repository, after deduplication and compression.
+    pub bytes_added: u64,
+}
+
+/// Lists the snapshots that match all given fields, oldest first.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct List {
+    pub cluster: Option<String>,
+    pub group: Option<String>,
+    /// One of the snapshot's paths.
+    pub path: Option<String>,
+}
+
+/// Restores one folder of a snapshot, and syncs it. A failure leaves the files restored so far.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Restore {
+    /// An ID, or the unambiguous start of one.
+    pub snapshot: String,
+    pub path: String,
+    /// An empty folder. It gets the owner and mode of the saved folder.
+    pub target: PathBuf,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restored {
+    pub snapshot: Snapshot,
+    pub files: u64,
+    pub bytes: u64,
+}
+
+/// Removes the snapshots of one cluster and group that no rule keeps. The newest snapshot of each
+/// path always stays.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Forget {
+    pub cluster: String,
+    pub group: String,
+    pub keep: Keep,
+    /// IDs of snapshots that stay in any case.
+    pub protect: Vec<String>,
+    /// Time zone of the hours and days in `keep`. Empty for UTC.
+    pub time_zone: String,
+    /// Also deletes unused data, unless the repository stays in use for a minute.
+    pub prune: bool,
+}
+
+/// Numbers of snapshots to keep, as in `restic forget`. If all are 0, all snapshots stay.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Keep {
+    pub last: u32,
+    pub hourly: u32,
+    pub daily: u32,
+    pub weekly: u32,
+    pub monthly: u32,
+    pub yearly: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forgotten {
+    pub removed: Vec<String>,
+    pub kept: u64,
+    pub pruned: bool,
+}
+
+/// Checks that all snapshots are complete.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Check {
+    /// Also downloads and verifies all data.
+    pub read_data: bool,
+}
+
+/// The result of a check that found no damage. Damage is an error of kind `Damaged`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checked {
+    pub snapshots: u64,
+    /// Size of the repository's data.
+    pub bytes: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    pub phase: Phase,
+    pub bytes: u64,
+    /// 0 if unknown.
+    pub bytes_total: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    #[default]
+    Opening,
+    WaitingForLock,
+    Saving,
+    Restoring,
+    Pruning,
+    Checking,
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Opening => "opening the repository",
+            Self::WaitingForLock => "waiting for a lock of the repository",
+            Self::Saving => "saving",
+            Self::Restoring => "restoring",
+            Self::Pruning => "deleting unused data",
+            Self::Checking => "checking",
+        })
+    }
+}

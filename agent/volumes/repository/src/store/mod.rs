@@ -1,0 +1,49 @@
+//! The files of a repository. Paths are relative to its root, and all calls block.
+
+mod folder;
+mod s3;
+mod s3_client;
+mod s3_errors;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use bytes::Bytes;
+
+use crate::error::Result;
+use crate::location::Location;
+use crate::request::Access;
+
+/// The file whose existence makes a location a repository.
+pub const CONFIG: &str = "config";
+
+pub struct Stored {
+    /// The last name of the path.
+    pub name: String,
+    pub bytes: u64,
+    /// By the clock of the storage.
+    pub modified: SystemTime,
+}
+
+pub trait Store: Send + Sync {
+    /// Prepares the location for a new repository.
+    fn create(&self) -> Result<()>;
+    /// Returns the files in `folder` and in its subfolders.
+    fn list(&self, folder: &str) -> Result<Vec<Stored>>;
+    /// Returns `None` if the file is missing, and fewer bytes if it ends within the range.
+    fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>>;
+    /// Writes a file as a whole and durably.
+    fn write(&self, path: &str, parts: Vec<Bytes>) -> Result<()>;
+    /// Succeeds if the file is missing.
+    fn remove(&self, path: &str) -> Result<()>;
+    /// Removes the remains of interrupted writes.
+    fn remove_drafts(&self) -> Result<()>;
+}
+
+pub fn open(access: &Access) -> Result<Arc<dyn Store>> {
+    Ok(match access.location.parse()? {
+        Location::Folder(root) => Arc::new(folder::Folder { root }),
+        Location::S3(bucket) => Arc::new(s3::S3::new(bucket, access)?),
+    })
+}

@@ -1,0 +1,101 @@
+//! Turns the errors of S3 into causes and cures.
+//!
+//! object_store offers the status and the body of a response only as text.
+
+use std::error::Error as StdError;
+
+use object_store::client::HttpError;
+
+use crate::error::{Error, ErrorKind};
+use crate::location::Bucket;
+
+pub enum Failure {
+    NoSuchFile,
+    /// A retry may succeed.
+    Temporary(Error),
+    Permanent(Error),
+}
+
+pub fn classify(bucket: &Bucket, error: &object_store::Error) -> Failure {
+    let causes = || std::iter::successors(Some(error as &dyn StdError), |&error| error.source());
+    if causes().any(|cause| cause.is::<HttpError>()) {
+        let cause = causes().last().map(ToString::to_string);
+        return of_connection(bucket, &cause.unwrap_or_default());
+    }
+    of_response(bucket, &error.to_string())
+}
+
+pub fn of_connection(bucket: &Bucket, cause: &str) -> Failure {
+    let error = |cure| {
+        let endpoint = &bucket.endpoint;
+        ErrorKind::Unreachable.error(format!("can't reach {endpoint}: {cause}; {cure}"))
+    };
+    if cause.contains("certificate") {
+        return Failure::Permanent(error(
+            "give the server's CA with the repository, and check the host's name and this node's clock",
+        ));
+    }
+    Failure::Temporary(error("check the location, the network and the server"))
+}
+
+fn of_response(bucket: &Bucket, text: &str) -> Failure {
+    let Bucket { endpoint, name, .. } = bucket;
+    let status = (text.split_once("status code: "))
+        .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok())
+        .unwrap_or_default();
+    // The rest of a body may repeat the access key.
+    let code = element(text, "Code").unwrap_or_default();
+    let answer = match (status, code) {
+        (0, _) => text.chars().take(300).collect(),
+        (_, "") => format!("status {status}"),
+        _ => format!("status {status}, {code}"),
+    };
+    let is_redirect = (300..400).contains(&status) || text.contains("Received redirect");
+    let (kind, message) = match (status, code) {
+        (_, "NoSuchBucket") => (
+            ErrorKind::NoRepository,
+            format!("{endpoint} has no bucket {name}: create the bucket, or correct the location"),
+        ),
+        (404, _) => return Failure::NoSuchFile,
+        (_, "RequestTimeTooSkewed" | "RequestExpired" | "RequestNotReadyYet") => (
+            ErrorKind::ClockSkew,
+            format!("the clocks of this node and {endpoint} differ too much: set the node's clock"),
+        ),
+        _ if is_redirect || matches!(code, "AuthorizationHeaderMalformed" | "InvalidRegion") => {
+            let region = element(text, "Region").unwrap_or("another region");
+            (
+                ErrorKind::Invalid,
+                format!("the bucket {name} is in {region}: give that region and its host"),
+            )
+        }
+        (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") | (401, _) => (
+            ErrorKind::Denied,
+            format!(
+                "{endpoint} refuses the keys ({answer}): check the access key and the secret key"
+            ),
+        ),
+        (403, _) => (
+            ErrorKind::Denied,
+            format!(
+                "{endpoint} denies access ({answer}): the keys must allow listing, reading, writing and deleting in the bucket {name}"
+            ),
+        ),
+        _ => (
+            ErrorKind::Storage,
+            format!(
+                "a request to {endpoint} failed ({answer}): check the server and its free space"
+            ),
+        ),
+    };
+    let is_temporary = matches!(status, 408 | 429 | 500 | 502..=504) || code == "RequestTimeout";
+    match is_temporary {
+        true => Failure::Temporary(kind.error(message)),
+        false => Failure::Permanent(kind.error(message)),
+    }
+}
+
+/// Returns the content of an XML element that is one short word.
+fn element<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let (content, _) = text.split_once(&format!("<{name}>"))?.1.split_once('<')?;
+    (content.len() <= 64 && content.chars().all(|c| c.is_ascii_graphic())).then_some(content)
+}

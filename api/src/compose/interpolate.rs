@@ -9,7 +9,7 @@
 //! | `$$` | a dollar sign |
 //! | `$` before anything but a name, `$` or `{` | itself, as in `5$` and `$2y$` |
 //!
-//! The texts may contain variables and balanced braces. Keys and the values below an extension `x-…`
+//! The texts may contain variables and balanced braces. Keys and the values below a foreign extension `x-…`
 //! are not changed. The value of a variable is not searched for further variables.
 
 use super::error::Position;
@@ -48,6 +48,11 @@ const NAMED: [&str; 7] = [
     "labels",
 ];
 
+/// Returns true for an extension of a volume that this product reads.
+fn is_volume_policy(path: &str, key: &str) -> bool {
+    path.starts_with("volumes") && super::keys::VOLUME_POLICIES.contains(&key)
+}
+
 struct Run<'a, 'r> {
     env: Env<'a>,
     report: &'a mut Report<'r>,
@@ -77,7 +82,7 @@ impl Run<'_, '_> {
                 let named = NAMED.contains(&key);
                 for entry in entries
                     .iter_mut()
-                    .filter(|e| named || !e.key.starts_with("x-"))
+                    .filter(|e| named || !e.key.starts_with("x-") || is_volume_policy(path, &e.key))
                 {
                     self.node(
                         &mut entry.node,

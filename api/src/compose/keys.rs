@@ -222,6 +222,26 @@ pub(super) const IPAM_CONFIG: Keys = Keys::new(&["subnet", "gateway", "aux_addre
 
 pub(super) const VOLUME: Keys = Keys::new(&["external", "name", "driver", "driver_opts", "labels"]);
 
+pub(super) const BACKUP: Keys = Keys::new(&[
+    "to",
+    "schedule",
+    "time_zone",
+    "keep",
+    "before",
+    "after",
+    "service",
+    "timeout",
+    "stop",
+    "max_pause",
+    "binds",
+]);
+
+pub(super) const BACKUP_KEEP: Keys =
+    Keys::new(&["last", "hourly", "daily", "weekly", "monthly", "yearly"]);
+
+/// Extensions of a volume that this product reads.
+pub(super) const VOLUME_POLICIES: [&str; 2] = ["x-backup", "x-standby"];
+
 pub(super) const SECRET: Keys = Keys {
     refused: &[
         (
@@ -272,6 +292,11 @@ pub(super) const EXTERNAL: Keys = Keys::new(&["name"]);
 pub(super) fn refuse(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
     let key = field.key;
     if key.starts_with("x-") {
+        // At the top level, such a key holds an anchor.
+        if keys.place != Place::Top && VOLUME_POLICIES.contains(&key) {
+            let notice = "ignored here; write it below the volume, in the section volumes:";
+            report.warn(field, notice);
+        }
         return;
     }
     if let Some((_, notice)) = keys.ignored.iter().find(|(known, _)| *known == key) {

@@ -34,6 +34,7 @@ fn rule(path: &[&str]) -> Rule {
     use Rule::{General, Hosts, Items, Logging, Names, Pairs, Replace, Short};
     match *path {
         ["networks", _, "ipam", "config"] => Items(key::subnet),
+        ["volumes", _, "x-backup", "before" | "after"] => Replace,
         [
             "services" | "networks" | "volumes" | "secrets" | "configs",
             _,

@@ -81,6 +81,7 @@ pub(super) fn read(
     spec.networks.extend(networks.own);
     spec.external_networks = networks.external;
     spec.volumes = volumes.own;
+    spec.policies = volumes.policies;
     for payloads in [read_secrets, read_configs] {
         spec.payloads.extend(payloads.own);
         spec.external_payloads.extend(payloads.external);

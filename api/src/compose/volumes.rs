@@ -4,8 +4,8 @@ use super::external;
 use super::field::{Field, Report};
 use super::keys::{self, VOLUME};
 use super::yaml::shorten;
-use super::{Input, names, node_path};
-use crate::model::Labels;
+use super::{Input, backup, names, node_path};
+use crate::model::{Labels, VolumePolicy};
 use std::collections::BTreeMap;
 
 /// The declared volumes.
@@ -14,6 +14,8 @@ pub(super) struct Volumes {
     keys: Option<BTreeMap<String, Volume>>,
     /// Labels of the volumes that are not external, by full name.
     pub own: BTreeMap<String, Labels>,
+    /// Policies by full name.
+    pub policies: BTreeMap<String, VolumePolicy>,
 }
 
 /// A declared volume.
@@ -25,6 +27,7 @@ pub(super) struct Volume {
     /// Options for mounting it: `type`, `o` and `device`.
     pub driver_opts: BTreeMap<String, String>,
     is_external: bool,
+    policy: VolumePolicy,
 }
 
 impl Volumes {
@@ -32,6 +35,7 @@ impl Volumes {
         Self {
             keys: Some(BTreeMap::new()),
             own: BTreeMap::new(),
+            policies: BTreeMap::new(),
         }
     }
 
@@ -84,6 +88,10 @@ pub(super) fn read(report: &mut Report<'_>, section: &Field<'_>, input: &Input<'
             let labels = volume.labels.clone();
             volumes.own.insert(volume.name.clone(), labels);
         }
+        let policy = std::mem::take(&mut volume.policy);
+        if !policy.is_empty() {
+            volumes.policies.insert(volume.name.clone(), policy);
+        }
         keys.insert(field.key.to_owned(), volume);
     }
     volumes.keys = Some(keys);
@@ -125,11 +133,37 @@ fn read_one(report: &mut Report<'_>, field: &Field<'_>, input: &Input<'_>) -> Vo
             }
             "driver_opts" => volume.driver_opts = options(report, &key, input),
             "labels" => volume.labels = super::labels::read(report, &key),
+            "x-backup" => backup::read(report, &key, input.stack, &mut volume.policy),
+            other if other.starts_with("x-") => warn_if_misspelled(report, &key),
             _ => keys::refuse(report, &key, &VOLUME),
         }
     }
+    if volume.policy.backup.is_some()
+        && !volume.driver_opts.is_empty()
+        && !is_bind(&volume.driver_opts)
+    {
+        report.refuse_with(
+            field,
+            "x-backup can't read a share or a device that driver_opts mounts",
+            "back the files up where they are stored, or mount the disk on the node and use o: bind",
+        );
+    }
     external::ignore(report, field, &ignored);
     volume
+}
+
+/// Warns of an extension that resembles a policy, since the volume would stay unprotected.
+fn warn_if_misspelled(report: &mut Report<'_>, key: &Field<'_>) {
+    let near = keys::nearest(key.key, &keys::VOLUME_POLICIES);
+    if let Some(near) = near.filter(|near| near != key.key) {
+        report.warn(key, format!("ignored; did you mean {near}?"));
+    }
+}
+
+fn is_bind(options: &BTreeMap<String, String>) -> bool {
+    options
+        .get("o")
+        .is_some_and(|o| o.split(',').any(|o| o == "bind" || o == "rbind"))
 }
 
 /// Reads the options of the driver `local`: `type`, `o` and `device`, as for `mount`.
@@ -151,9 +185,7 @@ fn options(
             );
         }
     }
-    let is_bind = options
-        .get("o")
-        .is_some_and(|o| o.split(',').any(|o| o == "bind" || o == "rbind"));
+    let is_bind = is_bind(&options);
     if let Some(device) = options.get_mut("device").filter(|_| is_bind) {
         match node_path::absolute(input, device) {
             Ok(path) => *device = node_path::clean(&path),

@@ -34,6 +34,7 @@ mod task_lease;
 mod unlock_key;
 mod update;
 mod volume;
+mod volume_policy;
 
 pub use backup::*;
 pub use cluster::*;
@@ -62,6 +63,7 @@ pub use task_lease::*;
 pub use unlock_key::*;
 pub use update::*;
 pub use volume::*;
+pub use volume_policy::*;
 
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,8 @@
 //! Stacks: the objects that one Compose file describes.
 
-use super::{Labels, Meta, NetworkSpec, PayloadFile, PayloadKey, PayloadSpec, ServiceSpec};
+use super::{
+    Labels, Meta, NetworkSpec, PayloadFile, PayloadKey, PayloadSpec, ServiceSpec, VolumePolicy,
+};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -15,6 +17,9 @@ pub struct Stack {
     pub meta: Meta,
     /// Full names of its volumes (`STACK_NAME`). The nodes keep the volumes after the stack is removed.
     pub volumes: Vec<String>,
+    /// Policies by the volume's full name, which may have placeholders. External volumes can have one, too.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub policies: BTreeMap<String, VolumePolicy>,
 }
 
 /// The content of a Compose file, as read by [`crate::compose`]. It refers to networks, secrets and configs by name.
@@ -36,6 +41,9 @@ pub struct StackSpec {
     pub external_payloads: Vec<PayloadKey>,
     /// Services by full name.
     pub services: BTreeMap<String, StackService>,
+    /// Policies by the volume's full name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub policies: BTreeMap<String, VolumePolicy>,
 }
 
 /// A service of a stack, which refers to other objects by name.

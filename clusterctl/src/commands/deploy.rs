@@ -210,6 +210,7 @@ async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<(
     let template = stack.payloads.iter().any(|payload| payload.is_template);
     let mut services = stack.services.values();
     let setting = services.find_map(|service| service.spec.guards_setting());
+    let setting = setting.or((!stack.policies.is_empty()).then_some("x-backup and x-standby"));
     if let Some(setting) = setting.or(template.then_some("templates in secrets and configs")) {
         let status = client
             .control()

@@ -8,6 +8,7 @@
 mod changes;
 mod dependents;
 mod payloads;
+mod policies;
 mod ports;
 mod stack_networks;
 mod warnings;
@@ -164,6 +165,7 @@ fn build(
         plan.service(name, service, &ids, &mut new_id);
     }
     plan.restart_dependents(state, spec);
+    plan.policies(state, spec);
     plan.reply
         .notes
         .extend(volumes::notes::of_deploy(state, &plan.state, spec));
@@ -220,12 +222,13 @@ impl Plan {
     fn stack(&mut self, spec: &StackSpec) {
         let volumes: Vec<String> = spec.volumes.keys().cloned().collect();
         let old = self.state.stacks().get(spec.name.as_str());
-        if old.is_none_or(|old| old.volumes != volumes) {
+        if old.is_none_or(|old| old.volumes != volumes || old.policies != spec.policies) {
             let meta = api::model::Meta::default();
             self.push(Op::PutStack(Stack {
                 name: spec.name.clone(),
                 meta,
                 volumes,
+                policies: spec.policies.clone(),
             }));
         }
     }

@@ -127,7 +127,7 @@ impl<'a> Demand<'a> {
 }
 
 /// Returns the slots whose data a service needs. Without placeholders, one stands for all.
-fn slot_numbers(state: &State, service: &Service) -> BTreeSet<u32> {
+pub(super) fn slot_numbers(state: &State, service: &Service) -> BTreeSet<u32> {
     let has_placeholders = service.spec.template.container.mounts.iter().any(|mount| {
         matches!(&mount.source, MountSource::Volume(name) | MountSource::Bind(name) if is_template(name))
             || mount.options.driver_opts.values().any(|value| is_template(value))

@@ -2,7 +2,7 @@
 //!
 //! - `mounts` finds the volumes and folders of a slot, and `demand` the services of a volume.
 //! - `observe` updates the stored volumes from tasks and from the reports of nodes.
-//! - `retained` lists what each node must keep.
+//! - `retained` lists what each node must keep, and `policies` the protection that stacks ask for.
 //! - `moves` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
 
 mod demand;
@@ -10,6 +10,7 @@ mod forget;
 mod mounts;
 pub mod moves;
 mod observe;
+mod policies;
 mod retained;
 
 pub use demand::Demand;
@@ -18,6 +19,7 @@ pub use mounts::{Data, SlotRef, replicas_share};
 pub(crate) use mounts::{has_data, is_data_on, is_held};
 pub use observe::{Observed, observe};
 pub(crate) use observe::{changes, last_users, note_use};
+pub use policies::{of_stack as policies_of_stack, policies};
 pub use retained::{image_key, retained};
 
 use api::model::{ClusterVolume, data_title, is_folder};

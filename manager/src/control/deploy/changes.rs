@@ -1,6 +1,6 @@
 //! Lists what a deploy changes, with the changed settings and the affected tasks. Pure.
 
-use super::{networks_of_stack, payloads_of_stack};
+use super::{networks_of_stack, payloads_of_stack, policies};
 use api::model::{PayloadRef, Service, StackSpec, TaskState};
 use api::proto::stack_change::Action;
 use api::proto::{DeployStackReply, SettingChange, StackChange};
@@ -26,6 +26,10 @@ pub fn changes(
         (Action::Unchanged, &reply.unchanged),
     ] {
         changes.extend(names.iter().map(|name| change(before, after, action, name)));
+    }
+    for change in changes.iter_mut().filter(|it| it.kind == policies::KIND) {
+        let [old, new] = [before, after].map(|state| policy(state, &spec.name, &change.name));
+        change.settings = difference(&old, &new);
     }
     let listed: BTreeSet<String> = changes
         .iter()
@@ -122,6 +126,15 @@ fn payload(state: &State, text: &str) -> Settings {
         for (name, value) in &payload.spec.labels {
             settings.insert(key(format!("labels.{name}")), value.clone());
         }
+    }
+    settings
+}
+
+/// Returns the settings of the policy that a stack has for a volume.
+fn policy(state: &State, stack: &str, volume: &str) -> Settings {
+    let mut settings = Settings::new();
+    if let Ok(value) = serde_json::to_value(policies::policy(state, stack, volume)) {
+        flatten("", &value, &mut settings);
     }
     settings
 }

@@ -1,0 +1,75 @@
+//! Policies of volumes: the protection that a Compose file asks for.
+//!
+//! They are a part of the stack and not of its services, so a change replaces no task, and a rollback leaves them alone.
+
+use super::Schedule;
+use crate::wire::Proto;
+use serde::{Deserialize, Serialize};
+
+/// Protection of one volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct VolumePolicy {
+    /// Scheduled backups (`x-backup`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<BackupPolicy>,
+    /// Leaves the volume out of the backups of its services' other volumes (`x-backup: false`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skips_backup: bool,
+}
+
+impl VolumePolicy {
+    /// Returns true if the policy has no setting.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Scheduled backups of a volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct BackupPolicy {
+    /// Name of the repository.
+    pub repository: String,
+    /// Times of the backups.
+    pub schedule: Schedule,
+    /// Snapshots that stay after a backup; absent for all.
+    pub keep: Option<BackupKeep>,
+    /// Way in which the files are read.
+    pub options: BackupOptions,
+}
+
+/// Retention, as in `restic forget`: the newest snapshots, and the newest one in each of the last periods that have one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct BackupKeep {
+    /// Number of the newest snapshots.
+    pub last: u32,
+    /// Number of hours.
+    pub hourly: u32,
+    /// Number of days.
+    pub daily: u32,
+    /// Number of weeks, which begin on Monday.
+    pub weekly: u32,
+    /// Number of months.
+    pub monthly: u32,
+    /// Number of years.
+    pub yearly: u32,
+}
+
+/// Way in which a backup gets one instant of the files.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct BackupOptions {
+    /// Command that runs in a task before the instant, such as a dump; empty for none.
+    pub before: Vec<String>,
+    /// Command that runs after the instant, also after a failure; empty for none.
+    pub after: Vec<String>,
+    /// Full name of the service that runs the commands; empty for the only one that writes the volume.
+    pub service: String,
+    /// Time limit of each command in milliseconds; absent for the default.
+    pub timeout_ms: Option<u64>,
+    /// Stops the services for the instant, instead of freezing them.
+    pub stop: bool,
+    /// Limit of the freeze in milliseconds; absent for the default.
+    pub max_pause_ms: Option<u64>,
+    /// Includes the folders that the services write through binds.
+    pub binds: bool,
+}

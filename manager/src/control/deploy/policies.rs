@@ -1,0 +1,60 @@
+//! Checks the policies of a stack's volumes, and reports their changes. Pure.
+
+use super::{OLD_MANAGER, Plan};
+use api::model::{LEVEL_GUARDS, StackSpec, VolumePolicy};
+use api::state::State;
+use scheduler::volumes::policies_of_stack;
+use std::collections::BTreeSet;
+
+/// Kind of object under which the reply lists a policy.
+pub(super) const KIND: &str = "volume-policy";
+
+impl Plan {
+    /// Checks the policies once the plan has the stack's services. `before` is the state without the deploy.
+    pub(super) fn policies(&mut self, before: &State, spec: &StackSpec) {
+        let old = before.stacks().get(spec.name.as_str());
+        let old_names = old.into_iter().flat_map(|old| old.policies.keys());
+        for name in BTreeSet::from_iter(old_names.chain(spec.policies.keys())) {
+            let list = match (policy(before, &spec.name, name), spec.policies.get(name)) {
+                (None, _) => &mut self.reply.created,
+                (_, None) => &mut self.reply.removed,
+                (old, new) if old == new => &mut self.reply.unchanged,
+                _ => &mut self.reply.updated,
+            };
+            list.push(format!("{KIND} {name}"));
+        }
+        if spec.policies.is_empty() {
+            return;
+        }
+        if self.state.level() < LEVEL_GUARDS {
+            let problem = format!("x-backup and x-standby: {OLD_MANAGER}");
+            return self.problems.push(problem);
+        }
+        self.problems.extend(conflicts(&self.state, &spec.name));
+    }
+}
+
+/// Returns the policy that a stack has for a volume of its file.
+pub(super) fn policy<'a>(state: &'a State, stack: &str, volume: &str) -> Option<&'a VolumePolicy> {
+    state.stacks().get(stack)?.policies.get(volume)
+}
+
+/// Names the volumes for which another stack has a different policy.
+fn conflicts(state: &State, stack: &str) -> Vec<String> {
+    let Some(own) = state.stacks().get(stack) else {
+        return Vec::new();
+    };
+    let own = policies_of_stack(state, own);
+    let mut problems = Vec::new();
+    for other in state.stacks().values().filter(|other| other.name != stack) {
+        for (name, policy) in policies_of_stack(state, other) {
+            if own.get(&name).is_some_and(|own| *own != policy) {
+                problems.push(format!(
+                    "volume {name}: stack {} has another x-backup or x-standby for it; write these keys in one file only",
+                    other.name
+                ));
+            }
+        }
+    }
+    problems
+}

@@ -2,8 +2,18 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
-        "objects", "control", "stream", "node", "dispatch", "ca", "raft", "backup", "volumes",
-        "images", "doctor",
+        "objects",
+        "control",
+        "stream",
+        "node",
+        "dispatch",
+        "ca",
+        "raft",
+        "backup",
+        "volumes",
+        "images",
+        "doctor",
+        "repositories",
     ]
     .map(|name| format!("proto/clusterd/v1/{name}.proto"));
     let descriptors = protox::compile(files, ["proto"])?;
@@ -11,6 +21,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         .btree_map(".")
         .skip_debug(["clusterd.v1.PayloadData", "clusterd.v1.RegistryAuth"])
+        .skip_debug(["clusterd.v1.RepositorySecrets"])
         .compile_fds(descriptors)?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())

@@ -271,6 +271,12 @@ impl Agent {
         DataService(self.node.clone())
     }
 
+    /// Returns the gRPC service through which this node backs volumes up and restores them.
+    #[must_use]
+    pub fn repository_service(&self) -> crate::RepositoryService {
+        crate::RepositoryService::new(self.node.clone())
+    }
+
     /// Returns the access to the data path for `clusterctl doctor`.
     #[must_use]
     pub fn path_tester(&self) -> PathTester {

@@ -48,6 +48,7 @@ async fn collect(node: &NodeContext) -> Result<(), Status> {
             }
         }
         volumes.collect_incoming();
+        volumes.collect_restores();
         io::Result::Ok(())
     })
     .await

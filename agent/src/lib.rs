@@ -15,7 +15,7 @@
 //! - The content of secrets and configs is kept in memory only, and only while a task uses it.
 //!
 //! Modules import downwards in this order: `agent`; `reconciler`, `agent_service`, `data_service`, `data_collector`;
-//! `supervisor`, `session`; `node_context`, `launch`; the others.
+//! `repositories`, `supervisor`, `session`; `node_context`, `launch`; the others.
 
 mod agent;
 mod agent_service;
@@ -38,6 +38,7 @@ mod owner;
 mod payloads;
 mod project_files;
 mod reconciler;
+mod repositories;
 mod running_task;
 mod saved_state;
 mod secret_files;
@@ -55,5 +56,6 @@ pub use data_path::{DataPathEnd, PathTester};
 pub use data_service::DataService;
 pub use known_managers::KnownManagers;
 pub use node_report::low_disk_bytes;
+pub use repositories::RepositoryService;
 pub use saved_state::{SavedState, StorageError};
 pub use session::{Connect, MakeHello};

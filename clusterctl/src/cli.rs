@@ -3,7 +3,8 @@
 use crate::commands::{
     backup, build, ca, cluster, completions, config, container, context, deploy, dial_stdio,
     doctor, events, exec, image, init, join, join_token, leave, login, logout, machine, man,
-    network, node, rebalance, restore, secret, service, stack, status, unlock, unlock_key, volume,
+    network, node, rebalance, repository, restore, secret, service, stack, status, unlock,
+    unlock_key, volume,
 };
 use clap::{Parser, Subcommand};
 
@@ -68,6 +69,7 @@ pub enum Command {
     Ca(ca::Args),
     Network(network::Args),
     Volume(volume::Args),
+    Repository(repository::Args),
     Build(build::Args),
     Deploy(deploy::Args),
     Stack(stack::Args),

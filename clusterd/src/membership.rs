@@ -17,6 +17,7 @@ use api::proto::agent_server::AgentServer;
 use api::proto::data_server::DataServer;
 use api::proto::images_server::ImagesServer;
 use api::proto::machine_server::MachineServer;
+use api::proto::repositories_server::RepositoriesServer;
 use distribution::{Cluster, Fetcher, ImageService};
 use manager::{Founding, Manager};
 use rpc::dialer::Dialer;
@@ -183,6 +184,7 @@ impl Membership {
         );
         let services = services.add_service(ImagesServer::new(ImageService(local.images.clone())));
         let services = services.add_service(DataServer::new(agent.data_service()));
+        let services = services.add_service(RepositoriesServer::new(agent.repository_service()));
         let role = Arc::new(ManagerRole::new(
             local.clone(),
             shared_identity.clone(),

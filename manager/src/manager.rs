@@ -253,6 +253,7 @@ impl Manager {
             stacks: Turns::default(),
             images: Arc::default(),
             moves: Arc::default(),
+            restores: Arc::default(),
             backups: Arc::default(),
             scratch: dir.with_extension("scratch"),
             tasks: tasks.clone(),

@@ -142,6 +142,7 @@ pub fn matters(event: &Event) -> bool {
         Event::Stack(_, Some(_), None) => true,
         // No decision waits for these objects, and they are removed together with their users.
         Event::Template(..) | Event::Network(..) | Event::Payload(..) | Event::Stack(..) => false,
+        Event::Repository(..) => false,
         Event::Level(..)
         | Event::Volume(..)
         | Event::Cluster(..)

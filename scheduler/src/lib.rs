@@ -77,6 +77,9 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
         changed.retain(|volume| moved.iter().all(|other| other.name != volume.name));
         batch.add_together(moved.into_iter().map(volumes::put), now);
     }
+    for restored in volumes::restores::advance(state, &observed, &mut changed) {
+        batch.add_together(restored.into_iter(), now);
+    }
     batch.add_each(changed.into_iter().map(volumes::put));
     let mut placer = Placer::new(&view, observed, now);
     for plan in &mut plans {

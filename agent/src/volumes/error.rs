@@ -114,7 +114,7 @@ pub enum VolumeError {
         users: String,
     },
     /// A move keeps containers away from the volume.
-    #[error("volume {0} is moving between nodes; see `clusterctl volume ls`")]
+    #[error("volume {0} is moving between nodes, or being restored; see `clusterctl volume ls`")]
     Moving(String),
     /// A volume or folder that a service has used is gone.
     #[error(

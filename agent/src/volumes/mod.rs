@@ -4,6 +4,7 @@
 //! - `local` keeps named volumes in directories of this node: `directory` creates one, `seed` fills it from the image,
 //!   `record` has its properties, `device` mounts a device or share there, and `users` names the tasks that use it.
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
+//! - `restores` fills copies from snapshots, and switches them in.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
 //! - `docker_folders` redirects binds of `/var/lib/docker`.
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
@@ -20,6 +21,7 @@ mod mounts;
 mod paths;
 mod prepared_binds;
 mod record;
+mod restores;
 mod retention;
 mod seed;
 mod slots;
@@ -34,4 +36,5 @@ pub use local::{VolumeInfo, Volumes};
 pub(crate) use mounts::{MountsInput, prepare_mounts};
 pub(crate) use paths::kinds as path_kinds;
 pub use record::{ANONYMOUS_LABEL, VolumeRecord};
+pub(crate) use restores::RestoredCopy;
 pub(crate) use slots::{SlotDir, name_for};

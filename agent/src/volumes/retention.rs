@@ -83,7 +83,7 @@ impl Retention {
     pub(super) fn users(&self, name: &str) -> Vec<String> {
         let mut rules = self.rules(name);
         if rules.is_closed || rules.moves_to.is_some() {
-            rules.users.push("a move between nodes".into());
+            rules.users.push("a move between nodes or a restore".into());
         }
         rules.users
     }

@@ -105,6 +105,8 @@ impl From<&Op> for proto::Op {
                 at_revision: *at_revision,
             }),
             Op::RemovePayload(id) => Wire::RemovePayload(id.to_proto()),
+            Op::PutRepository(repository) => Wire::PutRepository(repository.to_proto()),
+            Op::RemoveRepository(name) => Wire::RemoveRepository(name.clone()),
             Op::RaiseLevel(level) => Wire::RaiseLevel(*level),
             Op::PutVolume(volume) => Wire::PutVolume(volume.to_proto()),
         };
@@ -175,6 +177,8 @@ impl TryFrom<proto::Op> for Op {
                 labels: update.labels,
                 at_revision: update.at_revision,
             },
+            Wire::PutRepository(put) => Self::PutRepository(Box::new(put.try_into()?)),
+            Wire::RemoveRepository(name) => Self::RemoveRepository(name),
             Wire::RaiseLevel(level) => Self::RaiseLevel(known_level("Op", level)?),
             Wire::PutVolume(volume) => Self::PutVolume(Box::new(volume.try_into()?)),
             Wire::RemovePayload(id) => Self::RemovePayload(read("Op", "remove_payload", id)?),

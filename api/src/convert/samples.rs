@@ -96,8 +96,9 @@ samples! {
     ),
     Op: op(),
     Transaction: (s(), vec(s(), 0..5)).prop_map(|(at, ops)| Self { at, ops }),
-    Tables: (s(), s(), s(), s(), s(), s(), s(), vec((s(), s(), s()), 0..3), s(), s(), 0..=LEVEL).prop_map(
-        |(revision, cluster, nodes, networks, services, stacks, tasks, templates, payloads, volumes, level)| Self {
+    Tables: (s(), s(), s(), s(), s(), s(), s(), vec((s(), s(), s()), 0..3), s(), (s(), s()), 0..=LEVEL).prop_map(
+        |(revision, cluster, nodes, networks, services, stacks, tasks, templates, payloads, (volumes, repositories), level)| Self {
+            repositories,
             volumes,
             level,
             revision,
@@ -192,6 +193,8 @@ fn op() -> impl Strategy<Value = Op> {
             labels,
             at_revision
         }),
+        s().prop_map(Op::PutRepository),
+        s().prop_map(Op::RemoveRepository),
         s().prop_map(Op::RemovePayload),
         s().prop_map(Op::PutVolume),
         (0..=LEVEL).prop_map(Op::RaiseLevel),

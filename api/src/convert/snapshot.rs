@@ -42,6 +42,7 @@ impl From<&Tables> for proto::StateSnapshot {
             templates: templates.collect(),
             payloads: tables.payloads.to_proto(),
             volumes: tables.volumes.to_proto(),
+            repositories: tables.repositories.to_proto(),
             level: tables.level,
         }
     }
@@ -69,6 +70,7 @@ impl TryFrom<proto::StateSnapshot> for Tables {
             templates: templates.collect::<Result<_, ConvertError>>()?,
             payloads: read("StateSnapshot", "payloads", snapshot.payloads)?,
             volumes: read("StateSnapshot", "volumes", snapshot.volumes)?,
+            repositories: read("StateSnapshot", "repositories", snapshot.repositories)?,
             level: super::op::known_level("StateSnapshot", snapshot.level)?,
         })
     }

@@ -187,6 +187,10 @@ pub enum FindingKind {
     DiskSlow,
     /// A route of a node overlaps a subnet of containers.
     RouteOverlap,
+    /// Volumes have neither a backup nor a standby copy.
+    UnprotectedData,
+    /// A backup has failed or is overdue, or would be lost with its volume.
+    Backup,
     MixedVersions,
     /// Checks were left out.
     NotChecked,

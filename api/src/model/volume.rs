@@ -18,6 +18,10 @@ pub struct ClusterVolume {
     pub name: String,
     /// Revision and times of the last changes.
     pub meta: Meta,
+    /// Backups of the copies that are in use.
+    pub backups: Vec<super::BackupRecord>,
+    /// The restore in progress, or for a short time the result of the last one.
+    pub last_restore: Option<super::VolumeRestore>,
     /// At most one copy for each node. Each has its own files.
     pub copies: Vec<VolumeCopy>,
     /// Slots of replicated services that have used the volume, by names such as `shop_db.1`. They outlive their services.
@@ -50,7 +54,7 @@ impl ClusterVolume {
     /// Returns true if there is nothing to store.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.copies.is_empty() && self.users.is_empty()
+        self.copies.is_empty() && self.users.is_empty() && self.last_restore.is_none()
     }
 
     /// Returns the copy on a node.
@@ -105,9 +109,13 @@ impl ClusterVolume {
             .filter(|last| last.step < MoveStep::Done)
     }
 
-    /// Returns true if a move keeps all containers away from the copy on this node.
+    /// Returns true if a move or a restore keeps all containers away from the copy on this node.
     #[must_use]
     pub fn is_closed_on(&self, node: NodeId) -> bool {
+        let restore = self.restoring();
+        if restore.is_some_and(|restore| restore.closed_nodes().any(|closed| closed == node)) {
+            return true;
+        }
         self.copy_on(node)
             .is_some_and(|copy| copy.state.is_transient())
             || self
@@ -265,6 +273,8 @@ pub struct Retained {
     pub paths: BTreeSet<String>,
     /// Volumes of the services' previous configurations. No prune removes them, but a user who names one may.
     pub for_rollback: BTreeSet<String>,
+    /// Identities of the copies that restores fill on the node.
+    pub restores: BTreeSet<CopyId>,
 }
 
 /// Rules for a node's copy of a volume.

@@ -2,6 +2,7 @@
 
 mod networks;
 mod payloads;
+mod repositories;
 mod tasks;
 mod volumes;
 
@@ -188,6 +189,7 @@ impl Run<'_> {
             } => self.update_service(id, *spec, vips, at_revision, update),
             Op::RemoveService(id) => self.remove_service(id),
             Op::PutStack(stack) => {
+                self.check_repositories(&stack)?;
                 let meta = match self.state.stacks.get(stack.name.as_str()) {
                     Some(old) => self.changed_meta(old.meta),
                     None => self.new_meta(),
@@ -229,6 +231,8 @@ impl Run<'_> {
                 Ok(())
             }
             Op::RemoveTask(id) => self.remove_task(id),
+            Op::PutRepository(repository) => self.put_repository(*repository),
+            Op::RemoveRepository(name) => self.remove_repository(&name),
             Op::RaiseLevel(level) => {
                 let old = self.state.level;
                 self.state.level = old.max(level);

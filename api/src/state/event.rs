@@ -1,8 +1,8 @@
 //! Changes that a transaction made.
 
 use crate::model::{
-    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service,
-    ServiceId, Stack, Task, TaskId, TaskTemplate,
+    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Repository,
+    Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use std::sync::Arc;
 
@@ -29,6 +29,8 @@ pub enum Event {
         Option<Arc<ClusterVolume>>,
         Option<Arc<ClusterVolume>>,
     ),
+    /// A repository, by name.
+    Repository(String, Option<Arc<Repository>>, Option<Arc<Repository>>),
     /// A task.
     Task(TaskId, Option<Arc<Task>>, Option<Arc<Task>>),
     /// A revision of a service's template.

@@ -3,7 +3,7 @@
 use super::{Event, State, Table, replace};
 use crate::model::{
     ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, PayloadKey, Protocol,
-    Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
+    Repository, Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use imbl::OrdSet;
 use std::borrow::Borrow;
@@ -218,6 +218,11 @@ impl State {
         Event::Volume(name.to_owned(), old, new)
     }
 
+    pub(super) fn set_repository(&mut self, name: &str, new: Option<Arc<Repository>>) -> Event {
+        let old = replace(&mut self.repositories, name.into(), new.clone());
+        Event::Repository(name.to_owned(), old, new)
+    }
+
     pub(super) fn set_payload(&mut self, id: PayloadId, new: Option<Arc<Payload>>) -> Event {
         let old = replace(&mut self.payloads, id, new.clone());
         if let Some(old) = &old {
@@ -257,6 +262,7 @@ impl State {
             Event::Cluster(old, _) => self.cluster = old,
             Event::Level(old, _) => self.level = old,
             Event::Volume(name, old, _) => drop(self.set_volume(&name, old)),
+            Event::Repository(name, old, _) => drop(self.set_repository(&name, old)),
             Event::Node(id, old, _) => drop(self.set_node(id, old)),
             Event::Network(id, old, _) => drop(self.set_network(id, old)),
             Event::Service(id, old, _) => drop(self.set_service(id, old)),

@@ -27,8 +27,8 @@ pub use query::Lookup;
 pub use transaction::{Op, Transaction};
 
 use crate::model::{
-    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Service,
-    ServiceId, Stack, Task, TaskId, TaskTemplate,
+    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Repository,
+    Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use index::Indexes;
 use std::sync::Arc;
@@ -51,6 +51,7 @@ pub struct State {
     /// Templates by service and revision: the current ones, and those that a task still refers to.
     templates: Table<(ServiceId, u64), Arc<TaskTemplate>>,
     volumes: Table<Arc<str>, Arc<ClusterVolume>>,
+    repositories: Table<Arc<str>, Arc<Repository>>,
     level: u32,
     indexes: Indexes,
 }
@@ -78,6 +79,8 @@ pub struct Tables {
     pub payloads: Vec<Arc<Payload>>,
     /// Volumes.
     pub volumes: Vec<Arc<ClusterVolume>>,
+    /// Repositories.
+    pub repositories: Vec<Arc<Repository>>,
     /// Feature level.
     pub level: u32,
 }
@@ -107,6 +110,7 @@ impl State {
                 .collect(),
             payloads: self.payloads.values().cloned().collect(),
             volumes: self.volumes.values().cloned().collect(),
+            repositories: self.repositories.values().cloned().collect(),
             level: self.level,
         }
     }
@@ -140,6 +144,9 @@ impl State {
         }
         for volume in tables.volumes {
             state.set_volume(&volume.name.clone(), Some(volume));
+        }
+        for repository in tables.repositories {
+            state.set_repository(&repository.name.clone(), Some(repository));
         }
         for task in tables.tasks {
             state.set_task(task.id, Some(task));

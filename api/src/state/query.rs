@@ -3,8 +3,8 @@
 use super::{Holder, State, Table};
 use crate::model::{
     Availability, Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, NodeState, Payload,
-    PayloadId, PayloadKey, PayloadKind, Protocol, Service, ServiceId, Stack, Task, TaskId,
-    TaskState, TaskTemplate, Timestamp,
+    PayloadId, PayloadKey, PayloadKind, Protocol, Repository, Service, ServiceId, Stack, Task,
+    TaskId, TaskState, TaskTemplate, Timestamp,
 };
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -98,6 +98,12 @@ impl State {
     pub fn removed_stack<'a>(&self, service: &'a Service) -> Option<&'a str> {
         let stack = service.spec.stack.as_deref()?;
         (!self.stacks.contains_key(stack)).then_some(stack)
+    }
+
+    /// Returns the repositories by name.
+    #[must_use]
+    pub fn repositories(&self) -> &Table<Arc<str>, Arc<Repository>> {
+        &self.repositories
     }
 
     /// Returns the stacks by name.

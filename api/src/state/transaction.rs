@@ -2,9 +2,9 @@
 
 use crate::model::{
     Cluster, ClusterVolume, ContainerEndpoint, Labels, Network, NetworkId, Node, NodeCert,
-    NodeDescription, NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Service,
-    ServiceId, ServiceSpec, Stack, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp,
-    UpdateStatus,
+    NodeDescription, NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Repository,
+    Service, ServiceId, ServiceSpec, Stack, Task, TaskAddress, TaskId, TaskState, TaskStatus,
+    Timestamp, UpdateStatus,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -140,6 +140,10 @@ pub enum Op {
     },
     /// Removes a task that has ended, was never assigned to a node, or is a prefetch.
     RemoveTask(TaskId),
+    /// Creates or replaces a repository. Its `meta` is the one that the caller has read.
+    PutRepository(Box<Repository>),
+    /// Removes a repository. Fails while it is in use.
+    RemoveRepository(String),
     /// Raises the feature level. Has no effect if the cluster has a higher one.
     RaiseLevel(u32),
     /// Creates or replaces a volume, or removes an empty one. Its `meta` is the one that the caller has read.

@@ -30,6 +30,7 @@ pub mod payload;
 pub mod rebalance;
 pub mod reconnect;
 pub mod recovery;
+pub mod repository;
 pub mod restore;
 pub mod role;
 pub mod rows;
@@ -115,6 +116,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Node(args) => node::run(&client, args).await?,
         Command::Network(args) => network::run(&client, args).await?,
         Command::Volume(args) => volume::run(&client, args).await?,
+        Command::Repository(args) => repository::run(&client, args).await?,
         Command::Build(args) => build::run(&client, args).await?,
         Command::Deploy(args) => deploy::run(&client, args).await?,
         Command::Stack(args) => stack::run(&client, args).await?,

@@ -1,12 +1,15 @@
 //! `clusterctl volume`
 
+mod backup;
 mod create;
 mod export;
 mod forget;
 mod import;
 mod prune;
 pub mod relocate;
+pub mod restore;
 mod rows;
+mod snapshots;
 
 use super::Errors;
 use super::filter::Filters;
@@ -84,6 +87,9 @@ Examples:
     Prune(prune::Args),
     Create(create::Args),
     Move(relocate::Args),
+    Backup(backup::Args),
+    Snapshots(snapshots::Args),
+    Restore(restore::Args),
     Export(export::Args),
     Import(import::Args),
     Forget(forget::Args),
@@ -119,9 +125,14 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             if quiet {
                 return rows.iter().try_for_each(|row| output::line(&row.name));
             }
-            let header = ["DRIVER", "VOLUME NAME", "NODES"];
+            let header = ["DRIVER", "VOLUME NAME", "NODES", "BACKUP"];
             output::list(format.format, &rows, &header, |row| {
-                vec![row.driver.into(), row.name.clone(), row.nodes_text()]
+                vec![
+                    row.driver.into(),
+                    row.name.clone(),
+                    row.nodes_text(),
+                    backup::column(&row.nodes),
+                ]
             })
         }
         Command::Inspect { volumes, json: _ } => {
@@ -154,6 +165,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         }
         Command::Create(args) => create::run(client, args).await,
         Command::Move(args) => relocate::run(client, args).await,
+        Command::Backup(args) => backup::run(client, args).await,
+        Command::Snapshots(args) => snapshots::run(client, args).await,
+        Command::Restore(args) => restore::run(client, args).await,
         Command::Export(args) => export::run(client, args).await,
         Command::Import(args) => import::run(client, args).await,
         Command::Forget(args) => forget::run(client, args).await,

@@ -82,6 +82,7 @@ pub async fn diagnose(control: &Control, _: DiagnoseRequest) -> Result<Diagnosis
     };
     let survey = Survey {
         state: control.local.handle.read(State::clone),
+        at: rpc::now(),
         examiner: control.local.id,
         stale: control.stale,
         mtu,

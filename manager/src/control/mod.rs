@@ -28,6 +28,7 @@ mod payloads;
 mod permission;
 mod powers;
 mod rebalance;
+pub(crate) mod repositories;
 mod roles;
 mod room;
 mod service;
@@ -78,6 +79,7 @@ pub(crate) struct Control {
     pub stacks: Turns,
     pub images: Arc<images::ImageLookups>,
     pub moves: Arc<mover::MoveProgress>,
+    pub restores: Arc<repositories::restorer::RestoreProgress>,
     /// Serialises backups: each needs memory for its key derivation, and the scratch store.
     pub backups: Arc<Mutex<()>>,
     /// Folder of the scratch store.

@@ -2,8 +2,8 @@
 
 use super::{
     Control, address, backup_stream, backups, ca, claims, cluster, doctor, events, exec, images,
-    logs, networks, nodes, payloads, rebalance, roles, services, stacks, status, tasks, tunnel,
-    volumes, worker_view,
+    logs, networks, nodes, payloads, rebalance, repositories, roles, services, stacks, status,
+    tasks, tunnel, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -21,6 +21,8 @@ macro_rules! delegate {
             type LocateImageStream = ReplyStream<ImageLocation>;
             type EventsStream = ReplyStream<ClusterEvent>;
             type ExportVolumeStream = ReplyStream<DataChunk>;
+            type CheckRepositoryStream = ReplyStream<RepositoryReport>;
+            type BackUpVolumeStream = ReplyStream<RepositoryReport>;
             type ReadFilesStream = ReplyStream<DataChunk>;
 
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
@@ -57,6 +59,10 @@ macro_rules! delegate {
 
             async fn create_volume(&self, request: Request<CreateVolumeRequest>) -> Result<Response<VolumePlace>, Status> {
                 volumes::content::create(self, request).await.map(Response::new)
+            }
+
+            async fn create_repository(&self, request: Request<RepositorySettings>) -> Result<Response<RepositoryRow>, Status> {
+                repositories::objects::create(self, request).await.map(Response::new)
             }
 
             async fn import_volume(&self, request: Request<Streaming<DataChunk>>) -> Result<Response<VolumePlace>, Status> {
@@ -136,6 +142,15 @@ delegate! {
     get_move(VolumePlace) -> MoveStatus = volumes::moves::get,
     cancel_move(VolumePlace) -> MoveStatus = volumes::moves::cancel,
     plan_drain(PlanDrainRequest) -> DrainPlan = volumes::moves::plan_drain,
+    update_repository(RepositorySettings) -> RepositoryRow = repositories::objects::update,
+    list_repositories(ListRepositoriesRequest) -> ListRepositoriesReply = repositories::objects::list,
+    check_repository(CheckRepositoryRequest) -> ReplyStream<RepositoryReport> = repositories::objects::check,
+    remove_repository(RemoveRepositoryRequest) -> Done = repositories::objects::remove,
+    back_up_volume(BackUpVolumeRequest) -> ReplyStream<RepositoryReport> = repositories::backup::start,
+    list_snapshots(ListSnapshotsRequest) -> Snapshots = repositories::snapshots::list,
+    restore_volume(RestoreVolumeRequest) -> RestoreStatus = repositories::restore::start,
+    get_restore(VolumePlace) -> RestoreStatus = repositories::restore::get,
+    cancel_restore(VolumePlace) -> RestoreStatus = repositories::restore::cancel,
     find_files(Digests) -> Digests = volumes::files::find,
     put_files(Streaming<DataChunk>) -> Done = volumes::files::put,
     list_needed(ListNeededRequest) -> Needed = volumes::files::list_needed,

@@ -169,7 +169,11 @@ fn summary(state: &State, clocks: &BTreeMap<NodeId, i64>) -> ClusterStatus {
         services_short: short.named,
         services_short_count: count(short.count),
         tasks_completed: short.completed,
-        data_warnings: super::volumes::notes::of_status(state),
+        data_warnings: [
+            super::repositories::health::warnings(state, rpc::now()),
+            super::volumes::notes::of_status(state),
+        ]
+        .concat(),
         level: state.level(),
         ..ClusterStatus::default()
     }

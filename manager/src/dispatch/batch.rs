@@ -89,7 +89,7 @@ impl Batch {
                     self.endpoint(task);
                 }
             }
-            Event::Level(..) | Event::Volume(..) => {}
+            Event::Level(..) | Event::Volume(..) | Event::Repository(..) => {}
             // A payload never changes, and is sent and removed together with its tasks.
             Event::Cluster(..) | Event::Stack(..) | Event::Template(..) | Event::Payload(..) => {}
         }

@@ -20,6 +20,10 @@ pub fn describe(state: &State, event: &Event) -> Vec<ClusterEvent> {
             let at = new.as_ref().map(|stack| stack.meta.updated_at);
             existence(("stack", name), old.is_some(), new.is_some(), at)
         }
+        Event::Repository(name, old, new) => {
+            let at = new.as_ref().map(|repository| repository.meta.updated_at);
+            existence(("repository", name), old.is_some(), new.is_some(), at)
+        }
         Event::Network(_, old, new) => {
             let name = old.as_ref().or(new.as_ref()).map(|n| n.spec.name.clone());
             let at = new.as_ref().map(|network| network.meta.created_at);

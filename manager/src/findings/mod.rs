@@ -13,6 +13,7 @@ mod tests;
 pub use clocks::of_clock;
 pub use machine::of_machine;
 
+use crate::control::repositories::health;
 use api::model::{DataPath, Diagnosis, Finding, Node, NodeId, Subject};
 use api::proto::{MachineFacts, PeerResult};
 use api::state::State;
@@ -25,6 +26,8 @@ const NAMED: usize = 3;
 /// All facts of one diagnosis.
 pub(crate) struct Survey {
     pub state: State,
+    /// Time of the diagnosis.
+    pub at: api::model::Timestamp,
     /// Manager that has gathered the facts.
     pub examiner: NodeId,
     /// True if no quorum has confirmed the state.
@@ -126,6 +129,7 @@ pub(crate) fn judge(survey: &Survey) -> Diagnosis {
     }
     findings.extend(clocks::of_cluster(survey));
     findings.extend(paths::of_cluster(survey));
+    findings.extend(health::findings(&survey.state, survey.at));
     let checked = survey.each().filter(|(_, seen)| seen.facts().is_some());
     let names = checked.map(|(node, _)| subject(node).name).collect();
     diagnosis(names, paths::pairs(survey), findings)

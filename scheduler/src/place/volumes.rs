@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Nodes that hold volumes, as of now in the pass.
 pub(super) struct Volumes<'a> {
+    state: &'a api::state::State,
     pub known: BTreeMap<String, ClusterVolume>,
     pub demand: Demand<'a>,
     /// Services that use the network interfaces of another one, by that one's name. They share its node.
@@ -25,6 +26,7 @@ impl<'a> Volumes<'a> {
     pub fn new(view: &ClusterView<'a>, observed: Observed<'a>) -> Self {
         let state = view.state;
         let mut volumes = Self {
+            state,
             known: observed.volumes,
             demand: observed.demand,
             companions: companions::by_host(state),
@@ -136,6 +138,11 @@ impl<'a> Volumes<'a> {
             .iter()
             .flat_map(|service| SlotRef::new(service, slot).data())
         {
+            if let Some(volume) = self.known.get(&name) {
+                let nodes = crate::volumes::restores::busy_nodes(self.state, volume);
+                let reason = || format!("held by the restore of {}", data_title(&name));
+                busy.extend(nodes.map(|node| (node, reason())));
+            }
             if let Some(volume) = self
                 .known
                 .get(&name)

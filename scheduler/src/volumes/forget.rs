@@ -16,6 +16,11 @@ pub fn forget(state: &State, volume: &ClusterVolume, node: NodeId) -> Result<Op,
             "{title} is moving; end that first with `clusterctl volume move --cancel {name}`"
         ));
     }
+    if volume.restoring().is_some() {
+        return Err(format!(
+            "{title} is being restored; end that first with `clusterctl volume restore --cancel {name}`"
+        ));
+    }
     let is_up = state
         .nodes()
         .get(&node)
@@ -52,11 +57,12 @@ pub fn after_recovery(state: &State) -> Vec<Op> {
     let moved = state
         .volumes()
         .values()
-        .filter(|volume| volume.last_move.is_some());
+        .filter(|volume| volume.last_move.is_some() || volume.last_restore.is_some());
     moved
         .map(|volume| {
             let mut volume = ClusterVolume {
                 last_move: None,
+                last_restore: None,
                 ..(**volume).clone()
             };
             volume.copies.retain(|copy| !copy.state.is_transient());

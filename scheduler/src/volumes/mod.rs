@@ -3,14 +3,17 @@
 //! - `mounts` finds the volumes and folders of a slot, and `demand` the services of a volume.
 //! - `observe` updates the stored volumes from tasks and from the reports of nodes.
 //! - `retained` lists what each node must keep, and `policies` the protection that stacks ask for.
-//! - `moves` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
+//! - `backups` finds the data of one instant, and the backups that are due.
+//! - `moves`, `restores` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
 
+pub mod backups;
 mod demand;
 mod forget;
 mod mounts;
 pub mod moves;
 mod observe;
 mod policies;
+pub mod restores;
 mod retained;
 
 pub use demand::Demand;

@@ -106,6 +106,11 @@ pub fn begin(
                 "volume {name} is moving already; `clusterctl volume move --cancel {name}` ends that"
             ));
         }
+        if volume.restoring().is_some() {
+            return Err(format!(
+                "volume {name} is being restored; `clusterctl volume restore --cancel {name}` ends that"
+            ));
+        }
         let copy = volume
             .copy_on(from.id)
             .filter(|copy| copy.state == CopyState::Present && copy.id.is_some());
@@ -224,17 +229,16 @@ pub fn tasks_with<'a>(
     })
 }
 
-/// Returns the tasks that have to end for a move: those with its volumes, and those that lend them their interfaces.
+/// Returns the tasks that have to end for a move or a restore: those with its volumes, and those that lend them their interfaces.
 pub(crate) fn tasks_to_stop(state: &State) -> BTreeSet<TaskId> {
     let mut stopping = BTreeSet::new();
     for volume in state.volumes().values() {
-        let Some(moving) = volume
+        let moving = volume
             .moving()
-            .filter(|moving| moving.step > MoveStep::Copying)
-        else {
-            continue;
-        };
-        for task in tasks_with(state, moving.from, &volume.name) {
+            .filter(|moving| moving.step > MoveStep::Copying);
+        let moved = moving.map(|moving| tasks_with(state, moving.from, &volume.name));
+        let restored = super::restores::tasks_in_the_way(state, volume);
+        for task in moved.into_iter().flatten().chain(restored) {
             stopping.insert(task.id);
             let host = state
                 .services()

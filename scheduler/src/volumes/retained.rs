@@ -33,6 +33,7 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
         .filter(|service| state.removed_stack(service).is_none());
     let mut common = Retained {
         volumes: BTreeMap::new(),
+        restores: Default::default(),
         for_rollback: demand.for_rollback.clone(),
         images: services
             .flat_map(|service| service.templates())
@@ -74,6 +75,14 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
                 true => list.volumes.remove(name),
                 false => list.volumes.insert(name.clone(), kept),
             };
+        }
+        if let Some(restore) = volume.restoring()
+            && let Some(list) = lists.get_mut(&restore.to)
+        {
+            list.restores.insert(restore.copy);
+            if volume.is_closed_on(restore.to) {
+                list.volumes.entry(name.clone()).or_default().is_closed = true;
+            }
         }
     }
     lists

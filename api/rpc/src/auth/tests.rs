@@ -94,6 +94,10 @@ fn expected(path: &str) -> [bool; 5] {
         ("Data", "SendVolume") | ("Control", "ReadFiles" | "ListNeeded") => {
             [false, true, true, false, false]
         }
+        ("Repositories", "UseFolder") => [false, true, true, false, false],
+        ("Repositories", _) => [false, false, true, false, false],
+        ("Control", "GetRestore") => [false, true, true, true, true],
+        ("Control", "ListSnapshots") => [false, false, true, true, true],
         ("Ca", "Renew") => [false, true, true, false, false],
         ("Ca", _) => [true, true, true, false, false],
         ("Dispatch", _) => [false, true, true, false, false],

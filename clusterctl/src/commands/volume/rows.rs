@@ -34,6 +34,8 @@ pub struct OnNode {
     pub size: Option<u64>,
     /// Tasks that use the volume, and services that will use it again.
     pub users: Vec<String>,
+    /// `None` if the copy has neither a backup nor a schedule.
+    pub backup: Option<super::backup::State>,
     /// Reason why the node did not answer.
     pub trouble: Option<String>,
     /// `stale`, `rollback`, `missing`, `forgotten`, `incoming` or `obsolete`; `None` for an ordinary copy.
@@ -66,6 +68,7 @@ pub fn group(rows: Vec<proto::VolumeRow>) -> Result<Vec<VolumeRow>> {
             options: volume.options,
             size: volume.size,
             users: row.users,
+            backup: row.backup.map(Into::into),
             condition: Some(row.condition).filter(|text| !text.is_empty()),
             trouble: Some(row.trouble).filter(|text| !text.is_empty()),
         };
@@ -131,6 +134,7 @@ mod tests {
             node_id: convert::id_bytes(node.into()),
             node: format!("node{node}"),
             trouble: trouble.into(),
+            backup: None,
             users: users.iter().map(|user| (*user).to_owned()).collect(),
         }
     }

@@ -1,6 +1,7 @@
 //! Checks the policies of a stack's volumes, and reports their changes. Pure.
 
 use super::{OLD_MANAGER, Plan};
+use crate::control::repositories::health;
 use api::model::{LEVEL_GUARDS, StackSpec, VolumePolicy};
 use api::state::State;
 use scheduler::volumes::policies_of_stack;
@@ -31,6 +32,9 @@ impl Plan {
             return self.problems.push(problem);
         }
         self.problems.extend(conflicts(&self.state, &spec.name));
+        let (problems, notes) = health::of_deploy(&self.state, spec);
+        self.problems.extend(problems);
+        self.reply.notes.extend(notes);
     }
 }
 

@@ -130,6 +130,7 @@ fn merge(
             }));
     }
     add_state(state, names, &mut reply.volumes);
+    crate::control::repositories::health::add_to_rows(state, rpc::now(), &mut reply.volumes);
     let key = |row: &VolumeRow| {
         (
             row.volume.as_ref().map(|v| v.name.clone()),
@@ -232,6 +233,9 @@ fn add_state(state: &State, names: &[String], rows: &mut Vec<VolumeRow>) {
         };
         if copy.state.is_transient() || volume.moving().is_some_and(|moving| moving.from == node) {
             row.users.push("a move between nodes".into());
+        }
+        if volume.restoring().is_some() && volume.is_closed_on(node) {
+            row.users.push("a restore".into());
         }
         row.condition = match copy.state {
             CopyState::Missing => "missing",

@@ -32,7 +32,7 @@ use tonic::{Request, Status};
 /// Time for which a call waits until a node's report is in the state.
 const REPORT_BOUND: Duration = Duration::from_secs(5);
 
-fn address(node: &Node) -> String {
+pub(super) fn address(node: &Node) -> String {
     format!("{}:{}", node.addr, node.port)
 }
 
@@ -42,13 +42,13 @@ fn data_client(control: &Control, node: &Node) -> DataClient<Channel> {
 }
 
 /// Returns a function that adds the node to the error of a call.
-fn failed_on(node: &Node) -> impl Fn(Status) -> Status + use<> {
+pub(super) fn failed_on(node: &Node) -> impl Fn(Status) -> Status + use<> {
     let name = lookup::name(node);
     move |status| Status::new(status.code(), format!("node {name}: {}", reason(&status)))
 }
 
 /// Returns the node at which a call has entered the cluster.
-fn caller<T>(control: &Control, request: &Request<T>) -> Result<NodeId, Status> {
+pub(super) fn caller<T>(control: &Control, request: &Request<T>) -> Result<NodeId, Status> {
     // Only this node's own calls have no origin.
     let origin = request.extensions().get::<Origin>();
     origin
@@ -96,7 +96,10 @@ fn data_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
 }
 
 /// Finds a volume or folder that has copies.
-fn find<'o>(observed: &'o Observed<'_>, name: &str) -> Result<&'o ClusterVolume, Refusal> {
+pub(super) fn find<'o>(
+    observed: &'o Observed<'_>,
+    name: &str,
+) -> Result<&'o ClusterVolume, Refusal> {
     let known = || {
         observed
             .volumes
@@ -114,7 +117,7 @@ fn find<'o>(observed: &'o Observed<'_>, name: &str) -> Result<&'o ClusterVolume,
 }
 
 /// Returns the copy on the node that the user has named with `option`. Without a node, returns the only one in use.
-fn choose<'v>(
+pub(super) fn choose<'v>(
     volume: &'v ClusterVolume,
     node: &str,
     option: &str,
@@ -159,7 +162,11 @@ fn choose<'v>(
 }
 
 /// Waits until a condition holds for the state. Returns false after the timeout.
-async fn wait_until(control: &Control, bound: Duration, holds: impl Fn(&State) -> bool) -> bool {
+pub(super) async fn wait_until(
+    control: &Control,
+    bound: Duration,
+    holds: impl Fn(&State) -> bool,
+) -> bool {
     let handle = &control.local.handle;
     let mut watcher = handle.watch();
     let wait = async {
@@ -174,7 +181,7 @@ async fn wait_until(control: &Control, bound: Duration, holds: impl Fn(&State) -
 }
 
 /// Waits until the state has a node's report of a change, so that the user's next command sees it.
-async fn wait_for_report(
+pub(super) async fn wait_for_report(
     control: &Control,
     node: NodeId,
     holds: impl Fn(&api::model::NodeDescription) -> bool,
@@ -189,7 +196,7 @@ async fn wait_for_report(
 }
 
 /// Waits for a change that `matters`. Returns false if the watch has ended.
-async fn changed(
+pub(super) async fn changed(
     watcher: &mut raft_store::Watcher,
     matters: impl Fn(&api::state::Event) -> bool,
 ) -> bool {

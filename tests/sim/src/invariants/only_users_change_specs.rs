@@ -52,7 +52,7 @@ impl Invariant for State {
                 Event::Network(_, _, new) => new.is_some(),
                 Event::Payload(_, _, new) => new.is_some(),
                 Event::Level(..) | Event::Volume(..) => false,
-                Event::Cluster(..) | Event::Stack(..) => true,
+                Event::Cluster(..) | Event::Stack(..) | Event::Repository(..) => true,
                 Event::Task(..) | Event::Template(..) => false,
             };
             if changed {

@@ -1,0 +1,94 @@
+//! Runs operations on one repository, each in a process of its own.
+
+use super::{invalid, loans};
+use crate::node_context::NodeContext;
+use api::model::Repository;
+use api::proto::{RepositoryAccess, RepositoryReport};
+use repository::{Access, ErrorKind, Operation, Progress, Request, Secret, THIS_PROGRAM};
+use std::time::Duration;
+use tokio::sync::watch;
+use tonic::Status;
+
+/// Longest wait for a lock in a call that shows no progress.
+const SILENT_WAIT: Duration = Duration::from_secs(30);
+
+/// Receiver of the progress of long work.
+pub(super) struct Reporter(pub watch::Sender<RepositoryReport>);
+
+impl Reporter {
+    pub fn show(&self, activity: &str) {
+        self.count(activity.into(), 0, 0);
+    }
+
+    fn count(&self, activity: String, bytes: u64, bytes_total: u64) {
+        self.0.send_replace(RepositoryReport {
+            activity,
+            bytes,
+            bytes_total,
+            ..RepositoryReport::default()
+        });
+    }
+}
+
+/// Access to a repository.
+pub(super) struct Link {
+    name: String,
+    access: Access,
+    _borrowed: Option<loans::Borrowed>,
+}
+
+impl Link {
+    pub fn new(node: &NodeContext, access: Option<RepositoryAccess>) -> Result<Self, Status> {
+        let RepositoryAccess { repository, loan } = access.unwrap_or_default();
+        let repository = Repository::try_from(repository.unwrap_or_default()).map_err(invalid)?;
+        let borrowed = loan.map(|loan| loans::borrow(node, loan)).transpose()?;
+        let access = Access {
+            location: repository.location,
+            passphrase: Secret(repository.secrets.passphrase),
+            access_key: Secret(repository.secrets.access_key),
+            secret_key: Secret(repository.secrets.secret_key),
+            region: repository.region,
+            ca: repository.ca,
+            id: repository.id,
+            relay: borrowed.as_ref().map(|borrowed| borrowed.socket.clone()),
+        };
+        Ok(Self {
+            name: repository.name,
+            access,
+            _borrowed: borrowed,
+        })
+    }
+
+    /// Runs a short operation.
+    pub async fn ask<O: Operation>(&self, operation: O) -> Result<O::Output, Status> {
+        let mut request = Request::new(self.access.clone(), operation);
+        request.lock_wait = SILENT_WAIT;
+        let result = repository::run(THIS_PROGRAM, request, drop).await;
+        result.map_err(|error| self.status(&error))
+    }
+
+    /// Runs an operation, and reports its progress.
+    pub async fn run<O: Operation>(
+        &self,
+        operation: O,
+        reporter: &Reporter,
+    ) -> Result<O::Output, Status> {
+        let show =
+            |now: Progress| reporter.count(now.phase.to_string(), now.bytes, now.bytes_total);
+        show(Progress::default());
+        let request = Request::new(self.access.clone(), operation);
+        let result = repository::run(THIS_PROGRAM, request, show).await;
+        result.map_err(|error| self.status(&error))
+    }
+
+    /// Returns `Aborted` if another attempt may succeed soon.
+    fn status(&self, error: &repository::Error) -> Status {
+        let text = format!("repository {}: {error}", self.name);
+        match error.kind {
+            ErrorKind::Unreachable | ErrorKind::Locked | ErrorKind::Storage => {
+                Status::aborted(text)
+            }
+            _ => Status::failed_precondition(text),
+        }
+    }
+}

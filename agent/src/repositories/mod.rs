@@ -1,0 +1,188 @@
+//! gRPC service through which this node works with repositories, for the leader.
+//!
+//! - `link` runs operations in the repository's process, and `loans` lets it reach the folder of another node.
+//! - `save` makes a backup, and `restore` fills and switches copies. `snapshots` has the layout of a snapshot.
+//!
+//! Invariant: the node has a repository's secrets in memory only, and only during a call.
+
+mod link;
+mod loans;
+mod restore;
+mod save;
+mod snapshots;
+
+use crate::node_context::NodeContext;
+use crate::project_files::blocking;
+use api::proto::repositories_server::Repositories;
+use api::proto::{
+    CheckRequest, CheckedRepository, DataChunk, Done, FillRequest, FolderFingerprint, FolderLoan,
+    OpenRequest, OpenedRepository, RepositoryAccess, RepositoryFolder, RepositoryReport,
+    SaveRequest, Snapshots, SwitchRequest, Switched,
+};
+use link::{Link, Reporter};
+use repository::{Check, List, Open};
+use rpc::chunks::Chunks;
+use sha2::{Digest, Sha256};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
+use tokio::time::sleep;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+type Reply<T> = Result<Response<T>, Status>;
+type Reports = ReceiverStream<Result<RepositoryReport, Status>>;
+
+/// Number of backups that a node runs at a time, and the same for restores. Each needs some hundred MB of memory.
+const AT_ONCE: usize = 2;
+const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The service.
+#[derive(Clone)]
+pub struct RepositoryService(Arc<Worker>);
+
+struct Worker {
+    node: Arc<NodeContext>,
+    backups: Semaphore,
+    /// Separate, so that no restore waits for a backup.
+    restores: Semaphore,
+    loans: loans::Loans,
+}
+
+impl RepositoryService {
+    pub(crate) fn new(node: Arc<NodeContext>) -> Self {
+        Self(Arc::new(Worker {
+            node,
+            backups: Semaphore::new(AT_ONCE),
+            restores: Semaphore::new(AT_ONCE),
+            loans: loans::Loans::default(),
+        }))
+    }
+
+    /// Runs work until its caller disconnects, and returns its progress and its last report.
+    fn reported<F>(&self, work: impl FnOnce(Arc<Worker>, Reporter) -> F) -> Response<Reports>
+    where
+        F: Future<Output = Result<RepositoryReport, Status>> + Send + 'static,
+    {
+        let (reports, stream) = mpsc::channel(1);
+        let (progress, mut latest) = watch::channel(RepositoryReport::default());
+        let work = work(self.0.clone(), Reporter(progress.clone()));
+        tokio::spawn(async move {
+            let forward = async {
+                while latest.changed().await.is_ok() {
+                    let report = latest.borrow_and_update().clone();
+                    let _ = reports.send(Ok(report)).await;
+                    sleep(REPORT_INTERVAL).await;
+                }
+            };
+            let result = tokio::select! {
+                result = work => result,
+                () = reports.closed() => return,
+                () = forward => return,
+            };
+            drop(progress);
+            let last = result.map(|last| RepositoryReport {
+                is_done: true,
+                ..last
+            });
+            // Fails if the caller has disconnected.
+            let _ = reports.send(last).await;
+        });
+        Response::new(ReceiverStream::new(stream))
+    }
+}
+
+/// Waits until fewer than [`AT_ONCE`] others run.
+async fn turn<'s>(limit: &'s Semaphore, reporter: &Reporter) -> Option<SemaphorePermit<'s>> {
+    if limit.available_permits() == 0 {
+        reporter.show("waiting for other work of the node");
+    }
+    limit.acquire().await.ok()
+}
+
+fn invalid(error: impl ToString) -> Status {
+    Status::invalid_argument(error.to_string())
+}
+
+#[tonic::async_trait]
+impl Repositories for RepositoryService {
+    type CheckStream = Reports;
+    type SaveStream = Reports;
+    type FillStream = Reports;
+    type LendFolderStream = ReceiverStream<Result<Done, Status>>;
+    type UseFolderStream = Chunks;
+
+    async fn open(&self, request: Request<OpenRequest>) -> Reply<OpenedRepository> {
+        let OpenRequest { access, create } = request.into_inner();
+        let link = Link::new(&self.0.node, access)?;
+        let opened = link.ask(Open { create }).await?;
+        Ok(Response::new(OpenedRepository {
+            id: opened.id,
+            is_new: opened.created,
+        }))
+    }
+
+    async fn fingerprint(&self, request: Request<RepositoryFolder>) -> Reply<FolderFingerprint> {
+        let config = loans::folder(&request.get_ref().location)?.join("config");
+        let unreadable = |error| Status::not_found(format!("no repository there: {error}"));
+        let bytes = blocking(move || std::fs::read(config).map_err(unreadable)).await?;
+        let digest = data_encoding::HEXLOWER.encode(&Sha256::digest(bytes));
+        Ok(Response::new(FolderFingerprint { digest }))
+    }
+
+    async fn list(&self, request: Request<RepositoryAccess>) -> Reply<Snapshots> {
+        let link = Link::new(&self.0.node, Some(request.into_inner()))?;
+        let all = link.ask(List::default()).await?;
+        Ok(Response::new(Snapshots {
+            snapshots: all.iter().map(snapshots::describe).collect(),
+            troubles: Vec::new(),
+        }))
+    }
+
+    async fn check(&self, request: Request<CheckRequest>) -> Reply<Reports> {
+        let CheckRequest { access, read_data } = request.into_inner();
+        Ok(self.reported(|worker, reporter| async move {
+            let link = Link::new(&worker.node, access)?;
+            let checked = link.run(Check { read_data }, &reporter).await?;
+            Ok(RepositoryReport {
+                checked: Some(CheckedRepository {
+                    snapshots: checked.snapshots,
+                    bytes: checked.bytes,
+                }),
+                ..RepositoryReport::default()
+            })
+        }))
+    }
+
+    async fn save(&self, request: Request<SaveRequest>) -> Reply<Reports> {
+        Ok(self.reported(|worker, reporter| async move {
+            let _turn = turn(&worker.backups, &reporter).await;
+            let saved = save::run(&worker.node, request.into_inner(), &reporter).await?;
+            Ok(RepositoryReport {
+                saved: Some(saved),
+                ..RepositoryReport::default()
+            })
+        }))
+    }
+
+    async fn fill(&self, request: Request<FillRequest>) -> Reply<Reports> {
+        Ok(self.reported(|worker, reporter| async move {
+            let _turn = turn(&worker.restores, &reporter).await;
+            restore::fill(&worker.node, request.into_inner(), &reporter).await?;
+            Ok(RepositoryReport::default())
+        }))
+    }
+
+    async fn switch(&self, request: Request<SwitchRequest>) -> Reply<Switched> {
+        let kept = restore::switch(&self.0.node.volumes, request.into_inner()).await?;
+        Ok(Response::new(Switched { kept }))
+    }
+
+    async fn lend_folder(&self, request: Request<FolderLoan>) -> Reply<Self::LendFolderStream> {
+        self.0.loans.lend(request.into_inner()).map(Response::new)
+    }
+
+    async fn use_folder(&self, request: Request<Streaming<DataChunk>>) -> Reply<Chunks> {
+        self.0.loans.serve(request).await.map(Response::new)
+    }
+}

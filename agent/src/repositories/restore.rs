@@ -1,0 +1,108 @@
+//! The two steps of a restore on its node. Each needs the leader's list to name the restore, so a former leader can't
+//! replace a volume.
+
+use super::link::{Link, Reporter};
+use super::{invalid, snapshots};
+use crate::node_context::NodeContext;
+use crate::project_files::blocking;
+use crate::volumes::{RestoredCopy, Volumes};
+use api::model::{Retained, short_snapshot};
+use api::proto::{FillRequest, SwitchRequest};
+use api::{convert, proto};
+use repository::Restore;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+/// Time for which a call waits for the list that allows it, and for ended containers to be removed.
+const CATCH_UP: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(10);
+
+fn read(copy: &proto::RestoredCopy) -> Result<RestoredCopy, Status> {
+    Ok(RestoredCopy {
+        name: copy.name.clone(),
+        id: convert::copy_id(&copy.id).map_err(invalid)?,
+    })
+}
+
+async fn wait_for_list(
+    volumes: &Volumes,
+    allows: impl Fn(&Retained) -> bool,
+) -> Result<(), Status> {
+    let mut lists = volumes.retention().watch();
+    match timeout(CATCH_UP, lists.wait_for(|list| allows(list))).await {
+        Ok(Ok(_)) => Ok(()),
+        _ => Err(Status::aborted("the node has received no such restore")),
+    }
+}
+
+/// Restores the files of each copy that isn't complete yet.
+pub(super) async fn fill(
+    node: &NodeContext,
+    request: FillRequest,
+    reporter: &Reporter,
+) -> Result<(), Status> {
+    let link = Link::new(node, request.access)?;
+    for wanted in &request.copies {
+        let copy = read(wanted)?;
+        wait_for_list(&node.volumes, |list| list.restores.contains(&copy.id)).await?;
+        let (volumes, own) = (node.volumes.clone(), copy.clone());
+        let Some(target) = blocking(move || volumes.begin_restore(&own)).await? else {
+            continue;
+        };
+        let restore = Restore {
+            snapshot: request.snapshot.clone(),
+            path: snapshots::path_of(&wanted.source),
+            target,
+        };
+        let volumes = node.volumes.clone();
+        match link.run(restore, reporter).await {
+            Ok(restored) => {
+                // The labels would make a new volume a part of the original's stack.
+                let mut labels = snapshots::labels_of(&restored.snapshot, &wanted.source);
+                labels.retain(|_, _| wanted.source == wanted.name);
+                blocking(move || volumes.complete_restore(&copy, labels)).await?;
+            }
+            Err(status) => {
+                // Frees a full disk at once. The collector repeats it after a failure.
+                let _ = blocking(move || volumes.discard_restore(copy.id)).await;
+                return Err(status);
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Switches the copies in, and returns the new names of those that they replace.
+pub(super) async fn switch(
+    volumes: &Volumes,
+    request: SwitchRequest,
+) -> Result<BTreeMap<String, String>, Status> {
+    let copies: Result<Vec<_>, _> = request.copies.iter().map(read).collect();
+    let copies = copies?;
+    let allows = |list: &Retained, copy: &RestoredCopy| {
+        let rules = list.volumes.get(&copy.name);
+        list.restores.contains(&copy.id) && rules.is_some_and(|rules| rules.is_closed)
+    };
+    wait_for_list(volumes, |list| copies.iter().all(|it| allows(list, it))).await?;
+    let until_unused = async {
+        while copies
+            .iter()
+            .any(|it| !volumes.containers(&it.name).is_empty())
+        {
+            sleep(POLL).await;
+        }
+    };
+    // The switch names the containers that remain.
+    let _ = timeout(CATCH_UP, until_unused).await;
+    let (volumes, id) = (volumes.clone(), short_snapshot(&request.snapshot));
+    let reason = format!("replaced by a restore of snapshot {id}");
+    blocking(move || {
+        // After a crash during the switch, the stored list keeps containers away.
+        let saved = volumes.retention().save();
+        saved.map_err(|error| Status::aborted(error.to_string()))?;
+        volumes.switch_restores(&copies, &reason)
+    })
+    .await
+}

@@ -1,0 +1,88 @@
+//! Layout of a snapshot: `/volumes/NAME` for each volume, `/binds/PATH` for each folder, and its metadata.
+
+use api::model::{Labels, Timestamp, is_folder};
+use api::proto::{SnapshotPart, VolumeSnapshot};
+use repository::Snapshot;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+const VOLUMES: &str = "/volumes/";
+const BINDS: &str = "/binds";
+
+/// Key of the due time of a scheduled backup, in milliseconds since the epoch.
+pub(super) const DUE: &str = "due";
+/// Key of the length of the pause.
+pub(super) const PAUSE_MS: &str = "pause_ms";
+
+/// Returns the key of the name of a part's copy.
+pub(super) fn copy_key(name: &str) -> String {
+    format!("copy:{name}")
+}
+
+/// Returns the key of a volume's labels, as JSON.
+pub(super) fn labels_key(name: &str) -> String {
+    format!("labels:{name}")
+}
+
+/// Returns the path of a volume or folder in a snapshot.
+pub(super) fn path_of(name: &str) -> String {
+    let parent = if is_folder(name) { BINDS } else { VOLUMES };
+    format!("{parent}{name}")
+}
+
+fn name_of(path: &str) -> Option<&str> {
+    let volume = path.strip_prefix(VOLUMES).filter(|it| !it.contains('/'));
+    volume.or_else(|| path.strip_prefix(BINDS).filter(|it| is_folder(it)))
+}
+
+pub(super) fn labels_of(snapshot: &Snapshot, name: &str) -> Labels {
+    let json = snapshot.metadata.get(&labels_key(name));
+    json.and_then(|json| serde_json::from_str(json).ok())
+        .unwrap_or_default()
+}
+
+pub(super) fn system_time(at: Timestamp) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(at.since_ms(Timestamp(0)))
+}
+
+pub(super) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns a snapshot as the leader gets it. One without volumes has no parts.
+pub(super) fn describe(snapshot: &Snapshot) -> VolumeSnapshot {
+    let value = |key: &str| snapshot.metadata.get(key).cloned().unwrap_or_default();
+    let names = snapshot.paths.iter().filter_map(|path| name_of(path));
+    let part = |name: &str| SnapshotPart {
+        name: name.to_owned(),
+        copy: value(&copy_key(name)),
+    };
+    let age = snapshot.time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    VolumeSnapshot {
+        id: snapshot.id.clone(),
+        at: Timestamp(0).plus_ms(millis(age)).0,
+        cluster: snapshot.cluster.clone(),
+        hostname: snapshot.host.clone(),
+        parts: names.map(part).collect(),
+        files: snapshot.files,
+        bytes: snapshot.bytes,
+        bytes_added: snapshot.bytes_added,
+        pause_ms: value(PAUSE_MS).parse().unwrap_or(0),
+        is_scheduled: snapshot.metadata.contains_key(DUE),
+        repository: String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_paths_of_volumes_and_folders_have_a_name() {
+        for name in ["shop_db", "/srv/uploads"] {
+            assert_eq!(name_of(&path_of(name)), Some(name));
+        }
+        for path in ["/volumes/a/b", "/binds", "/bindsaw", "/home"] {
+            assert_eq!(name_of(path), None, "{path}");
+        }
+    }
+}

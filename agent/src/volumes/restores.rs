@@ -1,0 +1,375 @@
+//! Copies that a restore fills beside a volume or a folder, and their switch. All functions block, and can be repeated after
+//! a crash.
+//!
+//! ```text
+//! volumes/.restores/ID/volume     the copy of a volume
+//!                      folder     link to the copy of a folder, which is beside that folder
+//!                      complete   exists once the copy is durable
+//!                      begun      exists once the switch may have changed something
+//! ```
+
+use super::copies::write_identity;
+use super::directory::{create_parent, data_path, remove_all};
+use super::error::VolumeError;
+use super::local::{Volumes, check_name, directory_is_empty, save};
+use super::mount_table::mounts_in;
+use super::record::VolumeRecord;
+use api::model::{CopyId, Labels, aside_name, is_folder};
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, symlink};
+use std::path::{Path, PathBuf};
+use tonic::Status;
+
+/// Parent of the restores' directories. No volume can have this name.
+const RESTORES: &str = ".restores";
+const VOLUME: &str = "volume";
+const FOLDER: &str = "folder";
+const COMPLETE: &str = "complete";
+const BEGUN: &str = "begun";
+
+/// A copy that is restored.
+#[derive(Debug, Clone)]
+pub(crate) struct RestoredCopy {
+    /// Name of the volume, or path of the folder.
+    pub name: String,
+    pub id: CopyId,
+}
+
+fn sync(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+/// Creates an empty file durably.
+fn mark(name: &str, dir: &Path, file: &str) -> Result<(), VolumeError> {
+    let created = File::create(dir.join(file)).and_then(|_| sync(dir));
+    created.map_err(VolumeError::io(name, "write to", dir))
+}
+
+/// Returns the path of a folder without links. The folder itself may be missing.
+fn real_folder(name: &str) -> Result<PathBuf, VolumeError> {
+    let path = Path::new(name);
+    let real = path.canonicalize().or_else(|error| {
+        let (parent, last) = path.parent().zip(path.file_name()).ok_or(error)?;
+        fs::create_dir_all(parent)?;
+        Ok(parent.canonicalize()?.join(last))
+    });
+    let real = real.map_err(VolumeError::io(name, "reach", path))?;
+    check_no_mount(name, &real).map(|()| real)
+}
+
+/// Refuses a directory that can't be renamed, or whose mounts would leave with it.
+fn check_no_mount(name: &str, dir: &Path) -> Result<(), VolumeError> {
+    let mounts = mounts_in(dir).map_err(VolumeError::io(name, "read the mounts of", dir))?;
+    mounts.into_iter().next().map_or(Ok(()), |path| {
+        let name = name.to_owned();
+        Err(VolumeError::HasMount { name, path })
+    })
+}
+
+impl Volumes {
+    fn restore_dir(&self, id: CopyId) -> PathBuf {
+        self.dir_of(RESTORES).join(id.to_string())
+    }
+
+    /// Returns the directory that the switch renames, if it exists.
+    fn staged(&self, id: CopyId) -> Option<PathBuf> {
+        let dir = self.restore_dir(id);
+        let staged = fs::read_link(dir.join(FOLDER)).unwrap_or_else(|_| dir.join(VOLUME));
+        staged.exists().then_some(staged)
+    }
+
+    fn is_filled(&self, id: CopyId) -> bool {
+        self.restore_dir(id).join(COMPLETE).exists()
+    }
+
+    fn is_switched(&self, id: CopyId) -> bool {
+        self.restore_dir(id).join(BEGUN).exists() && self.staged(id).is_none()
+    }
+
+    /// Returns an empty directory for the files of a copy, or `None` if the copy is complete.
+    pub(crate) fn begin_restore(
+        &self,
+        copy: &RestoredCopy,
+    ) -> Result<Option<PathBuf>, VolumeError> {
+        let (name, dir) = (&copy.name, self.restore_dir(copy.id));
+        if self.is_filled(copy.id) {
+            return Ok(None);
+        }
+        self.check_switchable(name, false)?;
+        self.discard_restore(copy.id)?;
+        create_parent(name, &dir)?;
+        let files = match is_folder(name) {
+            true => {
+                let files = real_folder(name)?.with_file_name(format!(".restore-{}", copy.id));
+                let linked = symlink(&files, dir.join(FOLDER)).and_then(|()| sync(&dir));
+                linked.map_err(VolumeError::io(name, "write to", &dir))?;
+                files
+            }
+            false => {
+                create_parent(name, &dir.join(VOLUME))?;
+                data_path(&dir.join(VOLUME))
+            }
+        };
+        let created = DirBuilder::new().mode(0o700).create(&files);
+        created.map_err(VolumeError::io(name, "create", &files))?;
+        Ok(Some(files))
+    }
+
+    /// Completes a copy whose files are durable. The labels of the volume that it replaces override `labels`.
+    pub(crate) fn complete_restore(
+        &self,
+        copy: &RestoredCopy,
+        mut labels: Labels,
+    ) -> Result<(), VolumeError> {
+        let (name, dir) = (&copy.name, self.restore_dir(copy.id));
+        if !is_folder(name) {
+            let staged = dir.join(VOLUME);
+            let old = self.load(name, &self.dir_of(name))?;
+            labels.extend(old.unwrap_or_default().labels);
+            let record = VolumeRecord {
+                created_at: rpc::now().0,
+                labels,
+                ..VolumeRecord::default()
+            };
+            save(name, &staged, &record)?;
+            write_identity(&staged, copy.id).map_err(VolumeError::io(name, "write to", &staged))?;
+        }
+        let parents = [self.dir_of(RESTORES), self.dir_of("")].into_iter();
+        let beside = self
+            .staged(copy.id)
+            .and_then(|it| Some(it.parent()?.to_owned()));
+        for parent in parents.chain(beside) {
+            sync(&parent).map_err(VolumeError::io(name, "write to", &parent))?;
+        }
+        mark(name, &dir, COMPLETE)
+    }
+
+    /// Refuses a volume or folder that no copy can replace. With `is_due`, tasks must have left it, too.
+    fn check_switchable(&self, name: &str, is_due: bool) -> Result<(), VolumeError> {
+        if is_folder(name) {
+            return real_folder(name).map(drop);
+        }
+        check_name(name)?;
+        match self.plain_files(name) {
+            Err(VolumeError::NotFound(_)) => return Ok(()),
+            found => found?,
+        };
+        let dir = self.dir_of(name);
+        let real = dir.canonicalize();
+        check_no_mount(name, &real.map_err(VolumeError::io(name, "reach", &dir))?)?;
+        match is_due {
+            true => VolumeError::unless_used(name, &self.containers(name)),
+            false => VolumeError::unless_used(name, &self.single_containers(name)),
+        }
+    }
+
+    /// Puts all copies in the place of their volumes and folders. Returns the new names of those that had files.
+    ///
+    /// # Errors
+    /// `FailedPrecondition` only if neither this call nor an earlier one has changed anything.
+    pub(crate) fn switch_restores(
+        &self,
+        copies: &[RestoredCopy],
+        reason: &str,
+    ) -> Result<BTreeMap<String, String>, Status> {
+        self.locked(RESTORES, || {
+            let switched = self.switch_all(copies, reason);
+            self.notify();
+            let has_begun = |copy: &RestoredCopy| self.restore_dir(copy.id).join(BEGUN).exists();
+            switched.map_err(|error| match copies.iter().any(has_begun) {
+                true => Status::aborted(error.to_string()),
+                false => Status::failed_precondition(error.to_string()),
+            })
+        })
+    }
+
+    fn switch_all(
+        &self,
+        copies: &[RestoredCopy],
+        reason: &str,
+    ) -> Result<BTreeMap<String, String>, VolumeError> {
+        let mut open = Vec::new();
+        for copy in copies.iter().filter(|copy| !self.is_switched(copy.id)) {
+            let staged = self.staged(copy.id).filter(|_| self.is_filled(copy.id));
+            let lost = || {
+                let dir = self.restore_dir(copy.id);
+                VolumeError::io(&copy.name, "find the copy in", &dir)(
+                    io::ErrorKind::NotFound.into(),
+                )
+            };
+            open.push((copy, staged.ok_or_else(lost)?));
+            self.check_switchable(&copy.name, true)?;
+        }
+        let mut kept = BTreeMap::new();
+        for (copy, staged) in open {
+            let name = &copy.name;
+            let aside = self.locked(name, || self.switch(copy, &staged, reason))?;
+            kept.extend(aside.map(|aside| (name.clone(), aside)));
+        }
+        Ok(kept)
+    }
+
+    /// Switches one copy. The caller holds the volume's lock.
+    fn switch(
+        &self,
+        copy: &RestoredCopy,
+        staged: &Path,
+        reason: &str,
+    ) -> Result<Option<String>, VolumeError> {
+        let (name, dir) = (&copy.name, self.restore_dir(copy.id));
+        let target = match is_folder(name) {
+            true => real_folder(name)?,
+            false => self.dir_of(name),
+        };
+        let is_first_attempt = !dir.join(BEGUN).exists();
+        let cleared = mark(name, &dir, BEGUN).and_then(|()| self.clear(name, &target, reason));
+        if cleared.is_err() && is_first_attempt && target.exists() {
+            // If the mark stays, the leader repeats the switch instead of undoing it.
+            let _ = fs::remove_file(dir.join(BEGUN));
+        }
+        let kept = cleared?;
+        let parent = target.parent().unwrap_or(&target);
+        let renamed = fs::rename(staged, &target).and_then(|()| sync(parent));
+        renamed.map_err(VolumeError::io(name, "create", &target))?;
+        Ok(kept)
+    }
+
+    /// Frees the place of a volume or folder. Returns its new name if it has files.
+    fn clear(
+        &self,
+        name: &str,
+        target: &Path,
+        reason: &str,
+    ) -> Result<Option<String>, VolumeError> {
+        if !is_folder(name) {
+            let data = data_path(target);
+            if data.is_dir() && !directory_is_empty(name, &data)? {
+                return self.set_aside_locked(name, reason);
+            }
+            VolumeError::unless_used(name, &self.containers(name))?;
+            return remove_all(name, target).map(|()| None);
+        }
+        // A rename replaces an empty folder.
+        if !target.exists() || (target.is_dir() && directory_is_empty(name, target)?) {
+            return Ok(None);
+        }
+        let last = target.file_name().unwrap_or_default().to_string_lossy();
+        let mut at = rpc::now();
+        while target.with_file_name(aside_name(&last, at)).exists() {
+            at = at.plus_ms(1_000);
+        }
+        let aside = target.with_file_name(aside_name(&last, at));
+        fs::rename(target, &aside).map_err(VolumeError::io(name, "rename", target))?;
+        Ok(Some(aside.display().to_string()))
+    }
+
+    /// Deletes a copy that has not been switched in, and the records of one that has.
+    pub(crate) fn discard_restore(&self, id: CopyId) -> Result<(), VolumeError> {
+        let dir = self.restore_dir(id);
+        if let Ok(beside) = fs::read_link(dir.join(FOLDER)) {
+            remove_all(RESTORES, &beside)?;
+        }
+        remove_all(RESTORES, &dir)
+    }
+
+    /// Deletes the remains of restores that the cluster no longer has.
+    pub(crate) fn collect_restores(&self) {
+        let entries = fs::read_dir(self.dir_of(RESTORES)).into_iter().flatten();
+        for id in entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()) {
+            if !self.retention().list().restores.contains(&id)
+                && let Err(error) = self.locked(RESTORES, || self.discard_restore(id))
+            {
+                tracing::warn!(%error, "can't remove the files of a former restore");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tonic::Code;
+
+    fn fill(volumes: &Volumes, name: &str, id: u128) -> RestoredCopy {
+        let copy = RestoredCopy {
+            name: name.into(),
+            id: CopyId(id),
+        };
+        let files = volumes.begin_restore(&copy).unwrap().unwrap();
+        fs::write(files.join("file"), "restored").unwrap();
+        volumes.complete_restore(&copy, Labels::new()).unwrap();
+        copy
+    }
+
+    fn with_volume(dir: &Path, name: &str) -> Volumes {
+        let volumes = Volumes::new(dir);
+        volumes.create(name, &VolumeRecord::default()).unwrap();
+        fs::write(volumes.mountpoint(name).join("file"), "former").unwrap();
+        volumes
+    }
+
+    fn read(dir: impl AsRef<Path>) -> String {
+        fs::read_to_string(dir.as_ref().join("file")).unwrap()
+    }
+
+    #[test]
+    fn a_switch_keeps_the_former_files_and_can_be_repeated() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = with_volume(dir.path(), "db");
+        let folder = dir.path().join("uploads");
+        fs::create_dir(&folder).unwrap();
+        fs::write(folder.join("file"), "former").unwrap();
+        let path = folder.to_str().unwrap();
+        let copies = [fill(&volumes, "db", 1), fill(&volumes, path, 2)];
+        assert_eq!(volumes.begin_restore(&copies[0]).unwrap(), None);
+        assert_eq!(read(volumes.mountpoint("db")), "former");
+
+        let kept = volumes.switch_restores(&copies, "test").unwrap();
+        assert!(volumes.switch_restores(&copies, "test").unwrap().is_empty());
+        volumes.collect_restores();
+        assert!(volumes.has_copy("db", CopyId(1)));
+        assert_eq!(
+            [read(volumes.mountpoint("db")), read(&folder)],
+            ["restored"; 2]
+        );
+        assert_eq!(
+            [read(volumes.mountpoint(&kept["db"])), read(&kept[path])],
+            ["former"; 2]
+        );
+    }
+
+    #[test]
+    fn an_incomplete_copy_stops_the_switch_of_all() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = with_volume(dir.path(), "db");
+        let partial = RestoredCopy {
+            name: dir.path().join("uploads").display().to_string(),
+            id: CopyId(2),
+        };
+        let beside = volumes.begin_restore(&partial).unwrap().unwrap();
+        let refused = volumes.switch_restores(&[fill(&volumes, "db", 1), partial], "test");
+        assert_eq!(refused.unwrap_err().code(), Code::FailedPrecondition);
+        volumes.collect_restores();
+        assert!(!beside.exists());
+        assert_eq!(read(volumes.mountpoint("db")), "former");
+    }
+
+    #[test]
+    fn a_switch_that_a_crash_has_interrupted_is_never_undone() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = with_volume(dir.path(), "db");
+        let copy = fill(&volumes, "db", 1);
+        mark("db", &volumes.restore_dir(copy.id), BEGUN).unwrap();
+        volumes.set_aside_locked("db", "test").unwrap();
+        let unfilled = RestoredCopy {
+            name: "other".into(),
+            id: CopyId(2),
+        };
+        let failed = volumes.switch_restores(&[copy.clone(), unfilled], "test");
+        assert_eq!(failed.unwrap_err().code(), Code::Aborted);
+        volumes.switch_restores(&[copy], "test").unwrap();
+        assert_eq!(read(volumes.mountpoint("db")), "restored");
+    }
+}

@@ -1,0 +1,116 @@
+//! Results of a volume's backups, and the steps of its restore.
+
+use super::{ClusterVolume, CopyId, NodeId, Timestamp};
+use crate::wire::Proto;
+use serde::Serialize;
+
+/// Backups of one copy of a volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Proto)]
+pub struct BackupRecord {
+    /// Name that the copy keeps through moves and restores: empty for the only copy, else its first slot, or its host name.
+    pub copy: String,
+    /// Last due time of the schedule that needs no further attempt.
+    pub due: Option<Timestamp>,
+    /// Last complete backup, scheduled or not.
+    pub last: Option<VolumeBackup>,
+    /// Failure of the scheduled backup that is due.
+    pub failure: Option<FailedBackup>,
+}
+
+/// A complete backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]
+pub struct VolumeBackup {
+    /// Instant that the snapshot shows.
+    pub at: Timestamp,
+    /// Name of the repository.
+    pub repository: String,
+    /// Id of the snapshot.
+    pub snapshot: String,
+    /// Milliseconds for which the services were frozen or stopped.
+    pub pause_ms: u64,
+    /// Failure of the command after the instant, or of the retention; empty for none.
+    pub warning: String,
+}
+
+/// A failure of a scheduled backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]
+pub struct FailedBackup {
+    /// End of the last attempt.
+    pub at: Timestamp,
+    /// Number of failed attempts in a row.
+    pub attempts: u32,
+    /// Error of the last attempt.
+    pub message: String,
+}
+
+/// Restore of a volume from a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]
+pub struct VolumeRestore {
+    /// Equal for the volumes that are restored together.
+    pub id: CopyId,
+    /// Identity of the restored copy.
+    pub copy: CopyId,
+    /// Name of the repository.
+    pub repository: String,
+    /// Id of the snapshot.
+    pub snapshot: String,
+    /// Instant that the snapshot shows.
+    pub taken_at: Timestamp,
+    /// Name of the volume, or path of the folder, in the snapshot.
+    pub source: String,
+    /// Node of the copy that is replaced, if there is one.
+    pub from: Option<NodeId>,
+    /// Node of the restored copy.
+    pub to: NodeId,
+    /// Current step.
+    pub step: RestoreStep,
+    /// Reason why the restore was undone, or the place of the replaced data once it is done.
+    pub message: String,
+}
+
+/// Step of a [`VolumeRestore`]. It only moves forward.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Proto)]
+#[serde(rename_all = "lowercase")]
+pub enum RestoreStep {
+    /// The node writes the files beside the volume, while the tasks run.
+    Filling,
+    /// The tasks end.
+    Stopping,
+    /// The node sets its copy aside, and gives the restored one the volume's name.
+    Switching,
+    /// The volume has the files of the snapshot.
+    Done,
+    /// The volume keeps its files.
+    Undone,
+}
+
+impl VolumeRestore {
+    /// Returns the nodes whose copies no container may use now.
+    pub fn closed_nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
+        let is_closing = matches!(self.step, RestoreStep::Stopping | RestoreStep::Switching);
+        let other = self.from.filter(|from| *from != self.to);
+        let nodes = [self.to].into_iter().chain(other);
+        nodes.filter(move |_| is_closing)
+    }
+}
+
+impl ClusterVolume {
+    /// Returns the restore in progress.
+    #[must_use]
+    pub fn restoring(&self) -> Option<&VolumeRestore> {
+        let last = self.last_restore.as_ref();
+        last.filter(|last| last.step < RestoreStep::Done)
+    }
+
+    /// Returns the backups of the copy with this name.
+    #[must_use]
+    pub fn backups_of(&self, copy: &str) -> Option<&BackupRecord> {
+        self.backups.iter().find(|record| record.copy == copy)
+    }
+}
+
+/// Returns the beginning of a snapshot's id, as restic shows it.
+#[must_use]
+pub fn short_snapshot(id: &str) -> &str {
+    id.get(..8).unwrap_or(id)
+}

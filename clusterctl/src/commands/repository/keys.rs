@@ -1,0 +1,115 @@
+//! Keys and settings of a bucket. The command line is no source of keys: every user of the machine can read it.
+
+use crate::passphrase::prompt;
+use anyhow::{Context, Result, bail};
+use api::proto::RepositorySecrets;
+use std::io::IsTerminal;
+use std::path::PathBuf;
+use zeroize::Zeroizing;
+
+const ACCESS_KEY: &str = "AWS_ACCESS_KEY_ID";
+const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+
+/// The options for a location on S3.
+#[derive(Debug, clap::Args)]
+pub struct BucketArgs {
+    /// File with the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=… [default: these variables, or a prompt]
+    #[arg(long, value_name = "FILE")]
+    keys_file: Option<PathBuf>,
+    /// Region of the bucket [default: the one in the host's name, or us-east-1]
+    #[arg(long, value_name = "REGION")]
+    pub region: Option<String>,
+    /// File with the certificates, in PEM, that the server's is checked against [default: the node's]
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+}
+
+impl BucketArgs {
+    /// Returns the keys, and prompts for them if none are configured.
+    ///
+    /// # Errors
+    /// If the file can't be read, or no keys are configured and standard input is not a terminal.
+    pub fn keys(&self) -> Result<RepositorySecrets> {
+        match self.configured_keys()? {
+            Some(keys) => Ok(keys),
+            None if std::io::stdin().is_terminal() => {
+                Ok(pair(&prompt("Access key: ")?, &prompt("Secret key: ")?))
+            }
+            None => bail!(
+                "no keys for the bucket: use --keys-file FILE, set {ACCESS_KEY} and {SECRET_KEY}, or run this at a terminal"
+            ),
+        }
+    }
+
+    /// Returns the keys from the file or the environment.
+    ///
+    /// # Errors
+    /// If the file can't be read, or only one key is given.
+    pub fn configured_keys(&self) -> Result<Option<RepositorySecrets>> {
+        let Some(path) = &self.keys_file else {
+            let read = |name| std::env::var(name).ok().filter(|key| !key.is_empty());
+            return match (read(ACCESS_KEY), read(SECRET_KEY)) {
+                (Some(access), Some(secret)) => Ok(Some(pair(&access, &secret))),
+                (None, None) => Ok(None),
+                _ => bail!("set both {ACCESS_KEY} and {SECRET_KEY}"),
+            };
+        };
+        let failed = || format!("can't read the keys from {}", path.display());
+        let text = Zeroizing::new(std::fs::read_to_string(path).with_context(failed)?);
+        parse(&text).map(Some).with_context(failed)
+    }
+
+    /// Returns the certificates, or an empty text.
+    ///
+    /// # Errors
+    /// If the file can't be read.
+    pub fn ca(&self) -> Result<String> {
+        let read = |path: &PathBuf| {
+            std::fs::read_to_string(path).with_context(|| format!("can't read {}", path.display()))
+        };
+        self.ca_file.as_ref().map_or(Ok(String::new()), read)
+    }
+}
+
+fn pair(access_key: &str, secret_key: &str) -> RepositorySecrets {
+    RepositorySecrets {
+        access_key: access_key.into(),
+        secret_key: secret_key.into(),
+        ..RepositorySecrets::default()
+    }
+}
+
+/// Reads the variables as a shell script or AWS's file of credentials has them.
+fn parse(text: &str) -> Result<RepositorySecrets> {
+    let find = |wanted: &str| {
+        let pairs = text.lines().filter_map(|line| line.split_once('='));
+        let is_wanted = |name: &str| {
+            let name = name.trim().trim_start_matches("export ");
+            name.eq_ignore_ascii_case(wanted)
+        };
+        let values = pairs.filter(|(name, _)| is_wanted(name));
+        let mut values = values.map(|(_, value)| value.trim().trim_matches(['"', '\'']));
+        match (values.next(), values.next()) {
+            (Some(value), None) if !value.is_empty() => Ok(value),
+            _ => bail!("it needs exactly one line {wanted}=…"),
+        }
+    };
+    Ok(pair(find(ACCESS_KEY)?, find(SECRET_KEY)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_are_read_from_scripts_and_from_files_of_credentials() {
+        for text in [
+            "export AWS_ACCESS_KEY_ID=id\nexport AWS_SECRET_ACCESS_KEY='a=b'\n",
+            "[default]\naws_access_key_id = id\naws_secret_access_key = a=b",
+        ] {
+            assert_eq!(parse(text).unwrap(), pair("id", "a=b"));
+            let twice = parse(&format!("{text}\n{text}")).unwrap_err();
+            assert!(twice.to_string().contains("exactly one"));
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! `clusterctl volume backup`, and the backups in `volume ls`.
+
+use super::rows::OnNode;
+use super::snapshots::Row;
+use crate::client::Client;
+use crate::commands::repository::reports;
+use crate::output::{self, Format, FormatArg};
+use crate::time;
+use anyhow::{Context, Result};
+use api::model::short_snapshot;
+use api::proto::{BackUpVolumeRequest, BackupState};
+use serde::Serialize;
+
+/// Back up a volume now, with the other volumes of its services
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Copies the files on the node while the services run, freezes them for the last changes, and saves that instant in the \
+repository. The commands and options of the volume's x-backup apply; its `keep` never removes this snapshot. Ctrl-C cancels.
+
+Examples:
+  clusterctl volume backup --to offsite blog_mysql-data
+  clusterctl volume backup --stop --node node2 shop_data
+  clusterctl volume backup --to offsite /srv/uploads")]
+pub struct Args {
+    /// Repository [default: that of x-backup or of the last backup, or the only one]
+    #[arg(long, value_name = "NAME")]
+    to: Option<String>,
+    /// Node of the copy, if several are in use
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// Stop the services for the last changes, instead of freezing them
+    #[arg(long)]
+    stop: bool,
+    /// Include the folders that the services write through binds
+    #[arg(long)]
+    binds: bool,
+    /// Limit of the freeze, after which the backup fails [default: that of x-backup, or 10s]
+    #[arg(long, value_name = "DURATION", value_parser = time::parse_interval_ms)]
+    max_pause: Option<u64>,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Name, or the path of a folder that a service writes
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+}
+
+/// A backup in `--format json`.
+#[derive(Serialize)]
+struct Saved {
+    #[serde(flatten)]
+    snapshot: Row,
+    /// Time of the local copy, with the pause.
+    copy_ms: u64,
+    /// Time of the upload.
+    save_ms: u64,
+    warnings: Vec<String>,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let request = BackUpVolumeRequest {
+        place: Some(super::place(client, args.volume, args.node).await?),
+        repository: args.to.unwrap_or_default(),
+        stop: args.stop,
+        binds: args.binds,
+        max_pause_ms: args.max_pause,
+    };
+    let stream = client.control().back_up_volume(request).await?.into_inner();
+    let saved = reports::follow(stream, "the backup").await?.saved;
+    let saved = saved.context("clusterd sent no result")?;
+    saved.notes.iter().for_each(output::note);
+    for warning in &saved.warnings {
+        eprintln!("Warning: {warning}");
+    }
+    let mut row = Row::from(saved.snapshot.unwrap_or_default());
+    row.repository = saved.repository;
+    match args.format.format {
+        Format::Json => output::json(&Saved {
+            snapshot: row,
+            copy_ms: saved.copy_ms,
+            save_ms: saved.save_ms,
+            warnings: saved.warnings,
+        }),
+        Format::Table => output::line(format!(
+            "Snapshot {} of {} is in repository {}: {} in {} {}, {} new. The services paused for {} ms.",
+            short_snapshot(&row.id),
+            output::join(row.volumes.iter().map(|part| &part.name)),
+            row.repository,
+            output::bytes(row.bytes),
+            row.files,
+            output::plural(row.files, "file", "files"),
+            output::bytes(row.bytes_added),
+            row.pause_ms
+        )),
+    }
+}
+
+/// Backups of a volume on one node. Times are milliseconds since the epoch.
+#[derive(Debug, Default, Serialize)]
+pub struct State {
+    /// Instant of the last backup.
+    taken_at: Option<i64>,
+    repository: Option<String>,
+    snapshot: Option<String>,
+    pause_ms: Option<u64>,
+    /// Error of the scheduled backup that is due.
+    failure: Option<String>,
+    overdue: bool,
+    /// Time of the next attempt; `None` without a schedule.
+    next_at: Option<i64>,
+}
+
+impl From<BackupState> for State {
+    fn from(state: BackupState) -> Self {
+        let last = state.last.as_ref();
+        Self {
+            taken_at: last.map(|last| last.at),
+            repository: last.map(|last| last.repository.clone()),
+            snapshot: last.map(|last| last.snapshot.clone()),
+            pause_ms: last.map(|last| last.pause_ms),
+            failure: state.failure.map(|failure| failure.message),
+            overdue: state.is_overdue,
+            next_at: state.next_at,
+        }
+    }
+}
+
+/// Returns the BACKUP column. Of several copies, it shows the oldest backup and the worst condition.
+pub fn column(nodes: &[OnNode]) -> String {
+    let states = || nodes.iter().filter_map(|on| on.backup.as_ref());
+    let age = match states().map(|state| state.taken_at).min() {
+        None => return String::new(),
+        Some(None) => "none yet".into(),
+        Some(Some(at)) => time::ago(at, jiff::Timestamp::now()),
+    };
+    if states().any(|state| state.failure.is_some()) {
+        format!("{age} (failing)")
+    } else if states().any(|state| state.overdue) {
+        format!("{age} (overdue)")
+    } else {
+        age
+    }
+}

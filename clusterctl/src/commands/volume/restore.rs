@@ -1,0 +1,233 @@
+//! `clusterctl volume restore`
+
+use crate::client::Client;
+use crate::commands::repository::reports::Display;
+use crate::commands::wait;
+use crate::exit::Interrupted;
+use crate::output::{self, Format, FormatArg};
+use crate::time;
+use anyhow::{Context, Result, bail};
+use api::model::short_snapshot;
+use api::proto::{
+    ListServicesRequest, RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest,
+    VolumePlace,
+};
+use serde::Serialize;
+use std::time::{Duration, Instant};
+use tonic::Code;
+
+const POLL: Duration = Duration::from_millis(100);
+/// Time for which the command waits for a leader.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Restore a volume from a snapshot, with the other volumes of that instant
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Writes the files beside the volume while its services run, stops them, switches, and starts them again. The replaced data is \
+kept under another name until you remove it. If the volume's node is down or removed, another node gets the volume. Ctrl-C \
+undoes the restore, up to the switch.
+
+Examples:
+  clusterctl volume restore --from offsite blog_mysql-data
+  clusterctl volume restore --snapshot 4f1c9a2e --node node3 blog_mysql-data
+  clusterctl volume restore --snapshot 4f1c9a2e --as yesterday blog_mysql-data
+  clusterctl volume restore --cancel blog_mysql-data")]
+pub struct Args {
+    /// Repository [default: that of x-backup or of the last backup, or the only one]
+    #[arg(long, value_name = "NAME")]
+    from: Option<String>,
+    /// Id of the snapshot, or its beginning [default: the latest]
+    #[arg(long, value_name = "ID")]
+    snapshot: Option<String>,
+    /// Node that gets the files [default: the volume's, or else one that suits its services]
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// Restore into a new volume of this name, and change nothing else
+    #[arg(long = "as", value_name = "NEW")]
+    new_name: Option<String>,
+    /// Leave the snapshot's other volumes as they are
+    #[arg(long)]
+    only: bool,
+    /// Copy to restore, if the volume has several: the slot or host name that `volume snapshots` shows
+    #[arg(long, value_name = "COPY")]
+    copy: Option<String>,
+    /// Exit once the restore has started; the same command without this option follows it
+    #[arg(short, long)]
+    detach: bool,
+    /// Undo the volume's restore in progress
+    #[arg(long, conflicts_with_all = ["from", "snapshot", "node", "new_name", "only", "copy", "detach"])]
+    cancel: bool,
+    #[command(flatten)]
+    timeout: wait::TimeoutArg,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Name, or the path of a folder
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+}
+
+/// A restore in `--format json`.
+#[derive(Serialize)]
+struct Row<'a> {
+    volumes: &'a [String],
+    services: &'a [String],
+    node: &'a str,
+    repository: &'a str,
+    snapshot: &'a str,
+    /// Milliseconds since the epoch.
+    taken_at: i64,
+    step: Option<api::model::RestoreStep>,
+    notes: &'a [String],
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let target = args.new_name.clone().unwrap_or_else(|| args.volume.clone());
+    let place = super::place(client, target, args.node).await?;
+    let request = RestoreVolumeRequest {
+        name: args.volume,
+        repository: args.from.unwrap_or_default(),
+        snapshot: args.snapshot.unwrap_or_default(),
+        node: place.node.clone(),
+        new_name: args.new_name.unwrap_or_default(),
+        only: args.only,
+        copy: args.copy.unwrap_or_default(),
+    };
+    let answer = match args.cancel {
+        true => client.control().cancel_restore(place.clone()).await,
+        false => client.uploads().restore_volume(request).await,
+    };
+    let mut status = answer?.into_inner();
+    if !args.cancel && !args.detach {
+        status = follow(client, &place.name, status, args.timeout).await?;
+    }
+    let state = status.state.clone().unwrap_or_default();
+    match args.format.format {
+        Format::Table => output::line(outcome(&status)).and_then(|()| output::lines(&status.notes)),
+        Format::Json => output::json(&Row {
+            volumes: &status.volumes,
+            services: &status.services,
+            node: &status.node,
+            repository: &state.repository,
+            snapshot: &state.snapshot,
+            taken_at: state.taken_at,
+            step: state.step().try_into().ok(),
+            notes: &status.notes,
+        }),
+    }
+}
+
+fn step(status: &RestoreStatus) -> RestoreStep {
+    let state = status.state.as_ref();
+    state.map_or(RestoreStep::Undone, |state| state.step())
+}
+
+/// Returns a sentence with the state of a restore.
+pub fn outcome(status: &RestoreStatus) -> String {
+    let state = status.state.clone().unwrap_or_default();
+    let volumes = output::join(&status.volumes);
+    let verb = match step(status) {
+        RestoreStep::Undone => return format!("The restore of {volumes} is undone."),
+        RestoreStep::Done => "Restored",
+        _ => "Restoring",
+    };
+    format!(
+        "{verb} {volumes} on node {} from snapshot {} of {} ({}).",
+        status.node,
+        short_snapshot(&state.snapshot),
+        time::format_timestamp(state.taken_at),
+        time::ago(state.taken_at, jiff::Timestamp::now())
+    )
+}
+
+/// Shows the restore of a volume until its services run again. Ctrl-C undoes it.
+///
+/// # Errors
+/// If the restore is undone, or its services don't start.
+pub async fn follow(
+    client: &Client,
+    name: &str,
+    first: RestoreStatus,
+    timeout: wait::TimeoutArg,
+) -> Result<RestoreStatus> {
+    eprintln!("{}", outcome(&first));
+    first.notes.iter().for_each(output::note);
+    let place = VolumePlace {
+        name: name.to_owned(),
+        ..VolumePlace::default()
+    };
+    let status = tokio::select! {
+        status = until_ended(client, &place, first) => status?,
+        _ = tokio::signal::ctrl_c() => {
+            let text = match client.control().cancel_restore(place.clone()).await {
+                Ok(status) => outcome(status.get_ref()),
+                Err(status) => format!("The restore continues: {}", status.message()),
+            };
+            return Err(Interrupted(format!("interrupted. {text}")).into());
+        }
+    };
+    if step(&status) == RestoreStep::Undone {
+        let reason = status.state.unwrap_or_default().message;
+        bail!("the restore was undone, and no data was replaced: {reason}");
+    }
+    if !status.services.is_empty() {
+        let filter = ListServicesRequest {
+            services: status.services.clone(),
+            ..ListServicesRequest::default()
+        };
+        let wait = wait::WaitOptions {
+            timeout,
+            stable_time: Duration::ZERO,
+            await_surplus: false,
+            await_jobs: false,
+            is_quiet: false,
+            undo: "`clusterctl volume ls` shows the replaced data",
+        };
+        let running = wait::services_running(client, &filter, wait).await;
+        running.with_context(|| format!("the data is restored on node {}", status.node))?;
+    }
+    Ok(status)
+}
+
+async fn until_ended(
+    client: &Client,
+    place: &VolumePlace,
+    mut status: RestoreStatus,
+) -> Result<RestoreStatus> {
+    let (mut display, mut answered) = (Display::start(), Instant::now());
+    let id = |status: &RestoreStatus| status.state.as_ref().map(|state| state.id.clone());
+    while !matches!(step(&status), RestoreStep::Done | RestoreStep::Undone) {
+        display.show(&activity(&status));
+        tokio::time::sleep(POLL).await;
+        match client.control().get_restore(place.clone()).await {
+            Ok(now) if id(now.get_ref()) != id(&status) => {
+                bail!(
+                    "the restore has ended, and another one has begun; see `clusterctl volume ls`"
+                )
+            }
+            Ok(now) => (status, answered) = (now.into_inner(), Instant::now()),
+            // The next leader continues the restore.
+            Err(error) if error.code() != Code::NotFound && answered.elapsed() < PATIENCE => {}
+            Err(error) => {
+                return Err(error).context("can't follow the restore; see `clusterctl volume ls`");
+            }
+        }
+    }
+    Ok(status)
+}
+
+fn activity(status: &RestoreStatus) -> RepositoryReport {
+    let progress = status.progress.clone().unwrap_or_default();
+    let activity = match step(status) {
+        _ if !status.trouble.is_empty() => format!("waiting: {}", status.trouble),
+        RestoreStep::Filling if !progress.activity.is_empty() => return progress,
+        RestoreStep::Filling => "opening the repository".into(),
+        RestoreStep::Stopping if !status.services.is_empty() => {
+            format!("stopping {}", output::join(&status.services))
+        }
+        _ => "switching to the restored files".into(),
+    };
+    RepositoryReport {
+        activity,
+        ..RepositoryReport::default()
+    }
+}

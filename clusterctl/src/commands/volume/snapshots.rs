@@ -1,0 +1,126 @@
+//! `clusterctl volume snapshots`
+
+use crate::client::Client;
+use crate::output::{self, FormatArg};
+use crate::time;
+use anyhow::{Result, ensure};
+use api::model::short_snapshot;
+use api::proto::{ListSnapshotsRequest, VolumeSnapshot};
+use serde::Serialize;
+
+/// List the snapshots of volumes, the oldest first
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Reads the repositories, so it also lists volumes that this cluster never had.
+
+Examples:
+  clusterctl volume snapshots blog_mysql-data
+  clusterctl volume snapshots --from offsite --format json")]
+pub struct Args {
+    /// Repository [default: all]
+    #[arg(long, value_name = "NAME")]
+    from: Option<String>,
+    /// Only display ids
+    #[arg(short, long)]
+    quiet: bool,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Name, or the path of a folder [default: all]
+    #[arg(value_name = "VOLUME")]
+    volume: Option<String>,
+}
+
+/// A snapshot in `--format json`.
+#[derive(Serialize)]
+pub struct Row {
+    pub id: String,
+    pub repository: String,
+    /// Milliseconds since the epoch.
+    taken_at: i64,
+    cluster: String,
+    node: String,
+    pub volumes: Vec<Part>,
+    pub files: u64,
+    pub bytes: u64,
+    /// Growth of the repository.
+    pub bytes_added: u64,
+    pub pause_ms: u64,
+    scheduled: bool,
+}
+
+/// A volume or folder in a snapshot.
+#[derive(Serialize)]
+pub struct Part {
+    pub name: String,
+    /// Slot or host name, if the volume had several copies.
+    copy: Option<String>,
+}
+
+impl From<VolumeSnapshot> for Row {
+    fn from(snapshot: VolumeSnapshot) -> Self {
+        let parts = snapshot.parts.into_iter().map(|part| Part {
+            name: part.name,
+            copy: Some(part.copy).filter(|copy| !copy.is_empty()),
+        });
+        Self {
+            id: snapshot.id,
+            repository: snapshot.repository,
+            taken_at: snapshot.at,
+            cluster: snapshot.cluster,
+            node: snapshot.hostname,
+            volumes: parts.collect(),
+            files: snapshot.files,
+            bytes: snapshot.bytes,
+            bytes_added: snapshot.bytes_added,
+            pause_ms: snapshot.pause_ms,
+            scheduled: snapshot.is_scheduled,
+        }
+    }
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let request = ListSnapshotsRequest {
+        name: args.volume.unwrap_or_default(),
+        repository: args.from.unwrap_or_default(),
+    };
+    let reply = client.uploads().list_snapshots(request).await?.into_inner();
+    let rows: Vec<Row> = reply.snapshots.into_iter().map(Into::into).collect();
+    if args.quiet {
+        let mut ids = rows.iter().map(|row| short_snapshot(&row.id));
+        ids.try_for_each(output::line)?;
+    } else {
+        let header = [
+            "ID",
+            "TIME",
+            "REPOSITORY",
+            "CLUSTER",
+            "NODE",
+            "KIND",
+            "SIZE",
+            "VOLUMES",
+        ];
+        output::list(args.format.format, &rows, &header, columns)?;
+    }
+    let troubles = reply.troubles.join("; ");
+    ensure!(troubles.is_empty(), "the list is incomplete: {troubles}");
+    Ok(())
+}
+
+fn columns(row: &Row) -> Vec<String> {
+    let volumes = row.volumes.iter().map(|part| match &part.copy {
+        Some(copy) => format!("{} ({copy})", part.name),
+        None => part.name.clone(),
+    });
+    let cells = [
+        short_snapshot(&row.id).into(),
+        time::format_timestamp(row.taken_at),
+        row.repository.clone(),
+        output::short_id(&row.cluster),
+        row.node.clone(),
+        if row.scheduled { "scheduled" } else { "manual" }.into(),
+        output::bytes(row.bytes),
+        output::join(volumes),
+    ];
+    // Other programs write to repositories, too.
+    cells.map(|cell| cell.replace(char::is_control, " ")).into()
+}

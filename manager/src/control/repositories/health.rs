@@ -1,0 +1,228 @@
+//! State of the backups for `volume ls`, `status`, `doctor` and `deploy`. Pure.
+
+use super::restore;
+use api::convert;
+use api::model::{
+    BackupPolicy, ClusterVolume, Finding, FindingKind, NodeId, Severity, StackSpec, Subject,
+    Timestamp, data_title, is_folder,
+};
+use api::proto::{BackupState, VolumeRow};
+use api::state::State;
+use scheduler::volumes::backups::{self, Parts, Scheduled, current_copies};
+use scheduler::volumes::{Observed, observe, policies, policies_of_stack};
+use std::collections::BTreeSet;
+
+/// Maximum number of warnings in the status, and of volumes that one finding names.
+const NAMED_MAX: usize = 20;
+
+/// A problem with backups, and its cure.
+type Problem = (String, String);
+
+/// Adds the last backup and the schedule to each row that has one.
+pub(in crate::control) fn add_to_rows(state: &State, now: Timestamp, rows: &mut [VolumeRow]) {
+    if state.repositories().is_empty() {
+        return;
+    }
+    let observed = observe(state);
+    let scheduled = backups::scheduled(state, &observed, now);
+    for row in rows {
+        let volume = row
+            .volume
+            .as_ref()
+            .and_then(|it| observed.volumes.get(&it.name));
+        let (Some(volume), Ok(node)) = (volume, convert::node_id(&row.node_id)) else {
+            continue;
+        };
+        let copies = current_copies(&observed, volume);
+        let own = copies.iter().find(|(_, copy)| copy.node == node);
+        let last = own.and_then(|(copy, _)| volume.backups_of(copy)?.last.as_ref());
+        let mut schedules = scheduled.iter();
+        let schedule = schedules.find(|it| it.node == node && it.volume.name == volume.name);
+        row.backup = (last.is_some() || schedule.is_some()).then(|| BackupState {
+            last: last.map(Into::into),
+            failure: schedule.and_then(Scheduled::failure).map(Into::into),
+            next_at: schedule.and_then(|it| Some(it.next_at(now)?.0)),
+            is_overdue: schedule.is_some_and(|it| it.is_overdue(now)),
+        });
+    }
+}
+
+/// Returns the warnings of the status.
+pub(in crate::control) fn warnings(state: &State, now: Timestamp) -> Vec<String> {
+    if state.repositories().is_empty() {
+        return Vec::new();
+    }
+    let all = problems(state, &observe(state), now);
+    let shown = all.iter().take(NAMED_MAX);
+    let mut lines: Vec<String> = shown
+        .map(|(cause, cure)| format!("{cause}; {cure}"))
+        .collect();
+    if let more @ 1.. = all.len().saturating_sub(NAMED_MAX) {
+        lines.push(format!(
+            "{more} more warnings about backups; see `clusterctl doctor`"
+        ));
+    }
+    lines
+}
+
+fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Problem> {
+    let scheduled = backups::scheduled(state, observed, now);
+    let late = scheduled
+        .iter()
+        .filter_map(|it| late(state, observed, it, now));
+    let waiting = observed.volumes.values().filter_map(|volume| {
+        let cause = format!("the restore of {} waits", data_title(&volume.name));
+        Some((cause, restore::wait(state, volume)?))
+    });
+    let near = scheduled.iter().filter_map(|it| on_own_node(state, it));
+    let unreachable = policies(state).into_iter().filter_map(|(name, policy)| {
+        let mut nodes = state.nodes().values();
+        let is_share = nodes.any(|node| node.description.shares.contains(&name));
+        let mut services = observed.demand.services(&name).iter();
+        let runs = services.any(|it| state.tasks_of_service(it.id).any(|task| task.is_running()));
+        let has_copy = scheduled.iter().any(|it| it.volume.name == name);
+        let is_untracked = is_share || (runs && is_folder(&name));
+        (policy.backup.is_some() && is_untracked && !has_copy).then(|| {
+            let cause = format!("x-backup can't reach {}", data_title(&name));
+            let cure = "it needs a plain volume, or a local folder of a replicated service";
+            (cause, cure.into())
+        })
+    });
+    late.chain(waiting).chain(unreachable).chain(near).collect()
+}
+
+/// Returns the problem of a scheduled backup that has failed, is overdue, or has ended with a warning.
+fn late(
+    state: &State,
+    observed: &Observed<'_>,
+    copy: &Scheduled<'_>,
+    now: Timestamp,
+) -> Option<Problem> {
+    let name = &copy.volume.name;
+    let title = match copy.copy.as_str() {
+        "" => data_title(name),
+        copy => format!("{} of {copy}", data_title(name)),
+    };
+    let parts = || Parts::of(state, observed, name, copy.node, copy.policy.options.binds);
+    let obstacle = || parts().obstacle(state, observed, copy.node);
+    let by_hand = format!("`clusterctl volume backup {name}` tries it now");
+    if let Some(failure) = copy.failure() {
+        let cause = format!("the backup of {title} has failed: {}", failure.message);
+        let cure = obstacle().unwrap_or_else(|| format!("it is repeated, and {by_hand}"));
+        return Some((cause, cure));
+    }
+    if copy.is_overdue(now) {
+        let hours = now.since_ms(copy.open_since()?) / 3_600_000;
+        let cause = format!("the backup of {title} is overdue by {hours} h");
+        let cure = obstacle().unwrap_or_else(|| "it is still running, or waits for others".into());
+        return Some((cause, cure));
+    }
+    let last = copy.volume.backups_of(&copy.copy)?.last.as_ref()?;
+    let cause = format!("the last backup of {title} is complete, but a step after it has failed");
+    (!last.warning.is_empty()).then(|| (cause, last.warning.clone()))
+}
+
+/// Returns the problem of a repository that would be lost with its volume.
+fn on_own_node(state: &State, copy: &Scheduled<'_>) -> Option<Problem> {
+    let repository = state.repositories().get(copy.policy.repository.as_str())?;
+    (repository.node == Some(copy.node)).then(|| {
+        let cause = format!(
+            "{} and its repository {} are both on node {}, and would be lost together",
+            data_title(&copy.volume.name),
+            repository.name,
+            repository.hostname
+        );
+        (cause, "use a bucket, or a folder of another node".into())
+    })
+}
+
+/// Returns the findings of `doctor`.
+pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
+    let (observed, cluster) = (observe(state), Subject::cluster());
+    let finding =
+        |(cause, cure)| cluster.finding(Severity::Warning, FindingKind::Backup, cause, cure);
+    let mut findings: Vec<Finding> = problems(state, &observed, now)
+        .into_iter()
+        .map(finding)
+        .collect();
+    let names = unprotected(state, &observed, now);
+    if !names.is_empty() {
+        let mut list = names[..names.len().min(NAMED_MAX)].join(", ");
+        if names.len() > NAMED_MAX {
+            list += &format!(" and {} more", names.len() - NAMED_MAX);
+        }
+        findings.push(cluster.finding(
+            Severity::Note,
+            FindingKind::UnprotectedData,
+            format!("these volumes have neither a scheduled backup nor a standby copy, and are lost with their disk: {list}"),
+            "add x-backup or x-standby to each in its Compose file, or x-backup: false if it needs neither",
+        ));
+    }
+    findings
+}
+
+/// Returns the named volumes that services write, and that no policy covers.
+fn unprotected<'o>(state: &'o State, observed: &'o Observed<'_>, now: Timestamp) -> Vec<&'o str> {
+    let scheduled = backups::scheduled(state, observed, now);
+    let saved = scheduled.iter().flat_map(|it| {
+        let binds = it.policy.options.binds;
+        let parts = Parts::of(state, observed, &it.volume.name, it.node, binds);
+        parts.copies.into_keys().map(|name| (name, it.node))
+    });
+    let (saved, policies) = (
+        BTreeSet::<(String, NodeId)>::from_iter(saved),
+        policies(state),
+    );
+    let is_unprotected = |volume: &&ClusterVolume| {
+        let name = &volume.name;
+        let is_saved = |node| saved.contains(&(name.clone(), node));
+        let mut writers = backups::writers(observed, name).into_iter();
+        !is_folder(name)
+            && !policies.contains_key(name)
+            && writers.any(|service| !service.spec.template.placement.ignore_volumes)
+            && !current_copies(observed, volume)
+                .iter()
+                .all(|(_, it)| is_saved(it.node))
+    };
+    let volumes = observed.volumes.values().filter(is_unprotected);
+    volumes.map(|volume| volume.name.as_str()).collect()
+}
+
+/// Returns the problems and the remarks of a deploy's `x-backup` keys. `state` is the one after the deploy.
+pub(in crate::control) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<String>, Vec<String>) {
+    let (mut problems, mut notes) = (BTreeSet::new(), BTreeSet::new());
+    let stack = state.stacks().get(spec.name.as_str());
+    let observed = observe(state);
+    for (name, policy) in stack
+        .into_iter()
+        .flat_map(|it| policies_of_stack(state, it))
+    {
+        let Some(policy) = &policy.backup else {
+            continue;
+        };
+        let runner = backups::command_service(state, &observed, &name, &policy.options);
+        let problem = check(policy).and(runner).err();
+        problems.extend(problem.map(|problem| format!("{}: {problem}", data_title(&name))));
+        for service in backups::writers(&observed, &name) {
+            let data = scheduler::volumes::SlotRef::new(service, 1).data();
+            let mut binds = data.filter(|it| it.mount.bind_root().is_some() && !it.mount.read_only);
+            let first = binds.next().filter(|_| !policy.options.binds);
+            notes.extend(first.map(|bind| {
+                format!(
+                    "service {}: its backups leave out {}; binds: true in x-backup includes folders",
+                    service.spec.name, bind.name
+                )
+            }));
+        }
+    }
+    (problems.into_iter().collect(), notes.into_iter().collect())
+}
+
+/// Checks a policy that came from a client.
+fn check(policy: &BackupPolicy) -> Result<(), String> {
+    let options = &policy.options;
+    if [options.timeout_ms, options.max_pause_ms].contains(&Some(0)) {
+        return Err("a time limit of x-backup is 0; give a duration such as 30s".into());
+    }
+    policy.schedule.check().map_err(|error| error.to_string())
+}

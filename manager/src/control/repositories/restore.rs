@@ -1,0 +1,125 @@
+//! Starts, shows and cancels restores of volumes.
+
+use super::{find, repository_for, restore_plan, snapshots};
+use crate::control::{Change, Control, lookup};
+use crate::refusal::Refusal;
+use api::model::{ClusterVolume, NodeState, RestoreStep, VolumeRestore, data_title};
+use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace};
+use api::state::State;
+use scheduler::volumes::{observe, put, restores};
+use std::collections::BTreeSet;
+use tonic::Status;
+
+pub async fn start(
+    control: &Control,
+    request: RestoreVolumeRequest,
+) -> Result<RestoreStatus, Status> {
+    let target = restore_plan::target(&request);
+    // The same command follows a restore that is in progress.
+    let is_same = |state: &State| {
+        let restore = state.volumes().get(target).and_then(|it| it.restoring());
+        restore.is_some_and(|restore| repeats(state, &request, restore))
+    };
+    let mut notes = Vec::new();
+    if !control.read(is_same).await? {
+        let chosen =
+            |state: &State| repository_for(state, &request.repository, &request.name, "--from");
+        let repository = control.local.handle.read(chosen)?;
+        let snapshots = snapshots::read(control, &repository, &request.name).await?;
+        let begin = |state: &State, _| {
+            find(state, &repository.name)?;
+            let (ops, answer) =
+                restore_plan::begin(state, &request, &snapshots, &mut rand::random)?;
+            Ok(Change { ops, answer })
+        };
+        notes = control.change(begin).await?;
+    }
+    let started = control
+        .read(|state| status(control, state, target))
+        .await??;
+    Ok(RestoreStatus { notes, ..started })
+}
+
+/// Returns true if a request asks for nothing other than this restore.
+fn repeats(state: &State, request: &RestoreVolumeRequest, restore: &VolumeRestore) -> bool {
+    let is_its_node = || lookup::node(state, &request.node).is_ok_and(|node| node.id == restore.to);
+    restore.source == request.name
+        && restore.snapshot.starts_with(&request.snapshot)
+        && request.copy.is_empty()
+        && (request.repository.is_empty() || request.repository == restore.repository)
+        && (request.node.is_empty() || is_its_node())
+}
+
+pub async fn get(control: &Control, place: VolumePlace) -> Result<RestoreStatus, Status> {
+    let read = |state: &State| status(control, state, &place.name);
+    Ok(control.read(read).await??)
+}
+
+fn last_restore<'s>(state: &'s State, name: &str) -> Result<&'s VolumeRestore, Refusal> {
+    let last = state
+        .volumes()
+        .get(name)
+        .and_then(|it| it.last_restore.as_ref());
+    last.ok_or_else(|| Refusal::not_found(format!("{} is not being restored", data_title(name))))
+}
+
+fn status(control: &Control, state: &State, name: &str) -> Result<RestoreStatus, Refusal> {
+    let (last, observed) = (last_restore(state, name)?, observe(state));
+    let all: Vec<_> = restores::volumes_of(observed.volumes.values(), last.id).collect();
+    let services = all
+        .iter()
+        .flat_map(|(it, _)| observed.demand.services(&it.name));
+    let services = BTreeSet::from_iter(services.map(|service| service.spec.name.clone()));
+    let kept = all
+        .iter()
+        .filter(|(_, it)| it.step == RestoreStep::Done && !it.message.is_empty());
+    let (progress, trouble) = control.restores.of(last.id);
+    let wait = all.iter().find_map(|(volume, _)| wait(state, volume));
+    let node = state.nodes().get(&last.to);
+    Ok(RestoreStatus {
+        state: Some(last.into()),
+        volumes: all.iter().map(|(it, _)| it.name.clone()).collect(),
+        node: node.map_or_else(|| last.to.to_string(), |node| lookup::name(node)),
+        services: services.into_iter().collect(),
+        progress: Some(progress),
+        trouble: wait.unwrap_or(trouble),
+        notes: kept.map(|(_, it)| it.message.clone()).collect(),
+    })
+}
+
+/// Returns the reason why a restore waits for a node that is down.
+pub(super) fn wait(state: &State, volume: &ClusterVolume) -> Option<String> {
+    let restore = volume.restoring()?;
+    let to = state.nodes().get(&restore.to)?;
+    if restore.step == RestoreStep::Switching && to.status.state == NodeState::Down {
+        let node = lookup::name(to);
+        return Some(format!(
+            "node {node} went down during the switch; bring it back, or if it is lost for good, run `clusterctl node rm {node}`"
+        ));
+    }
+    let task = restores::tasks_in_the_way(state, volume).find(|task| state.may_still_run(task))?;
+    Some(format!(
+        "task {} may still run on its node, which is down; the end of its lease or the node's removal frees it",
+        task.name()
+    ))
+}
+
+pub async fn cancel(control: &Control, place: VolumePlace) -> Result<RestoreStatus, Status> {
+    let undo = |state: &State, _| {
+        let last = last_restore(state, &place.name)?;
+        if matches!(last.step, RestoreStep::Switching | RestoreStep::Done) {
+            return Err(Refusal::first(format!(
+                "the restore of {} has reached its switch, and can't be cancelled; the replaced data is kept",
+                data_title(&place.name)
+            )));
+        }
+        let reason = "a user has cancelled it";
+        let undone = restores::enter(&observe(state), last.id, RestoreStep::Undone, reason);
+        Ok(Change {
+            ops: undone.into_iter().map(put).collect(),
+            answer: (),
+        })
+    };
+    control.change(undo).await?;
+    get(control, place).await
+}

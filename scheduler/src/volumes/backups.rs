@@ -1,0 +1,440 @@
+//! Backups of volumes: the data that belongs to one instant, and the scheduled runs that are due.
+//!
+//! A due time stays open until a backup succeeds. So a new leader repeats the run that its predecessor has begun, and the
+//! times that an outage missed count as one.
+
+use super::mounts::SlotRef;
+use super::{Observed, policies, policies_of_stack};
+use api::model::{
+    BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup,
+    LEVEL_GUARDS, MountSource, NodeId, NodeState, PathKind, Service, Timestamp, VolumeBackup,
+    VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
+};
+use api::state::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+/// Delay of the first retry. Each further one waits three times as long.
+const RETRY_MS: u64 = 10_000;
+/// Longest delay of a retry, and the time after which an open due time is overdue.
+const HOUR_MS: u64 = 3_600_000;
+
+/// Returns the copies that have a volume's data, or that its tasks wait for, each with its name in a [`BackupRecord`].
+#[must_use]
+pub fn current_copies<'v>(
+    observed: &Observed<'_>,
+    volume: &'v ClusterVolume,
+) -> Vec<(String, &'v VolumeCopy)> {
+    let mut services = observed.demand.services(&volume.name).iter();
+    let is_global = services.any(|service| service.spec.mode.replicas().is_none());
+    let is_current =
+        |copy: &&VolumeCopy| copy.state.holds_data() && (is_global || !volume.is_stale(copy.node));
+    let copies: Vec<_> = volume.copies.iter().filter(is_current).collect();
+    let name = |copy: &VolumeCopy| {
+        let slot = volume.slots_on(copy.node).min_by_key(|it| split_slot(it));
+        match slot.filter(|_| !is_global) {
+            _ if copies.len() == 1 && !is_global => String::new(),
+            Some(slot) => slot.to_owned(),
+            None => copy.hostname.clone(),
+        }
+    };
+    copies.iter().map(|copy| (name(copy), *copy)).collect()
+}
+
+/// Returns the services that write to a volume or folder.
+#[must_use]
+pub fn writers<'a>(observed: &Observed<'a>, name: &str) -> Vec<&'a Service> {
+    // The name of a mount with placeholders isn't known without its slot.
+    let only_reads = |service: &Service| {
+        let data = SlotRef::new(service, 1).data();
+        let mut mounts = data.filter(|data| data.name == name).peekable();
+        mounts.peek().is_some() && mounts.all(|data| data.mount.read_only)
+    };
+    let services = observed.demand.services(name).iter().copied();
+    services.filter(|service| !only_reads(service)).collect()
+}
+
+/// Returns the service that runs the commands before and after the instant, if there are any.
+///
+/// # Errors
+/// If the options name an unknown service, or none while the volume has no single writer.
+pub fn command_service<'a>(
+    state: &'a State,
+    observed: &Observed<'a>,
+    name: &str,
+    options: &BackupOptions,
+) -> Result<Option<&'a Service>, String> {
+    if options.before.is_empty() && options.after.is_empty() {
+        return Ok(None);
+    }
+    if !options.service.is_empty() {
+        let found = state.service_by_name(&options.service);
+        return found.map(|found| Some(&**found)).ok_or_else(|| {
+            format!(
+                "no service {}; set service: in x-backup to one of the file",
+                options.service
+            )
+        });
+    }
+    match writers(observed, name)[..] {
+        [only] => Ok(Some(only)),
+        ref all => Err(format!(
+            "{} services write to it; add service: to x-backup, with the one that runs before and after",
+            all.len()
+        )),
+    }
+}
+
+/// Data on one node that a backup shows at one instant.
+#[derive(Default)]
+pub struct Parts<'a> {
+    /// Volumes and folders, each with the name of its copy.
+    pub copies: BTreeMap<String, String>,
+    /// Services that write to them, by name.
+    pub writers: BTreeMap<&'a str, &'a Service>,
+    /// Other data of these services, with the reason why it is left out.
+    pub left_out: BTreeMap<String, &'static str>,
+}
+
+impl<'a> Parts<'a> {
+    /// Returns a volume and all that its writers on a node write, directly or through the writers of those.
+    #[must_use]
+    pub fn of(state: &State, observed: &Observed<'a>, name: &str, on: NodeId, binds: bool) -> Self {
+        let policies = policies(state);
+        let node = state.nodes().get(&on).map(AsRef::as_ref);
+        let mut parts = Self::default();
+        let mut seen = BTreeSet::from([name.to_owned()]);
+        let mut open = vec![name.to_owned()];
+        while let Some(name) = open.pop() {
+            let volume = observed.volumes.get(&name);
+            let copies = volume.map(|volume| current_copies(observed, volume));
+            let own = copies.into_iter().flatten().find(|(_, it)| it.node == on);
+            // The state has no folders of global services, and no volume before its first task.
+            let of_folder = node.filter(|_| is_folder(&name) && volume.is_none());
+            let of_folder = of_folder.map(|node| node.description.hostname.clone());
+            let Some(copy) = own.map(|(copy, _)| copy).or(of_folder) else {
+                continue;
+            };
+            for service in writers(observed, &name) {
+                let slots = slots_on(service, volume, on).map(|it| SlotRef::new(service, it));
+                let by_node = |slot: SlotRef<'a>| slot.expanded(node).filter(|_| node.is_some());
+                for data in slots.flat_map(|slot| slot.sources().chain(by_node(slot))) {
+                    parts.writers.insert(&service.spec.name, service);
+                    let kind = node.and_then(|node| node.description.paths.get(&data.name));
+                    if data.mount.read_only || !seen.insert(data.name.clone()) {
+                        continue;
+                    }
+                    match exclusion(&data, kind, policies.get(&data.name).copied(), binds) {
+                        Some(reason) => drop(parts.left_out.insert(data.name, reason)),
+                        None => open.push(data.name),
+                    }
+                }
+            }
+            parts.copies.insert(name, copy);
+        }
+        parts.drop_nested(name);
+        parts
+    }
+
+    /// Leaves one of two folders that contain each other: the one that was asked for, or else the outer one.
+    fn drop_nested(&mut self, asked: &str) {
+        let is_inside = |inner: &str, outer: &str| {
+            inner != outer && is_folder(outer) && Path::new(inner).starts_with(outer)
+        };
+        let names: Vec<String> = self.copies.keys().cloned().collect();
+        for outer in names.iter().filter(|outer| is_inside(asked, outer)) {
+            self.copies.remove(outer);
+            let reason = "it contains the folder that is backed up";
+            self.left_out.insert(outer.clone(), reason);
+        }
+        for inner in names {
+            if self.copies.keys().any(|outer| is_inside(&inner, outer)) {
+                self.copies.remove(&inner);
+            }
+        }
+    }
+
+    /// Returns the reason why a node can't back the parts up now.
+    #[must_use]
+    pub fn obstacle(&self, state: &State, observed: &Observed<'_>, on: NodeId) -> Option<String> {
+        let Some(node) = state.nodes().get(&on) else {
+            return Some(
+                "its node was removed; restore it with `clusterctl volume restore`".into(),
+            );
+        };
+        let hostname = &node.description.hostname;
+        if node.status.state != NodeState::Ready {
+            return Some(format!("node {hostname} is not ready; bring it back"));
+        }
+        if node.description.feature_level() < LEVEL_GUARDS {
+            return Some(format!(
+                "node {hostname} runs an earlier release; upgrade clusterd there"
+            ));
+        }
+        let mut volumes = self.copies.keys().filter_map(|it| observed.volumes.get(it));
+        volumes.find_map(|volume| {
+            let clause = match volume.copy_on(on).map(|copy| copy.state) {
+                _ if volume.restoring().is_some() => "is being restored",
+                _ if volume.moving().is_some() => "is moving",
+                Some(CopyState::Missing) => "has disappeared from its node",
+                _ => return None,
+            };
+            let title = data_title(&volume.name);
+            Some(format!("{title} {clause}; see `clusterctl volume ls`"))
+        })
+    }
+}
+
+/// Returns the slots of a service that use a volume on a node. One stands for those of a service without records.
+fn slots_on(
+    service: &Service,
+    volume: Option<&ClusterVolume>,
+    on: NodeId,
+) -> impl Iterator<Item = u32> + use<> {
+    let homes = volume.into_iter().flat_map(ClusterVolume::homes);
+    let homes = homes.map(|(slot, node)| (split_slot(slot), node));
+    let own: Vec<_> = homes
+        .filter(|((of, _), _)| *of == service.spec.name)
+        .collect();
+    let here = own.iter().filter(|(_, node)| *node == on);
+    let numbers: Vec<u32> = here.map(|((_, number), _)| *number).collect();
+    numbers.into_iter().chain(own.is_empty().then_some(1))
+}
+
+/// Returns the reason why data of a service is no part of the backups of its other volumes.
+fn exclusion(
+    data: &super::Data<'_>,
+    kind: Option<&PathKind>,
+    policy: Option<&VolumePolicy>,
+    binds: bool,
+) -> Option<&'static str> {
+    let is_bind = matches!(data.mount.source, MountSource::Bind(_));
+    let is_device = !is_folder(&data.name) && !data.mount.options.driver_opts.is_empty();
+    match kind {
+        _ if policy.is_some_and(|policy| policy.skips_backup) => Some("it has x-backup: false"),
+        Some(PathKind::File) => Some("it is a single file"),
+        Some(PathKind::Shared) => Some("it is on a network file system"),
+        _ if is_device => Some("it is a device"),
+        _ if is_bind && !binds => Some("binds need binds: true in x-backup, or --binds"),
+        _ => None,
+    }
+}
+
+/// A copy of a volume that has a schedule.
+pub struct Scheduled<'o> {
+    /// The volume.
+    pub volume: &'o ClusterVolume,
+    /// Name of the copy.
+    pub copy: String,
+    /// Node of the copy.
+    pub node: NodeId,
+    /// Policy of the volume.
+    pub policy: &'o BackupPolicy,
+    /// Time after which due times are open.
+    handled: Timestamp,
+    /// Last change of the policy or of its repository, which may have ended a failure.
+    changed_at: Timestamp,
+}
+
+impl Scheduled<'_> {
+    /// Returns the failure of the backup that is due.
+    #[must_use]
+    pub fn failure(&self) -> Option<&FailedBackup> {
+        self.volume.backups_of(&self.copy)?.failure.as_ref()
+    }
+
+    /// Returns the first due time without a backup.
+    #[must_use]
+    pub fn open_since(&self) -> Option<Timestamp> {
+        self.policy.schedule.next_after(self.handled)
+    }
+
+    /// Returns true if a due time has been open for long.
+    #[must_use]
+    pub fn is_overdue(&self, now: Timestamp) -> bool {
+        self.open_since()
+            .is_some_and(|due| now.since_ms(due) > HOUR_MS)
+    }
+
+    /// Returns the time of the next attempt, which may have passed.
+    #[must_use]
+    pub fn next_at(&self, now: Timestamp) -> Option<Timestamp> {
+        let due = self.open_since()?;
+        let is_current =
+            |failure: &&FailedBackup| (self.changed_at..now.plus_ms(HOUR_MS)).contains(&failure.at);
+        let Some(failure) = self.failure().filter(is_current) else {
+            return Some(due);
+        };
+        let factor = 3_u64.saturating_pow(failure.attempts.saturating_sub(1));
+        let retry = failure
+            .at
+            .plus_ms(RETRY_MS.saturating_mul(factor).min(HOUR_MS));
+        let next_due = self.policy.schedule.next_after(failure.at);
+        Some(due.max(next_due.map_or(retry, |next| next.min(retry))))
+    }
+}
+
+/// Returns all copies that have a schedule.
+#[must_use]
+pub fn scheduled<'o>(
+    state: &'o State,
+    observed: &'o Observed<'_>,
+    now: Timestamp,
+) -> Vec<Scheduled<'o>> {
+    let mut found = BTreeMap::new();
+    for stack in state.stacks().values() {
+        for (name, policy) in policies_of_stack(state, stack) {
+            let (Some(policy), Some(volume)) = (&policy.backup, observed.volumes.get(&name)) else {
+                continue;
+            };
+            let deployed_at = stack.meta.updated_at;
+            let repository = state.repositories().get(policy.repository.as_str());
+            let changed_at = repository.map_or(deployed_at, |it| it.meta.updated_at);
+            for (copy, VolumeCopy { node, .. }) in current_copies(observed, volume) {
+                let handled = volume.backups_of(&copy).and_then(|record| record.due);
+                // A leader whose clock was far ahead must not suspend the backups.
+                let handled = Some(handled.unwrap_or(deployed_at));
+                let handled = handled.filter(|at| at.since_ms(now) < HOUR_MS);
+                let scheduled = Scheduled {
+                    volume,
+                    copy,
+                    node: *node,
+                    policy,
+                    handled: handled.unwrap_or_default(),
+                    changed_at: changed_at.max(deployed_at),
+                };
+                found.insert((name.clone(), *node), scheduled);
+            }
+        }
+    }
+    found.into_values().collect()
+}
+
+/// A scheduled backup that is due.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Run {
+    /// Latest due time.
+    pub due: Timestamp,
+    /// Volumes of the instant that have this policy. One backup serves them all.
+    pub serves: BTreeSet<String>,
+    /// The policy.
+    pub policy: BackupPolicy,
+}
+
+/// Scheduled backups at one time.
+#[derive(Debug, Default)]
+pub struct Due {
+    /// Runs that can start, by the first volume that they serve and its node.
+    pub runs: BTreeMap<(String, NodeId), Run>,
+    /// Time at which a further one is due.
+    pub next: Option<Timestamp>,
+}
+
+/// Returns the scheduled backups that are due.
+#[must_use]
+pub fn due(state: &State, observed: &Observed<'_>, now: Timestamp) -> Due {
+    let all = scheduled(state, observed, now);
+    let runner = |it: &Scheduled<'_>| {
+        command_service(state, observed, &it.volume.name, &it.policy.options)
+            .map(|service| service.map(|service| service.id))
+    };
+    let later = all.iter().filter_map(|it| it.next_at(now));
+    let mut found = Due {
+        next: later.filter(|at| *at > now).min(),
+        ..Due::default()
+    };
+    let open = all
+        .iter()
+        .filter(|it| it.next_at(now).is_some_and(|at| at <= now));
+    for copy in open {
+        let (name, binds) = (&copy.volume.name, copy.policy.options.binds);
+        let parts = Parts::of(state, observed, name, copy.node, binds);
+        if parts.obstacle(state, observed, copy.node).is_some() {
+            continue;
+        }
+        let alike = all.iter().filter(|other| {
+            (other.node, other.policy) == (copy.node, copy.policy)
+                && parts.copies.contains_key(&other.volume.name)
+                && runner(other) == runner(copy)
+        });
+        let serves: BTreeSet<String> = alike.map(|other| other.volume.name.clone()).collect();
+        let due = copy.policy.schedule.due(copy.handled, now);
+        if let (Some(first), Some(due)) = (serves.first().cloned(), due) {
+            let policy = copy.policy.clone();
+            let run = Run {
+                due,
+                serves,
+                policy,
+            };
+            found.runs.insert((first, copy.node), run);
+        }
+    }
+    found
+}
+
+/// Returns a volume after a change of the record of its copy on a node. Drops the records of former copies.
+fn with_record(
+    observed: &Observed<'_>,
+    name: &str,
+    on: NodeId,
+    change: impl FnOnce(&mut BackupRecord),
+) -> Option<ClusterVolume> {
+    let mut volume = observed.volumes.get(name)?.clone();
+    let copies = current_copies(observed, &observed.volumes[name]);
+    let (copy, _) = copies.iter().find(|(_, copy)| copy.node == on)?;
+    let mut record = volume.backups_of(copy).cloned().unwrap_or_default();
+    record.copy.clone_from(copy);
+    change(&mut record);
+    let others = copies.iter().map(|(it, _)| it).filter(|it| *it != copy);
+    let others: Vec<&String> = others.collect();
+    volume.backups.retain(|old| others.contains(&&old.copy));
+    volume.backups.push(record);
+    Some(volume)
+}
+
+/// Returns the volumes of a backup with its result. It closes the due times up to `due` of those that it `serves`.
+#[must_use]
+pub fn note_success<'n>(
+    observed: &Observed<'_>,
+    (names, on): (impl Iterator<Item = &'n str>, NodeId),
+    backup: &VolumeBackup,
+    (serves, due): (&BTreeSet<String>, Timestamp),
+) -> Vec<ClusterVolume> {
+    let note = |name| {
+        with_record(observed, name, on, |record| {
+            record.last = Some(backup.clone());
+            if serves.contains(name) {
+                (record.due, record.failure) = (Some(due), None);
+            }
+        })
+    };
+    names.filter_map(note).collect()
+}
+
+/// Returns the volumes that a run serves with its failure.
+#[must_use]
+pub fn note_failure(
+    state: &State,
+    observed: &Observed<'_>,
+    (run, on): (&Run, NodeId),
+    message: &str,
+    now: Timestamp,
+) -> Vec<ClusterVolume> {
+    let all = scheduled(state, observed, now);
+    let served = all
+        .iter()
+        .filter(|it| it.node == on && run.serves.contains(&it.volume.name));
+    let note = |copy: &Scheduled<'_>| {
+        with_record(observed, &copy.volume.name, on, |record| {
+            let before = record.failure.as_ref().map_or(0, |it| it.attempts);
+            // Keeps the due time open through the next change of the stack.
+            record.due = Some(copy.handled);
+            record.failure = Some(FailedBackup {
+                at: now,
+                attempts: before.saturating_add(1),
+                message: message.to_owned(),
+            });
+        })
+    };
+    served.filter_map(note).collect()
+}

@@ -1,0 +1,169 @@
+//! Restores of volumes from snapshots.
+//!
+//! ```text
+//! filling ─ the files are on the disk ─► stopping ─ the tasks have ended ─► switching ─ the node has renamed them ─► done
+//!    └─────────────────────────────────────┴─ cancelled, failed, or a node is lost ─┴─ only while nothing is replaced ─► undone
+//! ```
+//!
+//! Only a scheduling pass enters `switching`, so no task starts on the old files after that. No step deletes them.
+
+use super::moves::tasks_with;
+use super::{Observed, put};
+use crate::view::is_live;
+use api::model::{
+    ClusterVolume, CopyId, CopyState, Node, NodeId, NodeState, RestoreStep, Service, Task,
+    TaskState, Timestamp, VolumeCopy, VolumeRestore, is_folder,
+};
+use api::state::{Op, State};
+use std::collections::BTreeSet;
+
+/// Returns the volumes of a restore, also after its end.
+pub fn volumes_of<'v>(
+    volumes: impl Iterator<Item = &'v ClusterVolume>,
+    id: CopyId,
+) -> impl Iterator<Item = (&'v ClusterVolume, &'v VolumeRestore)> {
+    let restores = volumes.filter_map(|volume| Some((volume, volume.last_restore.as_ref()?)));
+    restores.filter(move |(_, restore)| restore.id == id)
+}
+
+/// Returns the reason why a node couldn't run one of these services, even with their data.
+#[must_use]
+pub fn obstacle(state: &State, services: &[&Service], node: &Node) -> Option<String> {
+    services.iter().find_map(|service| {
+        let clause = crate::obstacle(state, service, node.id)?;
+        Some(format!(
+            "service {} can't run on node {}, which {clause}",
+            service.spec.name, node.description.hostname
+        ))
+    })
+}
+
+/// Returns the volumes of a restore after it has entered a step other than `done`. Empty if it is past that step.
+#[must_use]
+pub fn enter(
+    observed: &Observed<'_>,
+    id: CopyId,
+    step: RestoreStep,
+    message: &str,
+) -> Vec<ClusterVolume> {
+    let volumes = volumes_of(observed.volumes.values(), id);
+    let earlier = volumes.filter(|(_, restore)| restore.step < step.min(RestoreStep::Done));
+    let changed = earlier.map(|(volume, restore)| ClusterVolume {
+        last_restore: Some(VolumeRestore {
+            step,
+            message: message.to_owned(),
+            ..restore.clone()
+        }),
+        ..volume.clone()
+    });
+    changed.collect()
+}
+
+/// Returns the volumes of a restore after its node has switched them. `kept` returns the place of a volume's replaced data.
+#[must_use]
+pub fn finish(
+    observed: &Observed<'_>,
+    (id, node): (CopyId, &Node),
+    now: Timestamp,
+    kept: impl Fn(&ClusterVolume, &VolumeRestore) -> String,
+) -> Vec<ClusterVolume> {
+    let volumes = volumes_of(observed.volumes.values(), id);
+    let switching = volumes.filter(|(_, restore)| restore.step == RestoreStep::Switching);
+    let finished = switching.map(|(old, restore)| {
+        let mut volume = old.clone();
+        if let Some(from) = restore.from.filter(|from| *from != node.id) {
+            volume.set_state(from, CopyState::Forgotten);
+            volume.reassign(from, Some(node.id));
+        }
+        volume.copies.retain(|copy| copy.node != node.id);
+        volume.copies.push(VolumeCopy {
+            id: (!is_folder(&volume.name)).then_some(restore.copy),
+            node: node.id,
+            hostname: node.description.hostname.clone(),
+            state: CopyState::Present,
+            used_at: now,
+        });
+        volume.last_restore = Some(VolumeRestore {
+            step: RestoreStep::Done,
+            message: kept(old, restore),
+            ..restore.clone()
+        });
+        volume
+    });
+    finished.collect()
+}
+
+/// Returns the tasks that have not ended, and that mount a copy which a restore has closed.
+pub fn tasks_in_the_way<'a>(
+    state: &'a State,
+    volume: &'a ClusterVolume,
+) -> impl Iterator<Item = &'a Task> {
+    let restore = volume.restoring().into_iter();
+    let nodes = restore.flat_map(VolumeRestore::closed_nodes);
+    nodes.flat_map(move |node| tasks_with(state, node, &volume.name))
+}
+
+/// Returns the nodes on which no task may start with a volume because of its restore. On a node without a copy, the task
+/// would start empty.
+pub(crate) fn busy_nodes<'a>(
+    state: &'a State,
+    volume: &'a ClusterVolume,
+) -> impl Iterator<Item = NodeId> {
+    let all = volume.restoring().map(|_| state.nodes().keys().copied());
+    all.into_iter().flatten().filter(|node| {
+        let copy = volume.copy_on(*node);
+        volume.is_closed_on(*node) || !copy.is_some_and(|copy| copy.state.holds_data())
+    })
+}
+
+/// Returns the changes of each restore that takes its next step, and removes its volumes from the `changed` ones. The
+/// changes of one restore have to be committed together.
+pub(crate) fn advance(
+    state: &State,
+    observed: &Observed<'_>,
+    changed: &mut Vec<ClusterVolume>,
+) -> Vec<Vec<Op>> {
+    let restores = observed.volumes.values().filter_map(|it| it.restoring());
+    let ids: BTreeSet<CopyId> = restores.map(|restore| restore.id).collect();
+    let steps = ids.into_iter().filter_map(|id| {
+        let all: Vec<_> = volumes_of(observed.volumes.values(), id).collect();
+        let (step, message) = next_step(state, &all)?;
+        changed.retain(|volume| all.iter().all(|(other, _)| other.name != volume.name));
+        let mut ops = Vec::from_iter(enter(observed, id, step, &message).into_iter().map(put));
+        if step == RestoreStep::Switching {
+            // These are on a node that is down. They must not continue with the old files when it returns.
+            let lost = all.iter().flat_map(|(it, _)| tasks_in_the_way(state, it));
+            ops.extend(lost.filter(|task| is_live(task)).map(|task| {
+                let (id, desired) = (task.id, TaskState::Shutdown);
+                Op::SetTaskDesired { id, desired }
+            }));
+        }
+        Some(ops)
+    });
+    steps.collect()
+}
+
+/// Returns the step that is due, with the reason if it undoes the restore.
+fn next_step(
+    state: &State,
+    all: &[(&ClusterVolume, &VolumeRestore)],
+) -> Option<(RestoreStep, String)> {
+    let (_, first) = all.first()?;
+    let Some(to) = state.nodes().get(&first.to) else {
+        return Some((RestoreStep::Undone, "its node was removed".into()));
+    };
+    let may_have_replaced =
+        first.step == RestoreStep::Switching && all.iter().any(|(_, it)| it.from == Some(it.to));
+    let is_down = |node: &Node| node.status.state == NodeState::Down;
+    if first.step > RestoreStep::Filling && is_down(to) && !may_have_replaced {
+        let reason = format!("node {} went down", to.description.hostname);
+        return Some((RestoreStep::Undone, reason));
+    }
+    let is_lost = |task: &Task| {
+        let node = task.node.and_then(|id| state.nodes().get(&id));
+        node.is_none_or(|node| is_down(node)) && !state.may_still_run(task)
+    };
+    let mut tasks = all.iter().flat_map(|(it, _)| tasks_in_the_way(state, it));
+    (first.step == RestoreStep::Stopping && tasks.all(is_lost))
+        .then(|| (RestoreStep::Switching, String::new()))
+}

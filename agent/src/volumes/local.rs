@@ -108,9 +108,11 @@ impl Volumes {
             .collect()
     }
 
-    /// Returns true if a prune may remove a volume: it has no users, and no rollback needs it.
+    /// Returns true if a prune may remove a volume: it has no users, no rollback needs it, and it wasn't set aside.
     pub fn is_dangling(&self, name: &str) -> bool {
-        !self.retention().list().for_rollback.contains(name) && self.users(name).is_empty()
+        !self.retention().list().for_rollback.contains(name)
+            && api::model::aside_origin(name).is_none()
+            && self.users(name).is_empty()
     }
 
     /// Makes the node report its volumes and paths again.

@@ -8,6 +8,7 @@
 //! - `docker_folders` redirects binds of `/var/lib/docker`.
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
 
+mod aside;
 mod copies;
 mod device;
 mod directory;

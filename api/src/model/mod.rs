@@ -5,6 +5,7 @@
 //!
 //! All maps are ordered, so that each manager makes the same decisions from them.
 
+mod aside;
 mod backup;
 mod cluster;
 mod cluster_limits;
@@ -35,6 +36,7 @@ mod unlock_key;
 mod update;
 mod volume;
 
+pub use aside::*;
 pub use backup::*;
 pub use cluster::*;
 pub use cluster_limits::*;

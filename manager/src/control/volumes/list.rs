@@ -4,7 +4,7 @@ use super::wait_for_report;
 use crate::control::{Control, lookup};
 use crate::refusal::{Refusal, reason};
 use api::convert;
-use api::model::{CopyState, MountSource, NodeId, NodeState, is_folder};
+use api::model::{CopyState, MountSource, NodeId, NodeState, aside_origin, is_folder};
 use api::proto::agent_client::AgentClient;
 use api::proto::{
     AgentRemoveVolumeRequest, AgentVolumesRequest, ListVolumesReply, ListVolumesRequest,
@@ -22,6 +22,9 @@ use tonic::{Code, Status};
 const LIST_BOUND: Duration = Duration::from_secs(10);
 /// Timeout of a removal. Large volumes have many files.
 const REMOVE_BOUND: Duration = Duration::from_secs(600);
+
+/// User of a copy that was set aside. With it, the prunes of earlier releases keep the copy too.
+const ASIDE_USER: &str = "set aside until `clusterctl volume rm`";
 
 /// A node, and the volumes that it last reported.
 #[derive(Debug, Clone)]
@@ -227,6 +230,11 @@ fn add_state(state: &State, names: &[String], rows: &mut Vec<VolumeRow>) {
             .chain(idle.map(|service| service.spec.name.clone()))
             .collect();
         row.users.sort();
+        if row.users.is_empty() && aside_origin(name).is_some() {
+            row.users.push(ASIDE_USER.into());
+            row.condition = "set-aside".into();
+            continue;
+        }
         let Some((volume, copy)) = known else {
             continue;
         };
@@ -340,7 +348,7 @@ fn holder<'a>(name: &str, listed: &'a ListVolumesReply) -> Result<&'a VolumeRow,
             holder.node, holder.trouble
         )));
     }
-    if !holder.users.is_empty() {
+    if holder.users.iter().any(|user| user != ASIDE_USER) {
         return Err(Refusal::first(format!(
             "volume {name} on node {} is in use by {}; remove the service first, for example with `clusterctl stack rm`",
             holder.node,

@@ -1,0 +1,51 @@
+//! Sets copies aside: gives them another name, under which only a user removes them. All functions block.
+
+use super::error::VolumeError;
+use super::local::{Volumes, check_name, save};
+use super::record::VolumeRecord;
+use api::model::{ASIDE_LABEL, aside_name};
+use std::fs::{self, File};
+use std::path::Path;
+
+impl Volumes {
+    /// Sets a volume aside, and returns its new name, or `None` if it doesn't exist. The caller holds the volume's lock.
+    pub(super) fn set_aside_locked(
+        &self,
+        name: &str,
+        reason: &str,
+    ) -> Result<Option<String>, VolumeError> {
+        check_name(name)?;
+        let dir = self.dir_of(name);
+        let Some(record) = self.load(name, &dir)? else {
+            return Ok(None);
+        };
+        VolumeError::unless_used(name, &self.containers(name))?;
+        self.rename_aside(name, &dir, record, reason).map(Some)
+    }
+
+    /// Turns a directory with the layout of a volume into a copy that is set aside, and returns its name.
+    pub(super) fn rename_aside(
+        &self,
+        name: &str,
+        dir: &Path,
+        mut record: VolumeRecord,
+        reason: &str,
+    ) -> Result<String, VolumeError> {
+        let mut at = rpc::now();
+        while self.dir_of(&aside_name(name, at)).exists() {
+            at = at.plus_ms(1_000);
+        }
+        let new_name = aside_name(name, at);
+        let new_dir = self.dir_of(&new_name);
+        let renamed = fs::rename(dir, &new_dir).and_then(|()| File::open(self.dir())?.sync_all());
+        renamed.map_err(VolumeError::io(name, "rename", dir))?;
+        // The name alone protects the copy, so a full disk may refuse the label.
+        record.labels.insert(ASIDE_LABEL.into(), reason.into());
+        if let Err(error) = save(&new_name, &new_dir, &record) {
+            tracing::warn!(%error, "can't record why a copy was set aside");
+        }
+        tracing::info!(volume = name, new_name, reason, "set a copy aside");
+        self.notify();
+        Ok(new_name)
+    }
+}

@@ -1,0 +1,44 @@
+//! Copies that are set aside: the data that a promotion or a restore has replaced.
+//!
+//! Such a copy is an ordinary volume with a name such as `shop_db.aside-20260102-030405`. No prune removes it.
+
+use super::Timestamp;
+
+/// Label with the reason why a copy was set aside.
+pub const ASIDE_LABEL: &str = "clusterd.set-aside";
+
+const SEPARATOR: &str = ".aside-";
+/// Length of the date and time in the name.
+const TIME_LEN: usize = 15;
+/// Maximum length of the first part, which keeps the name within the 255 bytes of a directory's name.
+const ORIGIN_LEN_MAX: usize = 255 - SEPARATOR.len() - TIME_LEN;
+
+/// Returns the name of a copy that is set aside at this time.
+#[must_use]
+pub fn aside_name(name: &str, at: Timestamp) -> String {
+    let time = jiff::Timestamp::from_millisecond(at.0).unwrap_or_default();
+    let origin = name.get(..ORIGIN_LEN_MAX).unwrap_or(name);
+    format!("{origin}{SEPARATOR}{}", time.strftime("%Y%m%d-%H%M%S"))
+}
+
+/// Returns the former name of a copy that was set aside, or `None` for other volumes.
+#[must_use]
+pub fn aside_origin(name: &str) -> Option<&str> {
+    let (origin, time) = name.rsplit_once(SEPARATOR)?;
+    let is_time = time.bytes().all(|b| b.is_ascii_digit() || b == b'-');
+    (time.len() == TIME_LEN && is_time).then_some(origin)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_name_shows_origin_and_time() {
+        let name = aside_name("shop_db", Timestamp(86_400_000 + 61_000));
+        assert_eq!(name, "shop_db.aside-19700102-000101");
+        assert_eq!(aside_origin(&name), Some("shop_db"));
+        assert_eq!(aside_origin("shop_db.aside-old"), None);
+        assert_eq!(aside_name(&"a".repeat(255), Timestamp(0)).len(), 255);
+    }
+}

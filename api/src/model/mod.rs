@@ -5,6 +5,7 @@
 //!
 //! All maps are ordered, so that each manager makes the same decisions from them.
 
+mod aside;
 mod backup;
 mod cluster;
 mod cluster_limits;
@@ -38,6 +39,7 @@ mod volume;
 mod volume_backup;
 mod volume_policy;
 
+pub use aside::*;
 pub use backup::*;
 pub use cluster::*;
 pub use cluster_limits::*;

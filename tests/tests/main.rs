@@ -38,6 +38,7 @@ mod secrets;
 mod settings;
 mod shell;
 mod updates;
+mod volume_backups;
 mod volumes;
 mod wordpress;
 mod workers;

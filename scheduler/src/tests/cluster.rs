@@ -315,7 +315,7 @@ impl TestCluster {
             return self.pass();
         }
         // A move has taken a step, or the pass has removed the last user of a volume.
-        let is_move = |op: &Op| matches!(op, Op::PutVolume(volume) if volume.last_move.is_some());
+        let is_move = |op: &Op| matches!(op, Op::PutVolume(it) if it.last_move.is_some() || it.last_restore.is_some());
         let mut then = again.transactions.iter().flat_map(|t| &t.ops).peekable();
         if decision
             .transactions

@@ -1,6 +1,7 @@
 //! Tests of each scheduling rule, and a property test with random clusters.
 
 mod allocation;
+mod backups;
 mod binds;
 mod cluster;
 mod companions;
@@ -20,6 +21,7 @@ mod random;
 mod rebalance;
 mod resources;
 mod restarts;
+mod restores;
 mod scaling;
 mod successors;
 mod teardown;

@@ -1,1 +1,196 @@
+use super::{health, restore_plan};
+use crate::control::deploy;
+use crate::refusal::Refusal;
+use crate::testing::{self, apply, running, state_of};
+use api::model::*;
+use api::proto::{RestoreVolumeRequest, SnapshotPart, VolumeSnapshot};
+use api::state::{Op, State};
 
+const NOW: Timestamp = Timestamp(1_000);
+
+fn file(policy: Option<BackupPolicy>) -> StackSpec {
+    let mut spec = testing::service(1, "s_db").spec;
+    spec.stack = Some("s".into());
+    let mount = |name: &str| Mount {
+        target: format!("/{name}"),
+        ..testing::mount(MountSource::Volume(name.into()))
+    };
+    spec.template.container.mounts = vec![mount("data"), mount("logs")];
+    let policy = policy.map(|policy| VolumePolicy {
+        backup: Some(policy),
+        ..VolumePolicy::default()
+    });
+    let service = StackService {
+        spec,
+        ..StackService::default()
+    };
+    StackSpec {
+        name: "s".into(),
+        services: [("s_db".to_owned(), service)].into(),
+        policies: policy
+            .map(|it| ("data".to_owned(), it))
+            .into_iter()
+            .collect(),
+        ..StackSpec::default()
+    }
+}
+
+fn hourly(repository: &str) -> Option<BackupPolicy> {
+    Some(BackupPolicy {
+        repository: repository.into(),
+        schedule: Schedule::new("@hourly", "").unwrap(),
+        ..BackupPolicy::default()
+    })
+}
+
+/// Returns three nodes, the repository `near` on the first, and a service with a task on each of these nodes.
+fn cluster(homes: &[u128]) -> State {
+    let nodes = (1..=3).map(|id| {
+        let mut node = testing::node(id, &format!("node{id}"));
+        node.description.level = LEVEL;
+        Op::CreateNode(Box::new(node))
+    });
+    let repository = Op::PutRepository(Box::new(Repository {
+        name: "near".into(),
+        node: Some(NodeId(1)),
+        ..Repository::default()
+    }));
+    let mut state = state_of(nodes.chain([Op::RaiseLevel(LEVEL), repository]).collect());
+    let mut spec = file(None);
+    let service = spec.services.get_mut("s_db").unwrap();
+    service.spec.mode.scale(homes.len().try_into().unwrap());
+    let (ops, _) = deploy::plan(&state, &spec, NOW, || 1).unwrap();
+    apply(&mut state, ops);
+    for (node, slot) in homes.iter().zip(1..) {
+        running(&mut state, *node, 1, slot, *node);
+    }
+    state
+}
+
+fn lose(state: &mut State, node: u128) {
+    let observed = scheduler::volumes::observe(state).volumes.into_values();
+    let mut ops: Vec<Op> = observed.map(scheduler::volumes::put).collect();
+    ops.push(Op::RemoveNode(NodeId(node)));
+    apply(state, ops);
+}
+
+fn snapshot(id: &str, cluster: u128, copy: &str) -> VolumeSnapshot {
+    let part = |name: &str| SnapshotPart {
+        name: name.into(),
+        copy: copy.into(),
+    };
+    VolumeSnapshot {
+        id: id.into(),
+        cluster: ClusterId(cluster).to_string(),
+        parts: ["data", "logs", "/srv/other"].map(part).into(),
+        ..VolumeSnapshot::default()
+    }
+}
+
+/// Returns a line for each volume that a restore of `data` fills, and then its remarks.
+fn restore(
+    state: &State,
+    snapshots: &[VolumeSnapshot],
+    change: impl FnOnce(&mut RestoreVolumeRequest),
+) -> Result<Vec<String>, Refusal> {
+    let mut request = RestoreVolumeRequest {
+        name: "data".into(),
+        ..RestoreVolumeRequest::default()
+    };
+    change(&mut request);
+    let (ops, notes) = restore_plan::begin(state, &request, snapshots, &mut rand::random)?;
+    let lines = ops.iter().map(|op| {
+        let Op::PutVolume(volume) = op else {
+            panic!("{op:?}");
+        };
+        let it = volume.restoring().unwrap();
+        let from = it.from.map_or(0, |from| from.0);
+        format!("{} {} {from}>{}", volume.name, it.snapshot, it.to.0)
+    });
+    Ok(lines.chain(notes).collect())
+}
+
+#[test]
+fn a_restore_takes_the_services_other_volumes_along_or_names_them() {
+    let (mut state, snapshots) = (
+        cluster(&[2]),
+        [snapshot("aa", 1, ""), snapshot("ab", 1, "")],
+    );
+    let lines = restore(&state, &snapshots, |_| {}).unwrap();
+    assert_eq!(lines[..2], ["data ab 2>2", "logs ab 2>2"]);
+    assert!(lines[2].contains("also has folder /srv/other"), "{lines:?}");
+
+    let copy = restore(&state, &snapshots, |it| {
+        (it.new_name, it.snapshot) = ("old".into(), "aa".into())
+    });
+    assert!(copy.unwrap()[0].starts_with("old aa 0>"));
+    let refused = |change: fn(&mut RestoreVolumeRequest)| {
+        restore(&state, &snapshots, change).unwrap_err().text
+    };
+    assert!(refused(|it| it.new_name = "logs".into()).contains("exists already"));
+    assert!(refused(|it| it.snapshot = "a".into()).contains("give more digits"));
+    assert!(
+        refused(|it| (it.only, it.node) = (true, "node3".into())).contains("also use volume logs")
+    );
+
+    lose(&mut state, 2);
+    let lines = restore(&state, &snapshots, |_| {}).unwrap();
+    assert_eq!(lines[..2], ["data ab 2>1", "logs ab 2>1"]);
+}
+
+#[test]
+fn copies_and_clusters_are_never_mixed_unasked() {
+    let mut state = cluster(&[1, 2]);
+    let snapshots = [
+        snapshot("a2", 1, "s_db.2"),
+        snapshot("a1", 1, "s_db.1"),
+        snapshot("b", 9, "s_db.2"),
+    ];
+    let first = |state: &State, change: fn(&mut RestoreVolumeRequest)| match restore(
+        state, &snapshots, change,
+    ) {
+        Ok(lines) => lines[0].clone(),
+        Err(refusal) => refusal.text,
+    };
+    assert!(first(&state, |_| {}).contains("s_db.1, s_db.2; choose one"));
+    assert_eq!(first(&state, |it| it.node = "node2".into()), "data a2 2>2");
+    assert_eq!(first(&state, |it| it.snapshot = "a1".into()), "data a1 1>1");
+    assert!(first(&state, |it| it.new_name = "new".into()).contains("several copies"));
+    lose(&mut state, 2);
+    assert_eq!(first(&state, |_| {}), "data a2 2>3");
+    let taken = first(&state, |it| {
+        (it.copy, it.node) = ("s_db.2".into(), "node1".into())
+    });
+    assert!(taken.contains("has the copy of s_db.1"), "{taken}");
+
+    let foreign = [snapshot("c", 8, ""), snapshot("d", 9, "")];
+    let refused = restore(&cluster(&[1]), &foreign, |_| {}).unwrap_err();
+    assert!(refused.text.contains("several other clusters"));
+}
+
+#[test]
+fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
+    let mut state = cluster(&[1]);
+    let unprotected = health::findings(&state, NOW);
+    assert!(
+        unprotected[0].cause.ends_with(": data, logs"),
+        "{unprotected:?}"
+    );
+    let unknown = deploy::plan(&state, &file(hourly("far")), NOW, || 2).unwrap_err();
+    assert!(unknown.text.contains("no repository \"far\""), "{unknown}");
+
+    let (ops, reply) = deploy::plan(&state, &file(hourly("near")), NOW, || 2).unwrap();
+    assert!(matches!(ops[..], [Op::PutStack(_)]));
+    assert_eq!(reply.created, ["volume-policy data"]);
+    apply(&mut state, ops);
+    assert_eq!(state.repository_users("near"), ["volume data"]);
+    let findings = health::findings(&state, NOW);
+    assert!(findings.len() == 1 && findings[0].cause.contains("would be lost together"));
+    let warnings = health::warnings(&state, NOW.plus_ms(4 * 3_600_000));
+    assert!(warnings[0].contains("overdue by 3 h"), "{warnings:?}");
+
+    let (ops, reply) = deploy::plan(&state, &file(None), NOW, || 2).unwrap();
+    assert_eq!(reply.removed, ["volume-policy data"]);
+    apply(&mut state, ops);
+    apply(&mut state, vec![Op::RemoveRepository("near".into())]);
+}

@@ -1,0 +1,35 @@
+//! Backups of volumes, and their restores.
+
+mod folders;
+mod long;
+mod lost_node;
+
+use crate::shell::{Shell, contains};
+use anyhow::Result;
+use cluster_tests::s3::{ACCESS_KEY, S3Server, SECRET_KEY};
+
+const PASSPHRASE: &str = "correct horse battery";
+
+/// Writes the file `pass`, and returns the beginning of a command that creates a repository with it.
+fn create(node: Shell<'_>) -> Result<&'static str> {
+    node.ok(&format!("echo '{PASSPHRASE}' >pass"))?;
+    Ok("c repository create --passphrase-file pass")
+}
+
+/// Creates the repository `offsite` on a server, with the keys in the file `keys`.
+fn create_offsite(node: Shell<'_>, server: &S3Server) -> Result<()> {
+    node.ok(&format!(
+        "printf 'AWS_ACCESS_KEY_ID={ACCESS_KEY}\\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\\n' >keys"
+    ))?;
+    let (create, location) = (create(node)?, server.location("shop"));
+    let said = node.ok(&format!("{create} --keys-file keys offsite {location}"))?;
+    contains(&said, &["Repository offsite initialised"])
+}
+
+/// Returns the ids of a service's running tasks.
+fn tasks(node: Shell<'_>, service: &str) -> Result<String> {
+    let filter = r#".[] | select(.status.state == "running").id"#;
+    node.ok(&format!(
+        "c service ps --format json {service} | jq -r '{filter}'"
+    ))
+}

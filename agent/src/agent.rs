@@ -15,6 +15,7 @@ use crate::saved_state::{SavedState, StorageError};
 use crate::session::{Connect, MakeHello, Session};
 use crate::start_queue::StartQueue;
 use crate::status_outbox::StatusOutbox;
+use crate::volumes::instant::Instants;
 use crate::volumes::{SlotDir, Volumes};
 use api::proto::Standing;
 use futures_util::future::BoxFuture;
@@ -119,6 +120,7 @@ impl Agent {
         ));
         let node = Arc::new(NodeContext {
             saved_state: saved_state.clone(),
+            instants: Instants::new(config.runtime.clone(), volumes.clone()),
             runtime: config.runtime,
             project_files: ProjectFiles::new(
                 config.state_dir.join("project-files"),

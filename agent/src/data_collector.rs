@@ -1,5 +1,5 @@
 //! Deletes the files that this node has kept for services that no longer exist: volumes without a name, and project files.
-//! Nothing is deleted without an answer of the leader.
+//! None of them is deleted without an answer of the leader. Also collects the local copies of volumes.
 
 use crate::node_context::NodeContext;
 use crate::project_files::blocking;
@@ -18,6 +18,7 @@ const UPLOAD_GRACE: Duration = Duration::from_secs(3_600);
 /// Collects after each interval.
 pub(crate) async fn run(node: Arc<NodeContext>) {
     loop {
+        node.instants.collect();
         tokio::time::sleep(INTERVAL).await;
         if let Err(status) = collect(&node).await {
             tracing::debug!(

@@ -8,6 +8,7 @@ use crate::saved_state::SavedState;
 use crate::start_queue::StartQueue;
 use crate::status_outbox::StatusOutbox;
 use crate::task_dir::TaskDir;
+use crate::volumes::instant::Instants;
 use crate::volumes::{SlotDir, Volumes};
 use api::model::{Task, TaskId};
 use overlay::Overlay;
@@ -22,6 +23,7 @@ pub(crate) struct NodeContext {
     pub images: distribution::Fetcher,
     pub overlay: Overlay,
     pub volumes: Volumes,
+    pub instants: Instants,
     /// Host name of this node.
     pub hostname: String,
     pub statuses: Arc<StatusOutbox>,

@@ -208,6 +208,31 @@ pub(crate) fn freeze(cgroups: &[PathBuf], frozen: bool) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// Returns true if [`freeze`] has paused the cgroups. Their processes may still finish a system call.
+pub(crate) fn is_freezing(cgroups: &[PathBuf]) -> io::Result<bool> {
+    Ok(read_first(cgroups, ["freezer.self_freezing", "cgroup.freeze"])?.trim() == "1")
+}
+
+/// Returns true if all processes in the cgroups are frozen.
+pub(crate) fn is_frozen(cgroups: &[PathBuf]) -> io::Result<bool> {
+    let state = read_first(cgroups, ["freezer.state", "cgroup.events"])?;
+    Ok(state
+        .lines()
+        .any(|line| matches!(line, "FROZEN" | "frozen 1")))
+}
+
+/// Reads the file of cgroup v1, or else that of cgroup v2.
+fn read_first(cgroups: &[PathBuf], names: [&str; 2]) -> io::Result<String> {
+    let mut files = names
+        .iter()
+        .flat_map(|name| cgroups.iter().map(move |dir| dir.join(name)));
+    fs::read_to_string(
+        files
+            .find(|file| file.exists())
+            .ok_or(io::ErrorKind::Unsupported)?,
+    )
+}
+
 /// Kills all processes in the cgroups and returns their number.
 pub(crate) fn kill(cgroups: &[PathBuf]) -> usize {
     let mut killed = 0;

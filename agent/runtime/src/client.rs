@@ -2,9 +2,11 @@
 
 use crate::container_dir::{ContainerDir, RUNNING, RunningRecord};
 use crate::error::{Error, IoContext, Result};
+use crate::freeze::Freezes;
 use crate::lease::{self, BootMs};
 use crate::read_only_program::ReadOnlyProgram;
 use crate::spec::validate_id;
+use crate::written_folders::Folders;
 use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -12,10 +14,10 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 /// Maximum number of containers that start at the same time. Others wait.
-const STARTS_MAX: usize = 8;
+pub(crate) const STARTS_MAX: usize = 8;
 /// Maximum number of logs that are read at the same time. Others are refused.
 const LOG_READERS_MAX: usize = 256;
 
@@ -55,6 +57,9 @@ pub(crate) struct Shared {
     shim_program: ReadOnlyProgram,
     pub start_permits: Semaphore,
     pub log_reader_permits: Arc<Semaphore>,
+    pub freezes: Freezes,
+    /// Folders on which no container may start.
+    pub held_folders: watch::Sender<Vec<Arc<Folders>>>,
 }
 
 impl Runtime {
@@ -72,7 +77,11 @@ impl Runtime {
         let program = &config.shim.program;
         let shim_program = ReadOnlyProgram::open(program)
             .context(|| format!("can't make a read-only copy of {}", program.display()))?;
+        // Left by a daemon that was killed together with its watchdog.
+        ContainerDir::marked_as_frozen(dir).for_each(|dir| dir.thaw_if_marked());
         Ok(Self(Arc::new(Shared {
+            freezes: Freezes::default(),
+            held_folders: watch::Sender::default(),
             shim_program,
             start_permits: Semaphore::new(STARTS_MAX),
             log_reader_permits: Arc::new(Semaphore::new(LOG_READERS_MAX)),
@@ -114,6 +123,12 @@ impl Runtime {
         }
         dir.read(RUNNING)?
             .ok_or_else(|| Error::NotRunning(id.to_owned()))
+    }
+
+    /// Does the same as [`Self::running`], and returns `None` for a container that doesn't exist or wasn't started.
+    pub(crate) fn running_if_any(&self, id: &str) -> Result<Option<RunningRecord>> {
+        validate_id(id)?;
+        self.container_dir(id).read(RUNNING)
     }
 
     /// Renews the node's lease as of `at`, a time of [`lease::boot_ms`].

@@ -1,6 +1,7 @@
 //! Run directory of a container and the records in it. Records are written to a temporary file and then renamed, so that
 //! a reader never sees half of one.
 
+use crate::cgroup;
 use crate::device_filter::DeviceFilter;
 use crate::error::{Error, IoContext, Result};
 use crate::lease::{self, BootMs};
@@ -20,6 +21,10 @@ pub(crate) const CONFIG: &str = "config.json";
 pub(crate) const RUNNING: &str = "running.json";
 /// File of the [`ExitRecord`]. Written by the shim.
 pub(crate) const EXIT: &str = "exit.json";
+/// Empty file that marks a container that a [`crate::Freeze`] must thaw.
+pub(crate) const FROZEN: &str = "frozen";
+/// File with the reason for [`crate::Runtime::interrupt`].
+pub(crate) const INTERRUPTED: &str = "interrupted";
 /// Directory in which libcontainer keeps its own state.
 pub(crate) const LIBCONTAINER_STATE: &str = "oci";
 
@@ -90,6 +95,33 @@ impl ContainerDir {
     /// Returns the last renewal of the node's lease, which is stored beside the containers' directories.
     pub fn lease_renewed(&self) -> Option<BootMs> {
         lease::read_renewal(self.0.parent()?)
+    }
+
+    /// Returns the directories below `run_dir` that have the file [`FROZEN`].
+    pub fn marked_as_frozen(run_dir: &Path) -> impl Iterator<Item = Self> {
+        let entries = fs::read_dir(run_dir).into_iter().flatten().flatten();
+        let dirs = entries.map(|entry| Self(entry.path()));
+        dirs.filter(|dir| dir.file(FROZEN).exists())
+    }
+
+    /// Thaws the container if it has the file [`FROZEN`], and removes the file.
+    pub fn thaw_if_marked(&self) {
+        let mark = self.file(FROZEN);
+        if mark.exists()
+            && let Ok(Some(running)) = self.read::<RunningRecord>(RUNNING)
+            // Fails if the container has ended. The mark then goes with the directory.
+            && cgroup::freeze(&running.cgroups, false).is_ok()
+        {
+            let _ = fs::remove_file(mark);
+        }
+    }
+
+    /// Reads the exit record. Its message is the reason for an interruption, unless it has its own.
+    pub fn read_exit(&self) -> Result<Option<ExitRecord>> {
+        Ok(self.read(EXIT)?.map(|exit: ExitRecord| ExitRecord {
+            message: (exit.message).or_else(|| fs::read_to_string(self.file(INTERRUPTED)).ok()),
+            ..exit
+        }))
     }
 
     /// Reads a record. Returns `None` if its file doesn't exist.

@@ -4,7 +4,8 @@ use crate::aborted_start;
 use crate::cgroup;
 use crate::client::{Runtime, run_blocking};
 use crate::container_dir::{
-    ContainerDir, EXIT, ExitRecord, RUNNING, RunningRecord, START, StartRecord, is_dir, now_ms,
+    ContainerDir, ExitRecord, FROZEN, INTERRUPTED, RUNNING, RunningRecord, START, StartRecord,
+    is_dir, now_ms,
 };
 use crate::error::{Error, IoContext, Result};
 use crate::process::ProcessId;
@@ -96,7 +97,7 @@ impl Runtime {
         // An unreadable record counts as missing.
         let start = dir.read::<StartRecord>(START).ok().flatten();
         let running = dir.read::<RunningRecord>(RUNNING).ok().flatten();
-        let exit = dir.read::<ExitRecord>(EXIT).ok().flatten();
+        let exit = dir.read_exit().ok().flatten();
         ContainerState {
             id,
             started_at_ms: running.as_ref().map(|r| r.started_at_ms),
@@ -133,17 +134,14 @@ impl Runtime {
         wait_for_exit(self.running(id)?.shim)
             .await
             .context(|| format!("container {id}: can't watch its shim"))?;
-        Ok(self
-            .container_dir(id)
-            .read::<ExitRecord>(EXIT)?
-            .map(Into::into))
+        Ok(self.container_dir(id).read_exit()?.map(Into::into))
     }
 
     async fn kill_all(&self, id: &str, running: &RunningRecord) -> Result<()> {
         let what = || format!("can't kill container {id}");
         running.init.signal(libc::SIGKILL).context(what)?;
         // A paused process handles no signal. Fails if the container has ended.
-        let _ = cgroup::freeze(&running.cgroups, false);
+        let _ = self.set_freezer(id, &running.cgroups, false);
         let end = tokio::time::Instant::now() + KILL_TIMEOUT;
         while cgroup::kill(&running.cgroups) > 0 && tokio::time::Instant::now() < end {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -160,7 +158,31 @@ impl Runtime {
         running
             .init
             .signal(signal.number())
-            .context(|| format!("can't send {signal} to container {id}"))
+            .context(|| format!("can't send {signal} to container {id}"))?;
+        if self.container_dir(id).file(FROZEN).exists() {
+            // A frozen process handles no signal. Fails if the container has ended.
+            let _ = self.set_freezer(id, &running.cgroups, false);
+        }
+        Ok(())
+    }
+
+    /// Stops a container with its own signal and grace period. `reason` becomes the message of its exit status, also for
+    /// the next daemon.
+    ///
+    /// # Errors
+    /// Like [`Self::stop`].
+    pub async fn interrupt(&self, id: &str, reason: &str) -> Result<()> {
+        self.running(id)?;
+        let (dir, grace) = (self.container_dir(id), self.stop_grace(id)?);
+        fs::write(dir.file(INTERRUPTED), reason)
+            .context(|| format!("can't write to {}", dir.0.display()))?;
+        self.stop(id, None, grace).await.map(drop)
+    }
+
+    fn stop_grace(&self, id: &str) -> Result<Duration> {
+        let start: Option<StartRecord> = self.container_dir(id).read(START)?;
+        let grace = start.and_then(|start| start.spec.stop_grace_ms);
+        Ok(Duration::from_millis(grace.unwrap_or(STOP_GRACE_MS)))
     }
 
     /// Sends the stop signal to a container, and kills it if it still runs after `grace`. `signal` overrides the stop signal
@@ -184,7 +206,7 @@ impl Runtime {
             .signal(signal.number())
             .context(|| format!("can't send {signal} to container {id}"))?;
         // A paused process handles no signal. Fails if the container has ended.
-        let _ = cgroup::freeze(&running.cgroups, false);
+        let _ = self.set_freezer(id, &running.cgroups, false);
         if let Ok(ended) = tokio::time::timeout(grace, self.wait(id)).await {
             return ended;
         }
@@ -210,9 +232,7 @@ impl Runtime {
     pub async fn stop_all(&self) -> Result<Vec<Error>> {
         let mut stops = tokio::task::JoinSet::new();
         for container in self.list().await? {
-            let start: Option<StartRecord> = self.container_dir(&container.id).read(START)?;
-            let grace = start.and_then(|start| start.spec.stop_grace_ms);
-            let grace = Duration::from_millis(grace.unwrap_or(STOP_GRACE_MS));
+            let grace = self.stop_grace(&container.id)?;
             if container.pid.is_some() {
                 let runtime = self.clone();
                 stops.spawn(async move {

@@ -10,8 +10,8 @@
 //! containers there; after a reboot, the run directory is empty.
 //!
 //! Modules import downwards in this order:
-//! `shim` (the shim process); `repeated_command`, `containers`, `start`, `attach`, `exec`, `logs`, `resources`, `aborted_start`
-//! (the daemon's operations); `client`; `read_only_program`, `cgroup_view`;
+//! `shim` (the shim process); `repeated_command`, `containers`, `start`, `attach`, `exec`, `logs`, `resources`, `aborted_start`,
+//! `freeze`, `start_hold` (the daemon's operations); `client`; `read_only_program`, `cgroup_view`, `written_folders`;
 //! `container_dir`, `shim_protocol`; `cgroup`, `process`; `spec`; `terminal`, `log_output`; `device_filter`, `seccomp`, `lease`,
 //! `signal`, `error`.
 
@@ -25,6 +25,7 @@ mod containers;
 mod device_filter;
 mod error;
 mod exec;
+mod freeze;
 pub mod lease;
 pub mod log_output;
 pub mod logs;
@@ -40,7 +41,9 @@ mod shim_protocol;
 mod signal;
 mod spec;
 mod start;
+mod start_hold;
 mod terminal;
+mod written_folders;
 
 pub use attach::{AttachedInput, AttachedOutput, Attachment};
 pub use cgroup::is_cgroup_v2;
@@ -48,6 +51,7 @@ pub use client::{Runtime, RuntimeConfig, ShimCommand};
 pub use containers::{ContainerState, ExitStatus};
 pub use error::{Error, Result};
 pub use exec::{ExecControl, ExecSession, next_output, written_output};
+pub use freeze::Freeze;
 /// Types of the OCI runtime specification, which describe a container.
 pub use oci_spec::runtime as oci;
 pub use repeated_command::RepeatedCommand;
@@ -57,4 +61,6 @@ pub use shim::shim_main;
 pub use signal::Signal;
 pub use spec::{ContainerSpec, ExecSpec, LogConfig, User};
 pub use start::Started;
+pub use start_hold::StartHold;
 pub use terminal::TerminalSize;
+pub use written_folders::mount_path;

@@ -95,7 +95,7 @@ impl Runtime {
 
     /// Pauses or continues all processes of a container.
     pub fn set_paused(&self, id: &str, paused: bool) -> Result<()> {
-        cgroup::freeze(&self.running(id)?.cgroups, paused)
+        self.set_freezer(id, &self.running(id)?.cgroups, paused)
             .context(|| format!("container {id}: can't use the kernel's freezer"))
     }
 

@@ -59,7 +59,7 @@ impl Runtime {
         attachments: usize,
     ) -> Result<(Started, Vec<Attachment>)> {
         validate(&spec, &config)?;
-        let _permit = self.0.start_permits.acquire().await;
+        let _permit = self.start_permit(&config).await?;
         let (runtime, id) = (self.clone(), spec.id.clone());
         let config = complete(config, &spec);
         let started = run_blocking(move || runtime.run_now(spec, config, &held, attachments)).await;

@@ -30,8 +30,9 @@ pub use task_state::{Action, End, Exit, InitialState, Input, ProbeResult, TaskMa
 use crate::assignments::Desired;
 use crate::node_context::NodeContext;
 use crate::owner::Owner;
+use crate::volumes::instant::STOP_REASON;
 use api::convert;
-use api::model::{START_ORDER_MS, ServiceId, TaskId, TaskState};
+use api::model::{RestartPolicy, START_ORDER_MS, ServiceId, TaskId, TaskState};
 use assigned_task::{AssignedTask, assigned_tasks};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -247,7 +248,11 @@ impl Supervisor {
             {
                 continue;
             }
-            let policy = &assigned.template.restart;
+            let always = RestartPolicy::default();
+            let policy = match end.message.ends_with(STOP_REASON) {
+                true => &always,
+                false => &assigned.template.restart,
+            };
             if !self.offline_restarts.is_due(id, policy, end.state, now) {
                 continue;
             }

@@ -42,15 +42,24 @@ impl Prober {
     /// Runs a check once in the container `id`. A container that has just ended counts as a failure.
     pub async fn check(&mut self, runtime: &Runtime, id: &str, probe: &HealthProbe) -> CheckResult {
         let (start, limit) = (Timestamp::now(), Duration::from_millis(probe.timeout_ms));
-        let (exit_code, output) =
-            match tokio::time::timeout(limit, self.0.run(runtime, id, &probe.command)).await {
-                Ok(Ok((code, output))) => (code, String::from_utf8_lossy(&output).into_owned()),
-                Ok(Err(error)) => (NO_RESULT, error.to_string()),
-                Err(_) => (
-                    NO_RESULT,
-                    format!("no result within {} ms", probe.timeout_ms),
-                ),
-            };
+        let mut may_repeat = true;
+        let result = loop {
+            let run = self.0.run(runtime, id, &probe.command);
+            let (result, was_frozen) = runtime.timeout_outside_freezes(id, limit, run).await;
+            // The command may have a time limit of its own, which counts the freeze.
+            if matches!(result, Some(Ok((0, _)))) || !was_frozen || !may_repeat {
+                break result;
+            }
+            may_repeat = false;
+        };
+        let (exit_code, output) = match result {
+            Some(Ok((code, output))) => (code, String::from_utf8_lossy(&output).into_owned()),
+            Some(Err(error)) => (NO_RESULT, error.to_string()),
+            None => (
+                NO_RESULT,
+                format!("no result within {} ms", probe.timeout_ms),
+            ),
+        };
         CheckResult {
             start,
             end: Timestamp::now(),

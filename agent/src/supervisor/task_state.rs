@@ -17,6 +17,7 @@ mod end;
 pub use end::{End, Exit};
 
 use super::health::{Health, HealthProbe, Verdict};
+use crate::volumes::instant::STOP_REASON;
 use api::model::{TaskState, TaskStatus, Timestamp};
 
 /// Result of a health check; the error says why it failed.
@@ -393,7 +394,8 @@ impl TaskMachine {
     }
 
     fn exited(&mut self, out: &mut Vec<Action>, now: Timestamp, exit: &Exit) {
-        let interrupted = exit.message.starts_with(runtime::lease::EXPIRED);
+        let interrupted =
+            exit.message.starts_with(runtime::lease::EXPIRED) || exit.message == STOP_REASON;
         let (state, message) = match (self.must_stop(), exit.code) {
             (true, _) => (TaskState::Shutdown, exit.message.clone()),
             // An exit with 0 after the stop signal completes no work.

@@ -5,6 +5,7 @@
 //!   `record` has its properties, `device` mounts a device or share there, and `users` names the tasks that use it.
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
+//! - `instant` copies volumes as they are at one instant.
 //! - `docker_folders` redirects binds of `/var/lib/docker`.
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
 
@@ -14,6 +15,7 @@ mod directory;
 mod docker_folders;
 mod error;
 mod in_root;
+pub(crate) mod instant;
 mod local;
 mod mount_table;
 mod mounts;

@@ -1,9 +1,7 @@
 //! Mounts of this node, from `/proc/self/mountinfo`. Unlike a look at the files, this never waits for a network file system.
 
-use std::ffi::OsString;
 use std::fs;
 use std::io;
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
 /// A mounted file system.
@@ -44,7 +42,7 @@ pub(super) fn mount_of(mounts: &[MountPoint], path: &Path) -> Option<MountPoint>
 /// Reads a line: id, parent, device, root, mount point, options, any number of optional fields, `-`, and the file system.
 fn parse(line: &[u8]) -> Option<MountPoint> {
     let mut fields = line.split(|byte| *byte == b' ').skip(4);
-    let path = OsString::from_vec(unescape(fields.next()?)).into();
+    let path = runtime::mount_path(fields.next()?);
     let kind = fields
         .clone()
         .skip_while(|field| *field != b"-")
@@ -56,27 +54,6 @@ fn parse(line: &[u8]) -> Option<MountPoint> {
         kind: String::from_utf8_lossy(kind).into_owned(),
         is_shared: optional.any(|field| field.starts_with(b"shared:")),
     })
-}
-
-/// Replaces octal escapes such as `\040`, which stands for a space.
-fn unescape(text: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((&first, after)) = rest.split_first() {
-        let code = after.get(..3).filter(|_| first == b'\\');
-        let code = code.and_then(|digits| std::str::from_utf8(digits).ok());
-        match code.and_then(|digits| u8::from_str_radix(digits, 8).ok()) {
-            Some(byte) => {
-                out.push(byte);
-                rest = after.get(3..).unwrap_or_default();
-            }
-            None => {
-                out.push(first);
-                rest = after;
-            }
-        }
-    }
-    out
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub enum Kind {
     BlockDevice(u64),
 }
 
-#[derive(Encode, Decode, Clone, Default)]
+#[derive(Encode, Decode, Clone, Default, PartialEq)]
 pub struct Attributes {
     pub uid: u32,
     pub gid: u32,

@@ -118,6 +118,11 @@ impl<'a> Target<'a> {
         self.writeback.finish().at(self.root, b"")
     }
 
+    /// Applies the remaining attributes.
+    pub fn finish_without_sync(mut self) -> io::Result<()> {
+        self.leave(0)
+    }
+
     fn current(&self) -> &File {
         &self.levels[self.levels.len() - 1].folder.file
     }

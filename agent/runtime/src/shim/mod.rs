@@ -2,8 +2,9 @@
 //!
 //! - `run DIR` runs one container and lives as long as the container.
 //! - `exec DIR` starts an additional process in a container and waits for its end.
+//! - `watchdog DIR MS` thaws frozen containers if the daemon doesn't.
 //!
-//! Both report the start on their status pipe; see [`crate::shim_protocol`].
+//! All report the start on their status pipe; see [`crate::shim_protocol`].
 
 mod attachments;
 mod exec;
@@ -25,6 +26,7 @@ mod run;
 mod start_error;
 mod streams;
 mod syslog;
+mod watchdog;
 
 use crate::{cgroup, passed_fds};
 use std::ffi::OsString;
@@ -48,6 +50,7 @@ pub fn shim_main(mut args: impl Iterator<Item = OsString>) -> i32 {
     match command.to_str() {
         Some("run") => run::main(&dir),
         Some("exec") => exec::main(&dir),
+        Some("watchdog") => watchdog::main(&dir, args.next()),
         _ => {
             eprintln!("clusterd shim: unknown command {}", command.display());
             2

@@ -2,6 +2,7 @@
 
 mod cgroups;
 mod exec;
+mod freeze;
 mod inherited;
 mod programs;
 mod repeated;

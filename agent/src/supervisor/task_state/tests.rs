@@ -370,6 +370,13 @@ fn a_reboot_or_an_expired_lease_is_reported_as_an_interruption() {
     for (initial, interrupted) in [
         (InitialState::Lost, true),
         (InitialState::Exited(expired), true),
+        (
+            InitialState::Exited(Exit {
+                code: 0,
+                message: STOP_REASON.into(),
+            }),
+            true,
+        ),
         (InitialState::Exited(exit(1)), false),
     ] {
         let (mut machine, _) = new(TaskState::Running, initial);

@@ -22,6 +22,9 @@ pub type Draft = Writer<BufWriter<File>>;
 pub struct IndexFile<'a> {
     pub dir: &'a Path,
     pub path: &'a Path,
+    /// Set for a local copy. Its index is never synced, is valid in this boot only, and has no
+    /// hashes of blocks.
+    pub boot: Option<[u8; 8]>,
 }
 
 impl IndexFile<'_> {
@@ -40,8 +43,9 @@ impl IndexFile<'_> {
             }
         }
         // Also without an index: the previous round may have been killed just before this sync.
-        let parent = self.path.with_file_name(".");
-        File::open(parent)?.sync_all()?;
+        if self.boot.is_none() {
+            File::open(self.path.with_file_name("."))?.sync_all()?;
+        }
         Ok(file)
     }
 
@@ -71,8 +75,9 @@ impl IndexFile<'_> {
                 posix_fadvise(&inode.file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)
                     .at(self.dir, &walk.path)?;
                 let mut blocks = Blocks::new(&inode);
-                while let Some((offset, data)) =
-                    blocks.read(&mut buffer).at(self.dir, &walk.path)?
+                while self.boot.is_none()
+                    && let Some((offset, data)) =
+                        blocks.read(&mut buffer).at(self.dir, &walk.path)?
                 {
                     draft.block(offset, hash(data)).at(self.path, b"")?;
                 }
@@ -104,7 +109,9 @@ impl IndexFile<'_> {
     pub fn commit(&self, draft: Draft) -> io::Result<()> {
         let file = draft.finish()?.into_inner()?;
         file.write_all_at(&self.header(&file)?, 0)?;
-        file.sync_data()?;
+        if self.boot.is_none() {
+            file.sync_data()?;
+        }
         fs::rename(self.draft_path(), self.path)
     }
 
@@ -116,7 +123,7 @@ impl IndexFile<'_> {
     fn header(&self, index: &File) -> io::Result<Vec<u8>> {
         let root = fs::metadata(self.dir)?;
         Ok([
-            VERSION,
+            self.boot.unwrap_or(VERSION),
             index.metadata()?.len().to_le_bytes(),
             root.ino().to_le_bytes(),
             root.ctime().to_le_bytes(),

@@ -9,14 +9,19 @@
 //!
 //! The index is absent while the copy changes. After an interrupted round, the receiver rebuilds
 //! the index from the content of the copy.
+//!
+//! `mirror` does the same within one node, without a stream.
 
 mod blocks;
 mod index;
 mod index_file;
+mod merge;
+mod mirror;
 mod receiver;
 mod sender;
 mod stamps;
 mod wire;
 
+pub use mirror::{Mirror, Round, Writers, file_versions};
 pub use receiver::{Progress, receive};
 pub use sender::send;

@@ -59,7 +59,11 @@ fn run<'a>(
     let lock = File::open(dir).at(dir, b"")?;
     lock.lock().at(dir, b"")?;
     let mut target = Target::open(dir)?;
-    let store = IndexFile { dir, path: index };
+    let store = IndexFile {
+        dir,
+        path: index,
+        boot: None,
+    };
     let old = match store.take().at(index, b"")? {
         Some(file) => file,
         None => {

@@ -1,20 +1,19 @@
-//! Merges a walk of the source with the receiver's index and sends the differences.
+//! Sends the differences between the source and the receiver's index.
 
 use std::io::{self, BufReader, BufWriter, Cursor, Read, Write};
 use std::mem;
 use std::path::Path;
 
-use nix::sys::stat::FileStat;
-
 use super::blocks::{BLOCK_BYTES, Blocks, hash};
 use super::index::Reader;
+use super::merge::{Change, Destination, Merge};
 use super::stamps::Stamps;
 use super::wire::{self, Incoming, Message, VERSION};
 use crate::BUFFER_BYTES;
-use crate::entry::{Kind, precedes};
+use crate::entry::Kind;
 use crate::error::Context;
 use crate::inode::Inode;
-use crate::walk::{HardLinks, Mounts, Walk};
+use crate::walk::{Mounts, Walk};
 
 /// A stamped file up to this size has no block hashes, and is sent whole when it changes.
 const SMALL_FILE_BYTES: i64 = 128 << 10;
@@ -43,26 +42,25 @@ fn run<'a>(
         kept: 0,
     };
     peer.output.write_all(&VERSION)?;
-    let mut sender = Sender {
+    let sender = Sender {
         dir,
-        stamps,
         index: Reader::new(peer)?,
-        links: HardLinks::default(),
         buffer: vec![0; BLOCK_BYTES],
     };
+    let mut merge = Merge::new(dir, stamps, sender);
     let mut walk = Walk::new(dir, Mounts::Refuse);
     for count in 1.. {
-        sender.visit(&mut walk)?;
+        merge.visit(&mut walk)?;
         if !walk.advance() {
             break;
         }
         if count % FLUSH_ENTRIES == 0 {
-            sender.index.input.flush()?;
+            merge.copy.index.input.flush()?;
         }
     }
-    sender.remove_while(|_| true)?;
-    sender.index.input.send(Message::EndOfRound)?;
-    sender.index.input.flush()
+    merge.finish()?;
+    merge.copy.index.input.send(Message::EndOfRound)?;
+    merge.copy.index.input.flush()
 }
 
 /// The connection to the receiver. Reading from it yields the index.
@@ -104,94 +102,49 @@ impl Read for Peer<'_> {
     }
 }
 
-/// The first name of an inode that has several.
-#[derive(Default)]
-struct First {
-    path: Vec<u8>,
-    /// If false, the receiver may have replaced the inode, so the other names are linked again.
-    kept: bool,
-}
-
 struct Sender<'a> {
     dir: &'a Path,
-    stamps: Stamps,
     index: Reader<Peer<'a>>,
-    links: HardLinks<First>,
     buffer: Vec<u8>,
 }
 
-impl Sender<'_> {
-    fn visit(&mut self, walk: &mut Walk) -> io::Result<()> {
-        self.remove_while(|path| precedes(path, &walk.path))?;
-        if self.index.record_of(&walk.path).is_some()
-            && let Some(stat) = walk.peek()
-            && self.keep(&walk.path, &stat)?
-        {
-            return Ok(());
-        }
-        match walk.open()? {
-            Some(inode) if !self.keep(&walk.path, &inode.stat)? => self.put(&walk.path, &inode),
-            _ => Ok(()),
-        }
+impl<'a> Destination for Sender<'a> {
+    type Index = Peer<'a>;
+
+    fn index(&mut self) -> &mut Reader<Peer<'a>> {
+        &mut self.index
     }
 
-    fn remove_while(&mut self, is_gone: impl Fn(&[u8]) -> bool) -> io::Result<()> {
-        while self.index.record.is_some() && is_gone(&self.index.path) {
-            self.index.input.send(Message::Remove)?;
-            self.index.skip_tree()?;
-        }
+    fn keep(&mut self) -> io::Result<()> {
+        self.index.input.kept += 1;
         Ok(())
     }
 
-    /// Keeps the current record and returns true if the entry is unchanged.
-    fn keep(&mut self, path: &[u8], stat: &FileStat) -> io::Result<bool> {
-        let stamp = self.index.record_of(path).and_then(|record| record.stamp);
-        let unchanged = stamp.is_some_and(|stamp| match self.links.get(stat) {
-            Some(first) => first.kept && stamp == hash(&first.path),
-            None => stamp == self.stamps.of(stat),
-        });
-        if unchanged {
-            self.links.insert(stat, || First {
-                path: path.to_vec(),
-                kept: true,
-            });
-            self.index.input.kept += 1;
-            self.index.advance()?;
-        }
-        Ok(unchanged)
+    fn remove(&mut self) -> io::Result<()> {
+        self.index.input.send(Message::Remove)
     }
 
-    fn put(&mut self, path: &[u8], inode: &Inode) -> io::Result<()> {
-        let mut stamp = self.stamps.issue(inode).at(self.dir, path)?;
-        let mut entry = inode.describe(path).at(self.dir, path)?;
-        if let Some(first) = self.links.get(&inode.stat) {
-            entry.kind = Kind::HardLink(first.path.clone());
-            stamp = Some(hash(&first.path));
-        }
-        self.links.insert(&inode.stat, || First {
-            path: path.to_vec(),
-            kept: false,
-        });
-        let old = self.index.record_of(path);
-        let is_folder = entry.kind == Kind::Folder;
-        let is_file = matches!(entry.kind, Kind::File { .. });
-        let patch = is_file && old.is_some_and(|record| record.patchable);
+    fn put(&mut self, change: Change) -> io::Result<()> {
+        let Change {
+            inode,
+            entry,
+            stamp,
+            patch,
+        } = change;
+        let file = matches!(entry.kind, Kind::File { .. }).then(|| entry.path.clone());
         self.index.input.send(Message::Put {
             entry,
             stamp,
             patch,
         })?;
-        if is_file {
-            let with_hashes = stamp.is_none() || inode.stat.st_size > SMALL_FILE_BYTES;
-            self.content(path, inode, patch, with_hashes)?;
-        }
-        match old {
-            Some(_) if is_folder => self.index.advance(),
-            Some(_) => self.index.skip_tree(),
-            None => Ok(()),
-        }
+        let with_hashes = stamp.is_none() || inode.stat.st_size > SMALL_FILE_BYTES;
+        file.map_or(Ok(()), |path| {
+            self.content(&path, inode, patch, with_hashes)
+        })
     }
+}
 
+impl Sender<'_> {
     fn content(
         &mut self,
         path: &[u8],

@@ -45,6 +45,15 @@ impl Stamps {
         })
     }
 
+    /// Makes [`Self::issue`] return no stamps, so that it never waits for the disk.
+    pub fn issue_none(&mut self) {
+        self.reliable = false;
+    }
+
+    pub fn boot(&self) -> [u8; 8] {
+        self.boot.as_chunks().0[0]
+    }
+
     pub fn of(&self, stat: &FileStat) -> Hash {
         let fields = [
             stat.st_dev.to_le_bytes(),
@@ -52,7 +61,7 @@ impl Stamps {
             stat.st_size.to_le_bytes(),
             (stat.st_ctime << 30 | stat.st_ctime_nsec).to_le_bytes(),
             (stat.st_mtime << 30 | stat.st_mtime_nsec).to_le_bytes(),
-            self.boot.as_chunks().0[0],
+            self.boot(),
         ];
         hash(fields.as_flattened())
     }

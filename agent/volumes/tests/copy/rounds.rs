@@ -90,7 +90,7 @@ fn pages_through_a_large_index() {
     assert_eq!(site.exact_round().1, 0);
 }
 
-fn mutate(site: &Site, random: &mut Random) {
+pub fn mutate(site: &Site, random: &mut Random) {
     let [path, other] = [(); 2].map(|()| {
         (0..=random.below(3)).fold(site.path("a"), |path, _| {
             path.join(["x", "x.y", "xx", "z"][random.below(4)])

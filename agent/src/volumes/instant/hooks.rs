@@ -1,0 +1,115 @@
+//! Commands that run in a service's container before and after a copy.
+
+use super::InstantError;
+use api::model::ServiceId;
+use runtime::{ContainerState, RepeatedCommand, Runtime};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Longest wait for a container that is being replaced.
+pub(super) const CONTAINER_WAIT: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(100);
+/// File in a staging folder with the commands that must still run.
+const PENDING: &str = "after.json";
+/// Number of characters from the end of a command's output that a message shows.
+const SHOWN_MAX: usize = 300;
+
+/// A command in one container of a service on this node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Hook {
+    pub service: ServiceId,
+    /// Program and arguments.
+    pub command: Vec<String>,
+    pub timeout: Duration,
+}
+
+impl Hook {
+    /// Runs the command, after at most `wait` for a container. The processes that it has started end with it.
+    pub(super) async fn run(&self, runtime: &Runtime, wait: Duration) -> Result<(), InstantError> {
+        // The arguments may contain a password.
+        let program = self.command.first().cloned().unwrap_or_default();
+        let until = Instant::now() + wait;
+        let id = loop {
+            let containers = runtime.list().await?.into_iter();
+            let running = containers.filter(|container| {
+                container.pid.is_some()
+                    && container.exit.is_none()
+                    && is_of(container, self.service)
+            });
+            // The oldest, so that the commands before and after a copy run in the same one.
+            match running.min_by_key(|container| container.started_at_ms) {
+                Some(container) => break container.id,
+                None if Instant::now() >= until => {
+                    return Err(InstantError::NoContainer { program });
+                }
+                None => sleep(POLL).await,
+            }
+        };
+        let mut command = RepeatedCommand::default();
+        let run = command.run(runtime, &id, &self.command);
+        let reason = match runtime
+            .timeout_outside_freezes(&id, self.timeout, run)
+            .await
+            .0
+        {
+            Some(Ok((0, _))) => return Ok(()),
+            Some(Ok((code, output))) => format!("exit code {code}{}", shown(&output)),
+            Some(Err(error)) => error.to_string(),
+            None => format!(
+                "it has not ended within {:?}; raise its time limit",
+                self.timeout
+            ),
+        };
+        Err(InstantError::Command { program, reason })
+    }
+}
+
+/// Returns true for the container of one of a service's tasks.
+pub(super) fn is_of(container: &ContainerState, service: ServiceId) -> bool {
+    container.labels.get("service") == Some(&service.to_string())
+}
+
+/// Runs all commands, also after a failure, and returns the first failure.
+pub(super) async fn run_all(runtime: &Runtime, hooks: &[Hook], wait: Duration) -> Option<String> {
+    let mut first = None;
+    for hook in hooks {
+        if let Err(error) = hook.run(runtime, wait).await {
+            tracing::warn!(service = %hook.service, %error, "a command after a copy of volumes failed");
+            first.get_or_insert(error.to_string());
+        }
+    }
+    first
+}
+
+/// Records commands for the next daemon, in case this one ends before it has run them. Blocks.
+pub(super) fn save_pending(dir: &Path, hooks: &[Hook]) -> Result<(), InstantError> {
+    if hooks.is_empty() {
+        return Ok(());
+    }
+    let path = dir.join(PENDING);
+    let json = serde_json::to_vec(hooks).map_err(io::Error::from);
+    json.and_then(|json| atomic_file::write(&path, &json))
+        .map_err(|error| InstantError::Io(format!("the commands to {}", path.display()), error))
+}
+
+pub(super) fn load_pending(dir: &Path) -> Vec<Hook> {
+    let json = fs::read(dir.join(PENDING)).unwrap_or_default();
+    serde_json::from_slice(&json).unwrap_or_default()
+}
+
+pub(super) fn forget_pending(dir: &Path) {
+    // Usually there is none.
+    let _ = fs::remove_file(dir.join(PENDING));
+}
+
+/// Returns the end of the output as a suffix for a message, in one line.
+fn shown(output: &[u8]) -> String {
+    let text = String::from_utf8_lossy(output).replace(char::is_control, " ");
+    let text = text.trim();
+    let start = text.char_indices().rev().take(SHOWN_MAX).last();
+    start.map_or_else(String::new, |(start, _)| format!(": {}", &text[start..]))
+}

@@ -1,0 +1,191 @@
+//! Copies volumes and bind folders of this node as they are at one instant, for backups and standby copies.
+//!
+//! ```text
+//! before ── rounds while the containers run ── hold starts ── stop or freeze ── last round ── thaw ── after
+//!                    ▲                                                                         │
+//!                    └──────────────────────── the freeze ended early ─────────────────────────┘
+//! ```
+//!
+//! - `source` finds the folders, `staging` keeps their copies, `capture` runs the rounds, and `hooks` the commands.
+//! - Only containers are paused. The copy is not consistent with programs of the node that write to the folders.
+
+mod capture;
+mod error;
+mod hooks;
+mod source;
+mod staging;
+
+pub(crate) use capture::STOP_REASON;
+pub(crate) use error::InstantError;
+pub(crate) use hooks::Hook;
+pub(crate) use source::Source;
+
+use super::Volumes;
+use api::model::{ServiceId, Timestamp};
+use capture::Capture;
+use runtime::Runtime;
+use staging::{Staging, StagingArea};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Default of [`Options::pause_max`].
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// Settings of [`Instants::take`].
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Options {
+    /// Longest time for which containers are frozen; 10 s if `None`.
+    pub pause_max: Option<Duration>,
+    /// Commands before the copy. The first failure fails the copy.
+    pub before: Vec<Hook>,
+    /// Commands after the copy. They also run after a failure, a cancellation and a crash of clusterd.
+    pub after: Vec<Hook>,
+    /// Services whose containers are stopped instead of frozen. The managers replace their tasks.
+    pub stop: Vec<ServiceId>,
+    /// Time for which unused staging folders are kept for the next copy. `None` deletes them with the [`Snapshot`].
+    pub keep: Option<Duration>,
+}
+
+/// Copies of one instant. They don't change while it exists.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    /// One copy for each source, in the same order.
+    pub folders: Vec<Staged>,
+    /// The copies have everything that was written before this time, by this node's clock.
+    pub at: Timestamp,
+    /// Longest time for which containers were frozen or stopped.
+    pub pause: Duration,
+    /// Duration of all rounds.
+    pub copy: Duration,
+    /// Failure of a command in [`Options::after`].
+    pub after_error: Option<String>,
+    _stagings: Vec<Staging>,
+}
+
+/// The copy of one source.
+#[derive(Debug, Clone)]
+pub(crate) struct Staged {
+    pub path: PathBuf,
+    /// Input of [`volume_data::file_versions`].
+    pub index: PathBuf,
+}
+
+/// Takes [`Snapshot`]s.
+#[derive(Debug, Clone)]
+pub(crate) struct Instants {
+    runtime: Runtime,
+    volumes: Volumes,
+    area: Arc<StagingArea>,
+}
+
+impl Instants {
+    pub fn new(runtime: Runtime, volumes: Volumes) -> Self {
+        Self {
+            area: Arc::new(StagingArea::new(volumes.dir())),
+            runtime,
+            volumes,
+        }
+    }
+
+    /// Copies the sources at one instant. Waits while an earlier snapshot has the same `purpose` and one of the sources.
+    /// Dropping the future cancels the copy.
+    pub async fn take(
+        &self,
+        purpose: &'static str,
+        sources: &[Source],
+        options: Options,
+    ) -> Result<Snapshot, InstantError> {
+        let stagings = self.area.lock_all(purpose, sources).await;
+        let (instants, sources) = (self.clone(), sources.to_vec());
+        let cancel = CancellationToken::new();
+        let _cancels_the_task = cancel.clone().drop_guard();
+        // A task of its own, so that the last commands run after a cancellation.
+        let task = async move { instants.run(&sources, stagings, options, cancel).await };
+        tokio::spawn(task).await?
+    }
+
+    async fn run(
+        &self,
+        sources: &[Source],
+        mut stagings: Vec<Staging>,
+        options: Options,
+        cancel: CancellationToken,
+    ) -> Result<Snapshot, InstantError> {
+        let (volumes, keep) = (self.volumes.clone(), options.keep);
+        let (sources, after) = (sources.to_vec(), options.after.clone());
+        let (mut stagings, opened, folders) = tokio::task::spawn_blocking(move || {
+            let mut opened = Vec::new();
+            for staging in &mut stagings {
+                opened.push(staging.source.open(&volumes)?);
+                staging.create(keep)?;
+            }
+            staging::check_space(&stagings, &opened)?;
+            if let Some(first) = stagings.first() {
+                hooks::save_pending(&first.dir, &after)?;
+            }
+            let staging_of = |source| stagings.iter().find(|staging| staging.source == source);
+            let folders = sources.into_iter().filter_map(staging_of);
+            let folders: Vec<Staged> = folders.map(Staging::staged).collect();
+            Ok::<_, InstantError>((stagings, opened, folders))
+        })
+        .await??;
+        let capture = Capture::new(&self.runtime, &opened, &stagings, &options, &cancel);
+        let captured = async {
+            for hook in &options.before {
+                let ran = cancel.run_until_cancelled(hook.run(&self.runtime, Duration::ZERO));
+                ran.await.ok_or(InstantError::Cancelled)??;
+            }
+            capture.run().await
+        };
+        let captured = captured.await;
+        let replacement_wait = match options.stop.is_empty() {
+            true => Duration::ZERO,
+            false => hooks::CONTAINER_WAIT,
+        };
+        let after_error = hooks::run_all(&self.runtime, &options.after, replacement_wait).await;
+        if let Some(first) = stagings.first() {
+            hooks::forget_pending(&first.dir);
+        }
+        if let Err(InstantError::DiskFull(_)) = captured {
+            stagings.iter_mut().for_each(Staging::discard);
+        }
+        let captured = captured?;
+        Ok(Snapshot {
+            folders,
+            at: captured.at,
+            pause: captured.pause,
+            copy: captured.copy,
+            after_error,
+            _stagings: stagings,
+        })
+    }
+
+    /// Deletes a kept staging folder, once no snapshot uses it.
+    pub async fn discard(&self, purpose: &'static str, source: &Source) {
+        let sources = std::slice::from_ref(source);
+        let mut stagings = self.area.lock_all(purpose, sources).await;
+        stagings.iter_mut().for_each(Staging::discard);
+    }
+
+    /// Runs the last commands of copies that a crash has interrupted, and deletes the staging folders that are no longer
+    /// needed. The work continues in the background.
+    pub fn collect(&self) {
+        for (dir, lock) in self.area.unused() {
+            let instants = self.clone();
+            tokio::spawn(async move {
+                let pending = hooks::load_pending(&dir);
+                hooks::run_all(&instants.runtime, &pending, hooks::CONTAINER_WAIT).await;
+                hooks::forget_pending(&dir);
+                tokio::task::spawn_blocking(move || {
+                    staging::remove_unless_kept(&dir, &instants.volumes);
+                    drop(lock);
+                });
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,121 @@
+//! Folders that can be copied at one instant.
+
+use super::InstantError;
+use crate::volumes::mount_table::mount_points;
+use crate::volumes::{VolumeError, Volumes, paths};
+use api::model::PathKind;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+
+/// Data to copy.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Source {
+    /// A named volume.
+    Volume(String),
+    /// The folder of a bind.
+    Folder(PathBuf),
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Volume(name) => write!(f, "volume {name}"),
+            Self::Folder(path) => write!(f, "folder {}", path.display()),
+        }
+    }
+}
+
+/// The folder of a source.
+#[derive(Debug)]
+pub(super) struct OpenSource {
+    pub source: Source,
+    /// Contains no links.
+    pub path: PathBuf,
+    /// Keeps a device mounted while its containers are stopped.
+    folder: File,
+}
+
+impl Source {
+    /// Finds the folder, and refuses one that can't be copied. Blocks.
+    pub(super) fn open(&self, volumes: &Volumes) -> Result<OpenSource, InstantError> {
+        let path = match self {
+            Self::Volume(name) => folder_of(volumes, name)?,
+            Self::Folder(path) => path.clone(),
+        };
+        let is_plain = matches!(self, Self::Volume(name) if volumes.plain_files(name).is_ok());
+        let refuse = |reason| Err(InstantError::Unsuitable(self.to_string(), reason));
+        let text = path.to_string_lossy().into_owned();
+        match paths::kinds([&text]).into_values().next() {
+            // The staging folders are on the same file system as plain volumes.
+            Some(PathKind::Shared) if !is_plain => {
+                return refuse("it is on a network file system; copy it on the server");
+            }
+            Some(PathKind::File) => return refuse("it is a file; use the folder that contains it"),
+            Some(PathKind::Missing) => return refuse("it does not exist on this node"),
+            _ if matches!(self, Self::Folder(_))
+                && paths::is_unmounted(&volumes.marks_dir(), &text) =>
+            {
+                return refuse("it is an empty mount point; mount its disk");
+            }
+            _ => {}
+        }
+        let failed = |error| InstantError::Io(self.to_string(), error);
+        let path = path.canonicalize().map_err(failed)?;
+        let own = volumes
+            .dir()
+            .ancestors()
+            .find_map(|dir| dir.canonicalize().ok());
+        if own.is_some_and(|own| own.starts_with(&path)) {
+            return refuse("it contains clusterd's state; use the folders with the data");
+        }
+        Ok(OpenSource {
+            source: self.clone(),
+            folder: File::open(&path).map_err(failed)?,
+            path,
+        })
+    }
+}
+
+impl OpenSource {
+    /// Fails if the path has come to name another folder, as after a restore.
+    pub fn check_identity(&self) -> io::Result<()> {
+        let (old, new) = (self.folder.metadata()?, fs::metadata(&self.path)?);
+        match (old.dev(), old.ino()) == (new.dev(), new.ino()) {
+            true => Ok(()),
+            false => Err(io::Error::other("it was replaced meanwhile; try again")),
+        }
+    }
+}
+
+/// Returns the folder of a volume. A volume with driver options has one if it is a bind, and while it is mounted.
+fn folder_of(volumes: &Volumes, name: &str) -> Result<PathBuf, VolumeError> {
+    let refusal = match volumes.plain_files(name) {
+        Err(error @ VolumeError::NotPlain(_)) => error,
+        found => return found,
+    };
+    let dir = volumes.dir_of(name);
+    let options = volumes.load(name, &dir)?.unwrap_or_default().driver_opts;
+    let mut flags = options.get("o").into_iter().flat_map(|o| o.split(','));
+    if flags.any(|flag| matches!(flag.trim(), "bind" | "rbind"))
+        && let Some(device) = options.get("device")
+    {
+        return Ok(device.trim().into());
+    }
+    // The mount point itself may be on a server that is down.
+    let data = crate::volumes::directory::data_path(&dir.canonicalize().unwrap_or(dir));
+    let mounts = mount_points().unwrap_or_default();
+    match mounts.iter().any(|mount| mount.path == data) {
+        true => Ok(data),
+        false => Err(refusal),
+    }
+}
+
+/// Names the sources for a message.
+pub(super) fn describe(sources: &[OpenSource]) -> String {
+    let names: Vec<String> = sources.iter().map(|open| open.source.to_string()).collect();
+    names.join(", ")
+}

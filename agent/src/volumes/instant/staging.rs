@@ -1,0 +1,199 @@
+//! Staging folders in `volumes/.staging`, which is on the volumes' file system so that reflinks work.
+//!
+//! Each has `data` with the copy, and its `index`. One that is kept between snapshots also has `kept.json`.
+
+use super::source::{OpenSource, describe};
+use super::{InstantError, Source, Staged};
+use crate::volumes::{Volumes, name_for};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime};
+use tokio::sync::OwnedMutexGuard;
+
+/// No volume can have this name.
+const AREA: &str = ".staging";
+/// File of [`Kept`]. Its mtime is the end of the folder's last use.
+const KEPT: &str = "kept.json";
+
+type Lock = Arc<tokio::sync::Mutex<()>>;
+
+#[derive(Serialize, Deserialize)]
+struct Kept {
+    source: Source,
+    unused_max: Duration,
+}
+
+/// The parent of the staging folders, and their locks.
+#[derive(Debug)]
+pub(super) struct StagingArea {
+    dir: PathBuf,
+    locks: Mutex<BTreeMap<PathBuf, Lock>>,
+}
+
+impl StagingArea {
+    pub fn new(volumes_dir: &Path) -> Self {
+        Self {
+            dir: volumes_dir.join(AREA),
+            locks: Mutex::default(),
+        }
+    }
+
+    fn lock_of(&self, dir: &Path) -> Lock {
+        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        locks.entry(dir.to_owned()).or_default().clone()
+    }
+
+    /// Locks the folder of each distinct source. The order is fixed, so that two callers can't block each other.
+    pub async fn lock_all(&self, purpose: &str, sources: &[Source]) -> Vec<Staging> {
+        let mut stagings = Vec::new();
+        for source in BTreeSet::from_iter(sources) {
+            // The debug form tells apart all paths that differ.
+            let name = name_for(&format!("{source:?}"));
+            let dir = self.dir.join(format!("{purpose}-{name}"));
+            stagings.push(Staging {
+                lock: Some(self.lock_of(&dir).lock_owned().await),
+                source: source.clone(),
+                dir,
+                is_discarded: false,
+            });
+        }
+        stagings
+    }
+
+    /// Locks and returns the folders that no snapshot uses.
+    pub fn unused(&self) -> Vec<(PathBuf, OwnedMutexGuard<()>)> {
+        let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        let lock = |dir: PathBuf| Some((dir.clone(), self.lock_of(&dir).try_lock_owned().ok()?));
+        entries.filter_map(|entry| lock(entry.path())).collect()
+    }
+}
+
+/// A locked staging folder.
+#[derive(Debug)]
+pub(super) struct Staging {
+    pub source: Source,
+    pub dir: PathBuf,
+    is_discarded: bool,
+    lock: Option<OwnedMutexGuard<()>>,
+}
+
+impl Staging {
+    pub fn staged(&self) -> Staged {
+        Staged {
+            path: self.dir.join("data"),
+            index: self.dir.join("index"),
+        }
+    }
+
+    /// Creates the folder unless it exists. Blocks.
+    pub fn create(&mut self, keep: Option<Duration>) -> Result<(), InstantError> {
+        self.is_discarded = keep.is_none();
+        let create = || {
+            let volumes_dir = self.dir.ancestors().nth(2).unwrap_or(&self.dir);
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o711)
+                .create(volumes_dir)?;
+            // The copy may contain set-id programs and devices.
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&self.dir)?;
+            let Some(unused_max) = keep else {
+                return Ok(());
+            };
+            let source = self.source.clone();
+            fs::write(
+                self.dir.join(KEPT),
+                serde_json::to_vec(&Kept { source, unused_max })?,
+            )
+        };
+        create().map_err(|error: io::Error| {
+            let text = format!("can't write to {}: {error}", self.dir.display());
+            InstantError::Io(self.source.to_string(), io::Error::new(error.kind(), text))
+        })
+    }
+
+    /// Makes the drop delete the folder.
+    pub fn discard(&mut self) {
+        self.is_discarded = true;
+    }
+}
+
+impl Drop for Staging {
+    fn drop(&mut self) {
+        if !self.is_discarded {
+            // Without the file, the collector deletes the folder.
+            let _ = File::open(self.dir.join(KEPT))
+                .and_then(|kept| kept.set_modified(SystemTime::now()));
+            return;
+        }
+        let (dir, lock) = (self.dir.clone(), self.lock.take());
+        // Without a thread, the collector deletes the folder.
+        let _ = std::thread::Builder::new().spawn(move || {
+            remove(&dir);
+            drop(lock);
+        });
+    }
+}
+
+/// Refuses new copies that don't fit on the disk. The rounds themselves check the growth of existing ones. Blocks.
+pub(super) fn check_space(
+    stagings: &[Staging],
+    sources: &[OpenSource],
+) -> Result<(), InstantError> {
+    let (mut needed_bytes, mut spare_bytes) = (0, 0);
+    for (staging, open) in stagings.iter().zip(sources) {
+        if !staging.staged().path.exists() {
+            let failed = |error| InstantError::Io(open.source.to_string(), error);
+            needed_bytes += volume_data::needed_bytes(&open.path, &staging.dir).map_err(failed)?;
+            spare_bytes = volume_data::spare_bytes(&staging.dir).map_err(failed)?;
+        }
+    }
+    match needed_bytes > spare_bytes {
+        true => Err(InstantError::NoSpace {
+            sources: describe(sources),
+            needed_bytes,
+            spare_bytes,
+        }),
+        false => Ok(()),
+    }
+}
+
+/// Deletes an unused folder, unless it is kept, was used recently, its volume exists, and the disk has space. Blocks.
+pub(super) fn remove_unless_kept(dir: &Path, volumes: &Volumes) {
+    let is_kept = || {
+        let path = dir.join(KEPT);
+        let kept: Kept = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
+        let used = fs::metadata(&path).ok()?.modified().ok()?;
+        // A clock that was set back must not keep the folder for ever.
+        let unused = used.elapsed().unwrap_or_else(|ahead| ahead.duration());
+        let has_source = match &kept.source {
+            Source::Volume(name) => volumes.dir_of(name).exists(),
+            Source::Folder(_) => true,
+        };
+        Some(has_source && unused <= kept.unused_max && volume_data::spare_bytes(dir).ok()? > 0)
+    };
+    if is_kept() != Some(true) {
+        remove(dir);
+    }
+}
+
+fn remove(dir: &Path) {
+    // The index goes first: it must never describe a copy that is partly deleted.
+    let removed = match fs::remove_file(dir.join("index")) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => fs::remove_dir_all(dir),
+    };
+    if let Err(error) = removed
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(dir = %dir.display(), %error, "can't remove the local copy of a volume");
+    }
+}

@@ -1,0 +1,85 @@
+//! Keeps a local copy from filling the disk that its source uses.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use nix::sys::statvfs::statvfs;
+
+use crate::error::Context;
+use crate::reflink;
+use crate::walk::{HardLinks, Mounts, Walk};
+
+/// A copy leaves a twentieth of the file system free, up to this amount.
+const RESERVE_BYTES_MAX: u64 = 1 << 30;
+const RESERVE_INODES: u64 = 4096;
+/// Amount of writes between two checks.
+const CHECK_BYTES: u64 = 4 << 20;
+/// Space that an entry is assumed to need apart from its content.
+pub const ENTRY_BYTES: u64 = 4096;
+
+/// Returns the bytes that copies may still use on the file system of `dir`. Returns 0 if only the
+/// reserve for other programs is left.
+pub fn spare_bytes(dir: &Path) -> io::Result<u64> {
+    let stat = statvfs(dir).at(dir, b"")?;
+    // Btrfs reports no inodes.
+    if stat.files() > 0 && stat.files_available() < RESERVE_INODES.min(stat.files() / 20) {
+        return Ok(0);
+    }
+    let reserve = (stat.blocks() / 20 * stat.fragment_size()).min(RESERVE_BYTES_MAX);
+    Ok((stat.blocks_available() * stat.fragment_size()).saturating_sub(reserve))
+}
+
+/// Returns the bytes that a new copy of `source` needs on the file system of `dir`.
+pub fn needed_bytes(source: &Path, dir: &Path) -> io::Result<u64> {
+    // Without one, the estimate assumes no reflinks.
+    let scratch = File::options()
+        .write(true)
+        .custom_flags(libc::O_TMPFILE)
+        .open(dir);
+    let mut walk = Walk::new(source, Mounts::Refuse);
+    let (mut links, mut bytes) = (HardLinks::default(), 0);
+    loop {
+        if let Some(inode) = walk.open()?
+            && links.get(&inode.stat).is_none()
+        {
+            links.insert(&inode.stat, || ());
+            bytes += match &scratch {
+                Ok(scratch) if reflink::probe(&inode, scratch) => ENTRY_BYTES,
+                _ => inode.stat.st_blocks as u64 * 512,
+            };
+        }
+        if !walk.advance() {
+            return Ok(bytes);
+        }
+    }
+}
+
+/// Checks the free space while a copy grows.
+pub struct Meter<'a> {
+    dir: &'a Path,
+    unchecked_bytes: u64,
+}
+
+impl<'a> Meter<'a> {
+    pub fn new(dir: &'a Path) -> Self {
+        Self {
+            dir,
+            unchecked_bytes: CHECK_BYTES,
+        }
+    }
+
+    /// Fails with `StorageFull` unless `bytes` may be written.
+    pub fn take(&mut self, bytes: u64) -> io::Result<()> {
+        self.unchecked_bytes += bytes;
+        if self.unchecked_bytes >= CHECK_BYTES {
+            self.unchecked_bytes = 0;
+            if spare_bytes(self.dir)? == 0 {
+                let text = "the disk is almost full";
+                return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+            }
+        }
+        Ok(())
+    }
+}

@@ -6,6 +6,7 @@
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
 //! - `restores` fills copies from snapshots, and switches them in.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
+//! - `instant` copies volumes as they are at one instant.
 //! - `docker_folders` redirects binds of `/var/lib/docker`.
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
 
@@ -16,6 +17,7 @@ mod directory;
 mod docker_folders;
 mod error;
 mod in_root;
+pub(crate) mod instant;
 mod local;
 mod mount_table;
 mod mounts;

@@ -18,6 +18,7 @@ mod nodes;
 mod operations;
 mod parallel;
 mod parent;
+pub mod relay;
 mod request;
 mod store;
 

@@ -83,7 +83,12 @@ pub fn serve(root: PathBuf, mut input: impl Read, mut output: impl Write) -> io:
     }
 }
 
-fn perform(folder: &Folder, call: Call, body: Bytes, content: &mut Option<Bytes>) -> Result<Answer> {
+fn perform(
+    folder: &Folder,
+    call: Call,
+    body: Bytes,
+    content: &mut Option<Bytes>,
+) -> Result<Answer> {
     let mut answer = Answer::default();
     match call {
         Call::List(path) => answer.files = folder.list(allowed(&path, false)?)?,
@@ -209,7 +214,10 @@ mod tests {
         let relay = Relay::new(socket);
         let parts = vec!["ab".into(), "cd".into()];
         relay.write("data/0a/0a1b", parts).unwrap();
-        assert_eq!(relay.read("data/0a/0a1b", Some(1..3)), Ok(Some("bc".into())));
+        assert_eq!(
+            relay.read("data/0a/0a1b", Some(1..3)),
+            Ok(Some("bc".into()))
+        );
         assert_eq!(relay.list("data").unwrap()[0].bytes, 4);
         relay.remove("data/0a/0a1b").unwrap();
         assert_eq!(relay.read("data/0a/0a1b", None), Ok(None));

@@ -32,6 +32,8 @@ pub struct Access {
     pub ca: String,
     /// Unless empty, a repository with another ID is refused.
     pub id: String,
+    /// A socket that leads to [`crate::relay::serve`], if the location is on another machine.
+    pub relay: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! The files of a repository. Paths are relative to its root, and all calls block.
 
-mod folder;
+pub mod folder;
 mod s3;
 mod s3_client;
 mod s3_errors;
@@ -18,6 +18,7 @@ use crate::request::Access;
 /// The file whose existence makes a location a repository.
 pub const CONFIG: &str = "config";
 
+#[derive(serde::Serialize, serde::Deserialize)]
 pub struct Stored {
     /// The last name of the path.
     pub name: String,
@@ -42,6 +43,9 @@ pub trait Store: Send + Sync {
 }
 
 pub fn open(access: &Access) -> Result<Arc<dyn Store>> {
+    if let Some(socket) = &access.relay {
+        return Ok(Arc::new(crate::relay::Relay::new(socket.clone())));
+    }
     Ok(match access.location.parse()? {
         Location::Folder(root) => Arc::new(folder::Folder { root }),
         Location::S3(bucket) => Arc::new(s3::S3::new(bucket, access)?),

@@ -66,8 +66,6 @@ impl S3Server {
             .env_clear()
             .current_dir(folder.path())
             .args(["serve", "s3", "buckets", "--config=", "--cache-dir=cache"])
-            // Tests change the files behind the server.
-            .args(["--dir-cache-time=0s", "--etag-hash="])
             .arg(format!("--addr={address}:0"))
             .arg(format!("--auth-key={ACCESS_KEY},{SECRET_KEY}"))
             .args(options)

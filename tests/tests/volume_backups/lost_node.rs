@@ -38,7 +38,7 @@ fn scenario(lab: &Lab) -> Result<()> {
     let query = |sql: &str| format!("c exec s_mysql {SQL} -e '{sql}'");
     manager.prints_soon(&query("create table wp_posts (id int primary key)"), "")?;
     manager.ok(&format!(
-        "c exec s_mysql sh -c '({WRITER}) | {SQL}' </dev/null >/dev/null 2>&1 &"
+        "clusterctl exec s_mysql sh -c '({WRITER}) | {SQL}' </dev/null >/dev/null 2>&1 &"
     ))?;
     manager.prints_soon(&query("select count(*) > 20 from wp_posts"), "1")?;
     let before: u64 = manager
@@ -63,7 +63,10 @@ fn scenario(lab: &Lab) -> Result<()> {
     ensure!(stored.is_empty() && !shown.contains(PASSPHRASE) && !shown.contains(SECRET_KEY));
 
     worker.0.power_off()?;
-    manager.prints_soon("c node ls", "Down")?;
+    manager.prints_soon(
+        "c status",
+        "`clusterctl volume restore s_mysql-data` continues",
+    )?;
     let said = manager.ok("c volume restore --from offsite s_mysql-data")?;
     contains(
         &said,

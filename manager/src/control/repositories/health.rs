@@ -3,8 +3,8 @@
 use super::restore;
 use api::convert;
 use api::model::{
-    BackupPolicy, ClusterVolume, Finding, FindingKind, NodeId, Severity, StackSpec, Subject,
-    Timestamp, data_title, is_folder,
+    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, NodeId, NodeState, Severity,
+    StackSpec, Subject, Timestamp, VolumeCopy, data_title, is_folder,
 };
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
@@ -74,7 +74,10 @@ fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Probl
         let cause = format!("the restore of {} waits", data_title(&volume.name));
         Some((cause, restore::wait(state, volume)?))
     });
-    let near = scheduled.iter().filter_map(|it| on_own_node(state, it));
+    let near = observed.volumes.values().flat_map(|volume| {
+        let own = scheduled.iter().find(|it| it.volume.name == volume.name);
+        of_nodes(state, observed, volume, own.map(|it| it.policy))
+    });
     let unreachable = policies(state).into_iter().filter_map(|(name, policy)| {
         let mut nodes = state.nodes().values();
         let is_share = nodes.any(|node| node.description.shares.contains(&name));
@@ -122,18 +125,39 @@ fn late(
     (!last.warning.is_empty()).then(|| (cause, last.warning.clone()))
 }
 
-/// Returns the problem of a repository that would be lost with its volume.
-fn on_own_node(state: &State, copy: &Scheduled<'_>) -> Option<Problem> {
-    let repository = state.repositories().get(copy.policy.repository.as_str())?;
-    (repository.node == Some(copy.node)).then(|| {
-        let cause = format!(
-            "{} and its repository {} are both on node {}, and would be lost together",
-            data_title(&copy.volume.name),
-            repository.name,
-            repository.hostname
-        );
-        (cause, "use a bucket, or a folder of another node".into())
-    })
+/// Returns the problems with the nodes of a volume that has backups: one is lost, or also has the repository.
+fn of_nodes(
+    state: &State,
+    observed: &Observed<'_>,
+    volume: &ClusterVolume,
+    policy: Option<&BackupPolicy>,
+) -> Vec<Problem> {
+    let (name, title) = (&volume.name, data_title(&volume.name));
+    let problem = |(copy, on): (String, &VolumeCopy)| {
+        let last = volume.backups_of(&copy).and_then(|it| it.last.as_ref());
+        let node = state.nodes().get(&on.node);
+        let is_down = node.is_none_or(|node| node.status.state == NodeState::Down);
+        if let Some(last) = last.filter(|_| is_down || on.state == CopyState::Missing) {
+            let at = jiff::Timestamp::from_millisecond(last.at.0).unwrap_or_default();
+            let cause = format!("{title} is out of reach on node {}", on.hostname);
+            let cure = format!(
+                "if it is lost for good, `clusterctl volume restore {name}` continues with the backup of {at:.0}"
+            );
+            return volume.restoring().is_none().then_some((cause, cure));
+        }
+        let to = policy
+            .map(|it| &it.repository)
+            .or(last.map(|it| &it.repository))?;
+        (state.repositories().get(to.as_str())?.node == Some(on.node)).then(|| {
+            let cause = format!(
+                "{title} and its repository {to} are both on node {}, and would be lost together",
+                on.hostname
+            );
+            (cause, "use a bucket, or a folder of another node".into())
+        })
+    };
+    let copies = current_copies(observed, volume).into_iter();
+    copies.filter_map(problem).collect()
 }
 
 /// Returns the findings of `doctor`.

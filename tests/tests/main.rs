@@ -39,6 +39,7 @@ mod secrets;
 mod settings;
 mod shell;
 mod updates;
+mod volume_backups;
 mod volumes;
 mod wordpress;
 mod workers;

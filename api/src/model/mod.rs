@@ -5,6 +5,7 @@
 //!
 //! All maps are ordered, so that each manager makes the same decisions from them.
 
+mod aside;
 mod backup;
 mod cluster;
 mod cluster_limits;
@@ -25,6 +26,7 @@ mod payload;
 mod platform;
 mod power;
 mod recovery;
+mod repository;
 mod resources;
 mod schedule;
 mod service;
@@ -34,7 +36,10 @@ mod task_lease;
 mod unlock_key;
 mod update;
 mod volume;
+mod volume_backup;
+mod volume_policy;
 
+pub use aside::*;
 pub use backup::*;
 pub use cluster::*;
 pub use cluster_limits::*;
@@ -53,6 +58,7 @@ pub use node::*;
 pub use payload::*;
 pub use platform::*;
 pub use recovery::*;
+pub use repository::*;
 pub use resources::*;
 pub use schedule::*;
 pub use service::*;
@@ -62,6 +68,8 @@ pub use task_lease::*;
 pub use unlock_key::*;
 pub use update::*;
 pub use volume::*;
+pub use volume_backup::*;
+pub use volume_policy::*;
 
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};

@@ -35,6 +35,7 @@ mod task_lease;
 mod unlock_key;
 mod update;
 mod volume;
+mod volume_policy;
 
 pub use aside::*;
 pub use backup::*;
@@ -64,6 +65,7 @@ pub use task_lease::*;
 pub use unlock_key::*;
 pub use update::*;
 pub use volume::*;
+pub use volume_policy::*;
 
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};

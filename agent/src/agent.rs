@@ -134,6 +134,7 @@ impl Agent {
             observer: config.observer,
             start_queue: StartQueue::new(),
             payloads: Default::default(),
+            standby_rounds: Default::default(),
             containers_dir: config.state_dir.join("containers"),
         });
         let (manager_tx, connected_manager) = watch::channel(None);

@@ -19,6 +19,7 @@ const UPLOAD_GRACE: Duration = Duration::from_secs(3_600);
 pub(crate) async fn run(node: Arc<NodeContext>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
+        crate::data_service::standby::collect(&node).await;
         if let Err(status) = collect(&node).await {
             tracing::debug!(
                 reason = status.message(),

@@ -29,6 +29,7 @@ pub(crate) struct NodeContext {
     pub observer: Arc<dyn TaskObserver>,
     pub start_queue: StartQueue,
     pub payloads: Payloads,
+    pub standby_rounds: crate::data_service::standby::Rounds,
     /// Parent of the tasks' directories.
     pub containers_dir: PathBuf,
     /// Parent of the slots' directories.

@@ -4,7 +4,7 @@ use crate::data_path::Findings;
 use crate::overlay_view;
 use crate::volumes::{SlotDir, Volumes, path_kinds};
 use api::convert::id_bytes;
-use api::model::{CopyId, PathKind, REPORTED_VOLUMES_MAX, VolumeReport};
+use api::model::{CopyId, PathKind, REPORTED_VOLUMES_MAX, StandbyReport, VolumeReport};
 use api::proto::{self, NodeDescription, TakenPort};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -30,6 +30,7 @@ const STEP_BYTES: u64 = 100_000_000;
 pub struct NodeReport {
     volumes: Vec<String>,
     identities: BTreeMap<String, VolumeReport>,
+    standbys: BTreeMap<String, StandbyReport>,
     removed: Vec<CopyId>,
     slots: Vec<String>,
     shares: Vec<String>,
@@ -66,6 +67,7 @@ impl NodeReport {
                 .iter()
                 .filter_map(|name| Some((name.clone(), volumes.identity(name)?)))
                 .collect(),
+            standbys: volumes.standby_reports(),
             // Read after the names, so that no removed volume is missing in both.
             removed: volumes.retention().removed(),
             paths: bind_kinds(volumes),
@@ -93,6 +95,10 @@ impl NodeReport {
             .identities
             .iter()
             .map(|(name, identity)| (name.clone(), identity.into()))
+            .collect();
+        let standbys = self.standbys.iter();
+        description.standbys = standbys
+            .map(|(name, own)| (name.clone(), own.into()))
             .collect();
         description.removed_volumes = self.removed.iter().map(|id| id_bytes(id.0)).collect();
         description.paths = self

@@ -2,7 +2,7 @@
 //! the lead.
 
 use crate::backup::BackupScheduler;
-use crate::control::{Control, mover, spares};
+use crate::control::{Control, mover, spares, standby};
 use crate::dispatch::Dispatch;
 use crate::node_notifier;
 use crate::raft_rpc::hand_over;
@@ -116,6 +116,7 @@ async fn lead(
         ),
         stop.run_until_cancelled(mover::run(&control)),
         stop.run_until_cancelled(spares::run(&control)),
+        stop.run_until_cancelled(standby::jobs::run(&control)),
         stop.run_until_cancelled(resign_when_full(handle, me)),
         dispatch.lead(stop.clone())
     );

@@ -253,6 +253,7 @@ impl Manager {
             stacks: Turns::default(),
             images: Arc::default(),
             moves: Arc::default(),
+            standbys: Arc::default(),
             backups: Arc::default(),
             scratch: dir.with_extension("scratch"),
             tasks: tasks.clone(),

@@ -140,6 +140,10 @@ pub fn matters(event: &Event) -> bool {
         Event::Service(_, None, Some(new)) => new.spec.mode.replicas() != Some(0),
         // Its services are removed with its last task, which may have ended before.
         Event::Stack(_, Some(_), None) => true,
+        Event::Stack(_, old, Some(new)) => {
+            let before = old.as_ref().map(|old| &old.policies);
+            before.map_or(!new.policies.is_empty(), |old| *old != new.policies)
+        }
         // No decision waits for these objects, and they are removed together with their users.
         Event::Template(..) | Event::Network(..) | Event::Payload(..) | Event::Stack(..) => false,
         Event::Level(..)

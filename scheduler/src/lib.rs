@@ -64,13 +64,15 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
     let mut batch = Batch::new(now, ops_max);
     let mut plans = orchestrate::plans(&view, now);
     let (rebalance, rebalance_at) = rebalance::automatic(state, now);
+    let mut observed = volumes::observe(state);
+    let standby_at = volumes::standby::assign(&view, &mut observed, now);
     let next = plans
         .iter()
         .filter_map(|plan| plan.next)
         .chain(rebalance_at)
+        .chain(standby_at)
         .min();
     batch.add_each(rebalance);
-    let observed = volumes::observe(state);
     batch.add_each(raised_level(state).map(Op::RaiseLevel));
     let mut changed = volumes::changes(state, &observed, now);
     for moved in volumes::moves::advance(state, &observed) {

@@ -1,5 +1,7 @@
 //! gRPC service through which volumes, project files and spare images reach and leave this node.
 
+mod pacing;
+pub(crate) mod standby;
 mod transfer;
 
 use crate::node_context::NodeContext;
@@ -10,7 +12,8 @@ use api::model::TaskId;
 use api::proto::data_server::Data;
 use api::proto::{
     ContainerSpec, CopyName, CreateVolumeRequest, DataChunk, Digests, Done, FilesRequest,
-    PullVolumeRequest, VolumePlace, VolumeReport,
+    PullVolumeRequest, StandbyChange, StandbyInstants, StandbyNames, StandbyRound, VolumePlace,
+    VolumeReport,
 };
 use rpc::chunks::{self, ChunkReader, Chunks};
 use std::sync::Arc;
@@ -35,6 +38,8 @@ impl Data for DataService {
     type ExportVolumeStream = Chunks;
     type PullVolumeStream = transfer::Reports;
     type SendVolumeStream = Chunks;
+    type PullStandbyStream = transfer::Reports;
+    type SendStandbyStream = Chunks;
     type ReadFilesStream = Chunks;
 
     async fn create_volume(&self, request: Request<CreateVolumeRequest>) -> Reply<Done> {
@@ -89,6 +94,26 @@ impl Data for DataService {
             convert::copy_id(&id).map_err(invalid)?,
         );
         blocking(move || volumes.discard(&name, id)).await.map(done)
+    }
+
+    async fn pull_standby(&self, request: Request<StandbyRound>) -> Reply<transfer::Reports> {
+        let reports = standby::pull(self.0.clone(), request.into_inner());
+        Ok(Response::new(reports))
+    }
+
+    async fn send_standby(&self, request: Request<Streaming<DataChunk>>) -> Reply<Chunks> {
+        standby::send(&self.0, request).await.map(Response::new)
+    }
+
+    async fn inspect_standby(&self, request: Request<StandbyNames>) -> Reply<StandbyInstants> {
+        let instants = standby::inspect(&self.0, request.into_inner().names).await;
+        instants.map(Response::new)
+    }
+
+    async fn change_standby(&self, request: Request<StandbyChange>) -> Reply<Done> {
+        standby::change(&self.0, request.into_inner())
+            .await
+            .map(done)
     }
 
     async fn find_files(&self, request: Request<Digests>) -> Reply<Digests> {

@@ -7,7 +7,7 @@ use crate::node_context::NodeContext;
 use crate::project_files::blocking;
 use crate::volumes::{VolumeError, Volumes};
 use api::convert;
-use api::model::RetainedVolume;
+use api::model::{RetainedVolume, Timestamp};
 use api::proto::data_client::DataClient;
 use api::proto::{CopyName, DataChunk, PullProgress, PullVolumeRequest};
 use rpc::auth::Origin;
@@ -29,7 +29,7 @@ const POLL: Duration = Duration::from_millis(5);
 pub type Reports = ReceiverStream<Result<PullProgress, Status>>;
 
 /// Waits until the leader's rules for a volume allow a round.
-async fn wait_for_rules(
+pub(super) async fn wait_for_rules(
     volumes: &Volumes,
     name: &str,
     allow: impl Fn(&RetainedVolume) -> bool,
@@ -43,32 +43,45 @@ async fn wait_for_rules(
     {
         Ok(Ok(_)) => Ok(()),
         _ => Err(Status::permission_denied(format!(
-            "the node has received no such move of volume {name}"
+            "the node has received no such move or standby of volume {name}"
         ))),
     }
 }
 
 /// Runs the target's side until it ends or the caller disconnects.
 pub fn pull(node: Arc<NodeContext>, request: PullVolumeRequest) -> Reports {
+    report_progress(|progress| async move {
+        receive(&node, request, progress).await?;
+        Ok(Timestamp::default())
+    })
+}
+
+/// Runs a round until it ends or the caller disconnects. A standby's round returns the time of its instant.
+pub(super) fn report_progress<F>(round: impl FnOnce(Arc<Progress>) -> F) -> Reports
+where
+    F: Future<Output = Result<Timestamp, Status>> + Send + 'static,
+{
     let (reports, stream) = mpsc::channel(1);
+    let progress = Arc::new(Progress::default());
+    let round = round(progress.clone());
     tokio::spawn(async move {
-        let progress = Arc::new(Progress::default());
-        let report = |is_done| PullProgress {
+        let report = |done: Option<Timestamp>| PullProgress {
             files: progress.files.load(Ordering::Relaxed),
             bytes: progress.bytes.load(Ordering::Relaxed),
-            is_done,
+            is_done: done.is_some(),
+            taken_at: done.unwrap_or_default().0,
         };
         let until_disconnected = async {
-            while reports.send(Ok(report(false))).await.is_ok() {
+            while reports.send(Ok(report(None))).await.is_ok() {
                 sleep(REPORT_INTERVAL).await;
             }
         };
         let result = tokio::select! {
-            result = receive(&node, request, progress.clone()) => result,
+            result = round => result,
             () = until_disconnected => return,
         };
         // Fails if the caller has disconnected.
-        let _ = reports.send(result.map(|()| report(true))).await;
+        let _ = reports.send(result.map(|at| report(Some(at)))).await;
     });
     ReceiverStream::new(stream)
 }
@@ -130,6 +143,19 @@ pub async fn send(
     })
     .await?;
     let dir = volumes.plain_files(name)?;
+    check_movable(volumes, name, is_final).await?;
+    let input = ChunkReader::new(input);
+    Ok(chunks::produce(move |output| {
+        volume_data::send(&dir, input, output)
+    }))
+}
+
+/// Refuses to move a volume of `docker run`. Before the last round, waits until no task uses it.
+pub(super) async fn check_movable(
+    volumes: &Volumes,
+    name: &str,
+    is_final: bool,
+) -> Result<(), Status> {
     if let Err(error) = VolumeError::unless_used(name, &volumes.single_containers(name)) {
         return Err(Status::failed_precondition(format!(
             "{error}; remove such containers first, since only services can move"
@@ -144,8 +170,5 @@ pub async fn send(
         let in_use = |_| Status::unavailable(format!("a task still uses volume {name}"));
         timeout(CATCH_UP, until_unused).await.map_err(in_use)?;
     }
-    let input = ChunkReader::new(input);
-    Ok(chunks::produce(move |output| {
-        volume_data::send(&dir, input, output)
-    }))
+    Ok(())
 }

@@ -25,7 +25,7 @@ pub(super) fn read_identity(dir: &Path) -> Option<VolumeReport> {
     serde_json::from_slice(&fs::read(dir.join(IDENTITY)).ok()?).ok()
 }
 
-fn write_identity(dir: &Path, id: CopyId) -> io::Result<VolumeReport> {
+pub(super) fn write_identity(dir: &Path, id: CopyId) -> io::Result<VolumeReport> {
     let entries = fs::read_dir(data_path(dir))
         .into_iter()
         .flatten()
@@ -58,7 +58,7 @@ impl Volumes {
         })
     }
 
-    fn locked<T>(&self, key: &str, work: impl FnOnce() -> T) -> T {
+    pub(super) fn locked<T>(&self, key: &str, work: impl FnOnce() -> T) -> T {
         let lock = self.lock_of(key);
         let _one_at_a_time = lock.lock().unwrap_or_else(PoisonError::into_inner);
         work()
@@ -150,7 +150,7 @@ impl Volumes {
         }
     }
 
-    fn install(
+    pub(super) fn install(
         &self,
         name: &str,
         id: CopyId,

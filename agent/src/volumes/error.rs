@@ -136,6 +136,17 @@ pub enum VolumeError {
         "volume {0} has files already; use another name, or remove it first with `clusterctl volume rm {0}`"
     )]
     HasFiles(String),
+    /// A standby copy has data of another copy than the round's source.
+    #[error(
+        "the standby copy of volume {0} has other data than the volume; see `clusterctl status`"
+    )]
+    OtherSource(String),
+    /// A standby copy lacks the instant that was chosen.
+    #[error("the standby copy of volume {0} has changed since it was chosen; try again")]
+    OtherInstant(String),
+    /// The source of a round is no longer the copy that its standbys follow.
+    #[error("volume {0} was emptied or replaced, so its standby copies keep their data")]
+    Replaced(String),
     /// Files did not arrive completely.
     #[error("volume {name}: {source}")]
     Transfer {
@@ -180,6 +191,12 @@ impl From<VolumeError> for tonic::Status {
 }
 
 impl VolumeError {
+    /// Returns true if a lack of disk space has caused the error.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Transfer { source, .. } | Self::Io { source, .. }
+            if matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded))
+    }
+
     /// Fails if a volume has users.
     pub(crate) fn unless_used(name: &str, users: &[String]) -> Result<(), Self> {
         match users.is_empty() {

@@ -167,6 +167,9 @@ impl Volumes {
             self.replace_options(name, &dir, existing, options, task)?;
         }
         let is_new = record.is_none();
+        if !is_new && self.retention().has_standbys(name) {
+            self.note_if_emptied(name, &data_path(&dir))?;
+        }
         let record = record.unwrap_or_else(|| VolumeRecord {
             created_at: rpc::now().0,
             labels: options.labels.clone(),

@@ -3,6 +3,7 @@
 //! - `mounts` decides for each mount of a service where its files come from.
 //! - `local` keeps named volumes in directories of this node: `directory` creates one, `seed` fills it from the image,
 //!   `record` has its properties, `device` mounts a device or share there, and `users` names the tasks that use it.
+//! - `standby` keeps copies of other nodes' volumes, and `aside` renames copies that were replaced.
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
 //! - `docker_folders` redirects binds of `/var/lib/docker`.
@@ -24,6 +25,7 @@ mod record;
 mod retention;
 mod seed;
 mod slots;
+pub(crate) mod standby;
 mod tmpfs;
 mod users;
 

@@ -79,6 +79,12 @@ impl Retention {
         self.list().volumes.get(name).cloned().unwrap_or_default()
     }
 
+    /// Returns true if other nodes read instants of a volume.
+    pub(crate) fn has_standbys(&self, name: &str) -> bool {
+        let rules = self.rules(name);
+        !rules.standby_nodes.is_empty() || rules.moves_to.is_some()
+    }
+
     /// Returns the services and the move that need a volume.
     pub(super) fn users(&self, name: &str) -> Vec<String> {
         let mut rules = self.rules(name);

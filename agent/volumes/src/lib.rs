@@ -16,5 +16,7 @@ mod writeback;
 
 pub use sync::{Progress, receive, send};
 
+pub use sync::Journal;
+
 /// Size of the reads and writes on streams.
 const BUFFER_BYTES: usize = 256 << 10;

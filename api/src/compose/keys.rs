@@ -239,6 +239,8 @@ pub(super) const BACKUP: Keys = Keys::new(&[
 pub(super) const BACKUP_KEEP: Keys =
     Keys::new(&["last", "hourly", "daily", "weekly", "monthly", "yearly"]);
 
+pub(super) const STANDBY: Keys = Keys::new(&["copies", "every", "failover", "bandwidth"]);
+
 /// Extensions of a volume that this product reads.
 pub(super) const VOLUME_POLICIES: [&str; 2] = ["x-backup", "x-standby"];
 

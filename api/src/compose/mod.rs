@@ -42,6 +42,7 @@ mod profiles;
 mod quantity;
 mod service;
 mod stack;
+mod standby;
 mod variables;
 mod volumes;
 mod yaml;

@@ -82,6 +82,7 @@ pub(super) fn read(
     spec.external_networks = networks.external;
     spec.volumes = volumes.own;
     spec.policies = volumes.policies;
+    super::standby::apply(report, &mut spec);
     for payloads in [read_secrets, read_configs] {
         spec.payloads.extend(payloads.own);
         spec.external_payloads.extend(payloads.external);

@@ -134,6 +134,7 @@ fn read_one(report: &mut Report<'_>, field: &Field<'_>, input: &Input<'_>) -> Vo
             "driver_opts" => volume.driver_opts = options(report, &key, input),
             "labels" => volume.labels = super::labels::read(report, &key),
             "x-backup" => backup::read(report, &key, input.stack, &mut volume.policy),
+            "x-standby" => volume.policy.standby = super::standby::read(report, &key),
             other if other.starts_with("x-") => warn_if_misspelled(report, &key),
             _ => keys::refuse(report, &key, &VOLUME),
         }
@@ -146,6 +147,13 @@ fn read_one(report: &mut Report<'_>, field: &Field<'_>, input: &Input<'_>) -> Vo
             field,
             "x-backup can't read a share or a device that driver_opts mounts",
             "back the files up where they are stored, or mount the disk on the node and use o: bind",
+        );
+    }
+    if volume.policy.standby.is_some() && !volume.driver_opts.is_empty() {
+        report.refuse_with(
+            field,
+            "x-standby can't copy a share, a device or a folder that driver_opts mounts",
+            "remove driver_opts or x-standby",
         );
     }
     external::ignore(report, field, &ignored);

@@ -1,7 +1,8 @@
 //! Nodes: the machines of the cluster.
 
 use super::{
-    CopyId, GenericResource, Labels, Meta, NodeId, PathKind, Protocol, Timestamp, VolumeReport,
+    CopyId, GenericResource, Labels, Meta, NodeId, PathKind, Protocol, StandbyReport, Timestamp,
+    VolumeReport,
 };
 use crate::wire::Proto;
 use ipnet::Ipv4Net;
@@ -152,6 +153,9 @@ pub struct NodeDescription {
     /// Identities of `volumes`, by name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub volume_reports: BTreeMap<String, VolumeReport>,
+    /// Standby copies on the node, by the name of the volume. Only the first [`REPORTED_VOLUMES_MAX`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub standbys: BTreeMap<String, StandbyReport>,
     /// Identities of the last volumes that users have removed. Other volumes that disappear count as lost.
     #[serde(skip)]
     pub removed_volumes: Vec<CopyId>,

@@ -4,9 +4,10 @@
 //! a task starts ─► expected ─► present ◄─► missing       (the node lacks the copy, or was removed)
 //!                               ▲ │ └────► forgotten     (`volume forget`)
 //! a move starts ─► incoming ────┘ └──────► obsolete      (moved away; also an incoming copy whose move is undone)
+//! a standby is promoted ─────────────────► superseded    (the former copy, until it is set aside)
 //! ```
 
-use super::{CopyId, Meta, NodeId, TaskId, Timestamp};
+use super::{CopyId, Meta, NodeId, Promotion, Standby, TaskId, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,12 @@ pub struct ClusterVolume {
     pub meta: Meta,
     /// At most one copy for each node. Each has its own files.
     pub copies: Vec<VolumeCopy>,
+    /// At most one standby copy for each node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub standbys: Vec<Standby>,
+    /// Identities of the last copies that were superseded, the latest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub superseded: Vec<CopyId>,
     /// Slots of replicated services that have used the volume, by names such as `shop_db.1`. They outlive their services.
     pub users: BTreeMap<String, VolumeUser>,
     /// The move in progress, or the result of the last one.
@@ -50,7 +57,7 @@ impl ClusterVolume {
     /// Returns true if there is nothing to store.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.copies.is_empty() && self.users.is_empty()
+        self.copies.is_empty() && self.standbys.is_empty() && self.users.is_empty()
     }
 
     /// Returns the copy on a node.
@@ -147,6 +154,8 @@ pub enum CopyState {
     Incoming,
     /// A move has left the copy behind. The leader deletes it.
     Obsolete,
+    /// A promotion or a restore has replaced the copy. The leader sets it aside.
+    Superseded,
 }
 
 impl CopyState {
@@ -156,10 +165,10 @@ impl CopyState {
         matches!(self, Self::Expected | Self::Present | Self::Missing)
     }
 
-    /// Returns true if the copy exists only because of a move.
+    /// Returns true if the copy is arriving or leaving. No container may use it.
     #[must_use]
     pub fn is_transient(self) -> bool {
-        matches!(self, Self::Incoming | Self::Obsolete)
+        matches!(self, Self::Incoming | Self::Obsolete | Self::Superseded)
     }
 }
 
@@ -195,6 +204,10 @@ pub struct VolumeMove {
     pub to: NodeId,
     /// Current step.
     pub step: MoveStep,
+    /// The target's standby copy becomes the volume.
+    pub uses_standby: bool,
+    /// Present if the target continues without the source's last changes.
+    pub promotion: Option<Promotion>,
     /// Reason why the move was undone.
     pub message: String,
 }
@@ -276,8 +289,10 @@ pub struct RetainedVolume {
     pub id: Option<CopyId>,
     /// The copy has existed, so the node must not create an empty one.
     pub must_exist: bool,
-    /// Target of the copy's move: the only node that may read it.
+    /// Target of the copy's move, which may read it.
     pub moves_to: Option<NodeId>,
+    /// Nodes that may read instants of the copy.
+    pub standby_nodes: Vec<NodeId>,
     /// A move keeps all containers away from the copy.
     pub is_closed: bool,
 }

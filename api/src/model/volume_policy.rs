@@ -2,13 +2,16 @@
 //!
 //! They are a part of the stack and not of its services, so a change replaces no task, and a rollback leaves them alone.
 
-use super::Schedule;
+use super::{Schedule, StandbyPolicy};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 
 /// Protection of one volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
 pub struct VolumePolicy {
+    /// Standby copies (`x-standby`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<StandbyPolicy>,
     /// Scheduled backups (`x-backup`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupPolicy>,

@@ -4,9 +4,12 @@ mod create;
 mod export;
 mod forget;
 mod import;
+mod promote;
 mod prune;
 pub mod relocate;
 mod rows;
+mod standby_rows;
+mod sync;
 
 use super::Errors;
 use super::filter::Filters;
@@ -84,6 +87,8 @@ Examples:
     Prune(prune::Args),
     Create(create::Args),
     Move(relocate::Args),
+    Promote(promote::Args),
+    Sync(sync::Args),
     Export(export::Args),
     Import(import::Args),
     Forget(forget::Args),
@@ -119,9 +124,14 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             if quiet {
                 return rows.iter().try_for_each(|row| output::line(&row.name));
             }
-            let header = ["DRIVER", "VOLUME NAME", "NODES"];
+            let header = ["DRIVER", "VOLUME NAME", "NODES", "STANDBY"];
             output::list(format.format, &rows, &header, |row| {
-                vec![row.driver.into(), row.name.clone(), row.nodes_text()]
+                vec![
+                    row.driver.into(),
+                    row.name.clone(),
+                    row.nodes_text(),
+                    row.standbys_text(),
+                ]
             })
         }
         Command::Inspect { volumes, json: _ } => {
@@ -154,6 +164,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         }
         Command::Create(args) => create::run(client, args).await,
         Command::Move(args) => relocate::run(client, args).await,
+        Command::Promote(args) => promote::run(client, args).await,
+        Command::Sync(args) => sync::run(client, args).await,
         Command::Export(args) => export::run(client, args).await,
         Command::Import(args) => import::run(client, args).await,
         Command::Forget(args) => forget::run(client, args).await,

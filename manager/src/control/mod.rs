@@ -48,7 +48,7 @@ pub use services::scaling;
 pub use stacks::removal;
 pub(crate) use turns::Turns;
 pub use volumes::moves::begin as begin_move;
-pub(crate) use volumes::{mover, spares};
+pub(crate) use volumes::{mover, spares, standby};
 pub(crate) use worker_view::are_workers_strict;
 
 use crate::dispatch::Overview;
@@ -78,6 +78,7 @@ pub(crate) struct Control {
     pub stacks: Turns,
     pub images: Arc<images::ImageLookups>,
     pub moves: Arc<mover::MoveProgress>,
+    pub standbys: Arc<standby::StandbyProgress>,
     /// Serialises backups: each needs memory for its key derivation, and the scratch store.
     pub backups: Arc<Mutex<()>>,
     /// Folder of the scratch store.

@@ -135,6 +135,8 @@ delegate! {
     move_volume(VolumePlace) -> MoveStatus = volumes::moves::start,
     get_move(VolumePlace) -> MoveStatus = volumes::moves::get,
     cancel_move(VolumePlace) -> MoveStatus = volumes::moves::cancel,
+    promote_volume(PromoteVolumeRequest) -> MoveStatus = volumes::standby::promote,
+    sync_volume(SyncVolumeRequest) -> SyncVolumeReply = volumes::standby::sync,
     plan_drain(PlanDrainRequest) -> DrainPlan = volumes::moves::plan_drain,
     find_files(Digests) -> Digests = volumes::files::find,
     put_files(Streaming<DataChunk>) -> Done = volumes::files::put,

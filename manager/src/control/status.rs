@@ -33,6 +33,9 @@ pub async fn get(control: &Control, _: GetStatusRequest) -> Result<ClusterStatus
         ..summary(state, &clocks)
     };
     let mut status = control.read(read).await?;
+    let state = control.local.handle.read(State::clone);
+    let standbys = super::standby::notes::of_status(&control.standbys, &state, now());
+    status.data_warnings.splice(..0, standbys);
     status.stale = control.stale;
     status.answered_by = convert::id_bytes(control.local.id.0);
     for (manager, health) in managers::ask(control).await {

@@ -34,9 +34,8 @@ pub fn describe(state: &State, event: &Event) -> Vec<ClusterEvent> {
             let object = (payload.spec.kind.as_str(), payload.spec.name.as_str());
             existence(object, old.is_some(), new.is_some(), at)
         }
-        Event::Cluster(..) | Event::Template(..) | Event::Level(..) | Event::Volume(..) => {
-            Vec::new()
-        }
+        Event::Volume(_, old, new) => super::standbys::describe(old.as_deref(), new.as_deref()),
+        Event::Cluster(..) | Event::Template(..) | Event::Level(..) => Vec::new(),
     }
 }
 

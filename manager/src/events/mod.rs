@@ -4,6 +4,7 @@
 //! log's index identifies an event on every manager, so that a reader can continue at another one.
 
 mod describe;
+mod standbys;
 
 use api::proto::ClusterEvent;
 use api::state::State;

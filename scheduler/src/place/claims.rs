@@ -7,7 +7,7 @@
 use super::filters::ConstraintFilter;
 use super::volumes::Volumes;
 use crate::view::{ClusterView, Condition, ServiceTasks};
-use crate::volumes::{Data, SlotRef, forget_cure, replicas_share};
+use crate::volumes::{Data, SlotRef, loss_cure, replicas_share};
 use api::model::{
     ClusterVolume, CopyState, LEVEL_VOLUMES, NodeId, NodeState, PathKind, REPORTED_PATHS_MAX,
     Service, VolumeCopy, WAITS_FOR_PATHS, data_title, is_folder, split_slot,
@@ -316,7 +316,11 @@ fn nodes_with(
 
 /// Returns the message of a task whose copy is missing.
 fn missing(view: &ClusterView<'_>, name: &str, copy: &VolumeCopy) -> String {
-    let (title, node, cure) = (data_title(name), &copy.hostname, forget_cure(name));
+    let (title, node, cure) = (
+        data_title(name),
+        &copy.hostname,
+        loss_cure(view.state, name),
+    );
     match view.node_index(copy.node) {
         Some(_) => format!(
             "waits for the data of {title}, which has disappeared from {node}; restore it there, or {cure}"

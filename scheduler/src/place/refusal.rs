@@ -124,7 +124,7 @@ impl<'a> Refusals<'a> {
 
         Some(match unfit {
             Unfit::Busy(_) | Unfit::NoHost => format!("waits for {hostname}, which {clause}"),
-            _ if has_copy(node) => waits_for(&hostname, &clause, &name),
+            _ if has_copy(node) => waits_for(placer.view.state, &hostname, &clause, &name),
             _ => format!(
                 "waits for {hostname}, which {clause} and has {name}; copy that to another node"
             ),

@@ -139,7 +139,7 @@ impl<'a> Volumes<'a> {
             if let Some(volume) = self
                 .known
                 .get(&name)
-                .filter(|volume| volume.last_move.is_some())
+                .filter(|volume| volume.last_move.is_some() || !volume.superseded.is_empty())
             {
                 let closed = volume
                     .copies

@@ -21,6 +21,7 @@ mod rebalance;
 mod resources;
 mod restarts;
 mod scaling;
+mod standbys;
 mod successors;
 mod teardown;
 mod updates;

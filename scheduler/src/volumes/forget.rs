@@ -2,7 +2,7 @@
 
 use super::put;
 use crate::view::is_live;
-use api::model::{ClusterVolume, CopyState, MoveStep, NodeId, NodeState, data_title};
+use api::model::{ClusterVolume, CopyState, MoveStep, NodeId, NodeState, StandbyState, data_title};
 use api::state::{Op, State};
 
 /// Returns the change that lets the slots of a copy start without it.
@@ -52,7 +52,7 @@ pub fn after_recovery(state: &State) -> Vec<Op> {
     let moved = state
         .volumes()
         .values()
-        .filter(|volume| volume.last_move.is_some());
+        .filter(|volume| volume.last_move.is_some() || !volume.standbys.is_empty());
     moved
         .map(|volume| {
             let mut volume = ClusterVolume {
@@ -60,6 +60,9 @@ pub fn after_recovery(state: &State) -> Vec<Op> {
                 ..(**volume).clone()
             };
             volume.copies.retain(|copy| !copy.state.is_transient());
+            for standby in &mut volume.standbys {
+                standby.state = standby.state.min(StandbyState::Spare);
+            }
             put(volume)
         })
         .collect()

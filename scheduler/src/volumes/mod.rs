@@ -4,6 +4,7 @@
 //! - `observe` updates the stored volumes from tasks and from the reports of nodes.
 //! - `retained` lists what each node must keep, and `policies` the protection that stacks ask for.
 //! - `moves` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
+//! - `standby` keeps copies on other nodes, and promotes them.
 
 mod demand;
 mod forget;
@@ -12,6 +13,7 @@ pub mod moves;
 mod observe;
 mod policies;
 mod retained;
+pub mod standby;
 
 pub use demand::Demand;
 pub use forget::{after_recovery, forget};
@@ -23,7 +25,7 @@ pub use policies::{of_stack as policies_of_stack, policies};
 pub use retained::{image_key, retained};
 
 use api::model::{ClusterVolume, data_title, is_folder};
-use api::state::Op;
+use api::state::{Op, State};
 
 /// Returns the operation that stores a volume.
 #[must_use]
@@ -33,12 +35,12 @@ pub fn put(volume: ClusterVolume) -> Op {
 
 /// Returns the message of a task whose data is on a node that can't run it. `clause` is the reason, such as `is down`.
 #[must_use]
-pub fn waits_for(hostname: &str, clause: &str, name: &str) -> String {
+pub fn waits_for(state: &State, hostname: &str, clause: &str, name: &str) -> String {
     let cure = match (clause, is_folder(name)) {
         ("is down" | "is not ready yet", _) => {
             format!(
                 "bring the node back, or if it is lost for good, {}",
-                forget_cure(name)
+                loss_cure(state, name)
             )
         }
         ("is drained", true) => {
@@ -53,6 +55,12 @@ pub fn waits_for(hostname: &str, clause: &str, name: &str) -> String {
         "waits for {hostname}, which {clause} and holds the data of {}; {cure}",
         data_title(name)
     )
+}
+
+/// Returns the advice for continuing after the loss of a volume.
+#[must_use]
+pub fn loss_cure(state: &State, name: &str) -> String {
+    standby::cure(state, name).unwrap_or_else(|| forget_cure(name))
 }
 
 /// Returns the advice for starting without the data of a volume.

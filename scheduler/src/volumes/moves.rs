@@ -9,11 +9,11 @@
 //! on the source after its last changes were read.
 
 use super::mounts::{SlotRef, is_data_on};
-use super::{Observed, put};
+use super::{Observed, put, standby};
 use crate::companions;
 use api::model::{
     ClusterVolume, CopyId, CopyState, LEVEL_VOLUMES, MoveStep, Node, NodeId, NodeState, Service,
-    Task, TaskId, VolumeCopy, VolumeMove, is_folder, split_slot,
+    Standby, StandbyState, Task, TaskId, VolumeCopy, VolumeMove, is_folder, split_slot,
 };
 use api::state::{Op, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ pub struct Group<'a> {
     /// Names of the volumes.
     pub volumes: BTreeSet<String>,
     /// Paths that the services mount. They don't move.
-    paths: BTreeSet<String>,
+    pub(super) paths: BTreeSet<String>,
     /// Services by name.
     pub services: BTreeMap<&'a str, &'a Service>,
 }
@@ -93,6 +93,7 @@ pub fn begin(
 ) -> Result<Vec<Op>, String> {
     check_nodes(state, observed, group, [from, to])?;
     let (source, target) = (&from.description.hostname, &to.description.hostname);
+    let uses_standby = uses_standby(observed, group, [from.id, to.id]);
     let mut first = None;
     let mut ops = Vec::new();
     for volume in group
@@ -116,9 +117,9 @@ pub fn begin(
         };
         match volume.copy_on(to.id).map(|copy| copy.state) {
             None => {}
-            Some(CopyState::Obsolete) => {
+            Some(CopyState::Obsolete | CopyState::Superseded) => {
                 return Err(format!(
-                    "node {target} is still deleting an earlier copy of volume {name}; try again"
+                    "node {target} is still removing an earlier copy of volume {name}; try again"
                 ));
             }
             Some(_) => {
@@ -137,16 +138,36 @@ pub fn begin(
             state: CopyState::Incoming,
             used_at: copy.used_at,
         });
+        if uses_standby && volume.standby_on(to.id).is_none() {
+            let standby = Standby::new(to.id, target, StandbyState::Spare);
+            volume.standbys.push(standby);
+        }
         volume.last_move = Some(VolumeMove {
             id: *first.get_or_insert(id),
             from: from.id,
             to: to.id,
             step: MoveStep::Copying,
+            uses_standby,
+            promotion: None,
             message: String::new(),
         });
         ops.push(put(volume));
     }
     Ok(ops)
+}
+
+/// Returns true if the target has standby copies that a move may bring up to date.
+#[must_use]
+pub fn uses_standby(observed: &Observed<'_>, group: &Group<'_>, [from, to]: [NodeId; 2]) -> bool {
+    let volumes = group
+        .volumes
+        .iter()
+        .filter_map(|name| observed.volumes.get(name));
+    let usable = volumes.filter_map(|volume| {
+        let (standby, copy) = (volume.standby_on(to)?, volume.copy_on(from)?);
+        Some(standby.state <= StandbyState::Spare && !standby.is_held(copy.id))
+    });
+    usable.reduce(|a, b| a && b).unwrap_or(false)
 }
 
 fn check_nodes(
@@ -268,7 +289,11 @@ pub fn enter(
         let mut volume = volume.clone();
         match step {
             MoveStep::Done => {
-                volume.set_state(moving.from, CopyState::Obsolete);
+                standby::note_switch(&mut volume, moving);
+                match moving.promotion {
+                    Some(_) => volume.supersede(moving.from),
+                    None => volume.set_state(moving.from, CopyState::Obsolete),
+                }
                 volume.set_state(moving.to, CopyState::Present);
                 volume.reassign(moving.from, Some(moving.to));
             }
@@ -312,17 +337,22 @@ fn next_step(
     moving: &VolumeMove,
     volumes: &[&ClusterVolume],
 ) -> Result<Option<MoveStep>, String> {
+    let is_reported = |to: &Node| {
+        volumes.iter().all(|volume| {
+            let report = to.description.volume_reports.get(&volume.name);
+            report
+                .zip(volume.copy_on(to.id))
+                .is_some_and(|(report, copy)| copy.id == Some(report.id))
+        })
+    };
+    if moving.promotion.is_some() {
+        return standby::promote::next_step(state, moving, volumes, is_reported);
+    }
     let node = |id| state.nodes().get(id).ok_or("one of its nodes was removed");
     let (from, to) = (node(&moving.from)?, node(&moving.to)?);
     let down = [from, to]
         .into_iter()
         .find(|node| node.status.state == NodeState::Down);
-    let is_reported = |volume: &&ClusterVolume| {
-        let report = to.description.volume_reports.get(&volume.name);
-        report
-            .zip(volume.copy_on(to.id))
-            .is_some_and(|(report, copy)| copy.id == Some(report.id))
-    };
     let is_unused =
         |volume: &&ClusterVolume| tasks_with(state, from.id, &volume.name).next().is_none();
     match (moving.step, down) {
@@ -330,6 +360,6 @@ fn next_step(
         // The services are stopped, so the move doesn't wait for a node.
         (_, Some(node)) => Err(format!("node {} went down", node.description.hostname)),
         (MoveStep::Stopping, _) => Ok(volumes.iter().all(is_unused).then_some(MoveStep::Finishing)),
-        _ => Ok(volumes.iter().all(is_reported).then_some(MoveStep::Done)),
+        _ => Ok(is_reported(to).then_some(MoveStep::Done)),
     }
 }

@@ -5,11 +5,12 @@
 
 use super::demand::Demand;
 use super::mounts::{SlotRef, has_data, is_data_on};
-
+use super::standby;
 use crate::view::{is_live, newest_first};
 use api::model::{
-    ClusterVolume, CopyState, LEVEL_VOLUMES, Node, NodeState, PathKind, REPORTED_VOLUMES_MAX,
-    Service, Task, TaskState, Timestamp, VolumeCopy, VolumeUser, is_folder, split_slot,
+    ClusterVolume, CopyState, LEVEL_GUARDS, LEVEL_VOLUMES, Node, NodeState, PathKind,
+    REPORTED_VOLUMES_MAX, Service, Standby, StandbyState, Task, TaskState, Timestamp, VolumeCopy,
+    VolumeUser, is_folder, split_slot,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,6 +62,13 @@ pub fn observe(state: &State) -> Observed<'_> {
         {
             note_report(state, entry(&mut volumes, name), node);
         }
+        for name in node.description.standbys.keys() {
+            let volume = entry(&mut volumes, name);
+            if volume.standby_on(node.id).is_none() && state.level() >= LEVEL_GUARDS {
+                let found = Standby::new(node.id, "", StandbyState::Spare);
+                volume.standbys.push(found);
+            }
+        }
     }
     for volume in volumes.values_mut() {
         for (slot, user) in &mut volume.users {
@@ -69,6 +77,7 @@ pub fn observe(state: &State) -> Observed<'_> {
                 .get(service)
                 .is_some_and(|slots| !slots.contains(&number));
         }
+        standby::note_reports(state, volume);
         check_copies(state, &demand, volume);
         drop_former_users(state, &demand, volume);
     }
@@ -245,7 +254,8 @@ fn note_report(state: &State, volume: &mut ClusterVolume, node: &Node) {
 /// Marks the copies that their nodes have lost, and drops those that no task would wait for.
 fn check_copies(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) {
     for copy in volume.copies.clone() {
-        let is_awaited = || !demand.waiting(volume, &copy).is_empty();
+        let is_awaited =
+            || !demand.waiting(volume, &copy).is_empty() || standby::can_replace(volume, &copy);
         let has_slots = || volume.slots_on(copy.node).next().is_some();
         let next = match state.nodes().get(&copy.node) {
             #[cfg(feature = "sabotage")]

@@ -2,8 +2,8 @@
 
 use super::observe;
 use api::model::{
-    ContainerSpec, CopyState, NodeId, REPORTED_PATHS_MAX, Retained, RetainedVolume, Service,
-    is_folder,
+    ClusterVolume, ContainerSpec, CopyState, NodeId, REPORTED_PATHS_MAX, Retained, RetainedVolume,
+    Service, StandbyState, VolumeCopy, is_folder,
 };
 use api::state::State;
 use std::collections::BTreeMap;
@@ -66,15 +66,27 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
                     && !demand.waiting(volume, copy).is_empty(),
                 moves_to: volume
                     .moving()
-                    .filter(|moving| moving.from == copy.node)
+                    .filter(|moving| moving.from == copy.node && moving.promotion.is_none())
                     .map(|moving| moving.to),
+                standby_nodes: standby_nodes(volume, copy),
                 is_closed: volume.is_closed_on(copy.node),
             };
-            match kept.users.is_empty() && kept.moves_to.is_none() && !kept.is_closed {
+            let is_read = kept.moves_to.is_some() || !kept.standby_nodes.is_empty();
+            match kept.users.is_empty() && !is_read && !kept.is_closed {
                 true => list.volumes.remove(name),
                 false => list.volumes.insert(name.clone(), kept),
             };
         }
     }
     lists
+}
+
+/// Returns the nodes that may read instants of a copy.
+fn standby_nodes(volume: &ClusterVolume, copy: &VolumeCopy) -> Vec<NodeId> {
+    let is_source = copy.state == CopyState::Present && !volume.is_stale(copy.node);
+    let standbys = volume.standbys.iter();
+    standbys
+        .filter(|standby| is_source && standby.state == StandbyState::Active)
+        .map(|standby| standby.node)
+        .collect()
 }

@@ -28,6 +28,10 @@ pub enum Bug {
     LogNeverCompacted,
     /// A daemon that starts removes the containers it finds.
     StartRemovesContainers,
+    /// A standby is promoted while tasks of the lost node may still run.
+    PromotedBeforeLeaseEnds,
+    /// A round changes the files of a standby before it has arrived completely.
+    StandbyWrittenInPlace,
     /// A bug in product code.
     #[cfg(feature = "sabotage")]
     Product(api::sabotage::Bug),
@@ -48,6 +52,8 @@ impl Bug {
             Self::WatchEventLost,
             Self::LogNeverCompacted,
             Self::StartRemovesContainers,
+            Self::PromotedBeforeLeaseEnds,
+            Self::StandbyWrittenInPlace,
         ];
         #[cfg(feature = "sabotage")]
         all.extend(api::sabotage::Bug::ALL.map(Self::Product));

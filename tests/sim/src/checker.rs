@@ -114,6 +114,11 @@ impl Checker {
         for event in events {
             match event {
                 Event::Task(_, None, Some(_)) => self.count("created tasks"),
+                Event::Volume(_, old, Some(new))
+                    if crate::standby::promoted(old.as_deref(), new).is_some() =>
+                {
+                    self.count("promoted volumes");
+                }
                 Event::Node(id, Some(old), Some(new))
                     if old.status.state != NodeState::Down
                         && new.status.state == NodeState::Down =>

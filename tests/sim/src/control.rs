@@ -54,7 +54,7 @@ impl World {
     #[must_use]
     pub fn description(&self, host: usize) -> NodeDescription {
         let disk = if host.is_multiple_of(2) { "ssd" } else { "hdd" };
-        NodeDescription {
+        let mut description = NodeDescription {
             hostname: format!("node{}", host + 1),
             os: "linux".into(),
             arch: "x86_64".into(),
@@ -68,7 +68,9 @@ impl World {
             },
             volumes: self.hosts[host].machine.volumes.iter().cloned().collect(),
             ..NodeDescription::default()
-        }
+        };
+        self.hosts[host].machine.database.describe(&mut description);
+        description
     }
 
     fn node(&self, host: usize) -> Node {
@@ -154,6 +156,10 @@ impl World {
             (lead.dispatcher, lead.pass) = (Some(dispatcher), Some(scheduling_loop));
         }
         self.later(host, 1, Timer::CheckNodes { term });
+        if self.script.database.is_some() {
+            let work = Box::default();
+            self.later(host, 1, Timer::Standbys { term, work });
+        }
         self.wake_leader(host);
     }
 
@@ -320,7 +326,13 @@ fn build(
         ActionKind::Scale => {
             let names: Vec<&String> = state.services().values().map(|s| &s.spec.name).collect();
             let name = names.get(random.place(names.len()))?;
-            let replicas = u32::try_from(random.below(6)).unwrap_or(0);
+            // Further replicas of the database would have their own copies.
+            let choices = if crate::standby::is_database(name) {
+                2
+            } else {
+                6
+            };
+            let replicas = u32::try_from(random.below(choices)).unwrap_or(0);
             scaling(state, name, replicas).ok().map(|(ops, _)| ops)
         }
         ActionKind::Remove => {

@@ -70,6 +70,11 @@ pub enum Timer {
     Schedule { term: u64 },
     /// The dispatcher writes the task statuses it has received.
     WriteStatuses { term: u64 },
+    /// The leader takes the next step of its work for standbys.
+    Standbys {
+        term: u64,
+        work: Box<crate::standby::Work>,
+    },
     /// The proposer of an entry stops waiting.
     ProposalTimeout { index: u64, id: u64 },
     /// The agent connects to the next manager.

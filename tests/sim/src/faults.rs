@@ -6,6 +6,15 @@ use crate::world::World;
 
 impl World {
     pub(crate) fn fault(&mut self, place: usize, begins: bool) {
+        if begins
+            && self
+                .script
+                .database
+                .is_some_and(|own| place >= own.first_fault)
+            && let Some(host) = self.database_host()
+        {
+            self.script.faults[place].host = host;
+        }
         let Some(fault) = self.script.faults.get(place).copied() else {
             return;
         };

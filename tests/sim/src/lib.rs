@@ -37,6 +37,7 @@ mod scheduling_loop;
 pub mod script;
 mod session;
 mod stacks;
+mod standby;
 mod tasks;
 mod world;
 

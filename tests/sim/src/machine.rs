@@ -36,9 +36,18 @@ pub struct Machine {
     pub last_pid: u32,
     /// Names of the volumes that containers have used.
     pub volumes: BTreeSet<String>,
+    /// Volumes and standby copies of the database.
+    pub database: crate::standby::Disk,
 }
 
 impl Machine {
+    /// Returns true if a container runs with the volumes of the database.
+    #[must_use]
+    pub fn has_writer(&self) -> bool {
+        let mut containers = self.containers.iter();
+        containers.any(|(task, own)| own.exit.is_none() && self.database.users.contains(task))
+    }
+
     /// Returns true if the saved assignments include a task, so that the next daemon finds it.
     #[must_use]
     pub fn has_assignment(&self, task: TaskId) -> bool {

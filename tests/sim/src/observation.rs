@@ -126,6 +126,15 @@ pub enum Observation<'a> {
         /// True if the task's version of the service is exclusive: no other task of the slot may run at the same time.
         exclusive: bool,
     },
+    /// A container starts with the volumes of the database.
+    DatabaseOpened {
+        /// The container's node.
+        node: NodeId,
+        /// The container's task.
+        task: TaskId,
+        /// Numbers of the instants in the parts that have just come from a standby; 0 for a part that has never arrived.
+        parts: &'a [u64],
+    },
     /// A node restarts a task by itself, because it reaches no manager.
     Restarted {
         /// The node.

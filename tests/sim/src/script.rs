@@ -2,8 +2,12 @@
 //! faults and actions can be left out, to find those that a failure needs.
 
 use crate::random::Random;
+use crate::standby::Database;
 use std::collections::BTreeSet;
 use std::fmt;
+
+/// Each seed that is a multiple of this number has a database with standby copies.
+pub const DATABASE_SEEDS: u64 = 5;
 
 /// Kind of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,7 +129,9 @@ pub struct Script {
     pub repaired_at: u64,
     /// Additional duration of every disk sync, ms.
     pub sync_ms: u64,
-    /// Faults in order of their start.
+    /// The database with standby copies, if the world has one.
+    pub database: Option<Database>,
+    /// Faults in order of their start, and then those of the database's host.
     pub faults: Vec<Fault>,
     /// User actions in order of their time.
     pub actions: Vec<UserAction>,
@@ -229,7 +235,20 @@ impl Script {
         actions.sort_by_key(|action| action.at);
         let slow = random.chance(30);
         let sync_ms = if slow { random.between(20, 150) } else { 0 };
+        let has_database = seed.is_multiple_of(DATABASE_SEEDS) && members > 1;
+        let database = has_database.then(|| Database::new(&mut random, faults.len()));
+        let mut repaired_at = repaired_at;
+        if has_database {
+            let mut from = random.between(9_000, 20_000);
+            for _ in 0..=random.below(2) {
+                let loss = loss(&mut random, from);
+                faults.push(loss);
+                repaired_at = repaired_at.max(loss.until);
+                from += random.between(15_000, 25_000);
+            }
+        }
         Self {
+            database,
             sync_ms,
             seed,
             managers,
@@ -275,6 +294,19 @@ fn long_cut(random: &mut Random, managers: usize, members: usize, repaired_at: u
         from,
         until: from + random.between(20_000, 30_000),
         host: random.place(among),
+        other: 0,
+        degree: 0,
+    }
+}
+
+/// Returns a fault of the database's host that may last longer than its leases.
+fn loss(random: &mut Random, from: u64) -> Fault {
+    use FaultKind::{Crash, Isolate, Mute, PowerLoss};
+    Fault {
+        kind: [Isolate, Mute, Crash, PowerLoss][random.place(4)],
+        from,
+        until: from + random.between(12_000, 34_000),
+        host: 0,
         other: 0,
         degree: 0,
     }

@@ -452,7 +452,9 @@ impl World {
         if self.hosts[host].disk_faults > 0 && self.random.chance(50) {
             return Input::StartFailed("write error".into());
         }
-        if !volumes.is_empty() {
+        if volumes.iter().any(|name| crate::standby::is_database(name)) {
+            self.open_database(host, task, volumes);
+        } else if !volumes.is_empty() {
             self.hosts[host].machine.volumes.extend(volumes);
             self.send_description(host);
         }

@@ -272,6 +272,7 @@ impl World {
             Timer::SendAssignments { term } => self.send_assignments(host, term),
             Timer::Schedule { term } => self.run_pass(host, term),
             Timer::WriteStatuses { term } => self.write_statuses(host, term),
+            Timer::Standbys { term, work } => self.standby_step(host, term, work),
             Timer::ProposalTimeout { index, id } => self.proposal_timed_out(host, index, id),
             Timer::ApplyAssignments => self.apply_assignments(host),
             Timer::Connect => self.connect_next(host),

@@ -1,18 +1,41 @@
 //! Runs the first seeds. `make sim SEEDS=n` runs more.
 
+use sim::bug::{self, Bug};
 use sim::run;
-use sim::script::Without;
+use sim::script::{DATABASE_SEEDS, Without};
 
 const SEEDS: u64 = 100;
 
 #[test]
 fn all_invariants_hold_for_the_first_seeds() {
     let mut failed = run::seeds(1..SEEDS + 1, None);
+    let promoted = failed
+        .iter()
+        .filter(|own| own.counts.contains_key("promoted volumes"));
+    assert!(promoted.count() >= 3, "too few worlds promote a standby");
     failed.retain(|outcome| outcome.violation.is_some());
     for outcome in &failed {
         println!("make sim SEED={}: {:?}", outcome.seed, outcome.violation);
     }
     assert!(failed.is_empty(), "{} of {SEEDS} seeds fail", failed.len());
+}
+
+#[test]
+fn the_invariants_of_standbys_find_their_bugs() {
+    for (bug, invariant) in [
+        (Bug::PromotedBeforeLeaseEnds, "never two writers"),
+        (Bug::StandbyWrittenInPlace, "never a partial copy"),
+    ] {
+        bug::set(Some(bug));
+        let seeds = (1..=SEEDS).map(|number| number * DATABASE_SEEDS);
+        let mut violations =
+            seeds.filter_map(|seed| run::seed(seed, &Without::default(), false).violation);
+        assert_eq!(
+            violations.next().map(|found| found.invariant).as_deref(),
+            Some(invariant)
+        );
+    }
+    bug::set(None);
 }
 
 #[test]

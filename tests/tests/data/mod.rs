@@ -4,5 +4,6 @@ mod binds;
 mod faults;
 mod keeping;
 mod moving;
+mod standby;
 
 use crate::shell::{LIMIT, Shell, contains, in_lab};

@@ -13,6 +13,7 @@
 mod blocks;
 mod index;
 mod index_file;
+mod journal;
 mod receiver;
 mod sender;
 mod stamps;
@@ -20,3 +21,5 @@ mod wire;
 
 pub use receiver::{Progress, receive};
 pub use sender::send;
+
+pub use journal::Journal;

@@ -5,6 +5,8 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, PermissionsExt, lchown, symlink};
 use std::{ptr, thread};
 
+use volume_data::{Journal, Progress, send};
+
 use crate::support::{Random, Site, settle};
 
 #[test]
@@ -139,6 +141,38 @@ fn follows_random_changes() {
                 site.exact_round();
             }
             (0..25).for_each(|_| mutate(site, random));
+        }
+    }
+}
+
+#[test]
+fn a_journal_changes_nothing_until_it_is_applied_and_can_be_applied_again() {
+    for seed in 0..6 {
+        let (site, mut random) = (Site::new(), Random(seed));
+        let (dir, index) = (&site.path("b"), &site.path("index"));
+        let journal = Journal { dir, index };
+        (0..200).for_each(|_| mutate(&site, &mut random));
+        site.exact_round();
+        for _ in 0..8 {
+            (0..25).for_each(|_| mutate(&site, &mut random));
+            let before = site.snapshot("b");
+            let (mut down, mut up) = (std::io::pipe().unwrap(), std::io::pipe().unwrap());
+            thread::scope(|scope| {
+                scope.spawn(|| send(&site.path("a"), up.0, down.1).unwrap());
+                let progress = Progress::default();
+                journal.record(&mut down.0, &mut up.1, &progress).unwrap();
+            });
+            assert_eq!(site.snapshot("b"), before);
+
+            // A journal that is cut off stands for a power loss while it is applied.
+            let messages = fs::read(site.path("index.journal")).unwrap();
+            for len in [random.below(messages.len()), messages.len()] {
+                fs::write(site.path("index.journal"), &messages[..len]).unwrap();
+                assert_eq!(journal.apply().is_ok(), len == messages.len());
+            }
+            site.assert_same("a", "b");
+            journal.apply().unwrap();
+            site.assert_same("a", "b");
         }
     }
 }

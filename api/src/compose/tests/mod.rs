@@ -15,6 +15,7 @@ mod payloads;
 mod properties;
 mod published;
 mod samples;
+mod standby;
 mod values;
 
 use super::*;

@@ -21,7 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Copies the files while the services run, stops them, copies the last changes, and starts them on the other node. The old \
-copy is deleted last. The services' other volumes move too. A move that fails is undone, and so is one that Ctrl-C interrupts.
+copy is deleted last. The services' other volumes move too. A move to the node of a standby copy sends only the changes \
+since that copy, and the old copy becomes the standby. A move that fails is undone, and so is one that Ctrl-C interrupts.
 
 Examples:
   clusterctl volume move blog_mysql-data node1
@@ -101,6 +102,11 @@ fn step(status: &MoveStatus) -> MoveStep {
         .map_or(MoveStep::Done, |state| state.step())
 }
 
+/// Returns the properties of a move that is a promotion.
+pub fn promotion(status: &MoveStatus) -> Option<api::model::Promotion> {
+    status.state.as_ref()?.promotion.clone()?.try_into().ok()
+}
+
 /// Returns a sentence that says where the volumes are.
 pub fn outcome(status: &MoveStatus) -> String {
     let count = status.volumes.len();
@@ -143,8 +149,9 @@ pub async fn follow(
         .as_ref()
         .filter(|state| state.step() == MoveStep::Undone)
     {
+        let kind = promotion(&status).map_or("move", |_| "promotion");
         bail!(
-            "the move was undone: {}. {}",
+            "the {kind} was undone: {}. {}",
             state.message,
             outcome(&status)
         );
@@ -154,10 +161,13 @@ pub async fn follow(
             services: status.services.clone(),
             ..ListServicesRequest::default()
         };
-        let undo = &format!(
-            "`clusterctl volume move {} {}` moves back",
-            place.name, status.from
-        );
+        let undo = &match promotion(&status) {
+            Some(promotion) => format!("the volume has the copy from {}", promotion.instant()),
+            None => format!(
+                "`clusterctl volume move {} {}` moves back",
+                place.name, status.from
+            ),
+        };
         let wait = wait::WaitOptions {
             timeout,
             stable_time: Duration::ZERO,
@@ -189,7 +199,7 @@ async fn until_ended(
         }
         let doing = activity(&status);
         progress.show(&doing);
-        if !has_ended {
+        if !has_ended && promotion(&status).is_none() {
             let counted = format!(
                 "{doing}: {} in {} files",
                 output::bytes(status.bytes),
@@ -217,14 +227,23 @@ async fn until_ended(
 
 fn activity(status: &MoveStatus) -> String {
     let MoveStatus { from, to, .. } = status;
+    let uses_standby = status.state.as_ref().is_some_and(|own| own.uses_standby);
     match step(status) {
+        MoveStep::Done if uses_standby => {
+            format!("switched to {to}; the copy on {from} becomes a standby once the tasks run")
+        }
         MoveStep::Done => {
             format!("switched to {to}; deleting the copy on {from} once the tasks run")
         }
+        MoveStep::Undone if uses_standby => format!("keeping the standby copy on {to}"),
         MoveStep::Undone => format!("deleting the incomplete copy on {to}"),
         _ if !status.trouble.is_empty() => {
             format!("trying again after an error ({})", status.trouble)
         }
+        MoveStep::Stopping if promotion(status).is_some() => {
+            format!("waiting until the tasks on {from} have surely stopped")
+        }
+        _ if promotion(status).is_some() => format!("switching to the standby copy on {to}"),
         MoveStep::Stopping if !status.services.is_empty() => {
             format!("stopping {}", output::join(&status.services))
         }

@@ -1,5 +1,6 @@
 //! Volumes as `--format json` prints them: one object for each name, with the nodes that have such a volume.
 
+use super::standby_rows::{PromotionRow, StandbyRow};
 use crate::commands::filter::{Filters, has_label};
 use crate::output;
 use anyhow::{Context, Result};
@@ -36,8 +37,13 @@ pub struct OnNode {
     pub users: Vec<String>,
     /// Reason why the node did not answer.
     pub trouble: Option<String>,
-    /// `stale`, `rollback`, `missing`, `forgotten`, `incoming` or `obsolete`; `None` for an ordinary copy.
+    /// `stale`, `rollback`, `missing`, `forgotten`, `incoming`, `obsolete`, `superseded` or `set-aside`; `None` for an
+    /// ordinary copy.
     pub condition: Option<String>,
+    /// Standby copies of this copy.
+    pub standbys: Vec<StandbyRow>,
+    /// Present if this copy has come from a standby.
+    pub promotion: Option<PromotionRow>,
 }
 
 impl OnNode {
@@ -58,7 +64,10 @@ pub fn group(rows: Vec<proto::VolumeRow>) -> Result<Vec<VolumeRow>> {
             .volume
             .context("clusterd sent a row without its volume")?;
         let answered = row.trouble.is_empty();
+        let promotion = row.promotion.map(TryInto::try_into).transpose()?;
         let on = OnNode {
+            promotion: promotion.map(|promotion| PromotionRow::new(promotion, &row.node)),
+            standbys: row.standbys.into_iter().map(StandbyRow::from).collect(),
             id: convert::node_id(&row.node_id)?.to_string(),
             hostname: row.node,
             mountpoint: answered.then_some(volume.mountpoint),
@@ -102,6 +111,12 @@ impl VolumeRow {
         })
     }
 
+    /// Returns the STANDBY column, such as `node2 (12s old)`.
+    pub fn standbys_text(&self) -> String {
+        let standbys = self.nodes.iter().flat_map(|on| &on.standbys);
+        output::join(standbys.map(StandbyRow::text))
+    }
+
     /// Returns the NODES column, such as `node1, node2 (no answer)`.
     pub fn nodes_text(&self) -> String {
         output::join(
@@ -132,6 +147,7 @@ mod tests {
             node: format!("node{node}"),
             trouble: trouble.into(),
             users: users.iter().map(|user| (*user).to_owned()).collect(),
+            ..proto::VolumeRow::default()
         }
     }
 

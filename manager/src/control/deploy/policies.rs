@@ -30,6 +30,14 @@ impl Plan {
             let problem = format!("x-backup and x-standby: {OLD_MANAGER}");
             return self.problems.push(problem);
         }
+        for (name, policy) in &spec.policies {
+            if policy.standby.is_some_and(|standby| !standby.is_valid()) {
+                let problem = format!("volume {name}: a number in x-standby is out of range");
+                return self.problems.push(problem);
+            }
+        }
+        let notes = crate::control::standby::notes::of_deploy(&self.state, spec);
+        self.reply.notes.extend(notes);
         self.problems.extend(conflicts(&self.state, &spec.name));
     }
 }

@@ -111,10 +111,13 @@ pub async fn import(
     .await;
     // The import takes the place of a missing copy, so that its tasks start with the imported files.
     let replace = |state: &State, _| {
-        let mut ops = Vec::new();
-        if let Some(mut volume) = observe(state).volumes.remove(&place.name)
-            && volume.copy_on(node.id).is_some()
-            && volume.is_stale(node.id)
+        let volume = observe(state).volumes.remove(&place.name);
+        let Some(before) = volume.filter(|volume| volume.copy_on(node.id).is_some()) else {
+            let ops = Vec::new();
+            return Ok(Change { ops, answer: () });
+        };
+        let mut volume = before.clone();
+        if volume.is_stale(node.id)
             && let Some(lost) = volume
                 .copies
                 .iter()
@@ -123,8 +126,11 @@ pub async fn import(
         {
             volume.set_state(lost, CopyState::Forgotten);
             volume.reassign(lost, Some(node.id));
-            ops.push(put(volume));
         }
+        if !volume.is_stale(node.id) {
+            volume.replace_data(report.id);
+        }
+        let ops = Vec::from_iter((volume != before).then(|| put(volume)));
         Ok(Change { ops, answer: () })
     };
     control.change(replace).await?;

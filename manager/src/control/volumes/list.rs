@@ -90,6 +90,7 @@ pub async fn list(
     // Read after the answers, so that each listed volume has its users.
     let state = control.local.handle.read(State::clone);
     let mut reply = merge(&request.names, places.into_iter().zip(answers), &state);
+    super::standby::add_to_rows(&control.standbys, &state, &mut reply.volumes);
     if let Some(worker) = control.strict_worker(&state) {
         let own = convert::id_bytes(worker.0);
         reply.volumes.retain(|row| row.node_id == own);
@@ -246,6 +247,7 @@ fn add_state(state: &State, names: &[String], rows: &mut Vec<VolumeRow>) {
             CopyState::Forgotten => "forgotten",
             CopyState::Incoming => "incoming",
             CopyState::Obsolete => "obsolete",
+            CopyState::Superseded => "superseded",
             _ if row.users.is_empty() && observed.demand.for_rollback.contains(name) => "rollback",
             _ if row.users.is_empty() && volume.is_stale(node) => "stale",
             _ => "",

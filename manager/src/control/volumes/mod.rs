@@ -3,6 +3,7 @@
 //!
 //! - Calls: `list` (also removes), `content` (create, export, import, forget), `moves` and `files`.
 //! - Tasks of the leader: `mover` carries moves out, and `spares` keeps images and project files on two nodes.
+//! - `standby` has the calls and tasks of standby copies.
 //! - `notes` has the remarks of deploys and the warnings of the status.
 
 pub(super) mod content;
@@ -12,6 +13,7 @@ pub(crate) mod mover;
 pub(super) mod moves;
 pub(super) mod notes;
 pub(crate) mod spares;
+pub(crate) mod standby;
 
 pub(super) use list::{list, remove};
 

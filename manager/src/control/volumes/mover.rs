@@ -3,15 +3,17 @@
 //! The state says which jobs are due. A job is cancelled when it no longer is, and each can be repeated, so a new leader
 //! starts them again.
 
-use super::{address, changed, data_client, failed_on, wait_for_report, wait_until};
+use super::{address, changed, data_client, failed_on, standby, wait_for_report, wait_until};
 use crate::control::{Change, Control};
 use api::convert::id_bytes;
-use api::model::{CopyId, CopyState, MoveStep, Node, NodeId, NodeState};
+use api::model::{CopyId, CopyState, MoveStep, Node, NodeId, NodeState, VolumeMove};
 use api::proto::agent_client::AgentClient;
+use api::proto::standby_change::Action;
 use api::proto::{AgentVolumesRequest, CopyName, MoveStatus, PullProgress, PullVolumeRequest};
 use api::state::{Event, State};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use scheduler::volumes::standby::work::{self, Removal};
 use scheduler::volumes::{moves, observe, put};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -195,8 +197,9 @@ async fn enter(control: &Control, id: CopyId, step: MoveStep, message: &str) -> 
 
 /// Nodes and new copies of a move.
 struct Transfer {
-    id: CopyId,
-    from: Arc<Node>,
+    moving: VolumeMove,
+    /// Absent if the node was removed, which only a promotion survives.
+    from: Option<Arc<Node>>,
     to: Arc<Node>,
     copies: Vec<CopyName>,
 }
@@ -217,8 +220,8 @@ impl Transfer {
             })
         });
         Some(Self {
-            id,
-            from: state.nodes().get(&moving.from)?.clone(),
+            moving: moving.clone(),
+            from: state.nodes().get(&moving.from).cloned(),
             to: state.nodes().get(&moving.to)?.clone(),
             copies: copies.collect::<Option<_>>()?,
         })
@@ -228,8 +231,8 @@ impl Transfer {
     async fn fetch_images(&self, control: &Control, state: &State) -> Result<(), Status> {
         let mut containers = Vec::new();
         for copy in &self.copies {
-            let tasks =
-                moves::tasks_with(state, self.from.id, &copy.name).filter(|task| task.is_running());
+            let tasks = moves::tasks_with(state, self.moving.from, &copy.name)
+                .filter(|task| task.is_running());
             containers.extend(tasks.filter_map(|task| Some(&state.template(task)?.container)));
         }
         for container in containers {
@@ -246,28 +249,61 @@ impl Transfer {
         Ok(())
     }
 
+    /// Adds the difference between two reports of a round to the move's progress.
+    fn count(&self, control: &Control, last: &PullProgress, now: &PullProgress) {
+        control.moves.update(self.moving.id, |progress| {
+            progress.files = progress
+                .files
+                .saturating_add(now.files.saturating_sub(last.files));
+            progress.bytes = progress
+                .bytes
+                .saturating_add(now.bytes.saturating_sub(last.bytes));
+            if now != last {
+                progress.trouble.clear();
+            }
+        });
+    }
+
+    /// Brings the target's standbys up to date. After the last round, they become the volumes.
+    async fn standby_round(&self, control: &Control, is_final: bool) -> Result<(), Status> {
+        let handle = &control.local.handle;
+        let round = handle.read(|state| work::round_of_move(state, &self.moving, is_final));
+        let mut last = PullProgress::default();
+        let taken_at = standby::pull(control, &self.to, round.ok_or_else(removed)?, |now| {
+            self.count(control, &last, now);
+            last = *now;
+        });
+        let taken_at = taken_at.await?;
+        match is_final {
+            true => standby::activate(control, &self.to, &self.copies, taken_at).await,
+            false => Ok(()),
+        }
+    }
+
     /// Runs one round for each volume.
     async fn round(&self, control: &Control, is_final: bool) -> Result<(), Status> {
+        if let Some(promotion) = &self.moving.promotion {
+            return standby::activate(control, &self.to, &self.copies, promotion.taken_at).await;
+        }
+        if self.moving.uses_standby {
+            return self.standby_round(control, is_final).await;
+        }
+        let from = self.from.as_ref().ok_or_else(removed)?;
         let names = self.copies.iter().map(|copy| copy.name.clone()).collect();
-        let mut source = AgentClient::new(
-            control
-                .local
-                .dialer
-                .node(&address(&self.from), self.from.id),
-        );
+        let mut source = AgentClient::new(control.local.dialer.node(&address(from), from.id));
         let listed = source
             .list_volumes(AgentVolumesRequest {
                 names,
                 without_sizes: true,
             })
             .await;
-        let listed = listed.map_err(failed_on(&self.from))?.into_inner().volumes;
+        let listed = listed.map_err(failed_on(from))?.into_inner().volumes;
         let (mut target, failed) = (data_client(control, &self.to), failed_on(&self.to));
         for copy in &self.copies {
             let request = PullVolumeRequest {
                 copy: Some(copy.clone()),
-                source: id_bytes(self.from.id.0),
-                addr: address(&self.from),
+                source: id_bytes(from.id.0),
+                addr: address(from),
                 is_final,
                 labels: listed
                     .iter()
@@ -285,17 +321,7 @@ impl Transfer {
                 let now = reports.message().await.map_err(&failed)?;
                 let now =
                     now.ok_or_else(|| failed(Status::unavailable("the transfer was interrupted")))?;
-                control.moves.update(self.id, |progress| {
-                    progress.files = progress
-                        .files
-                        .saturating_add(now.files.saturating_sub(last.files));
-                    progress.bytes = progress
-                        .bytes
-                        .saturating_add(now.bytes.saturating_sub(last.bytes));
-                    if now != last {
-                        progress.trouble.clear();
-                    }
-                });
+                self.count(control, &last, &now);
                 last = now;
             }
         }
@@ -303,10 +329,13 @@ impl Transfer {
     }
 }
 
+fn removed() -> Status {
+    Status::not_found("one of its nodes was removed")
+}
+
 async fn attempt(control: &Control, id: CopyId, step: MoveStep) -> Result<(), Status> {
     let state = control.local.handle.read(State::clone);
-    let transfer = Transfer::of(&state, id)
-        .ok_or_else(|| Status::not_found("one of its nodes was removed"))?;
+    let transfer = Transfer::of(&state, id).ok_or_else(removed)?;
     if step == MoveStep::Finishing {
         transfer.round(control, true).await?;
         // The target's report completes the move.
@@ -359,19 +388,36 @@ fn has_started(state: &State, name: &str) -> bool {
 }
 
 async fn discard(control: &Control, name: &str, node: NodeId, id: CopyId) -> Result<(), Status> {
-    wait_until(control, START_BOUND, |state| has_started(state, name)).await;
+    // The standby of an undone promotion may be needed again at once.
+    let is_standby = |state: &State| {
+        let volume = state.volumes().get(name);
+        volume.and_then(|volume| work::demotion(volume, node)) == Some(Action::Deactivate)
+    };
+    wait_until(control, START_BOUND, |state| {
+        has_started(state, name) || is_standby(state)
+    })
+    .await;
     // A read with a quorum: a former leader deletes nothing.
     let job = Job::Discard(name.to_owned(), node, id);
     let holder = control
         .read(|state| {
-            state
-                .nodes()
-                .get(&node)
-                .filter(|_| due(state).contains(&job))
-                .cloned()
+            let demotion = work::demotion(state.volumes().get(name)?, node);
+            let holder = state.nodes().get(&node)?;
+            due(state)
+                .contains(&job)
+                .then(|| (holder.clone(), demotion))
         })
         .await?;
-    let holder = holder.ok_or_else(|| Status::unavailable("a node is not ready"))?;
+    let (holder, demotion) = holder.ok_or_else(|| Status::unavailable("a node is not ready"))?;
+    if let Some(action) = demotion {
+        let removal = Removal {
+            name: name.to_owned(),
+            node,
+            action,
+            id: Some(id),
+        };
+        standby::change(control, &holder, removal.request()).await?;
+    }
     let request = CopyName {
         name: name.to_owned(),
         id: id_bytes(id.0),

@@ -43,7 +43,10 @@ pub fn begin(
         .then(|| lookup::node(state, &place.node))
         .transpose()?;
     if let Some(moving) = volume.moving() {
-        return match moving.from == from && wanted.is_none_or(|to| to.id == moving.to) {
+        return match moving.from == from
+            && moving.promotion.is_none()
+            && wanted.is_none_or(|to| to.id == moving.to)
+        {
             true => Ok(Vec::new()),
             false => Err(Refusal::first(format!(
                 "volume {name} is moving elsewhere; `clusterctl volume move --cancel {name}` ends that"
@@ -70,8 +73,10 @@ pub fn begin(
             })
             .collect(),
     };
+    let group = moves::group(state, &observed, name, from.id);
     targets.sort_by_cached_key(|node| {
         (
+            !moves::uses_standby(&observed, &group, [from.id, node.id]),
             node.description.low_disk_bytes.is_some(),
             state
                 .tasks_of_node(node.id)
@@ -79,7 +84,6 @@ pub fn begin(
                 .count(),
         )
     });
-    let group = moves::group(state, &observed, name, from.id);
     let mut first_reason = None;
     for to in targets {
         match moves::begin(state, &observed, &group, [&from, to], ids) {
@@ -105,10 +109,12 @@ fn status(control: &Control, state: &State, name: &str) -> Result<MoveStatus, Re
     let last = find(&observed, name)?.last_move.as_ref();
     let last = last.ok_or_else(|| Refusal::not_found(format!("volume {name} is not moving")))?;
     let volumes = || {
-        observed
-            .volumes
-            .values()
-            .filter(|volume| volume.last_move.as_ref() == Some(last))
+        observed.volumes.values().filter(|volume| {
+            volume
+                .last_move
+                .as_ref()
+                .is_some_and(|own| own.id == last.id)
+        })
     };
     let hostname = |id| {
         state
@@ -131,7 +137,10 @@ fn status(control: &Control, state: &State, name: &str) -> Result<MoveStatus, Re
     Ok(MoveStatus {
         state: Some(last.into()),
         volumes: volumes().map(|volume| volume.name.clone()).collect(),
-        from: hostname(last.from),
+        from: match &last.promotion {
+            Some(promotion) => promotion.from.clone(),
+            None => hostname(last.from),
+        },
         to: hostname(last.to),
         services: group
             .services

@@ -6,7 +6,7 @@ use api::model::{
     is_folder, slot_data_note,
 };
 use api::state::State;
-use scheduler::volumes::{Data, Observed, SlotRef, forget_cure, observe, replicas_share};
+use scheduler::volumes::{Data, Observed, SlotRef, loss_cure, observe, replicas_share};
 
 /// Maximum number of warnings in the status.
 const WARNINGS_MAX: usize = 20;
@@ -231,7 +231,7 @@ pub fn of_removal(state: &State, node: NodeId) -> Vec<String> {
             false => format!(
                 "{had}: the tasks of {} wait until that machine joins again, or you {}",
                 waiting.join(", "),
-                forget_cure(&volume.name)
+                loss_cure(state, &volume.name)
             ),
         })
     });
@@ -248,11 +248,13 @@ pub fn of_status(state: &State) -> Vec<String> {
             let node = &copy.hostname;
             let is_unused = || {
                 !is_folder(name)
+                    && copy.state != CopyState::Missing
                     && !copy.state.is_transient()
                     && volume.is_stale(copy.node)
                     && observed.demand.users(volume, copy).is_empty()
             };
-            if copy.state == CopyState::Missing {
+            // The warnings about standbys name such a loss.
+            if copy.state == CopyState::Missing && volume.standbys.is_empty() {
                 let place = if state.nodes().contains_key(&copy.node) {
                     "has disappeared from"
                 } else {
@@ -267,7 +269,7 @@ pub fn of_status(state: &State) -> Vec<String> {
                         "run `clusterctl volume forget {name}` to continue with the copy on node {}",
                         other.hostname
                     ),
-                    None => forget_cure(name),
+                    None => loss_cure(state, name),
                 };
                 warnings.insert(
                     0,

@@ -241,6 +241,12 @@ fn leftovers(state: &State) -> Option<String> {
         let name = &service.spec.name;
         return Some(format!("service {name} of a removed stack still exists"));
     }
+    if let Some(volume) = state.volumes().values().find(|own| own.moving().is_some()) {
+        return Some(format!(
+            "the promotion of volume {} has not ended",
+            volume.name
+        ));
+    }
     // No object in the simulator expires with time.
     if !sweep(state, Timestamp(0)).is_empty() {
         return Some("an unused network was not removed".into());

@@ -15,6 +15,8 @@ mod replicas_agree;
 mod resources_have_one_holder;
 mod restarts_back_off;
 mod slots_run_once;
+mod standbys_are_whole;
+mod standbys_never_write_twice;
 mod tasks_find_their_data;
 mod tasks_move_forward;
 mod updates_keep_services_up;
@@ -64,5 +66,7 @@ pub fn all(managers: usize) -> Vec<Box<dyn Invariant>> {
         Box::new(containers_keep_running::State),
         Box::new(updates_keep_services_up::State),
         Box::new(tasks_find_their_data::State::default()),
+        Box::new(standbys_never_write_twice::State::default()),
+        Box::new(standbys_are_whole::State),
     ]
 }

@@ -1,7 +1,8 @@
 //! A task never starts without the data that its predecessor had: once a slot's task has run with a volume, the slot's next
 //! tasks with that volume get the same node. That holds after a drain, a loss or the removal of the node, and at 0 replicas.
 //!
-//! The simulated users never move or forget a volume. They give one up by removing its slot or its mount.
+//! The simulated users never move or forget a volume. They give one up by removing its slot or its mount. A promotion
+//! gives the slots the standby's node.
 //! Volumes are stored, and so this holds, once all managers have reported a level that has them.
 
 use super::Invariant;
@@ -45,6 +46,14 @@ impl Invariant for State {
                             .is_some_and(|new| is_wanted(new, *slot, volume))
                 }),
                 Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
+                Event::Volume(_, old, Some(new)) => {
+                    if let Some(promoted) = crate::standby::promoted(old.as_deref(), new) {
+                        let homes = self.homes.iter_mut();
+                        for (_, home) in homes.filter(|((_, _, name), _)| *name == new.name) {
+                            *home = promoted;
+                        }
+                    }
+                }
                 _ => {}
             }
         }

@@ -1,0 +1,306 @@
+//! Both sides of a standby's round, and the changes of standby copies. The leader calls the standby's node, which reads
+//! from the source.
+//!
+//! The volumes of a round follow each other in one stream. The sender flushes after each, so no message has bytes of two.
+
+use super::invalid;
+use super::pacing::{Paced, SpaceGuard};
+use super::transfer::{Reports, check_movable, report_progress, wait_for_rules};
+use crate::node_context::NodeContext;
+use crate::project_files::blocking;
+use crate::volumes::instant::{Options, Snapshot, Source};
+use crate::volumes::standby::{Arrival, Instant};
+use api::convert::{self, id_bytes};
+use api::model::{CopyId, NodeId, Timestamp};
+use api::proto::data_client::DataClient;
+use api::proto::standby_change::Action;
+use api::proto::{
+    DataChunk, RoundHeader, RoundLabels, StandbyChange, StandbyInstant, StandbyInstants,
+    StandbyRound,
+};
+use futures_util::StreamExt;
+use prost::Message;
+use rpc::auth::Origin;
+use rpc::chunks::{self, ChunkReader, ChunkWriter, Chunks};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Status, Streaming};
+use volume_data::Progress;
+
+/// Name of the local copies that rounds are sent from.
+const PURPOSE: &str = "standby";
+/// Timeout of a request's first message.
+const HEADER_BOUND: Duration = Duration::from_secs(20);
+
+type LastSnapshot = Arc<tokio::sync::Mutex<Weak<Snapshot>>>;
+
+/// Rounds in progress on this node.
+#[derive(Default)]
+pub(crate) struct Rounds {
+    /// Rounds that this node receives, by the name of each volume.
+    incoming: Mutex<BTreeMap<String, CancellationToken>>,
+    /// Instants that it sends, by the names of their volumes. Rounds that start together share one.
+    outgoing: Mutex<BTreeMap<Vec<String>, LastSnapshot>>,
+    /// Volumes whose local copies it keeps for the next round.
+    staged: Mutex<BTreeSet<String>>,
+}
+
+impl Rounds {
+    /// Ends the incoming rounds of these volumes, and returns the token of their successor. So a caller that has vanished
+    /// blocks nothing.
+    fn take_over<'n>(&self, names: impl Iterator<Item = &'n String>) -> CancellationToken {
+        let mut incoming = self.incoming.lock().unwrap_or_else(PoisonError::into_inner);
+        let token = CancellationToken::new();
+        for name in names {
+            if let Some(earlier) = incoming.insert(name.clone(), token.clone()) {
+                earlier.cancel();
+            }
+        }
+        incoming.retain(|_, token| !token.is_cancelled());
+        token
+    }
+
+    fn staged(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn last_snapshot(&self, names: &[String]) -> LastSnapshot {
+        let mut outgoing = self.outgoing.lock().unwrap_or_else(PoisonError::into_inner);
+        outgoing.retain(|_, last| Arc::strong_count(last) > 1);
+        outgoing.entry(names.to_vec()).or_default().clone()
+    }
+}
+
+fn optional_id(bytes: Option<&[u8]>) -> Result<Option<CopyId>, Status> {
+    bytes.map(convert::copy_id).transpose().map_err(invalid)
+}
+
+fn chunk(message: &impl Message) -> DataChunk {
+    DataChunk {
+        data: message.encode_to_vec().into(),
+        ..DataChunk::default()
+    }
+}
+
+async fn read_first<M: Message + Default>(input: &mut Streaming<DataChunk>) -> Result<M, Status> {
+    let first = timeout(HEADER_BOUND, input.message()).await;
+    let first = first.unwrap_or(Ok(None))?;
+    let message = first.and_then(|first| M::decode(first.data).ok());
+    message.ok_or_else(|| Status::invalid_argument("the first message has to describe the round"))
+}
+
+/// Runs the standby's side until it ends or the caller disconnects.
+pub fn pull(node: Arc<NodeContext>, round: StandbyRound) -> Reports {
+    report_progress(|progress| async move {
+        let names = round.volumes.iter().map(|volume| &volume.name);
+        let token = node.standby_rounds.take_over(names);
+        let _ends_with_the_call = token.clone().drop_guard();
+        let received = token.run_until_cancelled(receive(&node, round, progress));
+        let ended = || Err(Status::aborted("a later call has ended the round"));
+        received.await.unwrap_or_else(ended)
+    })
+}
+
+async fn receive(
+    node: &NodeContext,
+    round: StandbyRound,
+    progress: Arc<Progress>,
+) -> Result<Timestamp, Status> {
+    let source = convert::node_id(&round.source).map_err(invalid)?;
+    let cluster = node.images.cluster();
+    let cluster = cluster.ok_or_else(|| Status::unavailable("this node has left the cluster"))?;
+    let mut source = DataClient::new(cluster.dialer.unshared(&round.addr, source));
+    let (forward, forwarded) = mpsc::channel(1);
+    let request = chunks::request(chunk(&round), ReceiverStream::new(forwarded));
+    let mut input = source.send_standby(request).await?.into_inner();
+    let header: RoundHeader = read_first(&mut input).await?;
+    let (taken_at, mut labels) = (Timestamp(header.taken_at), header.volumes.into_iter());
+    let mut arrivals = Vec::new();
+    for volume in round.volumes {
+        arrivals.push(Arrival {
+            instant: Instant {
+                source: convert::copy_id(&volume.id).map_err(invalid)?,
+                taken_at,
+                labels: labels.next().unwrap_or_default().labels,
+            },
+            replaces: optional_id(volume.replaces.as_deref())?,
+            name: volume.name,
+        });
+    }
+    let (input, volumes) = (ChunkReader::new(input), node.volumes.clone());
+    let _ends_the_reads = input.canceller().drop_guard();
+    let (mut output, mut written) = ChunkWriter::new();
+    // Dropped with this future, so that no write waits for a source that has vanished.
+    let ends_the_writes = async move {
+        while let Some(chunk) = written.next().await
+            && forward.send(chunk).await.is_ok()
+        {}
+        drop(written);
+        std::future::pending().await
+    };
+    let received = blocking(move || {
+        let mut input = SpaceGuard::new(input, volumes.standby_dir());
+        let received = volumes.receive_standbys(&arrivals, (&mut input, &mut output), &progress);
+        received.map_err(|error| match error.is_disk_full() {
+            true => Status::resource_exhausted(error.to_string()),
+            false => error.into(),
+        })
+    });
+    tokio::select! {
+        received = received => received.map(|()| taken_at),
+        never = ends_the_writes => never,
+    }
+}
+
+/// Runs the source's side, if the caller is a standby of all volumes of the round.
+pub async fn send(
+    node: &NodeContext,
+    request: Request<Streaming<DataChunk>>,
+) -> Result<Chunks, Status> {
+    let origin = request.extensions().get::<Origin>();
+    let caller = origin.and_then(|origin| origin.node);
+    let caller = caller.ok_or_else(|| Status::unauthenticated("only a node can read a volume"))?;
+    let mut input = request.into_inner();
+    let round: StandbyRound = read_first(&mut input).await?;
+    let ids = authorize(node, &round, caller).await?;
+    let names: Vec<String> = round.volumes.iter().map(|own| own.name.clone()).collect();
+    let snapshot = snapshot(node, &names, &round).await.inspect_err(|_| {
+        // The files may have disappeared, which the managers should know at once.
+        node.volumes.notify();
+    })?;
+    let (volumes, staged, bandwidth) = (node.volumes.clone(), snapshot.clone(), round.bandwidth);
+    let header = blocking(move || {
+        let mut header = RoundHeader {
+            taken_at: staged.at.0,
+            volumes: Vec::new(),
+        };
+        for ((volume, id), staged) in round.volumes.iter().zip(ids).zip(&staged.folders) {
+            if !round.is_move {
+                volumes.check_source(&volume.name, id, &staged.path, volume.is_guarded)?;
+            }
+            let mut listed = volumes.list_without_sizes(std::slice::from_ref(&volume.name));
+            let labels = listed.pop().map(|own| own.record.labels);
+            let labels = labels.unwrap_or_default();
+            header.volumes.push(RoundLabels { labels });
+        }
+        Ok::<_, Status>(header)
+    });
+    let header = header.await?.encode_to_vec();
+    let mut input = ChunkReader::new(input);
+    Ok(chunks::produce(move |output| {
+        output.write_all(&header)?;
+        let mut output = Paced::new(output, bandwidth);
+        let mut folders = snapshot.folders.iter();
+        folders.try_for_each(|staged| volume_data::send(&staged.path, &mut input, &mut output))
+    }))
+}
+
+/// Waits until the leader's rules allow a round, and returns the identities of its volumes.
+async fn authorize(
+    node: &NodeContext,
+    round: &StandbyRound,
+    caller: NodeId,
+) -> Result<Vec<CopyId>, Status> {
+    let mut ids = Vec::new();
+    for volume in &round.volumes {
+        let (name, id) = (&volume.name, convert::copy_id(&volume.id).map_err(invalid)?);
+        wait_for_rules(&node.volumes, name, |rules| {
+            rules.id == Some(id)
+                && match round.is_move {
+                    true => rules.moves_to == Some(caller) && (rules.is_closed || !round.is_final),
+                    false => rules.standby_nodes.contains(&caller) && !rules.is_closed,
+                }
+        })
+        .await?;
+        if round.is_move {
+            check_movable(&node.volumes, name, round.is_final).await?;
+        }
+        ids.push(id);
+    }
+    match !ids.is_empty() && round.volumes.is_sorted_by(|a, b| a.name < b.name) {
+        true => Ok(ids),
+        false => Err(Status::invalid_argument("a round needs sorted volumes")),
+    }
+}
+
+/// Returns an instant from after the start of this call.
+async fn snapshot(
+    node: &NodeContext,
+    names: &[String],
+    round: &StandbyRound,
+) -> Result<Arc<Snapshot>, Status> {
+    let (asked_at, last) = (rpc::now(), node.standby_rounds.last_snapshot(names));
+    let mut last = last.lock().await;
+    let shared = last.upgrade();
+    if let Some(shared) = shared.filter(|shared| !round.is_move && shared.at >= asked_at) {
+        return Ok(shared);
+    }
+    let sources: Vec<Source> = names.iter().cloned().map(Source::Volume).collect();
+    let options = Options {
+        keep: Some(Duration::from_millis(round.keep_ms)),
+        ..Options::default()
+    };
+    node.standby_rounds.staged().extend(names.iter().cloned());
+    let taken = node.instants.take(PURPOSE, &sources, options).await;
+    let taken = Arc::new(taken.map_err(|error| Status::unavailable(error.to_string()))?);
+    *last = Arc::downgrade(&taken);
+    Ok(taken)
+}
+
+/// Deletes the local copies of volumes that no longer have standbys.
+pub(crate) async fn collect(node: &NodeContext) {
+    let is_unused = |name: &String| !node.volumes.retention().has_standbys(name);
+    let unused: Vec<String> = {
+        let mut staged = node.standby_rounds.staged();
+        staged.extract_if(.., is_unused).collect()
+    };
+    for name in unused {
+        node.instants.discard(PURPOSE, &Source::Volume(name)).await;
+    }
+}
+
+/// Ends the rounds of volumes, and returns their instants.
+pub async fn inspect(node: &NodeContext, names: Vec<String>) -> Result<StandbyInstants, Status> {
+    node.standby_rounds.take_over(names.iter()).cancel();
+    let volumes = node.volumes.clone();
+    let instants = blocking(move || volumes.standby_instants(&names)).await?;
+    let instants = instants.into_iter().map(|(name, instant)| {
+        let instant = StandbyInstant {
+            source: id_bytes(instant.source.0),
+            taken_at: instant.taken_at.0,
+        };
+        (name, instant)
+    });
+    Ok(StandbyInstants {
+        instants: instants.collect(),
+    })
+}
+
+pub async fn change(node: &NodeContext, change: StandbyChange) -> Result<(), Status> {
+    let (action, id) = (change.action(), optional_id(change.id.as_deref())?);
+    let (volumes, name) = (node.volumes.clone(), change.name);
+    if action != Action::SetVolumeAside {
+        node.standby_rounds.take_over([&name].into_iter()).cancel();
+    }
+    blocking(move || {
+        let changed = match (action, id) {
+            (Action::Activate, Some(id)) => {
+                volumes.activate_standby(&name, id, Timestamp(change.taken_at))
+            }
+            (Action::Demote, Some(id)) => volumes.demote(&name, id, false),
+            (Action::Deactivate, Some(id)) => volumes.demote(&name, id, true),
+            (Action::SetVolumeAside, id) => volumes.set_superseded_aside(&name, id),
+            (Action::SetStandbyAside, _) => volumes.set_standby_aside(&name),
+            (Action::Discard, source) => volumes.discard_standby(&name, source),
+            _ => return Err(Status::invalid_argument("unknown change of a standby copy")),
+        };
+        Ok(changed?)
+    })
+    .await
+}

@@ -1,0 +1,75 @@
+//! `clusterctl volume promote`
+
+use super::relocate;
+use super::standby_rows::PromotionRow;
+use crate::client::Client;
+use crate::commands::wait;
+use crate::output::{self, Format, FormatArg, plural};
+use anyhow::{Context, Result};
+use api::proto::PromoteVolumeRequest;
+use serde::Serialize;
+
+/// Continue with a standby copy of a volume whose node is lost
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Waits until the tasks on the lost node have surely stopped, and starts them with the latest standby copy. Changes after that \
+copy's instant are not in it. The services' other volumes fail over too. When the node returns, its data is set aside as \
+VOLUME.aside-DATE-TIME. Ctrl-C before the switch undoes the promotion.
+
+To leave a node that works, use `clusterctl volume move`, which loses nothing.
+
+Examples:
+  clusterctl volume promote shop_db
+  clusterctl volume promote --node node3 --format json shop_db")]
+pub struct Args {
+    /// Node of the standby copy, instead of the one with the latest instant
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// Continue with the standby copy although the volume's node works, and set that node's data aside
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    timeout: wait::TimeoutArg,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Name
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+}
+
+/// A promotion in `--format json`.
+#[derive(Serialize)]
+struct Row<'a> {
+    volumes: &'a [String],
+    services: &'a [String],
+    #[serde(flatten)]
+    promotion: PromotionRow,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let place = super::place(client, args.volume, args.node).await?;
+    let request = PromoteVolumeRequest {
+        name: place.name.clone(),
+        node: place.node.clone(),
+        force: args.force,
+    };
+    let first = client.control().promote_volume(request).await?.into_inner();
+    let status = relocate::follow(client, &place, first, args.timeout).await?;
+    let promotion = relocate::promotion(&status).context("clusterd sent no promotion")?;
+    match args.format.format {
+        Format::Table => output::line(format!(
+            "{} {} {} on node {}, with the copy from {}. Later changes stay on node {}, which sets them aside.",
+            plural(status.volumes.len(), "Volume", "Volumes"),
+            output::join(&status.volumes),
+            plural(status.volumes.len(), "continues", "continue"),
+            status.to,
+            promotion.instant(),
+            promotion.from,
+        )),
+        Format::Json => output::json(&Row {
+            volumes: &status.volumes,
+            services: &status.services,
+            promotion: PromotionRow::new(promotion, &status.to),
+        }),
+    }
+}

@@ -1,0 +1,76 @@
+//! `clusterctl volume sync`
+
+use super::standby_rows::StandbyRow;
+use crate::client::Client;
+use crate::output::{self, Format, FormatArg};
+use crate::progress::Progress;
+use anyhow::{Result, bail};
+use api::proto::SyncVolumeRequest;
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(100);
+/// Interval at which the request is repeated, for a new leader.
+const REPEAT: Duration = Duration::from_secs(10);
+
+/// Bring the standby copies of a volume up to date now
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Waits until each standby copy that receives rounds has an instant from after the start of the command. The services' other \
+volumes are copied too. Standby copies need x-standby in the Compose file.
+
+Examples:
+  clusterctl volume sync shop_db
+  clusterctl volume sync --overwrite shop_db")]
+pub struct Args {
+    /// Let a volume that was emptied or replaced overwrite the earlier data in its standby copies
+    #[arg(long)]
+    overwrite: bool,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Name
+    #[arg(value_name = "VOLUME")]
+    volume: String,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let mut request = SyncVolumeRequest {
+        name: args.volume.clone(),
+        start: true,
+        overwrite: args.overwrite,
+    };
+    let mut progress = Progress::start();
+    let (mut since, mut asked) = (None, Instant::now());
+    let standbys = loop {
+        let reply = client.control().sync_volume(request.clone()).await?;
+        let reply = reply.into_inner();
+        let since = *since.get_or_insert(reply.now);
+        if reply.standbys.iter().all(|row| row.tried_at >= since) {
+            break reply.standbys;
+        }
+        let bytes = reply.standbys.iter().map(|row| row.bytes).sum();
+        let volumes = output::join(&reply.volumes);
+        progress.show(&format!("copying {volumes}"));
+        progress.show_on_terminal(&format!("copying {volumes}: {}", output::bytes(bytes)));
+        tokio::time::sleep(POLL).await;
+        (request.start, request.overwrite) = (asked.elapsed() > REPEAT, false);
+        if request.start {
+            asked = Instant::now();
+        }
+    };
+    progress.finish();
+    let rows: Vec<StandbyRow> = standbys.into_iter().map(StandbyRow::from).collect();
+    if let Some(trouble) = rows.iter().find_map(|row| row.trouble.as_ref()) {
+        bail!("can't copy volume {}: {trouble}", args.volume);
+    }
+    match args.format.format {
+        Format::Json => output::json(&rows),
+        Format::Table => rows.iter().try_for_each(|row| {
+            output::line(format!(
+                "The standby copy on node {} is from {}; {} were sent.",
+                row.node,
+                row.taken_at.as_deref().unwrap_or_default(),
+                output::bytes(row.bytes)
+            ))
+        }),
+    }
+}

@@ -1,0 +1,88 @@
+//! Results of rounds and failovers. Only the leader has them, so that a round writes nothing to the log.
+
+use api::model::{NodeId, Timestamp};
+use api::state::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use tokio::sync::watch;
+
+/// Rounds of one standby since this manager leads.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Rounds {
+    /// Start of the first round.
+    pub since: Timestamp,
+    /// Start of the last round that has ended.
+    pub tried_at: Option<Timestamp>,
+    /// Time of the last instant.
+    pub taken_at: Option<Timestamp>,
+    /// Content of the current or last round.
+    pub bytes: u64,
+    /// Error of the last round; empty after a success.
+    pub error: String,
+}
+
+#[derive(Default)]
+pub(super) struct Results {
+    /// By the name of the volume and the standby's node.
+    pub rounds: BTreeMap<(String, NodeId), Rounds>,
+    /// Reasons why automatic failovers wait, by the name of the set.
+    pub failovers: BTreeMap<String, String>,
+    /// Reasons why nodes lack images that no registry has, by node and image.
+    pub images: BTreeMap<(NodeId, String), String>,
+}
+
+/// The leader's knowledge of standbys.
+#[derive(Default)]
+pub(crate) struct StandbyProgress {
+    results: Mutex<Results>,
+    /// Sets for which a user waits for a round.
+    requests: watch::Sender<BTreeSet<String>>,
+}
+
+impl StandbyProgress {
+    pub(super) fn results(&self) -> MutexGuard<'_, Results> {
+        self.results.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn rounds(&self, volume: &str, node: NodeId) -> Option<Rounds> {
+        let key = (volume.to_owned(), node);
+        self.results().rounds.get(&key).cloned()
+    }
+
+    /// Changes the rounds of these volumes on a node.
+    pub(super) fn update(&self, volumes: &[String], node: NodeId, change: impl Fn(&mut Rounds)) {
+        let mut results = self.results();
+        for name in volumes {
+            let rounds = results.rounds.entry((name.clone(), node));
+            change(rounds.or_insert_with(|| Rounds {
+                since: rpc::now(),
+                ..Rounds::default()
+            }));
+        }
+    }
+
+    /// Drops the rounds of standbys that no longer exist.
+    pub(super) fn prune(&self, state: &State) {
+        self.results().rounds.retain(|(name, node), _| {
+            let volume = state.volumes().get(name.as_str());
+            volume.is_some_and(|volume| volume.standby_on(*node).is_some())
+        });
+    }
+
+    pub(super) fn request(&self, set: &str) {
+        self.requests
+            .send_if_modified(|sets| sets.insert(set.to_owned()));
+    }
+
+    /// Waits until a user asks for a round of a set.
+    pub(super) async fn requested(&self, set: &str) {
+        let mut requests = self.requests.subscribe();
+        // Never fails: `self` has the sender.
+        drop(requests.wait_for(|sets| sets.contains(set)).await);
+    }
+
+    /// Returns true if a user has asked for a round of a set since the last call.
+    pub(super) fn take_request(&self, set: &str) -> bool {
+        self.requests.send_if_modified(|sets| sets.remove(set))
+    }
+}

@@ -1,0 +1,138 @@
+//! A database with standby copies, in the worlds whose script has one.
+//!
+//! Product code decides on nodes, rounds, promotions and removals. The nodes' files are a model (`disk`), and `leader` moves
+//! data between the two. Two services with different leases write to the volumes. The second volume arrives with a later deploy.
+
+mod disk;
+mod leader;
+
+pub use disk::Disk;
+pub use leader::Work;
+
+use crate::observation::Observation;
+use crate::random::Random;
+use crate::world::World;
+use api::model::{
+    ClusterVolume, ContainerSpec, CopyId, Disconnect, Failover, Mount, MountOptions, MountSource,
+    MoveStep, NodeId, ServiceMode, ServiceSpec, StackService, StackSpec, StandbyPolicy, TaskId,
+    TaskTemplate, VolumePolicy,
+};
+use std::collections::BTreeMap;
+
+/// Name of the stack.
+const STACK: &str = "db";
+const VOLUMES: [&str; 2] = ["db_rows", "db_log"];
+
+/// Returns true for the names of the database's services and volumes.
+#[must_use]
+pub fn is_database(name: &str) -> bool {
+    name.starts_with("db_")
+}
+
+/// Returns the new node of a volume if this change completes its promotion.
+#[must_use]
+pub fn promoted(old: Option<&ClusterVolume>, new: &ClusterVolume) -> Option<NodeId> {
+    let last = new.last_move.as_ref()?;
+    (last.step == MoveStep::Done && old?.moving().is_some()).then_some(last.to)
+}
+
+/// Settings of the database in a script.
+#[derive(Debug, Clone, Copy)]
+pub struct Database {
+    policy: StandbyPolicy,
+    /// Lease of the second service, ms.
+    lease_ms: u64,
+    /// Time from which the stack has the second volume, ms.
+    grows_at: u64,
+    /// Index of the first fault that hits whichever host has the volumes then.
+    pub first_fault: usize,
+}
+
+impl Database {
+    /// Chooses the settings.
+    #[must_use]
+    pub fn new(random: &mut Random, first_fault: usize) -> Self {
+        Self {
+            policy: StandbyPolicy {
+                copies: 1 + u32::from(random.chance(40)),
+                every_ms: 1_000,
+                failover: match random.chance(60) {
+                    true => Failover::Automatic,
+                    false => Failover::Manual,
+                },
+                bandwidth: None,
+            },
+            lease_ms: if random.chance(40) { 16_000 } else { 4_000 },
+            grows_at: random.below(20_000),
+            first_fault,
+        }
+    }
+
+    /// Returns the stack as it is deployed at this time.
+    fn stack(&self, now: u64) -> StackSpec {
+        let volumes = &VOLUMES[..1 + usize::from(now >= self.grows_at)];
+        let policy = VolumePolicy {
+            standby: Some(self.policy),
+            ..VolumePolicy::default()
+        };
+        let services = [
+            service("db_server", volumes, 3_000),
+            service("db_vacuum", &VOLUMES[..1], self.lease_ms),
+        ];
+        StackSpec {
+            name: STACK.into(),
+            services: services.map(|own| (own.spec.name.clone(), own)).into(),
+            policies: [(VOLUMES[0].to_owned(), policy)].into(),
+            ..StackSpec::default()
+        }
+    }
+}
+
+fn service(name: &str, volumes: &[&str], lease_ms: u64) -> StackService {
+    let mount = |name: &&str| Mount {
+        source: MountSource::Volume((*name).into()),
+        target: format!("/{name}"),
+        read_only: false,
+        options: MountOptions::default(),
+    };
+    let template = TaskTemplate {
+        container: ContainerSpec {
+            image: "steady:0".into(),
+            mounts: volumes.iter().map(mount).collect(),
+            ..ContainerSpec::default()
+        },
+        disconnect: Disconnect {
+            stop_after_ms: Some(lease_ms),
+            exclusive: true,
+        },
+        ..TaskTemplate::default()
+    };
+    StackService {
+        spec: ServiceSpec {
+            name: name.into(),
+            stack: Some(STACK.into()),
+            mode: ServiceMode::Replicated { replicas: 1 },
+            template,
+            ..ServiceSpec::default()
+        },
+        addresses: BTreeMap::new(),
+        networks: Vec::new(),
+        payloads: Vec::new(),
+    }
+}
+
+impl World {
+    /// Lets the container of a task use volumes of the database.
+    pub(crate) fn open_database(&mut self, host: usize, task: TaskId, volumes: Vec<String>) {
+        let (this, id) = (&mut self.hosts[host], CopyId(self.random.id()));
+        let (node, parts) = (this.node, &this.machine.database.open(task, volumes, id));
+        self.checker
+            .observe(&Observation::DatabaseOpened { node, task, parts });
+        self.send_description(host);
+    }
+
+    /// Returns the host on which a container writes to the database.
+    pub(crate) fn database_host(&self) -> Option<usize> {
+        (0..self.hosts.len()).find(|host| self.hosts[*host].machine.has_writer())
+    }
+}

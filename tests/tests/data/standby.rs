@@ -1,0 +1,196 @@
+//! Standby copies follow their volumes, and services continue with them.
+
+use super::{Shell, contains, in_lab};
+use anyhow::{Result, ensure};
+use cluster_tests::lab::links::Cut;
+
+const VOLUMES: &str = "/var/lib/clusterd/volumes";
+const STANDBYS: &str = r#"c volume inspect s_data | jq -r '[.[].nodes[].standbys[] | "\(.node) \(.state)"] | "[\(join(","))]"'"#;
+
+/// Returns a stack whose service counts in two volumes, first in `data` and then in `log`.
+fn stack(standby: &str, lease: &str, constraint: &str) -> String {
+    format!(
+        "services:
+  db:
+    <<: *idle
+    command: sh -c 'cp /data/n /data/first; cp /log/n /log/first; n=$$(cat /data/n); while n=$$((n+1)); do for v in data log; do echo $$n >/$$v/new; mv /$$v/new /$$v/n; done; sleep 0.02; done'
+    volumes: ['data:/data', 'log:/log']
+    deploy: {{disconnect: {{{lease}}}, placement: {{constraints: [{constraint}]}}}}
+volumes: {{data: {{x-standby: {standby}}}, log: {{}}}}"
+    )
+}
+
+/// Checks that the service has started with one instant of both volumes.
+fn check_instant(manager: Shell<'_>) -> Result<()> {
+    let difference = "c exec s_db sh -c 'echo [$(($(cat /data/first) - $(cat /log/first) >> 1))]'";
+    manager.prints_soon(difference, "[0]")
+}
+
+#[test]
+fn a_standby_follows_moves_and_takes_over_from_a_lost_node() {
+    in_lab(1, |[manager, second, third]| {
+        let stack = |standby| stack(standby, "stop_after: 3s", "node.role==worker");
+        manager.ok("c volume create --node node2 s_data")?;
+        second.ok(&format!(
+            "head -c 8000000 /dev/urandom >{VOLUMES}/s_data/_data/large"
+        ))?;
+        let notes = manager.deploy(&stack("{every: 1h, failover: automatic}"))?;
+        contains(
+            &notes,
+            &["stops after 3s without a majority", "fewer than 3 managers"],
+        )?;
+        manager.prints_soon(STANDBYS, "[node3 ready]")?;
+        third.prints_soon("docker image ls", "busybox")?;
+        manager.prints("c volume ls", "old)")?;
+
+        // Rounds send deltas, and write nothing to the log.
+        let revision = "c volume sync s_data >/dev/null; c status --format json | jq '.. | .revision? // empty' | head -1";
+        let before = manager.ok(revision)?;
+        manager.prints(
+            "c volume sync --format json s_data | jq '.[0].bytes < 1000'",
+            "true",
+        )?;
+        ensure!(!before.is_empty() && manager.ok(revision)? == before);
+
+        let moved = "c volume move --format json s_data node3 2>/dev/null | jq '.bytes < 1000'";
+        manager.prints(moved, "true")?;
+        manager.prints_soon(STANDBYS, "[node2 ready]")?;
+        manager.fails("c volume promote s_data", "its node is not lost")?;
+
+        manager.ok(
+            "c exec s_db touch /data/kept; c volume sync s_data; c exec s_db touch /data/late",
+        )?;
+        let instant =
+            manager.ok("c volume inspect s_data | jq -r '.[].nodes[].standbys[].taken_at'")?;
+        third.0.cut(Cut::Silent)?;
+        manager.runs_on("s_db", "node2")?;
+        third.prints("echo [$(docker ps -q)]", "[]")?;
+        check_instant(manager)?;
+        manager.ok("c exec s_db sh -c 'test -e /data/kept -a ! -e /data/late'")?;
+        for command in ["c status || true", "c events --filter type=volume"] {
+            manager.prints(command, &format!("with the copy from {instant} ("))?;
+        }
+
+        third.0.heal()?;
+        manager.prints_soon(STANDBYS, "[node3 ready]")?;
+        manager.ok("c volume prune --all --force")?;
+        third.ok("docker volume prune --force --filter all=true")?;
+        let aside = manager.ok("c volume ls -q -f name=s_data.aside")?;
+        manager.prints(
+            "c status || true",
+            &format!("is set aside as {aside} on node node3"),
+        )?;
+        manager.prints(
+            &format!("c volume export -o old.tar {aside}; tar tf old.tar"),
+            "late",
+        )?;
+        manager.ok("c volume rm $(c volume ls -q -f name=.aside)")?;
+
+        // A volume that has lost its files doesn't overwrite the standby, even after the service has filled it again.
+        manager.ok("c service scale s_db=0; c volume sync s_data")?;
+        second.prints_soon("echo [$(docker ps -q)]", "[]")?;
+        second.ok(&format!("rm {VOLUMES}/s_data/_data/*"))?;
+        manager.ok("c service scale s_db=1")?;
+        manager.prints_soon(STANDBYS, "[node3 held]")?;
+        manager.fails("c volume sync s_data", "was emptied or replaced")?;
+        manager.prints(
+            "c volume promote --force s_data",
+            "continue on node node3, with the copy from",
+        )?;
+        manager.ok("c exec s_db test -e /data/kept")?;
+        manager.prints_soon(STANDBYS, "[node2 ready]")?;
+
+        manager.deploy(&stack("false"))?;
+        manager.prints_soon(STANDBYS, "[]")?;
+        second.prints_soon(&format!("echo [$(ls {VOLUMES}/.standby)]"), "[]")
+    });
+}
+
+mod long {
+    use super::*;
+    use std::time::Instant;
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn a_service_fails_over_when_its_node_was_the_leader_and_a_round_was_running() {
+        in_lab(3, |nodes @ [first, ..]: [Shell<'_>; 3]| {
+            let leader =
+                "c node ls --format json | jq -r '.[] | select(.leader).description.hostname'";
+            let leader = first.ok(leader)?;
+            let (home, others): (Vec<_>, Vec<_>) =
+                nodes.into_iter().partition(|node| node.0.name() == leader);
+            let (home, user) = (home[0], others[0]);
+            user.ok(&format!("c volume create --node {leader} s_data"))?;
+            let standby = "{copies: 2, every: 1s, failover: automatic, bandwidth: 200k}";
+            user.deploy(&stack(standby, "", ""))?;
+            user.prints_soon(&format!("{STANDBYS} | grep -o ready | wc -l"), "2")?;
+            user.prints_soon("docker image ls", "busybox")?;
+            home.ok(&format!(
+                "head -c 20000000 /dev/urandom >large; mv large {VOLUMES}/s_data/_data"
+            ))?;
+            let is_sending =
+                "c volume inspect s_data | jq '[.[].nodes[].standbys[].bytes] | min > 100000'";
+            user.prints_soon(is_sending, "true")?;
+
+            home.0.power_off()?;
+            let start = Instant::now();
+            user.prints_soon("c events --filter event=promoted", "automatic failover")?;
+            check_instant(user)?;
+            println!("the failover took {:?}", start.elapsed());
+            user.ok("c exec s_db test ! -e /data/large")?;
+            home.0.reboot()?;
+            user.prints_soon(&format!("{STANDBYS} | grep -o ready | wc -l"), "2")?;
+            home.ok(&format!("test -e {VOLUMES}/s_data.aside-*/_data/large"))
+                .map(drop)
+        });
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn standbys_survive_a_full_disk_a_removed_stack_a_lost_disk_and_an_import() {
+        in_lab(1, |[manager, second, third]| {
+            let stack = stack("{every: 2s}", "stop_after: 3s", "");
+            manager.ok(
+                "c node update --availability pause node1; c volume create --node node2 s_data",
+            )?;
+            third.ok(&format!(
+                "mkdir -p {VOLUMES}; mount -t tmpfs -o size=12m none {VOLUMES}"
+            ))?;
+            manager.deploy(&stack)?;
+            manager.prints_soon(STANDBYS, "[node3 ready]")?;
+            second.ok(&format!(
+                "head -c 20000000 /dev/urandom >large; mv large {VOLUMES}/s_data/_data"
+            ))?;
+            manager.prints_soon("c status || true", "fails: node node3")?;
+            manager.prints(STANDBYS, "[node3 ready]")?;
+            manager.ok("c node update --availability active node1")?;
+            manager.prints_soon(STANDBYS, "[node1 ready]")?;
+
+            manager.ok("c stack rm s")?;
+            second.ok(&format!("rm -r {VOLUMES}/s_data"))?;
+            second.0.reboot()?;
+            manager.prints_soon("c status || true", "has lost the files of volume s_data")?;
+            manager.write(&stack)?;
+            manager.ok("c deploy --detach s")?;
+            manager.waits("s_db", "clusterctl volume promote s_data")?;
+            manager.prints("c volume promote --format json s_data", r#""to": "node1""#)?;
+            check_instant(manager)?;
+            manager.prints_soon(STANDBYS, "ready]")?;
+
+            manager.ok("c service scale s_db=0")?;
+            manager.prints_soon("echo [$(docker ps -aq --filter status=running)]", "[]")?;
+            manager.ok(&format!(
+                "rm {VOLUMES}/s_data/_data/*; mkdir new; touch new/imported"
+            ))?;
+            manager.prints_soon("c volume import s_data new", "s_data")?;
+            manager.prints_soon("c volume sync s_data", "The standby copy on node node2")?;
+            second.prints(
+                &format!("ls {VOLUMES}/.standby/s_data/volume/_data"),
+                "imported",
+            )?;
+
+            manager.ok("c stack rm s; c volume rm s_data s_log")?;
+            second.prints_soon(&format!("echo [$(ls {VOLUMES}/.standby)]"), "[]")
+        });
+    }
+}

@@ -77,7 +77,7 @@ impl Rounds {
     }
 }
 
-fn optional_id(bytes: Option<&[u8]>) -> Result<Option<CopyId>, Status> {
+fn optional_id(bytes: Option<&bytes::Bytes>) -> Result<Option<CopyId>, Status> {
     bytes.map(convert::copy_id).transpose().map_err(invalid)
 }
 
@@ -129,7 +129,7 @@ async fn receive(
                 taken_at,
                 labels: labels.next().unwrap_or_default().labels,
             },
-            replaces: optional_id(volume.replaces.as_deref())?,
+            replaces: optional_id(volume.replaces.as_ref())?,
             name: volume.name,
         });
     }
@@ -283,7 +283,7 @@ pub async fn inspect(node: &NodeContext, names: Vec<String>) -> Result<StandbyIn
 }
 
 pub async fn change(node: &NodeContext, change: StandbyChange) -> Result<(), Status> {
-    let (action, id) = (change.action(), optional_id(change.id.as_deref())?);
+    let (action, id) = (change.action(), optional_id(change.id.as_ref())?);
     let (volumes, name) = (node.volumes.clone(), change.name);
     if action != Action::SetVolumeAside {
         node.standby_rounds.take_over([&name].into_iter()).cancel();

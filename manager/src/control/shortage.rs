@@ -131,7 +131,9 @@ pub fn held(state: &State, task: &Task) -> Option<String> {
     }
     let volume = scheduler::bound_volume(state, task)?;
     let name = &node.description.hostname;
-    Some(scheduler::volumes::waits_for(name, "is down", &volume))
+    Some(scheduler::volumes::waits_for(
+        state, name, "is down", &volume,
+    ))
 }
 
 #[cfg(test)]

@@ -116,7 +116,7 @@ fn service(name: &str, volumes: &[&str], lease_ms: u64) -> StackService {
             ..ServiceSpec::default()
         },
         addresses: BTreeMap::new(),
-        networks: Vec::new(),
+        networks: BTreeMap::new(),
         payloads: Vec::new(),
     }
 }

@@ -146,6 +146,7 @@ pub fn matters(event: &Event) -> bool {
         }
         // No decision waits for these objects, and they are removed together with their users.
         Event::Template(..) | Event::Network(..) | Event::Payload(..) | Event::Stack(..) => false,
+        Event::Repository(..) => false,
         Event::Level(..)
         | Event::Volume(..)
         | Event::Cluster(..)

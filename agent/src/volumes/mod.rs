@@ -5,6 +5,7 @@
 //!   `record` has its properties, `device` mounts a device or share there, and `users` names the tasks that use it.
 //! - `standby` keeps copies of other nodes' volumes, and `aside` renames copies that were replaced.
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
+//! - `restores` fills copies from snapshots, and switches them in.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
 //! - `instant` copies volumes as they are at one instant.
 //! - `docker_folders` redirects binds of `/var/lib/docker`.
@@ -24,6 +25,7 @@ mod mounts;
 mod paths;
 mod prepared_binds;
 mod record;
+mod restores;
 mod retention;
 mod seed;
 mod slots;
@@ -39,4 +41,5 @@ pub use local::{VolumeInfo, Volumes};
 pub(crate) use mounts::{MountsInput, prepare_mounts};
 pub(crate) use paths::kinds as path_kinds;
 pub use record::{ANONYMOUS_LABEL, VolumeRecord};
+pub(crate) use restores::RestoredCopy;
 pub(crate) use slots::{SlotDir, name_for};

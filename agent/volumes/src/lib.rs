@@ -19,5 +19,13 @@ mod writeback;
 pub use space::{needed_bytes, spare_bytes};
 pub use sync::{Journal, Mirror, Progress, Round, Writers, file_versions, receive, send};
 
+/// Reads and writes a folder entry by entry, for other formats.
+pub mod tree {
+    pub use crate::entry::{Attributes, Entry, Kind, check_depth};
+    pub use crate::inode::Inode;
+    pub use crate::target::Target;
+    pub use crate::walk::{Mounts, Walk};
+}
+
 /// Size of the reads and writes on streams.
 const BUFFER_BYTES: usize = 256 << 10;

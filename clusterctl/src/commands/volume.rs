@@ -1,5 +1,6 @@
 //! `clusterctl volume`
 
+mod backup;
 mod create;
 mod export;
 mod forget;
@@ -7,7 +8,9 @@ mod import;
 mod promote;
 mod prune;
 pub mod relocate;
+pub mod restore;
 mod rows;
+mod snapshots;
 mod standby_rows;
 mod sync;
 
@@ -87,6 +90,9 @@ Examples:
     Prune(prune::Args),
     Create(create::Args),
     Move(relocate::Args),
+    Backup(backup::Args),
+    Snapshots(snapshots::Args),
+    Restore(restore::Args),
     Promote(promote::Args),
     Sync(sync::Args),
     Export(export::Args),
@@ -124,12 +130,13 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             if quiet {
                 return rows.iter().try_for_each(|row| output::line(&row.name));
             }
-            let header = ["DRIVER", "VOLUME NAME", "NODES", "STANDBY"];
+            let header = ["DRIVER", "VOLUME NAME", "NODES", "BACKUP", "STANDBY"];
             output::list(format.format, &rows, &header, |row| {
                 vec![
                     row.driver.into(),
                     row.name.clone(),
                     row.nodes_text(),
+                    backup::column(&row.nodes),
                     row.standbys_text(),
                 ]
             })
@@ -164,6 +171,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         }
         Command::Create(args) => create::run(client, args).await,
         Command::Move(args) => relocate::run(client, args).await,
+        Command::Backup(args) => backup::run(client, args).await,
+        Command::Snapshots(args) => snapshots::run(client, args).await,
+        Command::Restore(args) => restore::run(client, args).await,
         Command::Promote(args) => promote::run(client, args).await,
         Command::Sync(args) => sync::run(client, args).await,
         Command::Export(args) => export::run(client, args).await,

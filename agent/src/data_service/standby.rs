@@ -249,6 +249,7 @@ async fn snapshot(
     node.standby_rounds.staged().extend(names.iter().cloned());
     let taken = node.instants.take(PURPOSE, &sources, options).await;
     let taken = Arc::new(taken.map_err(|error| Status::unavailable(error.to_string()))?);
+    tracing::debug!(?names, pause = ?taken.pause, copy = ?taken.copy, "took an instant for standbys");
     *last = Arc::downgrade(&taken);
     Ok(taken)
 }

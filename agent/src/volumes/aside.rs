@@ -1,5 +1,6 @@
 //! Sets copies aside: gives them another name, under which only a user removes them. All functions block.
 
+use super::copies::IDENTITY;
 use super::error::VolumeError;
 use super::local::{Volumes, check_name, save};
 use super::record::VolumeRecord;
@@ -39,6 +40,8 @@ impl Volumes {
         let new_dir = self.dir_of(&new_name);
         let renamed = fs::rename(dir, &new_dir).and_then(|()| File::open(self.dir())?.sync_all());
         renamed.map_err(VolumeError::io(name, "rename", dir))?;
+        // With the old identity, removing the copy would count as removing the volume.
+        let _ = fs::remove_file(new_dir.join(IDENTITY));
         // The name alone protects the copy, so a full disk may refuse the label.
         record.labels.insert(ASIDE_LABEL.into(), reason.into());
         if let Err(error) = save(&new_name, &new_dir, &record) {

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 
 /// File with the identity, in the volume's directory.
-const IDENTITY: &str = "identity.json";
+pub(super) const IDENTITY: &str = "identity.json";
 /// Parent of incoming copies. No volume can have this name.
 const INCOMING: &str = ".incoming";
 /// Number of entries from which the time of a volume's last write is estimated.

@@ -216,6 +216,13 @@ impl ClusterVolume {
         self.set_state(node, CopyState::Superseded);
     }
 
+    /// Has the standbys set aside instead of overwritten, because they may be all that is left of a replaced copy.
+    pub fn supersede_standbys(&mut self) {
+        for standby in self.standbys.iter_mut().filter(|own| own.source.is_some()) {
+            standby.state = StandbyState::Superseded;
+        }
+    }
+
     /// Lets the copy with this identity overwrite the standbys, because a user has given it other data.
     pub fn replace_data(&mut self, id: CopyId) {
         for standby in &mut self.standbys {

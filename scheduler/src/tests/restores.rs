@@ -7,7 +7,7 @@ use api::state::Op;
 const ID: CopyId = CopyId(100);
 
 /// Starts to restore the volume `data`. The new copy gets the identity 101.
-fn begin(cluster: &mut TestCluster, from: Option<u128>, to: u128) {
+pub fn begin(cluster: &mut TestCluster, from: Option<u128>, to: u128) {
     let mut volume = observe(&cluster.state)
         .volumes
         .remove("data")
@@ -29,13 +29,13 @@ fn begin(cluster: &mut TestCluster, from: Option<u128>, to: u128) {
     cluster.pass();
 }
 
-fn filled(cluster: &mut TestCluster) {
+pub fn filled(cluster: &mut TestCluster) {
     let stopping = restores::enter(&observe(&cluster.state), ID, RestoreStep::Stopping, "");
     cluster.apply(stopping.into_iter().map(put).collect());
     cluster.pass();
 }
 
-fn switched(cluster: &mut TestCluster, to: u128) {
+pub fn switched(cluster: &mut TestCluster, to: u128) {
     report(cluster, to, &[("data", 101)]);
     let (state, now) = (cluster.state.clone(), cluster.now);
     let node = &*state.nodes()[&NodeId(to)];

@@ -1,4 +1,5 @@
 use super::cluster::TestCluster;
+use super::restores;
 use super::volumes::{report, with};
 use crate::volumes::standby::promote::{self, Instants, Request};
 use crate::volumes::standby::{Set, work};
@@ -247,6 +248,61 @@ fn a_manual_promotion_waits_for_the_lease_and_is_undone_if_the_node_returns() {
 }
 
 #[test]
+fn a_task_whose_start_is_reported_after_the_failover_doesnt_bring_its_slot_back() {
+    let (mut cluster, db) = database(1);
+    cluster.now = cluster.now.plus_ms(60_000);
+    cluster.report(cluster.slot(db, 1).id, TaskState::Complete);
+    cluster.update(db, |spec| spec.template.force += 1);
+    cluster.pass();
+    let unreported = cluster.slot(db, 1);
+    assert_eq!(unreported.status.state, TaskState::Assigned);
+    lose(&mut cluster, 1, STOPPED_MS);
+    promote(&mut cluster, Request::AUTOMATIC).unwrap();
+    // No task runs with the promoted copy before the old one is set aside.
+    cluster.set_availability(NodeId(2), Availability::Pause);
+    activate(&mut cluster, 2);
+    cluster.set_node(NodeId(1), NodeState::Ready);
+    cluster.report(unreported.id, TaskState::Shutdown);
+    report(&mut cluster, 1, &[]);
+    cluster.set_availability(NodeId(2), Availability::Active);
+    cluster.settle();
+    assert_eq!(cluster.nodes_of(db), [2]);
+}
+
+#[test]
+fn a_restore_sets_the_standby_of_a_lost_volume_aside_and_lets_another_follow() {
+    for (to, expected) in [
+        (1, (vec![2], vec![])),
+        (3, (vec![1], vec![(2, Action::SetStandbyAside)])),
+    ] {
+        let mut cluster = TestCluster::with_current_nodes(3);
+        cluster.service(1, 1, with(["data"]));
+        cluster.settle();
+        report(&mut cluster, 1, &HOME[..1]);
+        set_policy(&mut cluster, Some(StandbyPolicy::default()));
+        report_standbys(&mut cluster, 2, &HOME[..1]);
+        restores::begin(&mut cluster, Some(1), to);
+        assert_eq!(targets(&cluster), []);
+        restores::filled(&mut cluster);
+        cluster.settle();
+        restores::switched(&mut cluster, to);
+        if to != 1 {
+            assert!(removals(&cluster).contains(&(1, Action::SetVolumeAside)));
+            report(&mut cluster, 1, &[]);
+        }
+        assert_eq!((targets(&cluster), removals(&cluster)), expected);
+    }
+}
+
+#[test]
+fn a_node_of_an_earlier_release_gets_no_rounds() {
+    let (mut cluster, _) = database(1);
+    cluster.describe(NodeId(1), |node| node.level = LEVEL_VOLUMES);
+    cluster.settle();
+    assert_eq!((targets(&cluster), removals(&cluster)), (vec![], vec![]));
+}
+
+#[test]
 fn a_removed_machine_that_joins_again_gets_no_task_with_its_old_data() {
     let (mut cluster, db) = database(1);
     lose(&mut cluster, 1, 3_000);
@@ -345,6 +401,12 @@ fn no_failover_is_automatic_if_it_could_do_harm() {
     let old = instants(&cluster, 3_600_001);
     let refused = begin(&mut cluster, Request::AUTOMATIC, [(2, old)]);
     assert_refused(refused, "lacks more than 1h of changes");
+
+    let mut cluster = lost(&|_, _| {});
+    report_standbys(&mut cluster, 4, HOME);
+    let claimed = instants(&cluster, 1);
+    let refused = begin(&mut cluster, Request::AUTOMATIC, [(4, claimed)]);
+    assert_refused(refused, "no known round");
 
     // The state is from a backup, and the volume has continued on node3 since.
     cluster.apply(after_recovery(&cluster.state));

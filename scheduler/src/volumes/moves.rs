@@ -93,7 +93,8 @@ pub fn begin(
 ) -> Result<Vec<Op>, String> {
     check_nodes(state, observed, group, [from, to])?;
     let (source, target) = (&from.description.hostname, &to.description.hostname);
-    let uses_standby = uses_standby(observed, group, [from.id, to.id]);
+    let uses_standby = from.description.feature_level() >= api::model::LEVEL_GUARDS
+        && uses_standby(observed, group, [from.id, to.id]);
     let mut first = None;
     let mut ops = Vec::new();
     for volume in group
@@ -259,7 +260,10 @@ pub(crate) fn tasks_to_stop(state: &State) -> BTreeSet<TaskId> {
             .filter(|moving| moving.step > MoveStep::Copying);
         let moved = moving.map(|moving| tasks_with(state, moving.from, &volume.name));
         let restored = super::restores::tasks_in_the_way(state, volume);
-        for task in moved.into_iter().flatten().chain(restored) {
+        let copies = volume.copies.iter();
+        let superseded = copies.filter(|copy| copy.state == CopyState::Superseded);
+        let stale = superseded.flat_map(|copy| tasks_with(state, copy.node, &volume.name));
+        for task in moved.into_iter().flatten().chain(restored).chain(stale) {
             stopping.insert(task.id);
             let host = state
                 .services()

@@ -62,7 +62,12 @@ pub fn observe(state: &State) -> Observed<'_> {
         {
             note_report(state, entry(&mut volumes, name), node);
         }
-        for name in node.description.standbys.keys() {
+        for name in node
+            .description
+            .standbys
+            .keys()
+            .filter(|name| !is_folder(name))
+        {
             let volume = entry(&mut volumes, name);
             if volume.standby_on(node.id).is_none() && state.level() >= LEVEL_GUARDS {
                 let found = Standby::new(node.id, "", StandbyState::Spare);
@@ -156,9 +161,14 @@ fn note_task(state: &State, volumes: &mut Volumes, task: &Task) {
     };
     let runs = is_live(task) && node.status.state == NodeState::Ready;
     for data in slot.data() {
-        let last = volumes
-            .get(&data.name)
-            .and_then(|volume| volume.users.get(&slot.name()));
+        let volume = volumes.get(&data.name);
+        // A lost node may report the start of a task long after its copy was superseded and set aside.
+        let is_gone =
+            |it: &ClusterVolume| !it.superseded.is_empty() && it.copy_on(node.id).is_none();
+        if !runs && volume.is_some_and(is_gone) {
+            continue;
+        }
+        let last = volume.and_then(|volume| volume.users.get(&slot.name()));
         // A task that runs counts in any case: the clock of an earlier leader may have been ahead.
         if runs || last.is_none_or(|last| task.meta.created_at > last.task_created_at) {
             let user = VolumeUser {

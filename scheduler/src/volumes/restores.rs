@@ -72,8 +72,18 @@ pub fn finish(
     let finished = switching.map(|(old, restore)| {
         let mut volume = old.clone();
         if let Some(from) = restore.from.filter(|from| *from != node.id) {
-            volume.set_state(from, CopyState::Forgotten);
+            match is_folder(&volume.name) {
+                true => volume.set_state(from, CopyState::Forgotten),
+                false => volume.supersede(from),
+            }
+            volume.supersede_standbys();
             volume.reassign(from, Some(node.id));
+        }
+        if old.copy_on(node.id).map(|copy| copy.state) == Some(CopyState::Missing) {
+            volume.supersede_standbys();
+        }
+        if !volume.is_stale(node.id) {
+            volume.replace_data(restore.copy);
         }
         volume.copies.retain(|copy| copy.node != node.id);
         volume.copies.push(VolumeCopy {

@@ -179,6 +179,7 @@ fn unprotected<'o>(state: &'o State, observed: &'o Observed<'_>, now: Timestamp)
         let mut writers = backups::writers(observed, name).into_iter();
         !is_folder(name)
             && !policies.contains_key(name)
+            && volume.standbys.is_empty()
             && writers.any(|service| !service.spec.template.placement.ignore_volumes)
             && !current_copies(observed, volume)
                 .iter()

@@ -125,6 +125,7 @@ pub async fn import(
                 .map(|copy| copy.node)
         {
             volume.set_state(lost, CopyState::Forgotten);
+            volume.supersede_standbys();
             volume.reassign(lost, Some(node.id));
         }
         if !volume.is_stale(node.id) {

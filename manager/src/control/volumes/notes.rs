@@ -6,6 +6,7 @@ use api::model::{
     is_folder, slot_data_note,
 };
 use api::state::State;
+use scheduler::volumes::standby::Set;
 use scheduler::volumes::{Data, Observed, SlotRef, loss_cure, observe, replicas_share};
 
 /// Maximum number of warnings in the status.
@@ -254,7 +255,9 @@ pub fn of_status(state: &State) -> Vec<String> {
                     && observed.demand.users(volume, copy).is_empty()
             };
             // The warnings about standbys name such a loss.
-            if copy.state == CopyState::Missing && volume.standbys.is_empty() {
+            let has_standby =
+                || !volume.standbys.is_empty() && Set::of(state, &observed, volume).is_ok();
+            if copy.state == CopyState::Missing && !has_standby() {
                 let place = if state.nodes().contains_key(&copy.node) {
                     "has disappeared from"
                 } else {

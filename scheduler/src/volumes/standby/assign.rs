@@ -69,11 +69,11 @@ pub(crate) fn assign<'a>(
     }
     let mut obstacles = Obstacles::new(view);
     for set in sets(state, observed) {
-        let is_moving = set.volumes(observed).any(|own| own.moving().is_some());
-        if is_moving || !set.is_intact(state, observed) {
+        if set.is_changing(observed) || !set.is_intact(state, observed) {
             continue;
         }
         match set.policy {
+            Some(_) if set.is_on_earlier_release(state) => {}
             Some(policy) => {
                 let chosen = choose(&mut obstacles, &set, policy, observed, now);
                 keep(&set, policy, &chosen, observed);

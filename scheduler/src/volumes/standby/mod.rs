@@ -17,8 +17,8 @@ pub(super) use reports::{can_replace, note_reports, note_switch};
 use super::moves::{self, Group};
 use super::{Observed, policies};
 use api::model::{
-    ClusterVolume, CopyId, CopyState, Node, NodeId, NodeState, PathKind, Standby, StandbyPolicy,
-    is_folder,
+    ClusterVolume, CopyId, CopyState, LEVEL_GUARDS, Node, NodeId, NodeState, PathKind, Standby,
+    StandbyPolicy, is_folder,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -146,6 +146,20 @@ impl<'a> Set<'a> {
     ) -> impl Iterator<Item = &'o ClusterVolume> {
         let names = self.group.volumes.iter();
         names.filter_map(|name| observed.volumes.get(name))
+    }
+
+    /// Returns true while a move, a promotion or a restore changes one of the volumes.
+    #[must_use]
+    pub fn is_changing(&self, observed: &Observed<'_>) -> bool {
+        let mut volumes = self.volumes(observed);
+        volumes.any(|volume| volume.moving().is_some() || volume.restoring().is_some())
+    }
+
+    /// Returns true if the set's node runs a release that can't send instants.
+    #[must_use]
+    pub fn is_on_earlier_release(&self, state: &State) -> bool {
+        let home = state.nodes().get(&self.home);
+        home.is_some_and(|home| home.description.feature_level() < LEVEL_GUARDS)
     }
 
     /// Returns true if one of the services should have a task.

@@ -52,7 +52,7 @@ impl Request {
 pub fn due(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> Option<Timestamp> {
     set.policy.filter(|it| it.failover == Failover::Automatic)?;
     set.loss(state, observed)?;
-    if !set.is_wanted() || set.volumes(observed).any(|own| own.moving().is_some()) {
+    if !set.is_wanted() || set.is_changing(observed) {
         return None;
     }
     let mut at = Timestamp::default();
@@ -231,6 +231,11 @@ pub fn check(
             "it is moving; `clusterctl volume move --cancel {name}` ends that"
         ));
     }
+    if set.is_changing(observed) {
+        return Err(format!(
+            "it is being restored; `clusterctl volume restore --cancel {name}` ends that"
+        ));
+    }
     if !request.is_forced && set.loss(state, observed).is_none() {
         return Err(format!(
             "its node is not lost; `clusterctl volume move {name} NODE` keeps the last changes, and --force sets them aside"
@@ -321,9 +326,14 @@ impl<'c> Candidate<'c> {
         set: &Set<'_>,
         now: Timestamp,
     ) -> Result<Self, String> {
-        let mut standbys = set.standbys_on(observed, self.node.id);
-        if standbys.any(|(standby, _)| standby.state > StandbyState::Spare) {
-            return Err("is removing its copy".into());
+        for (standby, _) in set.standbys_on(observed, self.node.id) {
+            match standby.state {
+                StandbyState::Active => {}
+                StandbyState::Spare if standby.taken_at.is_some() => {}
+                // A node's own claim doesn't earn it the services.
+                StandbyState::Spare => return Err("has a copy that no known round has made".into()),
+                _ => return Err("is removing its copy".into()),
+            }
         }
         if !self.is_same_data {
             return Err("has a copy from before the volume was replaced".into());

@@ -21,7 +21,10 @@ pub fn note_reports(state: &State, volume: &mut ClusterVolume) {
         };
         // A user has removed the volume, so its standbys go too.
         if node.description.removed_volumes.contains(&id) {
-            let own = volume.standbys.iter_mut();
+            let own = volume
+                .standbys
+                .iter_mut()
+                .filter(|own| own.state <= StandbyState::Spare);
             for standby in own.filter(|own| own.source.is_some() && !own.is_held(Some(id))) {
                 standby.state = StandbyState::Obsolete;
             }

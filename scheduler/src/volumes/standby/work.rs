@@ -17,7 +17,14 @@ const KEEP_MS: u64 = 60 * 60_000;
 #[must_use]
 pub fn targets(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> Vec<NodeId> {
     let is_closed = set.volumes(observed).any(|own| own.is_closed_on(set.home));
-    if set.policy.is_none() || is_closed || !set.is_intact(state, observed) {
+    // A restore's node reports the new copy before the state has it.
+    let is_restoring = set.volumes(observed).any(|own| own.restoring().is_some());
+    if set.policy.is_none()
+        || is_closed
+        || is_restoring
+        || set.is_on_earlier_release(state)
+        || !set.is_intact(state, observed)
+    {
         return Vec::new();
     }
     let receives = |node: &NodeId| {

@@ -1,9 +1,9 @@
-//! A running container is stopped only for a reason: a change by a user, a node that is lost or drained, or an expired
-//! lease. Restarts of daemons and managers stop none.
+//! A running container is stopped only for a reason: a change by a user, a node that is lost or drained, a promotion, or
+//! an expired lease. Restarts of daemons and managers stop none.
 
 use super::Invariant;
 use crate::observation::Observation;
-use api::model::{Availability, NodeState, ServiceMode, Task, TaskState};
+use api::model::{Availability, MoveStep, NodeState, ServiceMode, Task, TaskState};
 use api::state::{Op, State as Cluster};
 use std::collections::BTreeSet;
 
@@ -85,7 +85,13 @@ fn has_reason_to_end(state: &Cluster, task: &Task) -> bool {
     let is_surplus = || {
         service.spec.mode == ServiceMode::Global && others().any(|other| other.node == task.node)
     };
+    let is_promoted = crate::standby::is_database(&task.service_name)
+        && state.volumes().values().any(|volume| {
+            let last = volume.last_move.as_ref();
+            last.is_some_and(|last| last.step != MoveStep::Undone && Some(last.from) == task.node)
+        });
     is_node_unavailable
+        || is_promoted
         || is_surplus()
         || !state.is_current(service, task)
         || slots.len() > usize::try_from(replicas).unwrap_or(usize::MAX)

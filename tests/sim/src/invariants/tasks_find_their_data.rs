@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 pub struct State {
     /// Node on which each slot has last run with each volume.
     homes: BTreeMap<(ServiceId, u32, String), NodeId>,
+    /// Node on which each volume was last promoted. Tasks on its former node may report their start later.
+    promoted: BTreeMap<String, NodeId>,
 }
 
 impl Invariant for State {
@@ -48,6 +50,7 @@ impl Invariant for State {
                 Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
                 Event::Volume(_, old, Some(new)) => {
                     if let Some(promoted) = crate::standby::promoted(old.as_deref(), new) {
+                        self.promoted.insert(new.name.clone(), promoted);
                         let homes = self.homes.iter_mut();
                         for (_, home) in homes.filter(|((_, _, name), _)| *name == new.name) {
                             *home = promoted;
@@ -85,7 +88,8 @@ impl State {
                     ));
                 }
                 _ if may_write(new) && state.level() >= LEVEL_VOLUMES => {
-                    self.homes.insert(key, node);
+                    let home = self.promoted.get(&key.2).copied();
+                    self.homes.insert(key, home.unwrap_or(node));
                 }
                 _ => {}
             }

@@ -12,11 +12,11 @@ mod rows;
 pub(crate) use progress::StandbyProgress;
 pub(super) use rows::add_to_rows;
 
-use super::{data_client, failed_on, find, moves};
+use super::{data_client, failed_on, find, moves, wait_until};
 use crate::control::{Change, Control, lookup};
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{Failover, Node, NodeState, StandbyState, Timestamp};
+use api::model::{Failover, Node, NodeState, Timestamp};
 use api::proto::standby_change::Action;
 use api::proto::{
     CopyName, MoveStatus, PromoteVolumeRequest, PullProgress, StandbyChange, StandbyNames,
@@ -34,6 +34,8 @@ use tonic::Status;
 
 /// Time in which a node has to name its instant. It may first have to apply a round.
 const INSPECT_BOUND: Duration = Duration::from_secs(60);
+/// Time in which a scheduling pass chooses the standbys.
+const ASSIGN_BOUND: Duration = Duration::from_secs(2);
 
 fn set_of<'a>(state: &'a State, observed: &Observed<'a>, name: &str) -> Result<Set<'a>, Refusal> {
     Set::of(state, observed, find(observed, name)?)
@@ -127,6 +129,13 @@ pub async fn sync(
     let name = &request.name;
     if request.start && request.overwrite {
         control.change(|state, _| overwrite(state, name)).await?;
+        // A spare standby gets rounds only after a scheduling pass.
+        wait_until(control, ASSIGN_BOUND, |state| {
+            let observed = observe(state);
+            let set = set_of(state, &observed, name);
+            set.is_ok_and(|set| !work::targets(state, &observed, &set).is_empty())
+        })
+        .await;
     }
     let read = |state: &State| {
         let (observed, now) = (observe(state), rpc::now());
@@ -162,7 +171,6 @@ fn overwrite(state: &State, name: &str) -> Result<Change<()>, Refusal> {
         let (id, mut changed) = (set.id(volume), volume.clone());
         for standby in changed.standbys.iter_mut().filter(|own| own.is_held(id)) {
             (standby.follows, standby.is_outdated) = (id, true);
-            standby.state = StandbyState::Active;
             standby.trouble.clear();
         }
         (changed != *volume).then(|| put(changed))

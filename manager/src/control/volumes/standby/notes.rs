@@ -212,11 +212,17 @@ impl SetNotes<'_, '_> {
         let Some(volume) = observed.volumes.get(set.name()) else {
             return Vec::new();
         };
-        if volume.moving().is_some() {
+        if set.is_changing(observed) {
             return Vec::new();
         }
         if let Some(loss) = set.loss(state, observed) {
             return vec![self.lost(volume, &loss)];
+        }
+        if set.policy.is_some() && set.is_on_earlier_release(state) {
+            return vec![format!(
+                "volume {} gets no standby copy: its node runs an earlier release; upgrade clusterd there",
+                volume.name
+            )];
         }
         let mut warnings = self.held(volume);
         if let Some(policy) = set.policy.filter(|_| set.is_intact(state, observed)) {

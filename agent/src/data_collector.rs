@@ -20,6 +20,7 @@ pub(crate) async fn run(node: Arc<NodeContext>) {
     loop {
         node.instants.collect();
         tokio::time::sleep(INTERVAL).await;
+        crate::data_service::standby::collect(&node).await;
         if let Err(status) = collect(&node).await {
             tracing::debug!(
                 reason = status.message(),

@@ -254,6 +254,7 @@ impl Manager {
             images: Arc::default(),
             moves: Arc::default(),
             restores: Arc::default(),
+            standbys: Arc::default(),
             backups: Arc::default(),
             scratch: dir.with_extension("scratch"),
             tasks: tasks.clone(),

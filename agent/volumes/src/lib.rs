@@ -17,7 +17,7 @@ mod walk;
 mod writeback;
 
 pub use space::{needed_bytes, spare_bytes};
-pub use sync::{Mirror, Progress, Round, Writers, file_versions, receive, send};
+pub use sync::{Journal, Mirror, Progress, Round, Writers, file_versions, receive, send};
 
 /// Reads and writes a folder entry by entry, for other formats.
 pub mod tree {

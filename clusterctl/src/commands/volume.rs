@@ -5,11 +5,14 @@ mod create;
 mod export;
 mod forget;
 mod import;
+mod promote;
 mod prune;
 pub mod relocate;
 pub mod restore;
 mod rows;
 mod snapshots;
+mod standby_rows;
+mod sync;
 
 use super::Errors;
 use super::filter::Filters;
@@ -90,6 +93,8 @@ Examples:
     Backup(backup::Args),
     Snapshots(snapshots::Args),
     Restore(restore::Args),
+    Promote(promote::Args),
+    Sync(sync::Args),
     Export(export::Args),
     Import(import::Args),
     Forget(forget::Args),
@@ -125,13 +130,14 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             if quiet {
                 return rows.iter().try_for_each(|row| output::line(&row.name));
             }
-            let header = ["DRIVER", "VOLUME NAME", "NODES", "BACKUP"];
+            let header = ["DRIVER", "VOLUME NAME", "NODES", "BACKUP", "STANDBY"];
             output::list(format.format, &rows, &header, |row| {
                 vec![
                     row.driver.into(),
                     row.name.clone(),
                     row.nodes_text(),
                     backup::column(&row.nodes),
+                    row.standbys_text(),
                 ]
             })
         }
@@ -168,6 +174,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Backup(args) => backup::run(client, args).await,
         Command::Snapshots(args) => snapshots::run(client, args).await,
         Command::Restore(args) => restore::run(client, args).await,
+        Command::Promote(args) => promote::run(client, args).await,
+        Command::Sync(args) => sync::run(client, args).await,
         Command::Export(args) => export::run(client, args).await,
         Command::Import(args) => import::run(client, args).await,
         Command::Forget(args) => forget::run(client, args).await,

@@ -23,6 +23,7 @@ mod resources;
 mod restarts;
 mod restores;
 mod scaling;
+mod standbys;
 mod successors;
 mod teardown;
 mod updates;

@@ -10,11 +10,13 @@
 //! The index is absent while the copy changes. After an interrupted round, the receiver rebuilds
 //! the index from the content of the copy.
 //!
-//! `mirror` does the same within one node, without a stream.
+//! `mirror` does the same within one node, without a stream. `journal` stores a round before it
+//! changes the copy.
 
 mod blocks;
 mod index;
 mod index_file;
+mod journal;
 mod merge;
 mod mirror;
 mod receiver;
@@ -22,6 +24,7 @@ mod sender;
 mod stamps;
 mod wire;
 
+pub use journal::Journal;
 pub use mirror::{Mirror, Round, Writers, file_versions};
 pub use receiver::{Progress, receive};
 pub use sender::send;

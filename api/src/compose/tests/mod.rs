@@ -16,6 +16,7 @@ mod payloads;
 mod properties;
 mod published;
 mod samples;
+mod standby;
 mod values;
 
 use super::*;

@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "images",
         "doctor",
         "repositories",
+        "state_backups",
     ]
     .map(|name| format!("proto/clusterd/v1/{name}.proto"));
     let descriptors = protox::compile(files, ["proto"])?;

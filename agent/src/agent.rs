@@ -123,7 +123,7 @@ impl Agent {
             instants: Instants::new(config.runtime.clone(), volumes.clone()),
             runtime: config.runtime,
             project_files: ProjectFiles::new(
-                config.state_dir.join("project-files"),
+                config.state_dir.join(crate::project_files::FOLDER),
                 config.images.clone(),
             ),
             slots_dir: SlotDir::parent(&config.state_dir),

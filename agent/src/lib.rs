@@ -56,6 +56,6 @@ pub use data_path::{DataPathEnd, PathTester};
 pub use data_service::DataService;
 pub use known_managers::KnownManagers;
 pub use node_report::low_disk_bytes;
-pub use repositories::RepositoryService;
+pub use repositories::{RepositoryService, StateSnapshot};
 pub use saved_state::{SavedState, StorageError};
 pub use session::{Connect, MakeHello};

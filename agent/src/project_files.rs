@@ -20,6 +20,8 @@ use tokio::sync::Mutex;
 use tonic::{Status, Streaming};
 use volume_data::archive;
 
+/// Name of the folder below the state folder.
+pub(crate) const FOLDER: &str = "project-files";
 const ARCHIVE: &str = "archive.tar";
 /// Extended attribute of the folders that were unpacked from an archive.
 const UNPACKED: &str = "trusted.clusterd.unpacked";
@@ -167,7 +169,7 @@ fn node_has(path: &String, is_data: bool) -> bool {
     Path::new(path).exists() && (is_data || !is_left_over())
 }
 
-fn store(dir: &Path, digest: &str, input: impl Read) -> io::Result<()> {
+pub(crate) fn store(dir: &Path, digest: &str, input: impl Read) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     if io::copy(&mut input.take(PROJECT_BYTES_MAX + 1), &mut file)? > PROJECT_BYTES_MAX {

@@ -1,6 +1,7 @@
 //! This machine: parts that live as long as the daemon, and its membership of a cluster.
 
 mod address;
+mod disaster;
 mod doctor;
 mod lock;
 mod recover;

@@ -366,7 +366,8 @@ impl Fetcher {
         self.local(&image.id).await
     }
 
-    async fn adopt(&self, id: ImageId, name: &str, image: &PinnedImage) -> Result<()> {
+    /// Gives an image of this node a name that it has in the cluster, unless the name has a newer image.
+    pub async fn adopt(&self, id: ImageId, name: &str, image: &PinnedImage) -> Result<()> {
         // An id is no name. The store reads texts of fewer than four digits as names.
         if name.starts_with("sha256:") || (name.len() >= 4 && id.hex().starts_with(name)) {
             return Ok(());

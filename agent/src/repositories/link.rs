@@ -42,7 +42,16 @@ impl Link {
         let RepositoryAccess { repository, loan } = access.unwrap_or_default();
         let repository = Repository::try_from(repository.unwrap_or_default()).map_err(invalid)?;
         let borrowed = loan.map(|loan| loans::borrow(node, loan)).transpose()?;
+        let mut link = Self::direct(repository);
+        link.access.relay = borrowed.as_ref().map(|borrowed| borrowed.socket.clone());
+        link._borrowed = borrowed;
+        Ok(link)
+    }
+
+    /// Returns the access to a location that this machine reaches by itself.
+    pub fn direct(repository: Repository) -> Self {
         let access = Access {
+            key: Secret(repository.secrets.key),
             location: repository.location,
             passphrase: Secret(repository.secrets.passphrase),
             access_key: Secret(repository.secrets.access_key),
@@ -50,13 +59,13 @@ impl Link {
             region: repository.region,
             ca: repository.ca,
             id: repository.id,
-            relay: borrowed.as_ref().map(|borrowed| borrowed.socket.clone()),
+            relay: None,
         };
-        Ok(Self {
+        Self {
             name: repository.name,
             access,
-            _borrowed: borrowed,
-        })
+            _borrowed: None,
+        }
     }
 
     /// Runs a short operation.
@@ -83,7 +92,10 @@ impl Link {
 
     /// Returns `Aborted` if another attempt may succeed soon.
     fn status(&self, error: &repository::Error) -> Status {
-        let text = format!("repository {}: {error}", self.name);
+        let text = match self.name.as_str() {
+            "" => error.to_string(),
+            name => format!("repository {name}: {error}"),
+        };
         match error.kind {
             ErrorKind::Unreachable | ErrorKind::Locked | ErrorKind::Storage => {
                 Status::aborted(text)

@@ -2,6 +2,7 @@
 //!
 //! - `link` runs operations in the repository's process, and `loans` lets it reach the folder of another node.
 //! - `save` makes a backup, and `restore` fills and switches copies. `snapshots` has the layout of a snapshot.
+//! - `state` saves and reads the snapshots of the cluster's state.
 //!
 //! Invariant: the node has a repository's secrets in memory only, and only during a call.
 
@@ -10,6 +11,9 @@ mod loans;
 mod restore;
 mod save;
 mod snapshots;
+mod state;
+
+pub use state::StateSnapshot;
 
 use crate::node_context::NodeContext;
 use crate::project_files::blocking;
@@ -17,7 +21,7 @@ use api::proto::repositories_server::Repositories;
 use api::proto::{
     CheckRequest, CheckedRepository, DataChunk, Done, FillRequest, FolderFingerprint, FolderLoan,
     OpenRequest, OpenedRepository, RepositoryAccess, RepositoryFolder, RepositoryReport,
-    SaveRequest, Snapshots, SwitchRequest, Switched,
+    SaveRequest, SaveStateInput, Snapshots, SwitchRequest, Switched,
 };
 use link::{Link, Reporter};
 use repository::{Check, List, Open};
@@ -108,6 +112,7 @@ fn invalid(error: impl ToString) -> Status {
 impl Repositories for RepositoryService {
     type CheckStream = Reports;
     type SaveStream = Reports;
+    type SaveStateStream = Reports;
     type FillStream = Reports;
     type LendFolderStream = ReceiverStream<Result<Done, Status>>;
     type UseFolderStream = Chunks;
@@ -119,6 +124,7 @@ impl Repositories for RepositoryService {
         Ok(Response::new(OpenedRepository {
             id: opened.id,
             is_new: opened.created,
+            key: opened.key.0,
         }))
     }
 
@@ -158,6 +164,16 @@ impl Repositories for RepositoryService {
         Ok(self.reported(|worker, reporter| async move {
             let _turn = turn(&worker.backups, &reporter).await;
             let saved = save::run(&worker.node, request.into_inner(), &reporter).await?;
+            Ok(RepositoryReport {
+                saved: Some(saved),
+                ..RepositoryReport::default()
+            })
+        }))
+    }
+
+    async fn save_state(&self, request: Request<Streaming<SaveStateInput>>) -> Reply<Reports> {
+        Ok(self.reported(|worker, reporter| async move {
+            let saved = state::save(&worker.node, request.into_inner(), &reporter).await?;
             Ok(RepositoryReport {
                 saved: Some(saved),
                 ..RepositoryReport::default()

@@ -5,7 +5,7 @@ use crate::wire::Proto;
 use std::fmt;
 
 /// Settings of the scheduled backups.
-#[derive(Clone, PartialEq, Eq, Proto)]
+#[derive(Clone, Default, PartialEq, Eq, Proto)]
 pub struct BackupSchedule {
     /// Interval in milliseconds.
     pub every_ms: u64,
@@ -23,6 +23,8 @@ pub struct BackupSchedule {
     pub lanes: u32,
     /// Encryption key, derived from the passphrase. The passphrase itself is not stored.
     pub key: Vec<u8>,
+    /// Name of the repository that replaces the folder and the key; empty for none.
+    pub repository: String,
 }
 
 impl fmt::Debug for BackupSchedule {
@@ -32,6 +34,7 @@ impl fmt::Debug for BackupSchedule {
             .field("every_ms", &self.every_ms)
             .field("keep", &self.keep)
             .field("dir", &self.dir)
+            .field("repository", &self.repository)
             .finish_non_exhaustive()
     }
 }
@@ -49,6 +52,10 @@ pub struct BackupNote {
     pub bytes: u64,
     /// Revision of the state in the backup.
     pub revision: u64,
+    /// Name of the repository, if `path` is the id of a snapshot; else empty.
+    pub repository: String,
+    /// Files or images that the snapshot lacks, or a failure to remove old ones; empty for none.
+    pub warning: String,
 }
 
 /// Record of a scheduled backup that failed.

@@ -6,6 +6,7 @@
 //! All maps are ordered, so that each manager makes the same decisions from them.
 
 mod aside;
+mod awaited;
 mod backup;
 mod cluster;
 mod cluster_limits;
@@ -40,6 +41,7 @@ mod volume_backup;
 mod volume_policy;
 
 pub use aside::*;
+pub use awaited::*;
 pub use backup::*;
 pub use cluster::*;
 pub use cluster_limits::*;

@@ -40,6 +40,8 @@ pub struct RepositorySecrets {
     pub access_key: String,
     /// Secret key of the bucket.
     pub secret_key: String,
+    /// Key of the repository's files. Nodes get it in place of the passphrase, which also opens backups of the state.
+    pub key: String,
 }
 
 impl fmt::Debug for RepositorySecrets {

@@ -22,6 +22,8 @@ pub struct ClusterVolume {
     pub backups: Vec<super::BackupRecord>,
     /// The restore in progress, or for a short time the result of the last one.
     pub last_restore: Option<super::VolumeRestore>,
+    /// Copies that were lost with the whole cluster. Read them through [`Self::awaited_copies`].
+    pub awaited: Vec<super::AwaitedCopy>,
     /// At most one copy for each node. Each has its own files.
     pub copies: Vec<VolumeCopy>,
     /// Slots of replicated services that have used the volume, by names such as `shop_db.1`. They outlive their services.
@@ -54,7 +56,10 @@ impl ClusterVolume {
     /// Returns true if there is nothing to store.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.copies.is_empty() && self.users.is_empty() && self.last_restore.is_none()
+        self.copies.is_empty()
+            && self.users.is_empty()
+            && self.last_restore.is_none()
+            && self.awaited_copies().next().is_none()
     }
 
     /// Returns the copy on a node.

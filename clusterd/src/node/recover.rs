@@ -4,6 +4,7 @@
 //! store, when its identity is written. After an earlier crash nothing has changed. After a later one, the next start
 //! completes the recovery.
 
+use super::disaster::Source;
 use super::{JOIN_BOUND, Node};
 use crate::address;
 use crate::description;
@@ -28,7 +29,7 @@ pub type Steps = mpsc::Sender<Result<RecoverProgress, Status>>;
 /// Timeout for a single manager to take the lead.
 const LEAD_BOUND: Duration = Duration::from_secs(30);
 
-async fn say(steps: &Steps, message: &str) {
+pub(super) async fn say(steps: &Steps, message: &str) {
     let step = RecoverProgress {
         message: message.into(),
         done: None,
@@ -171,6 +172,14 @@ impl Node {
         let mut slot = self.member.write().await;
         self.refuse_locked()?;
         let passphrase = Zeroizing::new(start.passphrase);
+        let (source, file) = match start.source {
+            Some(_) if slot.is_some() => bail!("this machine belongs to a cluster"),
+            Some(source) => {
+                let (source, file) = Source::open(self, source, &start.cluster, steps).await?;
+                (Some(source), file)
+            }
+            None => (None, file),
+        };
         let envelope = api::backup::Envelope::read(&file)?;
         let of = convert::cluster_id(&envelope.header.cluster_id)?;
         let member = slot
@@ -193,11 +202,14 @@ impl Node {
             port,
         };
         let open = move || Restored::open(&file, &passphrase, host, rpc::now(), start.force);
-        let restored = tokio::task::spawn_blocking(open).await??;
+        let mut restored = tokio::task::spawn_blocking(open).await??;
         let own = format!("{addr}:{port}");
         if !start.force {
             say(steps, "checking that its managers are gone").await;
             refuse_living(&restored, port).await?;
+        }
+        if let Some(source) = source {
+            source.prepare(self, &mut restored, steps).await?;
         }
         say(steps, "writing the state").await;
         let cluster = restored.fresh.tables.cluster.as_ref();

@@ -13,6 +13,7 @@ pub fn due_in(recovery: &Recovery, now: Timestamp) -> Option<u64> {
     let next = recovery
         .made
         .iter()
+        .filter(|note| note.repository == schedule.repository)
         .map(|note| note.at)
         .max()
         .map_or(0, |at| schedule.every_ms.saturating_sub(since(at)));
@@ -38,17 +39,25 @@ pub fn keep(
         .map_or(1, |schedule| schedule.keep.max(1)) as usize;
     let mut notes: Vec<BackupNote> = recovery.made.clone();
     notes.retain(|note| note.path != made.path || note.node != own);
+    // The repository removes its own snapshots, whichever manager has made them.
+    let repository = made.repository.clone();
+    let is_series = |note: &BackupNote| {
+        note.repository == repository && (note.node == own || !repository.is_empty())
+    };
     notes.push(made);
-    notes.retain(|note| is_node(note.node));
+    notes.retain(|note| match note.repository.is_empty() {
+        true => is_node(note.node),
+        false => is_series(note),
+    });
     notes.sort_by_key(|note| note.at);
-    let count = notes.iter().filter(|note| note.node == own).count();
+    let count = notes.iter().filter(|note| is_series(note)).count();
     let mut spare = count.saturating_sub(most);
     let mut gone = Vec::new();
     notes.retain(|note| {
-        let goes = note.node == own && spare > 0;
+        let goes = is_series(note) && spare > 0;
         if goes {
             spare -= 1;
-            gone.push(note.path.clone());
+            gone.extend(repository.is_empty().then(|| note.path.clone()));
         }
         !goes
     });
@@ -76,7 +85,7 @@ pub fn check(schedule: &BackupSchedule) -> Result<(), String> {
             schedule.keep
         ));
     }
-    if !schedule.dir.starts_with('/') {
+    if schedule.repository.is_empty() && !schedule.dir.starts_with('/') {
         return Err(format!(
             "the folder {:?} isn't an absolute path",
             schedule.dir
@@ -97,6 +106,8 @@ mod tests {
             path: format!("/b/{at}"),
             bytes: 1,
             revision: 1,
+            repository: String::new(),
+            warning: String::new(),
         }
     }
 
@@ -105,11 +116,7 @@ mod tests {
             every_ms: 3_600_000,
             keep,
             dir: "/b".into(),
-            salt: vec![],
-            memory_kib: 0,
-            passes: 0,
-            lanes: 0,
-            key: vec![],
+            ..BackupSchedule::default()
         };
         Recovery {
             schedule: Some(schedule),
@@ -156,5 +163,20 @@ mod tests {
     fn file_names_sort_by_time() {
         let (a, b) = (Timestamp(999_999_999_999), Timestamp(1_000_000_000_000));
         assert!(file_name("c", a) < file_name("c", b));
+    }
+
+    #[test]
+    fn snapshots_are_counted_across_managers_and_apart_from_files() {
+        let snapshot = |node, at| BackupNote {
+            repository: "offsite".into(),
+            ..note(node, at)
+        };
+        let mut recovery = recovery(2, vec![note(1, 10)]);
+        recovery.schedule.as_mut().unwrap().repository = "offsite".into();
+        assert_eq!(due_in(&recovery, Timestamp(11)), Some(0));
+        recovery.made.extend([snapshot(1, 20), snapshot(2, 30)]);
+        let (notes, files) = keep(&recovery, snapshot(1, 40), |node| node == NodeId(1));
+        assert_eq!(notes, [note(1, 10), snapshot(2, 30), snapshot(1, 40)]);
+        assert!(files.is_empty());
     }
 }

@@ -1,8 +1,10 @@
-//! Scheduled backups: the leader writes them to a folder on its machine. Results and failures are recorded in the
+//! Scheduled backups: the leader writes them to a folder on its machine, or to a repository. Results and failures are recorded in the
 //! state, so that the next leader continues the schedule.
 
 use super::key::Key;
 use super::{Maker, schedule, seal};
+use crate::control::Control;
+use crate::control::repositories::state::save_scheduled;
 use api::model::{BackupFailure, BackupNote, BackupSchedule, Cluster, NodeId, Recovery, Timestamp};
 use api::proto::BackupKdf;
 use api::state::{Op, State, Transaction};
@@ -43,14 +45,14 @@ enum News {
 
 impl BackupScheduler {
     /// Runs until it is stopped, while this manager leads.
-    pub async fn run(self, stop: CancellationToken) {
+    pub async fn run(self, control: &Control, stop: CancellationToken) {
         tokio::select! {
-            () = self.keep() => {}
+            () = self.keep(control) => {}
             () = stop.cancelled() => {}
         }
     }
 
-    async fn keep(&self) {
+    async fn keep(&self, control: &Control) {
         loop {
             let due = self.handle.read(|state| {
                 let cluster = state.cluster()?;
@@ -58,7 +60,12 @@ impl BackupScheduler {
                 (schedule::due_in(&cluster.recovery, now()) == Some(0)).then_some(schedule)
             });
             if let Some(schedule) = due {
-                let news = match self.make(&schedule).await {
+                let made = match schedule.repository.as_str() {
+                    "" => self.make(&schedule).await,
+                    name => (save_scheduled(control, name, schedule.keep).await)
+                        .map_err(|status| status.message().to_owned()),
+                };
+                let news = match made {
                     Ok(note) => News::Made(note),
                     Err(why) => {
                         tracing::error!(%why, "the scheduled backup was not made");
@@ -109,6 +116,8 @@ impl BackupScheduler {
             path: path.display().to_string(),
             bytes,
             revision: header.revision,
+            repository: String::new(),
+            warning: String::new(),
         })
     }
 
@@ -201,6 +210,7 @@ pub fn schedule_for(
         passes: kdf.passes,
         lanes: kdf.lanes,
         key: key.to_vec(),
+        repository: String::new(),
     })
 }
 

@@ -4,7 +4,7 @@ use super::backup_stream::check_passphrase;
 use super::{Change, Control};
 use crate::backup::{check, next, schedule_for};
 use crate::refusal::Refusal;
-use api::model::{BackupNote, NodeId};
+use api::model::{BackupNote, BackupSchedule, NodeId};
 use api::proto::{
     BackupPlan, BackupRow, Backups, ListBackupsRequest, NoteBackupReply, NoteBackupRequest,
     SetBackupScheduleRequest,
@@ -42,6 +42,7 @@ pub fn show(state: &State) -> Backups {
             every_ms: schedule.every_ms,
             keep: schedule.keep,
             dir: schedule.dir.clone(),
+            repository: schedule.repository.clone(),
             next_at: next(recovery, now()).map_or(0, |at| at.0),
         }),
         rows,
@@ -64,7 +65,7 @@ pub async fn note(
         .note
         .ok_or_else(|| Status::invalid_argument("the request has no backup"))?;
     let note = BackupNote::try_from(note).map_err(|e| Status::from(Refusal::from(e)))?;
-    if note.path.len() > PATH_MAX {
+    if note.path.len() + note.repository.len() + note.warning.len() > PATH_MAX {
         return Err(Status::invalid_argument(
             "the name of the backup is too long",
         ));
@@ -81,6 +82,18 @@ pub async fn set_schedule(
 ) -> Result<Backups, Status> {
     let schedule = match request.plan {
         None => None,
+        Some(plan) if !plan.repository.is_empty() => {
+            let find = |state: &State| super::repositories::find(state, &plan.repository);
+            control.read(find).await??;
+            let schedule = BackupSchedule {
+                every_ms: plan.every_ms,
+                keep: plan.keep,
+                repository: plan.repository,
+                ..BackupSchedule::default()
+            };
+            check(&schedule).map_err(|e| Status::from(Refusal::invalid(e)))?;
+            Some(schedule)
+        }
         Some(plan) => {
             let passphrase = Zeroizing::new(request.passphrase);
             check_passphrase(&passphrase)?;
@@ -101,7 +114,7 @@ pub async fn set_schedule(
     Ok(control.local.handle.read(show))
 }
 
-async fn change<T: Clone>(
+pub(super) async fn change<T: Clone>(
     control: &Control,
     answer: T,
     mut what: impl FnMut(&mut api::model::Recovery),

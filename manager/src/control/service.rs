@@ -23,6 +23,7 @@ macro_rules! delegate {
             type ExportVolumeStream = ReplyStream<DataChunk>;
             type CheckRepositoryStream = ReplyStream<RepositoryReport>;
             type BackUpVolumeStream = ReplyStream<RepositoryReport>;
+            type BackUpStateStream = ReplyStream<RepositoryReport>;
             type ReadFilesStream = ReplyStream<DataChunk>;
 
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
@@ -129,6 +130,8 @@ delegate! {
     note_backup(NoteBackupRequest) -> NoteBackupReply = backups::note,
     list_backups(ListBackupsRequest) -> Backups = backups::list,
     set_backup_schedule(SetBackupScheduleRequest) -> Backups = backups::set_schedule,
+    back_up_state(BackUpStateRequest) -> ReplyStream<RepositoryReport> = repositories::state::start,
+    resume_restore(ResumeRestoreRequest) -> RemainingRestores = repositories::resume::resume,
     list_blobs(ListPayloadsRequest) -> ListPayloadsReply = payloads::list,
     read_config(ReadConfigRequest) -> PayloadData = payloads::read_config,
     create_blob(CreatePayloadRequest) -> PayloadRow = payloads::create,

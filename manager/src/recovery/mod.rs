@@ -5,6 +5,7 @@
 //! keep their slots until the leases are over, as on any node that is down. Then [`crate::garbage_collection`] removes
 //! the nodes.
 
+pub(crate) mod disaster;
 mod restore;
 
 pub use restore::{Host, Restored};

@@ -71,6 +71,7 @@ pub fn finish(
     let switching = volumes.filter(|(_, restore)| restore.step == RestoreStep::Switching);
     let finished = switching.map(|(old, restore)| {
         let mut volume = old.clone();
+        volume.note_restored(restore);
         if let Some(from) = restore.from.filter(|from| *from != node.id) {
             volume.set_state(from, CopyState::Forgotten);
             volume.reassign(from, Some(node.id));
@@ -109,7 +110,8 @@ pub(crate) fn busy_nodes<'a>(
     state: &'a State,
     volume: &'a ClusterVolume,
 ) -> impl Iterator<Item = NodeId> {
-    let all = volume.restoring().map(|_| state.nodes().keys().copied());
+    let is_held = volume.restoring().is_some() || volume.awaited_copies().next().is_some();
+    let all = is_held.then(|| state.nodes().keys().copied());
     all.into_iter().flatten().filter(|node| {
         let copy = volume.copy_on(*node);
         volume.is_closed_on(*node) || !copy.is_some_and(|copy| copy.state.holds_data())

@@ -1,5 +1,6 @@
 //! Backups of volumes, and their restores.
 
+mod disaster;
 mod folders;
 mod long;
 mod lost_node;

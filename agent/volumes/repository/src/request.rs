@@ -24,6 +24,8 @@ pub struct Access {
     /// See [`crate::Location`].
     pub location: String,
     pub passphrase: Secret,
+    /// [`Opened::key`], which opens the repository if the passphrase is empty.
+    pub key: Secret,
     pub access_key: Secret,
     pub secret_key: Secret,
     /// If empty, the region in the host's name, else `us-east-1`.
@@ -101,6 +103,8 @@ pub struct Open {
 pub struct Opened {
     pub id: String,
     pub created: bool,
+    /// The key of the repository's files. It doesn't reveal the passphrase.
+    pub key: Secret,
 }
 
 /// Saves folders as one snapshot. The folders must not change meanwhile.

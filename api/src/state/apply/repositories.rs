@@ -27,7 +27,10 @@ impl State {
                     .is_some_and(|from| from.repository == name)
             })
             .map(|volume| format!("the restore of {}", data_title(&volume.name)));
-        scheduled.chain(restored).collect()
+        let schedule = self.cluster().and_then(|it| it.recovery.schedule.as_ref());
+        let of_state = schedule.filter(|it| it.repository == name);
+        let of_state = of_state.map(|_| "`clusterctl backup schedule`".to_owned());
+        scheduled.chain(restored).chain(of_state).collect()
     }
 }
 

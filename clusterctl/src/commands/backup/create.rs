@@ -21,6 +21,9 @@ pub struct CreateArgs {
     /// File to write the backup to
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
+    /// Save the backup in this repository, with project files and images
+    #[arg(long, value_name = "REPOSITORY", conflicts_with_all = ["file", "passphrase_file", "generate_key", "force"])]
+    to: Option<String>,
     #[command(flatten)]
     passphrase: PassphraseArgs,
     /// Generate a recovery key instead of using a passphrase. It is printed once and stored nowhere
@@ -120,6 +123,9 @@ fn refuse_existing(target: &Path) -> Result<()> {
 }
 
 pub async fn run(client: &Client, args: CreateArgs) -> Result<()> {
+    if let Some(repository) = args.to {
+        return super::to_repository::run(client, repository).await;
+    }
     let Some(target) = args.file else {
         bail!("no file given: use `clusterctl backup FILE`");
     };
@@ -199,6 +205,7 @@ async fn record(client: &Client, target: &Path, header: &BackupHeader, bytes: u6
         path: path.display().to_string(),
         bytes,
         revision: header.revision,
+        ..BackupNote::default()
     };
     let request = NoteBackupRequest { note: Some(note) };
     client.control().note_backup(request).await?;

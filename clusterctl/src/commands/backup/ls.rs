@@ -22,7 +22,9 @@ pub struct Args {
 struct Row {
     made_at: String,
     node: String,
+    /// Path of the file, or id of the snapshot.
     path: String,
+    repository: Option<String>,
     bytes: u64,
     revision: u64,
     by_hand: bool,
@@ -42,6 +44,7 @@ pub fn print(backups: &Backups, format: Format) -> Result<()> {
                 made_at: time::format_timestamp(note.at),
                 node: row.hostname.clone(),
                 path: note.path,
+                repository: Some(note.repository).filter(|name| !name.is_empty()),
                 bytes: note.bytes,
                 revision: note.revision,
                 by_hand: row.by_hand,
@@ -57,7 +60,7 @@ pub fn print(backups: &Backups, format: Format) -> Result<()> {
             vec![
                 row.made_at.clone(),
                 row.node.clone(),
-                row.path.clone(),
+                place(&row.path, row.repository.as_deref().unwrap_or_default()),
                 output::bytes(row.bytes),
                 row.revision.to_string(),
                 by.into(),
@@ -72,9 +75,20 @@ pub fn print(backups: &Backups, format: Format) -> Result<()> {
     Ok(())
 }
 
-/// Describes why the last scheduled backup failed, if it did.
+fn place(path: &str, repository: &str) -> String {
+    match repository {
+        "" => path.to_owned(),
+        _ => format!("snapshot {path} in {repository}"),
+    }
+}
+
+/// Describes why the last scheduled backup failed, or else what the last backup lacks.
 pub fn failure(backups: &Backups) -> Option<String> {
-    let failure = backups.failure.as_ref()?;
+    let Some(failure) = &backups.failure else {
+        let last = backups.rows.first()?.note.as_ref()?;
+        let place = place(&last.path, &last.repository);
+        return (!last.warning.is_empty()).then(|| format!("{place}: {}", last.warning));
+    };
     Some(format!(
         "the scheduled backup on {} failed at {}: {}",
         backups.failed_on,
@@ -90,7 +104,7 @@ pub fn summary(backups: &Backups) -> Option<String> {
         format!(
             "{}, {} on {}",
             time::format_timestamp(note.at),
-            note.path,
+            place(&note.path, &note.repository),
             row.hostname
         )
     });

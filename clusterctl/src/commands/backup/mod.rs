@@ -4,12 +4,13 @@ mod create;
 mod inspect;
 pub mod ls;
 mod schedule;
+mod to_repository;
 
 use crate::client;
 use anyhow::Result;
 use clap::Subcommand;
 
-/// Back up the cluster's state to an encrypted file
+/// Back up the cluster's state to an encrypted file, or to a repository
 #[derive(Debug, clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -23,9 +24,13 @@ without the passphrase the file is useless. The command verifies each backup by 
 The passphrase comes from --passphrase-file, from $CLUSTERCTL_PASSPHRASE or from a prompt. With --generate-key, the \
 command generates a recovery key instead and prints it once.
 
+With --to, the backup goes to a repository under that repository's passphrase, together with the project files and the \
+images that no registry has. With the backups of volumes, `clusterctl restore --from` then rebuilds the cluster on new machines.
+
 Examples:
   clusterctl backup /root/cluster.backup
   clusterctl backup --passphrase-file /root/pass /mnt/usb/cluster.backup
+  clusterctl backup --to offsite
   clusterctl backup inspect /root/cluster.backup
   clusterctl backup schedule --every 6h --keep 14
   clusterctl restore /root/cluster.backup"

@@ -20,18 +20,22 @@ fails, `clusterctl status` shows a warning. Managers don't store the passphrase,
 
 Examples:
   clusterctl backup schedule --every 6h --keep 14 --passphrase-file /root/pass
+  clusterctl backup schedule --every 6h --keep 14 --to offsite
   clusterctl backup schedule
   clusterctl backup schedule --off")]
 pub struct Args {
     /// Interval between backups: 30m, 6h, 24h
     #[arg(long, value_name = "TIME")]
     every: Option<String>,
-    /// Number of backups that each manager keeps [default: 14]
+    /// Number of backups that each manager, or the repository, keeps [default: 14]
     #[arg(long, value_name = "COUNT", requires = "every")]
     keep: Option<u32>,
     /// Folder for the backups on each manager [default: /var/lib/clusterd/backups]
     #[arg(long, value_name = "DIR", requires = "every")]
     dir: Option<String>,
+    /// Save the backups in this repository instead, with project files and images
+    #[arg(long, value_name = "REPOSITORY", requires = "every", conflicts_with_all = ["dir", "passphrase_file"])]
+    to: Option<String>,
     #[command(flatten)]
     passphrase: PassphraseArgs,
     /// Turn automatic backups off; existing files are kept
@@ -52,6 +56,7 @@ struct Schedule {
     every_ms: u64,
     keep: u32,
     dir: String,
+    repository: Option<String>,
     next_at: String,
 }
 
@@ -62,6 +67,7 @@ async fn show(client: &Client, format: Format) -> Result<()> {
         every_ms: plan.every_ms,
         keep: plan.keep,
         dir: plan.dir,
+        repository: Some(plan.repository).filter(|name| !name.is_empty()),
         next_at: time::format_timestamp(plan.next_at),
     });
     match (format, shown) {
@@ -70,10 +76,13 @@ async fn show(client: &Client, format: Format) -> Result<()> {
             "Automatic backups are off. To turn them on, run `clusterctl backup schedule --every 6h`.",
         ),
         (Format::Table, Some(plan)) => output::line(format!(
-            "Every:   {}\nKeep:    {}\nFolder:  {}\nNext:    {}",
+            "Every:   {}\nKeep:    {}\n{}\nNext:    {}",
             time::format_interval_ms(plan.every_ms),
             plan.keep,
-            plan.dir,
+            plan.repository.map_or_else(
+                || format!("Folder:  {}", plan.dir),
+                |name| format!("To:      repository {name}")
+            ),
             plan.next_at
         )),
     }
@@ -91,15 +100,25 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         client.control().set_backup_schedule(request).await?;
         return output::line("Automatic backups are off. Existing files are kept.");
     };
+    let every_ms = time::parse_interval_ms(&every)?;
+    // An earlier release refuses a plan without folder and passphrase.
+    let (dir, passphrase) = match args.to {
+        Some(_) => Default::default(),
+        None => (
+            args.dir.unwrap_or_else(|| DIR.into()),
+            args.passphrase.read(true)?.to_string(),
+        ),
+    };
     let plan = BackupPlan {
-        every_ms: time::parse_interval_ms(&every)?,
+        every_ms,
         keep: args.keep.unwrap_or(KEEP),
-        dir: args.dir.unwrap_or_else(|| DIR.into()),
+        dir,
+        repository: args.to.unwrap_or_default(),
         next_at: 0,
     };
     let request = SetBackupScheduleRequest {
         plan: Some(plan),
-        passphrase: args.passphrase.read(true)?.to_string(),
+        passphrase,
     };
     let made = client
         .control()
@@ -111,6 +130,13 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             "another command has changed the schedule in the meantime; see `clusterctl backup schedule`"
         );
     };
+    if !plan.repository.is_empty() {
+        return output::line(format!(
+            "Automatic backups are on: every {every}, the leading manager saves one in repository {}, which keeps the newest {}. \
+             To list them, run `clusterctl backup ls`.",
+            plan.repository, plan.keep
+        ));
+    }
     output::line(format!(
         "Automatic backups are on: every {}, the leading manager writes one to {}. Each manager keeps its newest {}. To list \
          them, run `clusterctl backup ls`.",

@@ -188,7 +188,8 @@ pub async fn follow(
     Ok(status)
 }
 
-async fn until_ended(
+/// Shows the progress of a restore until it is done or undone.
+pub async fn until_ended(
     client: &Client,
     place: &VolumePlace,
     mut status: RestoreStatus,

@@ -74,6 +74,12 @@ fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Probl
         let cause = format!("the restore of {} waits", data_title(&volume.name));
         Some((cause, restore::wait(state, volume)?))
     });
+    let awaited = observed.volumes.values().filter_map(|volume| {
+        (volume.awaited_copies().next()).filter(|_| volume.restoring().is_none())?;
+        let cause = format!("{} is not restored yet", data_title(&volume.name));
+        Some((cause, "run `clusterctl restore --resume`".into()))
+    });
+    let waiting = waiting.chain(awaited);
     let near = scheduled.iter().filter_map(|it| on_own_node(state, it));
     let unreachable = policies(state).into_iter().filter_map(|(name, policy)| {
         let mut nodes = state.nodes().values();

@@ -1,6 +1,7 @@
 //! Repositories, and the backups and restores of volumes. The nodes do the work, and `scheduler::volumes` decides.
 //!
-//! - Calls: `objects` (create, update, list, check, remove), `backup`, `snapshots` and `restore`.
+//! - Calls: `objects` (create, update, list, check, remove), `backup`, `snapshots` and `restore`. For the whole
+//!   cluster: `state` and `resume`.
 //! - Tasks of the leader: `schedule` runs the backups that are due, and `restorer` carries restores out.
 //! - Pure: `restore_plan` chooses snapshot, copies and node, and `health` has the warnings.
 //!
@@ -12,8 +13,10 @@ pub(super) mod objects;
 pub(super) mod restore;
 mod restore_plan;
 pub(crate) mod restorer;
+pub(super) mod resume;
 pub(crate) mod schedule;
 pub(super) mod snapshots;
+pub(crate) mod state;
 #[cfg(test)]
 mod tests;
 
@@ -138,8 +141,13 @@ impl Session {
         // Not `FailedPrecondition`, since the node may return.
         let nodes = control.local.handle.read(nodes);
         let (holder, node) = nodes.map_err(|refusal| Status::aborted(refusal.text))?;
+        let mut sent = repository.clone();
+        // The passphrase would open the backups of the cluster's state.
+        if id != control.local.id && !sent.secrets.key.is_empty() {
+            sent.secrets.passphrase.clear();
+        }
         let mut access = RepositoryAccess {
-            repository: Some(repository.into()),
+            repository: Some((&sent).into()),
             loan: None,
         };
         let mut open_loan = None;

@@ -128,9 +128,12 @@ fn configure(
 
 /// Opens a repository, or initialises one that has no id yet, and stores it.
 async fn store(control: &Control, mut repository: Repository) -> Result<RepositoryRow, Status> {
-    let first = repository.node.unwrap_or(control.local.id);
+    // Only a folder's own node can initialise it. Later, only the leader gets the passphrase to check.
+    let holder = repository.node.filter(|_| repository.id.is_empty());
+    let first = holder.unwrap_or(control.local.id);
     let opened = open(control, &repository, first).await?;
     repository.id = printable(&opened.id);
+    repository.secrets.key = printable(&opened.key);
     if is_folder(&repository.location) && repository.node.is_none() {
         check_shared(control, &repository).await?;
     }

@@ -130,7 +130,7 @@ pub(super) async fn fetch_image(
 }
 
 /// Returns a container for each image that may be in no registry.
-fn unpublished(state: &State) -> BTreeMap<&str, &ContainerSpec> {
+pub(crate) fn unpublished(state: &State) -> BTreeMap<&str, &ContainerSpec> {
     let templates = state
         .services()
         .values()

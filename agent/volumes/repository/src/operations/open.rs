@@ -14,7 +14,7 @@ use crate::backend::Backend;
 use crate::child::progress::ByteCounter;
 use crate::error::{ErrorKind, Result, damaged, wrong_passphrase};
 use crate::lock::{Locks, Mode};
-use crate::request::{Access, Opened};
+use crate::request::{Access, Opened, Secret};
 use crate::store::{CONFIG, Store};
 
 /// restic's default. About eight packs are in memory during a backup.
@@ -27,9 +27,12 @@ pub fn open(
     locks: &Arc<Locks>,
 ) -> Result<(Repository<OpenStatus>, Opened)> {
     let location = &access.location;
-    if access.passphrase.0.is_empty() {
-        return Err(ErrorKind::Invalid.error("the passphrase of a repository must not be empty"));
-    }
+    let credentials = match &*access.passphrase.0 {
+        "" => Credentials::Masterkey(decode_key(&access.key).filter(|_| !may_create).ok_or_else(
+            || ErrorKind::Invalid.error("the passphrase of a repository must not be empty"),
+        )?),
+        passphrase => Credentials::Password(passphrase.to_owned()),
+    };
     let backend = Arc::new(Backend::new(store.clone(), locks.clone()));
     let closed = Repository::new_with_progress(
         &RepositoryOptions::default().no_cache(true),
@@ -38,7 +41,12 @@ pub fn open(
     )?;
     let created = store.read(CONFIG, None)?.is_none();
     let repository = if !created {
-        closed.open(&Credentials::Password(access.passphrase.0.clone()))?
+        closed.open(&credentials).map_err(|error| match credentials {
+            Credentials::Masterkey(_) => ErrorKind::NoRepository.error(format!(
+                "the file `config` at {location} is damaged or belongs to another repository: bring the repository back"
+            )),
+            Credentials::Password(_) => error.into(),
+        })?
     } else if may_create && access.id.is_empty() {
         create(closed, &**store, &access.passphrase.0)?
     } else {
@@ -56,7 +64,13 @@ pub fn open(
             access.id
         )));
     }
-    Ok((repository, Opened { id, created }))
+    let key = Secret(serde_json::to_string(&repository.key()).expect("a key is valid JSON"));
+    Ok((repository, Opened { id, created, key }))
+}
+
+fn decode_key(text: &Secret) -> Option<MasterKey> {
+    let key: MasterKey = serde_json::from_str(&text.0).ok()?;
+    ([&key.encrypt, &key.mac.k, &key.mac.r].map(Vec::len) == [32, 16, 16]).then_some(key)
 }
 
 fn create(

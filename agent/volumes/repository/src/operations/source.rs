@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, SyncSender};
 use std::thread;
 
+use rustic_core::repofile::Node;
 use rustic_core::{ReadSource, ReadSourceEntry, ReadSourceOpen, RusticResult};
 use volume_data::tree::{Mounts, Walk};
 
@@ -86,6 +87,8 @@ fn send_ancestors(path: &Path, sent: &mut BTreeSet<PathBuf>, sender: &SyncSender
 }
 
 fn send_folder(folder: &Folder, sender: &SyncSender<Item>) -> io::Result<()> {
+    let versions = folder.index.as_deref().map(volume_data::file_versions);
+    let versions = versions.transpose()?.unwrap_or_default();
     let mut walk = Walk::new(&folder.source, Mounts::Refuse);
     loop {
         let [source, path] = [&*folder.source, Path::new(&folder.path)].map(|root| {
@@ -96,12 +99,14 @@ fn send_folder(folder: &Folder, sender: &SyncSender<Item>) -> io::Result<()> {
         });
         if let Some(inode) = walk.open()? {
             let name = path.file_name().expect("the paths are checked");
-            let node = (inode.describe(&walk.path))
+            let mut node = (inode.describe(&walk.path))
                 .and_then(|entry| nodes::from_entry(name, entry, &inode.stat))
                 .map_err(|error| at(&source, error))?;
             if walk.path.is_empty() && !node.is_dir() {
                 return Err(at(&source, "is not a folder"));
             }
+            let version = versions.get(Path::new(OsStr::from_bytes(&walk.path)));
+            stabilize(&mut node, version.copied());
             let open = node.is_file().then_some(Content {
                 file: inode.file,
                 path: source,
@@ -119,6 +124,19 @@ fn send_folder(folder: &Folder, sender: &SyncSender<Item>) -> io::Result<()> {
         if !walk.advance() {
             return Ok(());
         }
+    }
+}
+
+/// Replaces the inode and the ctime, which differ in each copy of a folder, wherever they aren't
+/// needed to notice a change or a hard link.
+fn stabilize(node: &mut Node, version: Option<u64>) {
+    let inode = match node.is_file() {
+        // rustic_core doesn't compare the inode 0.
+        true => version.filter(|&version| version != 0),
+        false => Some(0),
+    };
+    if let Some(inode) = inode.filter(|_| node.meta.links == 1) {
+        (node.meta.inode, node.meta.ctime) = (inode, node.meta.mtime);
     }
 }
 

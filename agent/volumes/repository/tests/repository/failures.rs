@@ -11,7 +11,8 @@ use repository::*;
 use crate::s3::{self, S3Server};
 use crate::support::*;
 
-fn open(access: Access) -> Result<Opened, Error> {
+fn open(mut access: Access) -> Result<Opened, Error> {
+    access.passphrase.0.push_str(PASSPHRASE);
     let request = Request::new(access, Open { create: true });
     block_on(run(PROGRAM, request, |_| {}))
 }

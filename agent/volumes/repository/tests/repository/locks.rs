@@ -42,7 +42,7 @@ fn age_lock(fixture: &Fixture, minutes: u64) -> Result<()> {
 fn a_running_backup_keeps_prunes_away_and_a_killed_one_harms_nothing() -> Result<()> {
     let fixture = Fixture::new(None)?;
     let first = fixture.run(fixture.backup())?.snapshot;
-    fs::write(fixture.source.join("large"), random(18 << 20))?;
+    fs::write(fixture.source.join("large"), random(32 << 20))?;
     let packs = fixture.files("data");
     let running = fixture.spawn(endless(&fixture)?)?;
     wait_until("a pack is stored", || fixture.files("data") != packs)?;
@@ -85,7 +85,7 @@ fn a_cancelled_backup_removes_its_lock() -> Result<()> {
 #[test]
 fn a_backup_whose_lock_has_expired_saves_no_snapshot() -> Result<()> {
     let fixture = Fixture::new(None)?;
-    fs::write(fixture.source.join("large"), random(4 << 20))?;
+    fs::write(fixture.source.join("large"), random(8 << 20))?;
     let mut running = fixture.spawn(fixture.backup())?;
     let pid = stop_when_locked(&fixture, &running)?;
     age_lock(&fixture, 11)?;

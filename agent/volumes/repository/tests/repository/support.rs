@@ -59,7 +59,10 @@ impl Fixture {
 
     pub fn new(server: Option<S3Server>) -> Result<Self> {
         let mut fixture = Self::empty(server)?;
-        fixture.access.id = fixture.run(Open { create: true })?.id;
+        let opened = fixture.run(Open { create: true })?;
+        // Without the passphrase, no time is spent on deriving a key.
+        (fixture.access.id, fixture.access.key) = (opened.id, opened.key);
+        fixture.access.passphrase.0.clear();
         Ok(fixture)
     }
 

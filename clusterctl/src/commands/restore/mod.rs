@@ -1,6 +1,10 @@
 //! `clusterctl restore`
 
+mod data;
+mod from;
+
 use super::recovery;
+use super::repository::keys::BucketArgs;
 use crate::client::Client;
 use crate::passphrase::PassphraseArgs;
 use anyhow::{Context, Result};
@@ -21,13 +25,40 @@ respond: unlock them before you consider them lost.
 
 Give this machine the address of a former manager: workers reconnect to these addresses.
 
+With --from, the backup comes from a repository, and new machines can replace all former ones: workers that don't answer \
+are removed, and project files, images and volumes are restored too. No service starts before its data is back. If data \
+needs a further machine, join it and run `clusterctl restore --resume`.
+
 Examples:
+  clusterctl restore --from s3:https://s3.example.com/backups/shop --keys-file s3.keys
+  clusterctl restore --resume
   clusterctl restore /root/cluster.backup
   clusterctl restore --advertise-addr 192.168.205.10 /root/cluster.backup")]
 pub struct Args {
     /// Backup file
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(
+        value_name = "FILE",
+        required_unless_present_any = ["from", "resume"],
+        conflicts_with_all = ["from", "resume", "snapshot", "no_data", "start_empty", "keys_file", "region", "ca_file"]
+    )]
+    file: Option<PathBuf>,
+    /// Restore from the repository at this location: s3:https://HOST/BUCKET[/PREFIX], or the absolute path of a folder
+    #[arg(long, value_name = "LOCATION")]
+    from: Option<String>,
+    /// Id of the state's snapshot, or its beginning [default: the latest]
+    #[arg(long, value_name = "ID")]
+    snapshot: Option<String>,
+    /// Leave the volumes for --resume, so that other machines can join first
+    #[arg(long)]
+    no_data: bool,
+    /// Restore the volumes that are still missing after --from
+    #[arg(long, conflicts_with_all = ["from", "snapshot", "no_data", "advertise_addr", "cluster", "force"])]
+    resume: bool,
+    /// With --resume: give up the lost data of this volume or folder, so that its services start
+    #[arg(long, value_name = "VOLUME", conflicts_with = "from")]
+    start_empty: Vec<String>,
+    #[command(flatten)]
+    bucket: BucketArgs,
     /// Address at which other nodes reach this machine; required if it has several
     #[arg(long, value_name = "IP")]
     advertise_addr: Option<String>,
@@ -44,9 +75,16 @@ pub struct Args {
 /// Size of a message with a part of the file, in bytes.
 const CHUNK: usize = 256 * 1024;
 
-pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let path = args.file.display();
-    let file = std::fs::read(&args.file).with_context(|| format!("can't read {path}"))?;
+pub async fn run(client: &Client, mut args: Args) -> Result<()> {
+    if let Some(location) = args.from.take() {
+        return from::run(client, location, args).await;
+    }
+    let Some(path) = args.file else {
+        return data::restore(client, args.start_empty).await;
+    };
+    let file = std::fs::read(&path);
+    let path = path.display();
+    let file = file.with_context(|| format!("can't read {path}"))?;
     // Check the file before prompting for a passphrase.
     Envelope::read(&file).with_context(|| format!("can't restore {path}"))?;
     let info = client.daemon().get_info(GetInfoRequest {}).await?;
@@ -60,6 +98,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         advertise_addr: args.advertise_addr.unwrap_or_default(),
         cluster: args.cluster.unwrap_or_default(),
         force: args.force,
+        source: None,
     };
     let file = bytes::Bytes::from(file);
     let chunks = (0..file.len())

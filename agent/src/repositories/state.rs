@@ -1,0 +1,386 @@
+//! Snapshots of the cluster's state: `/cluster/state/cluster.backup`, `/cluster/files/DIGEST.tar` for project files, and
+//! `/cluster/images/ID.tar` for images that no registry has.
+//!
+//! The state is a backup file with an encryption of its own. So a node that has only the repository's key can neither
+//! read nor forge it.
+
+use super::link::{Link, Reporter};
+use super::{invalid, snapshots};
+use crate::node_context::NodeContext;
+use crate::project_files::{self, blocking};
+use api::model::{ContainerSpec, Repository, Timestamp, is_project_digest, short_snapshot};
+use api::proto::{RepositoryReport, SaveStateInput, SavedSnapshot, VolumeSnapshot};
+use distribution::Fetcher;
+use images::{LoadOptions, no_progress};
+use repository::{Backup, Folder, Forget, Keep, List, Open, Restore, Snapshot};
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+use tempfile::TempDir;
+use tokio::sync::{Mutex, watch};
+use tonic::{Status, Streaming};
+
+const ROOT: &str = "/cluster";
+const STATE: &str = "state";
+const FILES: &str = "files";
+const IMAGES: &str = "images";
+const STATE_FILE: &str = "cluster.backup";
+/// No series of volumes has such a name.
+const SCHEDULED: &str = "cluster/scheduled";
+const MANUAL: &str = "cluster/manual";
+
+/// Held while a backup uses the staging folder.
+static STAGING: Mutex<()> = Mutex::const_new(());
+
+/// Returns a new folder below the state folder, and removes those of interrupted runs.
+fn staging(state_dir: &Path) -> io::Result<TempDir> {
+    let parent = state_dir.join("state-snapshot");
+    // Leftovers only take space.
+    let _ = fs::remove_dir_all(&parent);
+    let mut private = DirBuilder::new();
+    private.recursive(true).mode(0o700).create(&parent)?;
+    let dir = TempDir::new_in(parent)?;
+    for name in [STATE, FILES, IMAGES] {
+        private.create(dir.path().join(name))?;
+    }
+    Ok(dir)
+}
+
+fn unwritable(error: io::Error) -> Status {
+    Status::aborted(format!(
+        "can't stage the snapshot in the state folder: {error}"
+    ))
+}
+
+/// Saves a snapshot. Files and images that no node supplies are left out with a warning.
+pub(super) async fn save(
+    node: &NodeContext,
+    mut input: Streaming<SaveStateInput>,
+    reporter: &Reporter,
+) -> Result<SavedSnapshot, Status> {
+    let first = input.message().await?.unwrap_or_default();
+    let link = Link::new(node, first.access)?;
+    let content = first.content.ok_or_else(|| invalid("no content"))?;
+    let mut state = Vec::new();
+    while let Some(next) = input.message().await? {
+        state.extend_from_slice(&next.state);
+    }
+    api::backup::Envelope::read(&state).map_err(invalid)?;
+
+    let _turn = STAGING.lock().await;
+    let state_dir = node.project_files.dir.with_file_name("");
+    let dir = blocking(move || {
+        let dir = staging(&state_dir).map_err(unwritable)?;
+        fs::write(dir.path().join(STATE).join(STATE_FILE), state).map_err(unwritable)?;
+        Ok::<_, Status>(dir)
+    })
+    .await?;
+    let mut saved = SavedSnapshot::default();
+    reporter.show("collecting project files and images");
+    for digest in &content.digests {
+        if let Err(status) = node.project_files.fetch(digest).await {
+            let reason = status.message();
+            (saved.warnings).push(format!("the backup lacks project files: {reason}"));
+            continue;
+        }
+        let mut archive = node.project_files.open(digest)?;
+        let path = dir.path().join(FILES).join(format!("{digest}.tar"));
+        let copy = move |mut file| io::copy(&mut archive, &mut file);
+        blocking(move || File::create(path).and_then(copy).map_err(unwritable)).await?;
+    }
+    for image in content.images {
+        let image = ContainerSpec::try_from(image).map_err(invalid)?;
+        let lack = stage_image(&node.images, &image, dir.path().join(IMAGES)).await?;
+        (saved.warnings)
+            .extend(lack.map(|why| format!("the backup lacks the image {}: {why}", image.image)));
+    }
+
+    let group = if content.keep > 0 { SCHEDULED } else { MANUAL };
+    let folders = [STATE, FILES, IMAGES].map(|name| Folder {
+        source: dir.path().join(name),
+        path: format!("{ROOT}/{name}"),
+        index: None,
+    });
+    let backup = Backup {
+        folders: folders.into(),
+        cluster: content.cluster.clone(),
+        group: group.into(),
+        host: node.hostname.clone(),
+        time: snapshots::system_time(Timestamp(content.at)),
+        tags: Vec::new(),
+        metadata: [].into(),
+    };
+    let start = Instant::now();
+    let snapshot = link.run(backup, reporter).await?.snapshot;
+    saved.save_ms = snapshots::millis(start.elapsed());
+    blocking(move || dir.close().map_err(unwritable)).await?;
+    // An incomplete snapshot must not displace a complete one.
+    if content.keep > 0 && saved.warnings.is_empty() {
+        let forget = Forget {
+            cluster: content.cluster,
+            group: group.into(),
+            keep: Keep {
+                last: content.keep,
+                ..Keep::default()
+            },
+            protect: vec![snapshot.id.clone()],
+            time_zone: String::new(),
+            prune: content.prune,
+        };
+        if let Err(status) = link.run(forget, reporter).await {
+            let reason = status.message();
+            (saved.warnings).push(format!("can't remove the old snapshots: {reason}"));
+        }
+    }
+    saved.snapshot = Some(snapshots::describe(&snapshot));
+    Ok(saved)
+}
+
+/// Writes the archive of an image that no registry has. Returns the reason if no node supplies it.
+async fn stage_image(
+    images: &Fetcher,
+    container: &ContainerSpec,
+    folder: PathBuf,
+) -> Result<Option<String>, Status> {
+    let pinned = container.pinned_image.as_ref();
+    let name = pinned.map_or(&container.image, |pin| &pin.id).clone();
+    if container.pinned_image.is_none()
+        && !(images.is_unpublished(&name.parse().map_err(invalid)?)).await
+    {
+        return Ok(None);
+    }
+    let id = match images.in_cluster(&name, &no_progress()).await {
+        Ok(Some(image)) => image.id,
+        Ok(None) => {
+            return Ok(Some(
+                "no node that is up has it; load or build it again".into(),
+            ));
+        }
+        Err(error) => return Ok(Some(error.to_string())),
+    };
+    // A name without a tag would select all tags.
+    let name = match &container.pinned_image {
+        Some(_) => id.to_string(),
+        None => name
+            .parse::<images::Reference>()
+            .map_err(invalid)?
+            .to_string(),
+    };
+    let store = images.store().clone();
+    blocking(move || {
+        let archive = match store.save(&[name]) {
+            Ok(archive) => archive,
+            Err(error) => return Ok(Some(error.full())),
+        };
+        let write = || {
+            let mut file = BufWriter::new(File::create(folder.join(format!("{}.tar", id.hex())))?);
+            archive.write(&mut file)?;
+            file.flush()
+        };
+        write().map(|()| None).map_err(unwritable)
+    })
+    .await
+}
+
+/// A snapshot of the state, on a machine that restores the cluster.
+pub struct StateSnapshot {
+    link: Link,
+    id: String,
+    dir: TempDir,
+    state_dir: PathBuf,
+    /// Id of the repository.
+    pub repository: String,
+    /// The cluster's snapshots of volumes, the oldest first.
+    pub volumes: Vec<VolumeSnapshot>,
+}
+
+impl StateSnapshot {
+    /// Finds the snapshot whose id begins with `id`, or else the latest. `cluster` may be empty.
+    ///
+    /// # Errors
+    /// If the repository can't be read, or has no such snapshot.
+    pub async fn find(
+        repository: Repository,
+        (cluster, id): (&str, &str),
+        state_dir: &Path,
+    ) -> Result<Self, Status> {
+        let link = Link::direct(repository);
+        let opened = link.ask(Open { create: false }).await?;
+        let all = link.ask(List::default()).await?;
+        let chosen = choose(&all, cluster, id).map_err(Status::failed_precondition)?;
+        let own = all.iter().filter(|it| it.cluster == chosen.cluster);
+        let dir = state_dir.to_owned();
+        Ok(Self {
+            link,
+            id: chosen.id.clone(),
+            dir: blocking(move || staging(&dir).map_err(unwritable)).await?,
+            state_dir: state_dir.to_owned(),
+            repository: opened.id,
+            volumes: own.map(snapshots::describe).collect(),
+        })
+    }
+
+    async fn download(&self, name: &str) -> Result<PathBuf, Status> {
+        let target = self.dir.path().join(name);
+        let restore = Restore {
+            snapshot: self.id.clone(),
+            path: format!("{ROOT}/{name}"),
+            target: target.clone(),
+        };
+        let unobserved = Reporter(watch::Sender::new(RepositoryReport::default()));
+        self.link.run(restore, &unobserved).await?;
+        Ok(target)
+    }
+
+    /// Returns the backup file with the state.
+    ///
+    /// # Errors
+    /// If the repository can't be read.
+    pub async fn state(&self) -> Result<Vec<u8>, Status> {
+        let path = self.download(STATE).await?.join(STATE_FILE);
+        blocking(move || {
+            let mut content = Vec::new();
+            io::copy(&mut open_plain(&path)?, &mut content).map(|_| content)
+        })
+        .await
+    }
+
+    /// Stores the project files on this machine.
+    ///
+    /// # Errors
+    /// If they can't be read or stored, or don't match their digests.
+    pub async fn restore_files(&self) -> Result<(), Status> {
+        let folder = self.download(FILES).await?;
+        let stored = self.state_dir.join(project_files::FOLDER);
+        blocking(move || {
+            for entry in fs::read_dir(folder)? {
+                let path = entry?.path();
+                let digest = path.file_stem().and_then(|stem| stem.to_str());
+                if let Some(digest) = digest.filter(|digest| is_project_digest(digest)) {
+                    project_files::store(&stored.join(digest), digest, open_plain(&path)?)?;
+                }
+            }
+            io::Result::Ok(())
+        })
+        .await
+    }
+
+    /// Loads the images, and gives them the names under which the containers were deployed.
+    ///
+    /// # Errors
+    /// If they can't be read or stored.
+    pub async fn restore_images(
+        &self,
+        images: &Fetcher,
+        containers: &[ContainerSpec],
+    ) -> Result<(), Status> {
+        let (folder, store) = (self.download(IMAGES).await?, images.store().clone());
+        let failed = |error: String| Status::aborted(format!("can't load an image: {error}"));
+        blocking(move || {
+            for entry in fs::read_dir(folder)? {
+                let path = entry?.path();
+                let (file, options) = (open_plain(&path)?, LoadOptions::default());
+                let loaded = store.load("the snapshot's archive", file, &options, &no_progress());
+                loaded.map_err(|error| failed(error.full()))?;
+                fs::remove_file(path)?;
+            }
+            Ok::<_, Status>(())
+        })
+        .await?;
+        for container in containers {
+            if let Some(pin) = &container.pinned_image
+                && let Ok(id) = pin.id.parse()
+            {
+                let named = images.adopt(id, &container.image, pin).await;
+                named.map_err(|error| failed(error.to_string()))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Opens a restored file, unless it is a link or a device.
+fn open_plain(path: &Path) -> io::Result<File> {
+    match fs::symlink_metadata(path)?.is_file() {
+        true => File::open(path),
+        false => Err(io::Error::other(format!("{path:?} is no regular file"))),
+    }
+}
+
+/// `all` is sorted from old to new.
+fn choose<'s>(all: &'s [Snapshot], cluster: &str, id: &str) -> Result<&'s Snapshot, String> {
+    let path = format!("{ROOT}/{STATE}");
+    let of_state = || all.iter().filter(|it| it.paths.contains(&path));
+    let found: Vec<&Snapshot> = of_state()
+        .filter(|it| it.id.starts_with(id) && (cluster.is_empty() || it.cluster == cluster))
+        .collect();
+    let clusters = BTreeSet::from_iter(found.iter().map(|it| &it.cluster));
+    if let Some(latest) = found.last()
+        && clusters.len() == 1
+        && (id.is_empty() || found.len() == 1)
+    {
+        return Ok(latest);
+    }
+    let line = |it: &Snapshot| {
+        let time = jiff::Timestamp::try_from(it.time).unwrap_or_default();
+        let id = short_snapshot(&it.id);
+        format!(
+            "\n  snapshot {id} of cluster {} at {time:.0}",
+            it.cluster.escape_debug()
+        )
+    };
+    let newest: String = of_state().rev().take(20).map(line).collect();
+    Err(match newest.is_empty() {
+        true => "the repository has no backup of a cluster's state; to get volumes back, run `clusterctl init`, \
+                 `clusterctl repository create` and `clusterctl volume restore`"
+            .into(),
+        false => format!("choose one backup of the state with --cluster or --snapshot; the newest are:{newest}"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_latest_state_is_chosen_unless_that_is_a_guess() {
+        let snapshot = |id: &str, cluster: &str, path: &str| Snapshot {
+            id: id.into(),
+            time: std::time::UNIX_EPOCH,
+            cluster: cluster.into(),
+            group: String::new(),
+            host: String::new(),
+            paths: vec![path.into()],
+            tags: Vec::new(),
+            metadata: [].into(),
+            files: 0,
+            bytes: 0,
+            bytes_added: 0,
+        };
+        let all = [
+            snapshot("a1", "one", "/cluster/state"),
+            snapshot("a2", "one", "/cluster/state"),
+            snapshot("b1", "one", "/volumes/db"),
+            snapshot("c1", "two", "/cluster/state"),
+        ];
+        let chosen = |all, cluster, id| choose(all, cluster, id).map(|it| &*it.id);
+        assert_eq!(chosen(&all[..3], "", ""), Ok("a2"));
+        assert_eq!(chosen(&all, "one", ""), Ok("a2"));
+        assert_eq!(chosen(&all, "", "a1"), Ok("a1"));
+        for (cluster, id) in [("", ""), ("", "a"), ("", "b1"), ("three", "")] {
+            assert!(
+                chosen(&all, cluster, id)
+                    .unwrap_err()
+                    .contains("c1 of cluster two")
+            );
+        }
+        assert!(
+            chosen(&all[2..3], "", "")
+                .unwrap_err()
+                .contains("no backup")
+        );
+    }
+}

@@ -1,0 +1,68 @@
+//! Restores the volumes of a cluster that was restored from a repository.
+
+use crate::client::Client;
+use crate::commands::volume::restore::{outcome, until_ended};
+use crate::exit::Interrupted;
+use crate::output;
+use anyhow::{Result, bail};
+use api::model::data_title;
+use api::proto::{RestoreStep, ResumeRestoreRequest, VolumePlace};
+
+/// Restores all data for which the cluster has a node.
+///
+/// # Errors
+/// If data is left; the error lists it.
+pub async fn restore(client: &Client, start_empty: Vec<String>) -> Result<()> {
+    let left = tokio::select! {
+        left = rounds(client, start_empty) => left?,
+        _ = tokio::signal::ctrl_c() => {
+            let text = "interrupted; the running restores continue, and `clusterctl restore --resume` starts the others";
+            return Err(Interrupted(text.into()).into());
+        }
+    };
+    if left.is_empty() {
+        return output::line(
+            "No service waits for data. To watch them start, run `clusterctl service ls`.",
+        );
+    }
+    output::line("Not restored:")?;
+    left.iter()
+        .try_for_each(|line| output::line(format!("  {line}")))?;
+    bail!(
+        "the cluster runs, but some services wait for their data. Remove the obstacles and run `clusterctl restore --resume`; \
+         with --start-empty VOLUME, the services of that volume start without its data"
+    )
+}
+
+/// Returns a line for each copy that is left.
+async fn rounds(client: &Client, start_empty: Vec<String>) -> Result<Vec<String>> {
+    let mut request = ResumeRestoreRequest {
+        start_empty,
+        failed: Vec::new(),
+    };
+    let mut left = Vec::new();
+    loop {
+        let remaining = client.uploads().resume_restore(request.clone()).await?;
+        let remaining = remaining.into_inner();
+        request.start_empty.clear();
+        if remaining.running.is_empty() {
+            left.extend(remaining.obstacles);
+            return Ok(left);
+        }
+        for name in remaining.running {
+            let place = VolumePlace {
+                name: name.clone(),
+                ..VolumePlace::default()
+            };
+            let first = client.control().get_restore(place.clone()).await?;
+            let status = until_ended(client, &place, first.into_inner()).await?;
+            match &status.state {
+                Some(state) if state.step() == RestoreStep::Undone => {
+                    left.push(format!("{}: {}", data_title(&name), state.message));
+                    request.failed.push(name);
+                }
+                _ => output::line(outcome(&status))?,
+            }
+        }
+    }
+}

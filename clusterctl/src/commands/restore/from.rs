@@ -1,0 +1,79 @@
+//! `clusterctl restore --from`
+
+use super::{Args, data};
+use crate::client::Client;
+use crate::commands::recovery;
+use crate::{output, time};
+use anyhow::{Context, Result, ensure};
+use api::model::Repository;
+use api::proto::restore_input::Input;
+use api::proto::{GetInfoRequest, RecoverDone, RestoreInput, RestoreSource, RestoreStart};
+
+pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
+    let info = client.daemon().get_info(GetInfoRequest {}).await?;
+    ensure!(
+        info.into_inner().cluster_id.is_empty(),
+        "this machine belongs to a cluster: continue a restore with `clusterctl restore --resume`, or use a machine that \
+         belongs to none"
+    );
+    let mut secrets = match location.starts_with("s3:") {
+        true => args.bucket.keys()?,
+        false => Default::default(),
+    };
+    secrets.passphrase = args.passphrase.read(false)?.to_string();
+    let repository = Repository {
+        location,
+        region: args.bucket.region.clone().unwrap_or_default(),
+        ca: args.bucket.ca()?,
+        secrets: secrets.clone().try_into()?,
+        ..Repository::default()
+    };
+    let start = RestoreStart {
+        passphrase: secrets.passphrase,
+        advertise_addr: args.advertise_addr.unwrap_or_default(),
+        cluster: args.cluster.unwrap_or_default(),
+        force: args.force,
+        source: Some(RestoreSource {
+            repository: Some((&repository).into()),
+            snapshot: args.snapshot.unwrap_or_default(),
+        }),
+    };
+    let input = Some(Input::Start(start));
+    let steps = (client
+        .daemon()
+        .restore(tokio_stream::iter([RestoreInput { input }])))
+    .await?;
+    let done = recovery::follow(steps.into_inner()).await;
+    output::line(summary(&done.context("can't restore the cluster")?)?)?;
+    if args.no_data {
+        return output::line(
+            "Services with data wait. Join the other machines, then run `clusterctl restore --resume`.",
+        );
+    }
+    data::restore(client, Vec::new()).await
+}
+
+fn summary(done: &RecoverDone) -> Result<String> {
+    let mut lines = vec![format!(
+        "Cluster {} is restored as it was at {}, with this machine ({}) as its only manager.",
+        api::convert::cluster_id(&done.cluster_id)?,
+        time::format_timestamp(done.created_at),
+        done.addr
+    )];
+    if !done.dropped.is_empty() {
+        let nodes = output::join(&done.dropped);
+        lines.push(format!("The nodes that don't answer are removed: {nodes}."));
+    }
+    if !done.kept.is_empty() {
+        lines.push(format!(
+            "The workers that answer keep their containers and volumes: {}. They reconnect to {}.",
+            output::join(&done.kept),
+            output::join(&done.known)
+        ));
+    }
+    lines.push(
+        "To add machines, run `clusterctl join-token worker` or `clusterctl join-token manager`."
+            .into(),
+    );
+    Ok(lines.join("\n"))
+}

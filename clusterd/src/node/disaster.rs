@@ -1,0 +1,65 @@
+//! The steps that a restore from a repository adds to one from a file.
+
+use super::Node;
+use super::recover::{Steps, say};
+use agent::StateSnapshot;
+use anyhow::{Result, anyhow};
+use api::model::Repository;
+use api::proto::RestoreSource;
+use manager::recovery::Restored;
+use tonic::Status;
+
+/// A snapshot of the state, and the repository that has it.
+pub(super) struct Source {
+    repository: Repository,
+    snapshot: StateSnapshot,
+}
+
+fn plain(status: Status) -> anyhow::Error {
+    anyhow!("{}", status.message())
+}
+
+impl Source {
+    /// Finds the snapshot, and returns it with its backup file.
+    pub async fn open(
+        node: &Node,
+        source: RestoreSource,
+        cluster: &str,
+        steps: &Steps,
+    ) -> Result<(Self, Vec<u8>)> {
+        say(steps, "reading the repository").await;
+        let mut repository = Repository::try_from(source.repository.unwrap_or_default())?;
+        let state_dir = &node.local.paths.state;
+        let found = StateSnapshot::find(repository.clone(), (cluster, &source.snapshot), state_dir);
+        let snapshot = found.await.map_err(plain)?;
+        repository.id.clone_from(&snapshot.repository);
+        let file = snapshot.state().await.map_err(plain)?;
+        Ok((
+            Self {
+                repository,
+                snapshot,
+            },
+            file,
+        ))
+    }
+
+    /// Puts project files and images on this machine, and makes the volumes of `restored` wait for their data.
+    pub async fn prepare(self, node: &Node, restored: &mut Restored, steps: &Steps) -> Result<()> {
+        say(steps, "restoring project files").await;
+        self.snapshot.restore_files().await.map_err(plain)?;
+        say(steps, "restoring images").await;
+        let containers = restored.containers();
+        let loaded = self
+            .snapshot
+            .restore_images(&node.local.images, &containers);
+        loaded.await.map_err(plain)?;
+        say(steps, "checking which workers are left").await;
+        let silent = restored.silent_workers().await;
+        Ok(restored.await_data(
+            &self.repository,
+            &self.snapshot.volumes,
+            &silent,
+            rpc::now(),
+        )?)
+    }
+}

@@ -1,0 +1,232 @@
+//! Starts the restores of the data that a cluster lacks after its own restore from a repository.
+
+use super::{able_node, find, snapshots};
+use crate::control::{Change, Control, lookup};
+use crate::refusal::Refusal;
+use api::model::{
+    Availability, AwaitedCopy, ClusterVolume, CopyId, CopyState, NodeId, RestoreStep, Service,
+    Timestamp, VolumeRestore, data_title,
+};
+use api::proto::{RemainingRestores, ResumeRestoreRequest, VolumeSnapshot};
+use api::state::{Op, State};
+use scheduler::volumes::{Observed, observe, put, restores};
+use std::collections::{BTreeMap, BTreeSet};
+use tonic::Status;
+
+/// The snapshots of each repository, or the reason why it can't be read.
+type Listings = BTreeMap<String, Result<Vec<VolumeSnapshot>, String>>;
+
+pub async fn resume(
+    control: &Control,
+    request: ResumeRestoreRequest,
+) -> Result<RemainingRestores, Status> {
+    let needed = |state: &State| {
+        let all = state.volumes().values().flat_map(|it| it.awaited_copies());
+        let names = all.map(|it| (it.repository.clone(), find(state, &it.repository)));
+        BTreeMap::from_iter(names)
+    };
+    let mut listings = Listings::new();
+    for (name, repository) in control.read(needed).await? {
+        let listed = async { snapshots::read(control, &*repository?, "").await };
+        listings.insert(name, listed.await.map_err(|it| it.message().to_owned()));
+    }
+    let change = |state: &State, _| {
+        let (ops, answer) = plan(state, &request, &listings, &mut rand::random)?;
+        Ok(Change { ops, answer })
+    };
+    control.change(change).await
+}
+
+/// Returns the changes that start one restore for each volume that allows it. Pure.
+pub(super) fn plan(
+    state: &State,
+    request: &ResumeRestoreRequest,
+    listings: &Listings,
+    ids: &mut dyn FnMut() -> u128,
+) -> Result<(Vec<Op>, RemainingRestores), Refusal> {
+    let mut observed = observe(state);
+    let before = observed.volumes.clone();
+    for volume in observed.volumes.values_mut() {
+        volume.awaited = volume.awaited_copies().cloned().collect();
+    }
+    for name in &request.start_empty {
+        let volume = observed.volumes.get_mut(name);
+        if !volume.is_some_and(give_up) {
+            return Err(Refusal::first(format!(
+                "{} has no lost data, or is being restored; see `clusterctl volume ls`",
+                data_title(name)
+            )));
+        }
+    }
+    let mut remaining = RemainingRestores::default();
+    for (name, title) in before.keys().map(|name| (name, data_title(name))) {
+        let volume = observed.volumes[name].clone();
+        if volume.restoring().is_some() {
+            remaining.running.push(name.clone());
+            continue;
+        }
+        let mut obstacles = Vec::new();
+        for awaited in (volume.awaited.iter()).filter(|_| !request.failed.contains(name)) {
+            match start(state, &mut observed, (name, awaited), listings, ids) {
+                Ok(()) => {
+                    remaining.running.push(name.clone());
+                    break;
+                }
+                Err(reason) => obstacles.push(format!("{title} of {}: {reason}", awaited.hostname)),
+            }
+        }
+        let without_backup = volume.copies.iter().filter(|copy| {
+            copy.state == CopyState::Missing
+                && !observed.demand.waiting(&volume, copy).is_empty()
+                && volume.awaited.iter().all(|it| it.from != Some(copy.node))
+        });
+        obstacles.extend(
+            without_backup.map(|it| format!("{title} of {}: it has no backup", it.hostname)),
+        );
+        remaining.obstacles.extend(obstacles);
+    }
+    let changed = (observed.volumes.into_values()).filter(|volume| before[&volume.name] != *volume);
+    Ok((changed.map(put).collect(), remaining))
+}
+
+/// Lets the tasks of a volume start without its lost copies. Returns false if that isn't possible or necessary.
+fn give_up(volume: &mut ClusterVolume) -> bool {
+    let missing = (volume.copies.iter()).filter(|copy| copy.state == CopyState::Missing);
+    let mut lost = Vec::from_iter(missing.map(|copy| copy.node));
+    lost.extend(volume.awaited.iter().filter_map(|awaited| awaited.from));
+    if volume.restoring().is_some() || (lost.is_empty() && volume.awaited.is_empty()) {
+        return false;
+    }
+    for node in lost {
+        volume.set_state(node, CopyState::Forgotten);
+        volume.reassign(node, None);
+    }
+    volume.awaited.clear();
+    true
+}
+
+fn start(
+    state: &State,
+    observed: &mut Observed<'_>,
+    (name, awaited): (&str, &AwaitedCopy),
+    listings: &Listings,
+    ids: &mut dyn FnMut() -> u128,
+) -> Result<(), String> {
+    let snapshot = snapshot_of(state, (name, awaited), listings)?;
+    let (group, services) = group(observed, name, &awaited.hostname);
+    let to = node_for(state, observed, (name, awaited), (&group, &services))?;
+    for other in observed
+        .volumes
+        .values_mut()
+        .filter(|it| group.contains(&it.name))
+    {
+        let is_asked = other.name == name;
+        for own in (other.awaited.iter_mut()).filter(|it| it.hostname == awaited.hostname) {
+            own.to = Some(to);
+            if is_asked {
+                own.snapshot.clone_from(&snapshot.id);
+            }
+        }
+        if is_asked {
+            other.last_restore = Some(VolumeRestore {
+                id: CopyId(ids()),
+                copy: CopyId(ids()),
+                repository: awaited.repository.clone(),
+                snapshot: snapshot.id.clone(),
+                taken_at: Timestamp(snapshot.at),
+                source: name.to_owned(),
+                from: awaited.from,
+                to,
+                step: RestoreStep::Filling,
+                message: String::new(),
+            });
+        }
+    }
+    Ok(())
+}
+
+fn snapshot_of<'l>(
+    state: &State,
+    (name, awaited): (&str, &AwaitedCopy),
+    listings: &'l Listings,
+) -> Result<&'l VolumeSnapshot, String> {
+    let listed = listings.get(&awaited.repository).ok_or("try again")?;
+    let cluster = snapshots::cluster_of(state);
+    let is_wanted = |snapshot: &&VolumeSnapshot| {
+        let mut parts = snapshot.parts.iter();
+        snapshot.cluster == cluster
+            && snapshot.id.starts_with(&awaited.snapshot)
+            && parts
+                .any(|it| it.name == name && (awaited.copy.is_empty() || it.copy == awaited.copy))
+    };
+    (listed.as_ref()?.iter().rfind(is_wanted))
+        .ok_or_else(|| format!("repository {} lacks its snapshot", awaited.repository))
+}
+
+/// Returns the awaited data of one lost node that services tie to this volume, and those services.
+fn group<'a>(
+    observed: &Observed<'a>,
+    name: &str,
+    hostname: &str,
+) -> (BTreeSet<String>, Vec<&'a Service>) {
+    let mut names = BTreeSet::from([name.to_owned()]);
+    let mut services = observed.demand.services(name).to_vec();
+    while let Some(other) = observed.volumes.values().find(|other| {
+        let mut users = observed.demand.services(&other.name).iter();
+        !names.contains(&other.name)
+            && other.awaited.iter().any(|it| it.hostname == hostname)
+            && users.any(|user| services.iter().any(|it| it.id == user.id))
+    }) {
+        names.insert(other.name.clone());
+        services.extend(observed.demand.services(&other.name));
+    }
+    (names, services)
+}
+
+/// Returns the node of the group's restored data, else the one with the lost node's name, else the one with the fewest copies.
+fn node_for(
+    state: &State,
+    observed: &Observed<'_>,
+    (name, awaited): (&str, &AwaitedCopy),
+    (group, services): (&BTreeSet<String>, &[&Service]),
+) -> Result<NodeId, String> {
+    let has_copy = |volume: &ClusterVolume, node| {
+        let is_coming = volume.restoring().is_some_and(|it| it.to == node);
+        is_coming || volume.copy_on(node).is_some_and(|it| it.state.holds_data())
+    };
+    if let Some(to) = awaited.to.filter(|to| state.nodes().contains_key(to))
+        && !has_copy(&observed.volumes[name], to)
+    {
+        return Ok(able_node(state, to).map_err(|refusal| refusal.text)?.id);
+    }
+    let able = state
+        .nodes()
+        .keys()
+        .filter_map(|id| able_node(state, *id).ok());
+    let is_free = |id| {
+        group.iter().map(|it| &observed.volumes[it]).all(|volume| {
+            let mut others = volume
+                .awaited
+                .iter()
+                .filter(|it| it.hostname != awaited.hostname);
+            !has_copy(volume, id) && others.all(|it| it.to != Some(id))
+        })
+    };
+    let rated = able.filter(|node| is_free(node.id)).map(|node| {
+        let copies = observed.volumes.values().filter(|it| has_copy(it, node.id));
+        let rank = (
+            node.spec.availability != Availability::Active,
+            lookup::name(&node) != awaited.hostname,
+            node.description.low_disk_bytes.is_some(),
+            copies.count(),
+        );
+        (restores::obstacle(state, services, &node), rank, node.id)
+    });
+    match rated.min_by_key(|(obstacle, rank, _)| (obstacle.is_some(), *rank)) {
+        Some((None, _, id)) => Ok(id),
+        Some((Some(obstacle), ..)) => {
+            Err(format!("{obstacle}; join or label a node that suits it"))
+        }
+        None => Err("each node has another copy of it; join one more".into()),
+    }
+}

@@ -1,0 +1,211 @@
+//! Turns a restored state into that of a cluster whose machines are gone: the workers that don't answer are given up, and
+//! each volume with a backup waits for its data.
+
+use super::{RecoverError, Restored, alone, is_there};
+use api::model::{AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, Repository, Role, Timestamp};
+use api::proto::VolumeSnapshot;
+use api::state::{Op, State, Transaction};
+use futures_util::future::join_all;
+use raft_store::recover::NewStore;
+use scheduler::volumes::backups::current_copies;
+use scheduler::volumes::{observe, policies, put};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The cluster's snapshots of volumes in the repository of the restore.
+pub(crate) struct Found<'a> {
+    pub repository: &'a str,
+    /// The oldest first.
+    pub snapshots: &'a [VolumeSnapshot],
+    /// Time of the restored state.
+    pub state_at: i64,
+    /// Host names of the nodes that were given up.
+    pub lost: BTreeSet<&'a str>,
+}
+
+impl Restored {
+    /// Returns the workers whose machines accept no connection.
+    pub async fn silent_workers(&self) -> Vec<NodeId> {
+        let own = &self.fresh.own;
+        let nodes = self.fresh.tables.nodes.iter();
+        let probes = nodes
+            .filter(|it| it.spec.role == Role::Worker)
+            .map(|node| async move {
+                let addr = format!("{}:{}", node.addr, node.port);
+                (addr == own.addr || !is_there(&addr).await).then_some(node.id)
+            });
+        join_all(probes).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the containers of all services, with their previous configurations.
+    #[must_use]
+    pub fn containers(&self) -> Vec<ContainerSpec> {
+        let templates = (self.fresh.tables.services.iter()).flat_map(|it| it.templates());
+        templates.map(|it| it.container.clone()).collect()
+    }
+
+    /// Gives the `silent` workers up, and makes volumes wait for their data. `source` has the id of the repository, and the
+    /// location and credentials that have opened it. `snapshots` are the cluster's, the oldest first.
+    ///
+    /// # Errors
+    /// If the state refuses a change.
+    pub fn await_data(
+        &mut self,
+        source: &Repository,
+        snapshots: &[VolumeSnapshot],
+        silent: &[NodeId],
+        at: Timestamp,
+    ) -> Result<(), RecoverError> {
+        let own = self.identity.node;
+        let state = State::from_tables(self.fresh.tables.clone());
+        let repository = relocated(&state, source, own);
+        let name = repository.name.clone();
+        let mut left = alone(&state, &[], own, silent, at, false)?;
+        left.ops.push(Op::PutRepository(Box::new(repository)));
+        self.apply(left.ops, at)?;
+        self.kept = left.kept;
+        self.dropped.extend(left.dropped);
+        self.dropped.sort();
+        self.dropped.dedup();
+
+        let hostnames = self.dropped.iter().filter_map(|it| it.rsplit_once(' '));
+        let found = Found {
+            repository: &name,
+            snapshots,
+            state_at: self.header.created_at,
+            lost: hostnames.map(|(hostname, _)| hostname).collect(),
+        };
+        let volumes = awaiting(&State::from_tables(self.fresh.tables.clone()), &found);
+        self.apply(volumes.into_iter().map(put).collect(), at)
+    }
+
+    fn apply(&mut self, ops: Vec<Op>, at: Timestamp) -> Result<(), RecoverError> {
+        let NewStore {
+            tables,
+            index,
+            term,
+            own,
+        } = &self.fresh;
+        if !ops.is_empty() {
+            let change = Transaction { at, ops };
+            self.fresh = NewStore::new(tables.clone(), index + 1, *term, own.clone(), change)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the state's repository with the location and credentials that work now.
+fn relocated(state: &State, source: &Repository, own: NodeId) -> Repository {
+    let mut all = state.repositories().values();
+    // The snapshots may have been copied to a repository that the cluster never had.
+    let old = all.find(|it| it.id == source.id).map_or_else(
+        || Repository {
+            name: format!("restored-{:.8}", source.id),
+            ..Repository::default()
+        },
+        |old| Repository::clone(old),
+    );
+    let is_shared = old.node.is_none() && old.location == source.location;
+    let is_own = !source.location.starts_with("s3:") && !is_shared;
+    let node = state.nodes().get(&own).filter(|_| is_own);
+    let mut new = Repository {
+        name: old.name,
+        meta: old.meta,
+        node: node.map(|node| node.id),
+        hostname: node
+            .map(|it| it.description.hostname.clone())
+            .unwrap_or_default(),
+        ..source.clone()
+    };
+    new.secrets.key = old.secrets.key;
+    new
+}
+
+/// Returns the volumes that have lost copies with a backup, each with those copies. Pure.
+pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
+    let (observed, policies) = (observe(state), policies(state));
+    let fenced = state.cluster().map(|cluster| &cluster.recovery.fenced);
+    let is_gone =
+        |id| !state.nodes().contains_key(&id) || fenced.is_some_and(|it| it.contains(&id));
+    // The latest snapshot of each copy, by volume.
+    let mut latest: BTreeMap<&str, BTreeMap<&str, &VolumeSnapshot>> = BTreeMap::new();
+    latest.extend(
+        observed
+            .volumes
+            .keys()
+            .chain(policies.keys())
+            .map(|it| (&**it, [].into())),
+    );
+    for snapshot in found.snapshots {
+        for part in &snapshot.parts {
+            latest
+                .entry(&part.name)
+                .or_default()
+                .insert(&part.copy, snapshot);
+        }
+    }
+    let waiting = latest.into_iter().filter_map(|(name, here)| {
+        let new = || ClusterVolume {
+            name: name.to_owned(),
+            ..ClusterVolume::default()
+        };
+        let volume = observed.volumes.get(name).cloned().unwrap_or_else(new);
+        let services = observed.demand.services(name);
+        let is_global = services.iter().any(|it| it.spec.mode.replicas().is_none());
+        let scheduled = policies
+            .get(name)
+            .and_then(|it| Some(&*it.backup.as_ref()?.repository));
+        let is_other =
+            |it: &&str| *it != found.repository && state.repositories().contains_key(*it);
+        let copies = current_copies(&observed, &volume);
+        let mut awaited = Vec::new();
+        let mut add = |copy: &str, hostname: &str, from, (repository, snapshot): (&str, &str)| {
+            awaited.push(AwaitedCopy {
+                copy: copy.into(),
+                hostname: hostname.into(),
+                from,
+                repository: repository.into(),
+                snapshot: snapshot.into(),
+                to: None,
+            });
+        };
+        for (copy, lost) in copies.iter().filter(|(_, it)| is_gone(it.node)) {
+            let own = here
+                .iter()
+                .filter(|(it, _)| copy.is_empty() || **it == copy);
+            let own = own.map(|(_, snapshot)| *snapshot).max_by_key(|it| it.at);
+            let last = volume.backups_of(copy).and_then(|it| it.last.as_ref());
+            let newer = last.filter(|last| own.is_none_or(|own| last.at.0 > own.at));
+            let others = scheduled.into_iter().chain(newer.map(|it| &*it.repository));
+            let source = others.filter(is_other).map(|it| (it, ""));
+            let source = source
+                .chain(own.map(|it| (found.repository, &*it.id)))
+                .next();
+            if let Some(source) = source {
+                add(copy, &lost.hostname, Some(lost.node), source);
+            }
+        }
+        // The state has no copies of global services' lost nodes, nor those that came after it.
+        if copies.is_empty() || is_global {
+            let is_there = |hostname: &str| copies.iter().any(|(_, it)| it.hostname == hostname);
+            for (copy, snapshot) in here.iter().filter(|(_, it)| !is_there(&it.hostname)) {
+                let was_used = !services.is_empty() && found.lost.contains(&*snapshot.hostname);
+                if was_used || snapshot.at > found.state_at {
+                    add(
+                        copy,
+                        &snapshot.hostname,
+                        None,
+                        (found.repository, &snapshot.id),
+                    );
+                }
+            }
+            if let Some(other) = scheduled.filter(is_other).filter(|_| here.is_empty()) {
+                add("", "a lost node", None, (other, ""));
+            }
+        }
+        (awaited != volume.awaited).then(|| ClusterVolume {
+            awaited,
+            ..volume.clone()
+        })
+    });
+    waiting.collect()
+}

@@ -66,8 +66,6 @@ impl S3Server {
             .env_clear()
             .current_dir(folder.path())
             .args(["serve", "s3", "buckets", "--config=", "--cache-dir=cache"])
-            // Tests change the files behind the server.
-            .args(["--dir-cache-time=0s", "--etag-hash="])
             .arg(format!("--addr={address}:0"))
             .arg(format!("--auth-key={ACCESS_KEY},{SECRET_KEY}"))
             .args(options)
@@ -102,7 +100,7 @@ impl S3Server {
         format!("s3:{}/{BUCKET}/{prefix}", self.endpoint)
     }
 
-    /// Returns the folder in which the server keeps the repository `prefix`.
+    /// Returns the folder in which the server keeps the repository `prefix`. The server caches listings, so change nothing there.
     #[must_use]
     pub fn folder(&self, prefix: &str) -> PathBuf {
         self.folder.path().join("buckets").join(BUCKET).join(prefix)

@@ -186,7 +186,14 @@ pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
         }
         // The state has no copies of global services' lost nodes, nor those that came after it.
         if copies.is_empty() || is_global {
-            let is_there = |hostname: &str| copies.iter().any(|(_, it)| it.hostname == hostname);
+            let is_there = |hostname: &str| {
+                let mut workers = state
+                    .nodes()
+                    .values()
+                    .filter(|it| it.spec.role == Role::Worker);
+                workers.any(|it| it.description.hostname == hostname && !is_gone(it.id))
+                    || copies.iter().any(|(_, it)| it.hostname == hostname)
+            };
             for (copy, snapshot) in here.iter().filter(|(_, it)| !is_there(&it.hostname)) {
                 let was_used = !services.is_empty() && found.lost.contains(&*snapshot.hostname);
                 if was_used || snapshot.at > found.state_at {

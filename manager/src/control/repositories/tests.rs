@@ -1,3 +1,5 @@
+mod disaster;
+
 use super::{health, restore_plan};
 use crate::control::deploy;
 use crate::refusal::Refusal;

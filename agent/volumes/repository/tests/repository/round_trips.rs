@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::Result;
 use repository::*;
+use volume_data::{Mirror, Writers};
 
 use crate::s3::S3Server;
 use crate::support::*;
@@ -123,6 +124,38 @@ fn forgetting_frees_the_data_of_one_series_only() -> Result<()> {
     assert!(fixture.run(Check { read_data: true })?.bytes < 200_000);
     fixture.restic(&["check", "--read-data"])?;
     let restored = fixture.restore(&kept.remove(3), "/volumes/db")?;
+    assert_eq!(describe(&restored)?, describe(&fixture.source)?);
+    Ok(())
+}
+
+#[test]
+fn a_new_copy_of_an_unchanged_file_is_not_read() -> Result<()> {
+    let fixture = Fixture::new(None)?;
+    fs::write(fixture.source.join("constant"), "constant")?;
+    let copy = |name: &str| -> Result<(Backup, usize)> {
+        let mirror = Mirror {
+            source: fixture.source.clone(),
+            copy: fixture.dir.path().join(name),
+            index: fixture.dir.path().join(name).with_extension("index"),
+        };
+        mirror.round(Writers::Paused, &|| false)?;
+        let versions = volume_data::file_versions(&mirror.index)?.len();
+        let mut backup = fixture.backup();
+        (backup.folders[0].source, backup.folders[0].index) = (mirror.copy, Some(mirror.index));
+        Ok((backup, versions))
+    };
+    wait_until("the files have versions", || {
+        copy("first").is_ok_and(|(_, versions)| versions == 2)
+    })?;
+    assert_eq!(fixture.run(copy("first")?.0)?.files_read, 2);
+
+    let path = fixture.source.join("file");
+    let mtime = fs::metadata(&path)?.modified()?;
+    fs::write(&path, "later")?;
+    File::open(&path)?.set_modified(mtime)?;
+    let saved = fixture.run(copy("second")?.0)?;
+    assert_eq!(saved.files_read, 1);
+    let restored = fixture.restore(&saved.snapshot.id, "/volumes/db")?;
     assert_eq!(describe(&restored)?, describe(&fixture.source)?);
     Ok(())
 }

@@ -23,6 +23,8 @@ pub struct ClusterVolume {
     pub backups: Vec<super::BackupRecord>,
     /// The restore in progress, or for a short time the result of the last one.
     pub last_restore: Option<super::VolumeRestore>,
+    /// Copies that were lost with the whole cluster. Read them through [`Self::awaited_copies`].
+    pub awaited: Vec<super::AwaitedCopy>,
     /// At most one copy for each node. Each has its own files.
     pub copies: Vec<VolumeCopy>,
     /// At most one standby copy for each node.
@@ -65,6 +67,7 @@ impl ClusterVolume {
             && self.standbys.is_empty()
             && self.users.is_empty()
             && self.last_restore.is_none()
+            && self.awaited_copies().next().is_none()
     }
 
     /// Returns the copy on a node.

@@ -100,7 +100,7 @@ impl S3Server {
         format!("s3:{}/{BUCKET}/{prefix}", self.endpoint)
     }
 
-    /// Returns the folder in which the server keeps the repository `prefix`.
+    /// Returns the folder in which the server keeps the repository `prefix`. The server caches listings, so change nothing there.
     #[must_use]
     pub fn folder(&self, prefix: &str) -> PathBuf {
         self.folder.path().join("buckets").join(BUCKET).join(prefix)

@@ -78,6 +78,12 @@ fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Probl
         let own = scheduled.iter().find(|it| it.volume.name == volume.name);
         of_nodes(state, observed, volume, own.map(|it| it.policy))
     });
+    let awaited = observed.volumes.values().filter_map(|volume| {
+        (volume.awaited_copies().next()).filter(|_| volume.restoring().is_none())?;
+        let cause = format!("{} is not restored yet", data_title(&volume.name));
+        Some((cause, "run `clusterctl restore --resume`".into()))
+    });
+    let waiting = waiting.chain(awaited);
     let unreachable = policies(state).into_iter().filter_map(|(name, policy)| {
         let mut nodes = state.nodes().values();
         let is_share = nodes.any(|node| node.description.shares.contains(&name));

@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages demo images test test-vm test-machines test-arm64 soak sim blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages demo images test test-vm test-machines test-arm64 soak failovers sim blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -59,12 +59,19 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 	$(if $(DEB),,$(MAKE) packages ARCH=arm64)
 	@tests/vm/arm64/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_arm64.deb)
 
-soak: ## Run the long tests for about an hour: simulator, black box, crashes, large state (root)
+soak: ## Run the long tests for about 90 minutes: simulator, black box, crashes, large state, failovers (root)
 	$(MAKE) sim SEEDS=20000
 	$(MAKE) sim BUGS=1
 	$(MAKE) crashes
 	$(MAKE) large
 	$(MAKE) blackbox SECONDS=600
+	$(MAKE) failovers
+
+failovers: ## Lose the node of PostgreSQL under pgbench, and check the database after each failover (root): LOSSES=50 SEED=n
+	@tests/deps test
+	@tests/images/build postgres
+	$(CARGO) build --workspace --bins
+	$(OUT)/debug/failovers --losses $(or $(LOSSES),50) $(if $(SEED),--seed $(SEED))
 
 sim: ## Run seeds of the simulator: SEEDS=n of them (FROM=n the first), or one with SEED=n; BUGS=1 brings historic ones back
 	$(CARGO) run --release -p sim $(if $(BUGS),--features sabotage) -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED) --without "$(WITHOUT)",--seeds $(or $(SEEDS),1000) --from $(or $(FROM),1))

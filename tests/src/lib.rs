@@ -13,6 +13,7 @@
 
 pub mod bench;
 pub mod blackbox;
+pub mod failovers;
 pub mod lab;
 pub mod machines;
 pub mod paths;

@@ -23,6 +23,7 @@ mod hostile;
 mod hosts;
 mod image_build;
 mod image_distribution;
+mod instant;
 mod lab;
 mod migrate;
 mod networks;

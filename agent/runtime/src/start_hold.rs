@@ -8,7 +8,11 @@ use crate::oci;
 use crate::written_folders::Folders;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::SemaphorePermit;
+
+/// Longest wait for the starts in progress. All other starts of the node wait meanwhile.
+const STARTS_WAIT: Duration = Duration::from_secs(5);
 
 /// While it exists, containers that would mount its folders writably wait before they start.
 #[derive(Debug)]
@@ -62,7 +66,8 @@ impl Runtime {
         Ok(false)
     }
 
-    /// Holds back starts on the folders. Returns once the starts in progress have ended.
+    /// Holds back starts on the folders. Waits for the starts in progress, but not for one that hangs: ask
+    /// [`Self::writers`] again after the work.
     ///
     /// # Errors
     /// When a folder doesn't exist.
@@ -73,7 +78,8 @@ impl Runtime {
         };
         let held = &self.0.held_folders;
         held.send_modify(|held| held.push(hold.folders.clone()));
-        drop(self.0.start_permits.acquire_many(STARTS_MAX as u32).await);
+        let all = self.0.start_permits.acquire_many(STARTS_MAX as u32);
+        drop(tokio::time::timeout(STARTS_WAIT, all).await);
         Ok(hold)
     }
 

@@ -43,6 +43,8 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
         .chain(own)
         .chain(ports::ROWS)
         .chain(volumes::ROWS)
+        .chain(super::backups::ROWS)
+        .chain(super::failover::ROWS)
         .chain(floor::ROWS)
 }
 

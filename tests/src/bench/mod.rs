@@ -3,9 +3,11 @@
 //! Both systems run the same image with the same command, receive requests over their own API, and are measured one
 //! after the other in the same run: figures of different runs or machines are hardly comparable.
 
+pub mod backups;
 pub mod buildx;
 pub mod changes;
 pub mod docker;
+pub mod failover;
 pub mod figure;
 pub mod floor;
 pub mod http;

@@ -22,8 +22,8 @@ pub const ROWS: [&str; 1] = ["volumes"];
 const REPEATS: usize = 3;
 const LIMIT: Duration = Duration::from_secs(1800);
 const START_LIMIT: Duration = Duration::from_secs(60);
-const VOLUME_BYTES: u64 = 2_000_000_000;
-const FILES: u64 = 50_000;
+pub(super) const VOLUME_BYTES: u64 = 2_000_000_000;
+pub(super) const FILES: u64 = 50_000;
 /// The service rewrites one file of each folder.
 const FILES_PER_FOLDER: u64 = 100;
 
@@ -56,43 +56,59 @@ mount --bind passwd /etc/passwd
 
 const RSYNC: &str = "rsync -a -e 'ssh -F ssh_config' /var/lib/clusterd/volumes/old_data/_data/ \
     target:/var/lib/clusterd/volumes/new_data/_data/";
-const SYNC: &str = "sync -f /var/lib/clusterd";
+pub(super) const SYNC: &str = "sync -f /var/lib/clusterd";
 
 /// The row, unit and value of one run.
-type Sample = (String, &'static str, f64);
+pub(super) type Sample = (String, &'static str, f64);
+
+/// The values of all runs, by row.
+#[derive(Default)]
+pub(super) struct Samples(Vec<(String, &'static str, Vec<f64>)>);
+
+impl Samples {
+    pub fn add(&mut self, samples: Vec<Sample>) {
+        for (row, unit, value) in samples {
+            eprintln!("{row}: {value:.2} {unit}");
+            match self.0.iter_mut().find(|(known, ..)| *known == row) {
+                Some((.., runs)) => runs.push(value),
+                None => self.0.push((row, unit, vec![value])),
+            }
+        }
+    }
+
+    pub fn figures(&self) -> Vec<Figure> {
+        let rows = self.0.iter();
+        rows.filter_map(|(row, unit, runs)| Figure::of(row, "ours", unit, runs))
+            .collect()
+    }
+}
+
+/// Returns the factor by which the volumes are smaller than normal.
+pub(super) fn divisor() -> Result<u64> {
+    let divisor = std::env::var("VOLUMES_DIVISOR").map_or(Ok(1), |text| text.parse::<u64>());
+    Ok(divisor.context("invalid VOLUMES_DIVISOR")?.max(1))
+}
 
 /// Measures the first copy, the time for which the service is stopped, and the daemons' memory.
 pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
-    let divisor = std::env::var("VOLUMES_DIVISOR").map_or(Ok(1), |text| text.parse::<u64>());
-    let divisor = divisor.context("invalid VOLUMES_DIVISOR")?.max(1);
-    let setup = |files: u64| Setup::up(bin_dir, files.div_ceil(divisor), VOLUME_BYTES / divisor);
-    let mut rows: Vec<(String, &'static str, Vec<f64>)> = Vec::new();
-    let mut add = |samples: Vec<Sample>| {
-        for (row, unit, value) in samples {
-            eprintln!("{row}: {value:.2} {unit}");
-            match rows.iter_mut().find(|(known, ..)| *known == row) {
-                Some((.., runs)) => runs.push(value),
-                None => rows.push((row, unit, vec![value])),
-            }
-        }
-    };
+    let divisor = divisor()?;
+    let setup =
+        |files: u64| Setup::up_after("", bin_dir, files.div_ceil(divisor), VOLUME_BYTES / divisor);
+    let mut samples = Samples::default();
     for _ in 0..REPEATS {
-        add(setup(FILES)?.rsync_while_running()?);
-        add(setup(FILES)?.stop_rsync_start(false)?);
-        add(setup(FILES)?.stop_rsync_start(true)?);
-        add(setup(FILES)?.move_volume("volumes")?);
+        samples.add(setup(FILES)?.rsync_while_running()?);
+        samples.add(setup(FILES)?.stop_rsync_start(false)?);
+        samples.add(setup(FILES)?.stop_rsync_start(true)?);
+        samples.add(setup(FILES)?.move_volume("volumes")?);
     }
-    add(setup(10 * FILES)?.move_volume("volumes-500k-files")?);
-    add(setup(1)?.move_volume("volumes-one-file")?);
-    let figures = rows
-        .iter()
-        .filter_map(|(row, unit, runs)| Figure::of(row, "ours", unit, runs));
-    Ok(figures.collect())
+    samples.add(setup(10 * FILES)?.move_volume("volumes-500k-files")?);
+    samples.add(setup(1)?.move_volume("volumes-one-file")?);
+    Ok(samples.figures())
 }
 
 /// A lab of two nodes in which the stack `old` runs with a full volume.
-struct Setup {
-    lab: Lab,
+pub(super) struct Setup {
+    pub lab: Lab,
     /// Number of the node with the volume.
     source: usize,
     files: u64,
@@ -100,7 +116,8 @@ struct Setup {
 }
 
 impl Setup {
-    fn up(bin_dir: &Path, files: u64, bytes: u64) -> Result<Self> {
+    /// Runs `script` on both nodes before the volume exists.
+    pub fn up_after(script: &str, bin_dir: &Path, files: u64, bytes: u64) -> Result<Self> {
         let lab = Lab::builder().bin_dir(bin_dir.to_owned()).up()?;
         let image = paths::image("busybox")?.display().to_string();
         for node in lab.nodes() {
@@ -112,6 +129,9 @@ impl Setup {
             files,
             file_bytes: bytes / files,
         };
+        for node in setup.lab.nodes() {
+            setup.sh(node, script)?;
+        }
         // A constraint would forbid the move, so the scheduler chooses the source.
         setup.deploy("old", &[])?;
         if !setup.volume(setup.source(), "old")?.exists() {
@@ -131,7 +151,7 @@ impl Setup {
         Ok(setup)
     }
 
-    fn source(&self) -> Node<'_> {
+    pub fn source(&self) -> Node<'_> {
         self.lab.node(self.source)
     }
 
@@ -139,14 +159,18 @@ impl Setup {
         self.lab.node(3 - self.source)
     }
 
+    /// Returns the machine's path of a node's volumes, which includes the node's own mounts.
+    pub fn volumes(&self, node: Node<'_>) -> Result<PathBuf> {
+        Ok(format!("/proc/{}/root/var/lib/clusterd/volumes", node.holder_pid()?).into())
+    }
+
     /// Returns the machine's path of a stack's volume.
     fn volume(&self, node: Node<'_>, stack: &str) -> Result<PathBuf> {
-        let dir = self.lab.record().node_dir(node.name())?;
-        Ok(dir.join(format!("state/volumes/{stack}_data/_data")))
+        Ok(self.volumes(node)?.join(format!("{stack}_data/_data")))
     }
 
     /// Runs a script in the lab's folder, and returns its output.
-    fn sh(&self, node: Node<'_>, script: &str) -> Result<String> {
+    pub fn sh(&self, node: Node<'_>, script: &str) -> Result<String> {
         let dir = self.lab.record().dir()?.display().to_string();
         let mut command = node.command(["sh", "-ec", &format!("cd \"$0\"\n{script}"), &dir])?;
         Ok(run::with_timeout(&mut command, b"", LIMIT)?
@@ -154,7 +178,7 @@ impl Setup {
             .stdout)
     }
 
-    fn clusterctl(&self, words: &str) -> Result<String> {
+    pub fn clusterctl(&self, words: &str) -> Result<String> {
         self.sh(self.lab.node(1), &format!("clusterctl {words}"))
     }
 
@@ -196,12 +220,17 @@ impl Setup {
     /// Returns the time for which the service was stopped, and checks that the target has all files.
     fn stopped_s(&self, stack: &str) -> Result<f64> {
         let started = self.event_s(self.target(), stack, 2)?;
-        let volume = self.volume(self.target(), stack)?;
-        for path in (0..self.files).map(|number| file(&volume, number)) {
+        self.check_files(&self.volume(self.target(), stack)?)?;
+        Ok(started - self.event_s(self.target(), stack, 1)?)
+    }
+
+    /// Checks that a copy of the volume has all files.
+    pub fn check_files(&self, copy: &Path) -> Result<()> {
+        for path in (0..self.files).map(|number| file(copy, number)) {
             let is_whole = fs::metadata(&path).is_ok_and(|found| found.len() == self.file_bytes);
             ensure!(is_whole, "{} is missing or incomplete", path.display());
         }
-        Ok(started - self.event_s(self.target(), stack, 1)?)
+        Ok(())
     }
 
     /// Gives the target an sshd and the stopped stack `new` with an empty volume.

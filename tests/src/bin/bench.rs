@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 use cluster_tests::{
     bench::{
-        System, changes,
+        System, backups, changes, failover,
         figure::{Figure, ratios, table},
         floor, measure,
         ours::Ours,
@@ -22,7 +22,7 @@ use cluster_tests::{
 #[command(
     after_help = "Rows: deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
-    published encrypted port-change docker images buildx plan-100 volumes floor-100.\n\
+    published encrypted port-change docker images buildx plan-100 volumes backups failover floor-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput"
 )]
 struct Cli {
@@ -117,6 +117,8 @@ fn run(cli: &Cli) -> Result<()> {
                 "port-change" => changes::measure(&bin_dir),
                 "floor-100" => floor::measure(),
                 "volumes" => volumes::measure(&bin_dir),
+                "backups" => backups::measure(&bin_dir),
+                "failover" => failover::measure(&bin_dir),
                 _ => services::requests(&bin_dir),
             };
             match measured {

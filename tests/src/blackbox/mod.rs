@@ -21,7 +21,7 @@ mod final_checks;
 pub mod history;
 pub mod plan;
 mod registers;
-mod rng;
+pub(crate) mod rng;
 mod stack;
 mod watch;
 

@@ -153,7 +153,7 @@ impl<'a> Capture<'a> {
             self.frozen_round(&to_freeze).await?
         };
         let pause = stopped_at.map_or(frozen_for, |at| at.elapsed());
-        // A start whose caller has gone continues without its permit, and so escapes the hold.
+        // A start that began long before the hold may have ended only now.
         let writers = self.runtime.writers(&self.folders).await?;
         match writers.iter().all(|writer| to_freeze.contains(&writer.id)) {
             true => Ok((outcome, pause)),

@@ -1,0 +1,147 @@
+//! Row `backups`: `clusterctl volume backup` and `restore` beside restic, on the same node and the same S3 server.
+//!
+//! The volumes are those of the row `volumes`, so the service rewrites 1 % of the files each second, and `VOLUMES_DIVISOR`
+//! applies. restic reads the volume itself, without a pause. Our times leave out the local copy, which has its own rows.
+
+use std::{fs, path::Path, thread, time::Duration};
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use super::docker::seconds;
+use super::figure::Figure;
+use super::volumes::{FILES, SYNC, Sample, Samples, Setup, VOLUME_BYTES, divisor};
+use crate::s3::{self, S3Server};
+
+/// Names of this module's measurements.
+pub const ROWS: [&str; 1] = ["backups"];
+
+const REPEATS: usize = 3;
+/// A file that is younger counts as changed, whatever its times.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+const VOLUMES: &str = "/var/lib/clusterd/volumes";
+const PASSPHRASE: &str = "passphrase of the benchmark";
+
+/// Measures many small files and one large file on the labs' file system, and the pause for the large one on XFS.
+pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
+    let divisor = divisor()?;
+    let bytes = VOLUME_BYTES / divisor;
+    // XFS needs 300 MB, and a clone keeps the blocks that the service overwrites.
+    let xfs = format!(
+        "disk=$(hostname).xfs; truncate -s {} $disk; mkfs.xfs -q $disk; mkdir -p {VOLUMES}; mount -o loop $disk {VOLUMES}",
+        2 * bytes + 500_000_000
+    );
+    let mut samples = Samples::default();
+    for (name, files, script) in [
+        ("files", FILES.div_ceil(divisor), ""),
+        ("one-file", 1, ""),
+        ("one-file-xfs", 1, &xfs),
+    ] {
+        let setup = Setup::up_after(script, bin_dir, files, bytes)?;
+        thread::sleep(SETTLE_TIME);
+        for _ in 0..REPEATS {
+            let run = Run {
+                server: S3Server::start(&setup.lab)?,
+                setup: &setup,
+                name,
+            };
+            samples.add(run.ours(script.is_empty())?);
+            if script.is_empty() {
+                samples.add(run.restic()?);
+            }
+        }
+    }
+    Ok(samples.figures())
+}
+
+/// Measurements on a new server.
+struct Run<'a> {
+    setup: &'a Setup,
+    server: S3Server,
+    /// Part of the rows' names.
+    name: &'a str,
+}
+
+impl Run<'_> {
+    fn row(&self, work: &str, variant: &str, value_s: f64) -> Sample {
+        (format!("{work}-{}{variant}", self.name), "s", value_s)
+    }
+
+    fn variables() -> String {
+        format!(
+            "export AWS_ACCESS_KEY_ID={} AWS_SECRET_ACCESS_KEY={} CLUSTERCTL_PASSPHRASE='{PASSPHRASE}' RESTIC_PASSWORD='{PASSPHRASE}'",
+            s3::ACCESS_KEY,
+            s3::SECRET_KEY
+        )
+    }
+
+    /// Writes earlier changes to the disk, and then returns the duration of `work`.
+    fn timed<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<f64> {
+        self.setup.sh(self.setup.source(), SYNC)?;
+        seconds(work)
+    }
+
+    fn ours(&self, with_restore: bool) -> Result<Vec<Sample>> {
+        let (setup, location) = (self.setup, self.server.location("ours"));
+        let create = format!(
+            "{}; clusterctl repository create bench {location}",
+            Self::variables()
+        );
+        setup.sh(setup.lab.node(1), &create)?;
+        let mut samples = Vec::new();
+        for variant in ["", "-again"] {
+            let mut output = String::new();
+            let total_s = self.timed(|| {
+                output = setup.clusterctl("volume backup --to bench --format json old_data")?;
+                Ok(())
+            })?;
+            let saved: Value = serde_json::from_str(&output)?;
+            let field_s = |key| {
+                let ms = saved[key]
+                    .as_f64()
+                    .with_context(|| format!("no {key} in {output}"));
+                ms.map(|ms| ms / 1000.0)
+            };
+            samples.extend([
+                self.row("backup", variant, total_s - field_s("copy_ms")?),
+                self.row("backup", "-local-copy", field_s("copy_ms")?),
+                self.row("backup", "-pause", field_s("pause_ms")?),
+            ]);
+        }
+        if with_restore {
+            let node = setup.source().name();
+            let restore =
+                format!("volume restore --from bench --node {node} --as restored old_data");
+            samples.push(self.row("restore", "", self.timed(|| setup.clusterctl(&restore))?));
+            setup.check_files(&setup.volumes(setup.source())?.join("restored/_data"))?;
+            setup.clusterctl(&format!("volume rm --node {node} restored"))?;
+        }
+        setup.clusterctl("repository rm bench")?;
+        fs::remove_dir_all(self.server.folder("ours"))?;
+        Ok(samples)
+    }
+
+    fn restic(&self) -> Result<Vec<Sample>> {
+        let sh = |script: &str| self.setup.sh(self.setup.source(), script);
+        let program = format!(
+            "{}; '{}' --quiet --cache-dir /srv/cache --repo {}",
+            Self::variables(),
+            s3::tool("restic")?.display(),
+            self.server.location("restic")
+        );
+        let restic = |words: &str| self.timed(|| sh(&format!("{program} {words}")));
+        restic("init")?;
+        let backup = format!("backup {VOLUMES}/old_data/_data");
+        let (first_s, again_s) = (restic(&backup)?, restic(&backup)?);
+        let restore_s = restic("restore latest --target /srv/restored")?;
+        // Our restore ends only when the files are on the disk.
+        let sync_s = seconds(|| sh(SYNC))?;
+        sh("rm -r /srv/restored /srv/cache")?;
+        Ok(vec![
+            self.row("backup", "-restic", first_s),
+            self.row("backup", "-again-restic", again_s),
+            self.row("restore", "-restic", restore_s),
+            self.row("restore", "-restic-synced", restore_s + sync_s),
+        ])
+    }
+}

@@ -49,6 +49,7 @@ async fn collect(node: &NodeContext) -> Result<(), Status> {
             }
         }
         volumes.collect_incoming();
+        volumes.collect_restores();
         io::Result::Ok(())
     })
     .await

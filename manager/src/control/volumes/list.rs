@@ -4,7 +4,7 @@ use super::wait_for_report;
 use crate::control::{Control, lookup};
 use crate::refusal::{Refusal, reason};
 use api::convert;
-use api::model::{CopyState, MountSource, NodeId, NodeState, is_folder};
+use api::model::{CopyState, MountSource, NodeId, NodeState, aside_origin, is_folder};
 use api::proto::agent_client::AgentClient;
 use api::proto::{
     AgentRemoveVolumeRequest, AgentVolumesRequest, ListVolumesReply, ListVolumesRequest,
@@ -22,6 +22,9 @@ use tonic::{Code, Status};
 const LIST_BOUND: Duration = Duration::from_secs(10);
 /// Timeout of a removal. Large volumes have many files.
 const REMOVE_BOUND: Duration = Duration::from_secs(600);
+
+/// User of a copy that was set aside. With it, the prunes of earlier releases keep the copy too.
+const ASIDE_USER: &str = "set aside until `clusterctl volume rm`";
 
 /// A node, and the volumes that it last reported.
 #[derive(Debug, Clone)]
@@ -130,6 +133,7 @@ fn merge(
             }));
     }
     add_state(state, names, &mut reply.volumes);
+    crate::control::repositories::health::add_to_rows(state, rpc::now(), &mut reply.volumes);
     let key = |row: &VolumeRow| {
         (
             row.volume.as_ref().map(|v| v.name.clone()),
@@ -227,11 +231,19 @@ fn add_state(state: &State, names: &[String], rows: &mut Vec<VolumeRow>) {
             .chain(idle.map(|service| service.spec.name.clone()))
             .collect();
         row.users.sort();
+        if row.users.is_empty() && aside_origin(name).is_some() {
+            row.users.push(ASIDE_USER.into());
+            row.condition = "set-aside".into();
+            continue;
+        }
         let Some((volume, copy)) = known else {
             continue;
         };
         if copy.state.is_transient() || volume.moving().is_some_and(|moving| moving.from == node) {
             row.users.push("a move between nodes".into());
+        }
+        if volume.restoring().is_some() && volume.is_closed_on(node) {
+            row.users.push("a restore".into());
         }
         row.condition = match copy.state {
             CopyState::Missing => "missing",
@@ -340,7 +352,7 @@ fn holder<'a>(name: &str, listed: &'a ListVolumesReply) -> Result<&'a VolumeRow,
             holder.node, holder.trouble
         )));
     }
-    if !holder.users.is_empty() {
+    if holder.users.iter().any(|user| user != ASIDE_USER) {
         return Err(Refusal::first(format!(
             "volume {name} on node {} is in use by {}; remove the service first, for example with `clusterctl stack rm`",
             holder.node,

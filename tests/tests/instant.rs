@@ -75,7 +75,7 @@ fn a_stopped_service_runs_again(node: Shell<'_>) -> Result<()> {
         "c volume backup --stop s_a; c volume restore --as a2 s_a; test -f {VOLUMES}/a2/_data/closed"
     ))?;
     counts(node)?;
-    node.ok("rm flags/*; touch flags/slow; c volume backup --stop s_a >/dev/null 2>&1 &")?;
+    node.ok("rm flags/*; touch flags/slow; clusterctl volume backup --stop s_a >/dev/null 2>&1 &")?;
     node.prints_soon("ls flags", "stopping")?;
     node.0.kill()?;
     node.ok("rm flags/slow")?;

@@ -4,7 +4,7 @@ use crate::data_path::Findings;
 use crate::overlay_view;
 use crate::volumes::{SlotDir, Volumes, path_kinds};
 use api::convert::id_bytes;
-use api::model::{CopyId, PathKind, REPORTED_VOLUMES_MAX, VolumeReport};
+use api::model::{CopyId, PathKind, REPORTED_VOLUMES_MAX, VolumePlugin, VolumeReport};
 use api::proto::{self, NodeDescription, TakenPort};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Interval of the checks. A volume that clusterd creates or removes is reported at once.
 const INTERVAL: Duration = Duration::from_secs(30);
-/// Interval while services have binds: a task may wait for a folder that the user copies.
+/// Interval while services have binds or name plugins: a task may wait for a folder that the user copies, or for a plugin.
 const PATHS_INTERVAL: Duration = Duration::from_secs(3);
 /// The disk is almost full below this number of free bytes.
 const FREE_BYTES_MIN: u64 = 1_000_000_000;
@@ -33,6 +33,8 @@ pub struct NodeReport {
     removed: Vec<CopyId>,
     slots: Vec<String>,
     shares: Vec<String>,
+    plugins: BTreeMap<String, VolumePlugin>,
+    plugin_volumes: BTreeMap<String, String>,
     devices: Vec<String>,
     paths: BTreeMap<String, PathKind>,
     low_disk_bytes: Option<u64>,
@@ -61,7 +63,16 @@ impl NodeReport {
                 None
             }
         };
+        let all = volumes.list_without_sizes(&[]);
+        let of_plugins = all.iter().filter(|volume| volume.record.has_plugin());
+        let plugin_volumes: BTreeMap<_, _> = of_plugins
+            .map(|volume| (volume.name.clone(), volume.record.plugin.clone()))
+            .take(REPORTED_VOLUMES_MAX)
+            .collect();
+        volumes.repeat_all_unmounts(plugin_volumes.clone());
         Self {
+            plugins: volumes.volume_plugins(),
+            plugin_volumes,
             identities: names
                 .iter()
                 .filter_map(|name| Some((name.clone(), volumes.identity(name)?)))
@@ -74,9 +85,10 @@ impl NodeReport {
                 .into_iter()
                 .take(REPORTED_VOLUMES_MAX)
                 .collect(),
-            shares: volumes
-                .shares()
+            shares: all
                 .into_iter()
+                .filter(|volume| volume.record.is_share())
+                .map(|volume| volume.name)
                 .take(REPORTED_VOLUMES_MAX)
                 .collect(),
             devices: crate::cdi::Registry::read().names(),
@@ -102,6 +114,11 @@ impl NodeReport {
             .collect();
         description.slots.clone_from(&self.slots);
         description.shares.clone_from(&self.shares);
+        let plugins = self.plugins.iter();
+        description.volume_plugins = plugins
+            .map(|(name, plugin)| (name.clone(), plugin.into()))
+            .collect();
+        description.plugin_volumes.clone_from(&self.plugin_volumes);
         description.devices.clone_from(&self.devices);
         description.low_disk_bytes = self.low_disk_bytes;
         let network = &self.network;
@@ -158,13 +175,14 @@ pub(crate) async fn run(
     let mut retained = volumes.retention().watch();
     loop {
         let paths: Vec<String> = report.borrow().paths.keys().cloned().collect();
-        let interval = if paths.is_empty() {
+        let needs_plugins = volumes.retention().list().needs_plugins;
+        let interval = if paths.is_empty() && !needs_plugins {
             INTERVAL
         } else {
             PATHS_INTERVAL
         };
         tokio::select! {
-            _ = retained.wait_for(|list| list.paths.iter().ne(&paths)) => {}
+            _ = retained.wait_for(|list| list.paths.iter().ne(&paths) || list.needs_plugins != needs_plugins) => {}
             () = stop.cancelled() => return,
             () = volumes.changed() => {}
             Ok(()) = network.changed() => {}

@@ -129,6 +129,12 @@ impl TaskDir {
         self.0.join("named-volumes")
     }
 
+    /// Returns the file with the volumes that plugins have mounted for the container.
+    #[must_use]
+    pub fn plugin_mounts(&self) -> PathBuf {
+        self.0.join("plugin-mounts")
+    }
+
     /// Returns the directory of the task's anonymous volumes.
     #[must_use]
     pub fn volumes(&self) -> PathBuf {

@@ -55,6 +55,7 @@ pub fn service(id: u128, name: &str) -> Service {
         },
         template_revision: 0,
         previous: None,
+        runs: None,
         update: None,
         vips: BTreeMap::new(),
     }
@@ -195,6 +196,7 @@ pub fn running_on(
         desired: TaskState::Running,
         not_before: Timestamp(0),
         restarts: 0,
+        run: 0,
         addresses: addresses.collect(),
         ports: vec![],
         status: TaskStatus {

@@ -2,7 +2,7 @@
 
 use crate::orchestrate::{Outgoing, TaskRequest, starts_first};
 use crate::place::Placer;
-use crate::view::{ClusterView, Condition};
+use crate::view::{ClusterView, Condition, TaskView};
 use crate::volumes::observe;
 use api::model::{Service, ServiceMode, Timestamp, WAITS_FOR_PATHS};
 use api::state::State;
@@ -42,6 +42,10 @@ pub fn obstacles(
         let mut outdated = tasks.tasks.iter().filter(|t| {
             !t.is_current && t.task.is_ready() && t.condition == Some(Condition::Ready)
         });
+        // A run in progress would be in the way of the request.
+        if service.spec.schedule.is_some() && tasks.tasks.iter().any(TaskView::blocks_slot) {
+            continue;
+        }
         let obstacle = match outdated.next().and_then(|t| Some((t.task, t.node?))) {
             Some((task, node)) => {
                 let is_global = service.spec.mode == ServiceMode::Global;
@@ -64,7 +68,7 @@ pub fn obstacles(
                     None => None,
                 }
             }
-            None if tasks.tasks.is_empty() => {
+            None if tasks.tasks.is_empty() || service.spec.schedule.is_some() => {
                 let first = TaskRequest {
                     slot: 1,
                     ..TaskRequest::default()

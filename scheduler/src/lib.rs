@@ -11,8 +11,8 @@
 //! Invariants, each with a test:
 //! - `State::apply` accepts every transaction that a pass proposes;
 //! - a second pass at the same time, over the state that the first one made, proposes nothing, except after a change of a
-//!   service's update status or of a volume, and after the removal of a prefetch;
-//! - a slot has one task on a node at a time, unless its successor starts first. Prefetches and tasks on nodes that are down don't count, except those of exclusive
+//!   service's update status, of a job's runs or of a volume, and after the removal of a prefetch;
+//! - a slot has one task on a node at a time, unless its successor starts first or runs may overlap. Prefetches and tasks on nodes that are down don't count, except those of exclusive
 //!   services whose lease may still run;
 //! - no address, port or VNI has two holders;
 //! - once every node does what its assignments say, each service runs the desired number of tasks.
@@ -39,7 +39,7 @@ use orchestrate::TaskRequest;
 use place::Placer;
 use view::ClusterView;
 
-pub use orchestrate::rollback;
+pub use orchestrate::{rollback, run_now};
 
 /// Most changes in one transaction. Keeps log entries small, and limits what one refused transaction delays.
 const TRANSACTION_OPS_MAX: usize = 256;
@@ -49,7 +49,7 @@ const TRANSACTION_OPS_MAX: usize = 256;
 pub struct Decision {
     /// Transactions to propose, in this order. Each is complete in itself: any may fail without harm to the others.
     pub transactions: Vec<Transaction>,
-    /// Time of the next pass if the state doesn't change before: a delayed restart is due then.
+    /// Time of the next pass if the state doesn't change before: a delayed restart or a job is due then.
     pub next: Option<Timestamp>,
 }
 
@@ -131,6 +131,7 @@ pub fn bound_volume(state: &State, task: &Task) -> Option<String> {
     let node = state.nodes().get(&task.node?)?;
     let mut names = volumes::SlotRef::of_task(state, task)?
         .data()
+        .filter(|data| !volumes::is_shared_by_plugin(state, data.mount))
         .map(|data| data.name);
     names.find(|name| volumes::is_data_on(node, name))
 }

@@ -1,7 +1,7 @@
 //! An index of the state's nodes and tasks, built once per pass. All decisions of the pass read it.
 //!
-//! Nodes are in order of id and referred to by their index. Tasks are in order of service and slot; within a slot the
-//! newest comes first, and tasks to be removed come last.
+//! Nodes are in order of id and referred to by their index. Tasks are in order of service, run and slot; within a slot
+//! the newest comes first, and tasks to be removed come last.
 
 use crate::companions;
 use crate::place::{ConstraintFilter, accepts_tasks};
@@ -58,8 +58,8 @@ pub(crate) struct NodeView<'a> {
 /// A task and what is known of its node.
 #[derive(Clone, Copy)]
 pub(crate) struct TaskView<'a> {
-    /// Index of the task's service, then its slot.
-    key: (u32, u32),
+    /// Index of the task's service, its run if the service has a schedule, then its slot.
+    key: (u32, u32, u32),
     pub task: &'a Task,
     /// Index of the task's node. None if the task has no node or the node was removed.
     pub node: Option<u32>,
@@ -67,7 +67,7 @@ pub(crate) struct TaskView<'a> {
     pub condition: Option<Condition>,
     /// True if the node is down but not drained: the task may still run there, and be seen again.
     pub may_return: bool,
-    /// True if the task runs its service's current configuration.
+    /// True if the task runs its service's current configuration, or has a node and belongs to a scheduled job.
     pub is_current: bool,
 }
 
@@ -104,7 +104,7 @@ pub(crate) struct Slot<'v, 'a> {
 impl<'v, 'a> ServiceTasks<'v, 'a> {
     /// Returns the slots in order of their numbers.
     pub fn slots(&self) -> impl Iterator<Item = Slot<'v, 'a>> + use<'v, 'a> {
-        let slots = self.tasks.chunk_by(|a, b| a.task.slot == b.task.slot);
+        let slots = self.tasks.chunk_by(|a, b| a.key == b.key);
         slots.filter_map(|all| {
             let number = all.first()?.task.slot;
             let kept = all.partition_point(|t| t.task.desired < TaskState::Remove);
@@ -115,6 +115,15 @@ impl<'v, 'a> ServiceTasks<'v, 'a> {
                 removed,
             })
         })
+    }
+
+    /// Returns the tasks of one run of a scheduled job.
+    pub fn of_run(&self, run: u32) -> Self {
+        let (_, rest) = self
+            .tasks
+            .split_at(self.tasks.partition_point(|t| t.key.1 < run));
+        let (tasks, _) = rest.split_at(rest.partition_point(|t| t.key.1 == run));
+        Self { tasks, ..*self }
     }
 
     /// Returns the slots with tasks that are not to be removed.
@@ -191,13 +200,15 @@ impl<'a> ClusterView<'a> {
                 });
                 on.load += u32::from(is_live(task));
             }
+            let is_scheduled = owner.is_some_and(|owner| owner.spec.schedule.is_some());
             tasks.push(TaskView {
-                key: (service, task.slot),
+                key: (service, if is_scheduled { task.run } else { 0 }, task.slot),
                 task: task.as_ref(),
                 node,
                 condition,
                 may_return,
-                is_current: owner.is_some_and(|owner| state.is_current(owner, task)),
+                is_current: (is_scheduled && task.node.is_some())
+                    || owner.is_some_and(|owner| state.is_current(owner, task)),
             });
         }
         tasks.sort_unstable_by(|a, b| {
@@ -218,7 +229,8 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Gives up the absent tasks of services that have no ready task left and write no files: waiting would only prolong
-    /// their outage. An outdated task of a paused update is kept, since its successors are known to fail.
+    /// their outage. An outdated task of a paused update is kept, since its successors are known to fail. So is the task
+    /// of a scheduled job, which serves nobody.
     fn give_up_last_tasks(&mut self) {
         let state = self.state;
         let is_away = |t: &TaskView<'_>| t.condition == Some(Condition::Away);
@@ -233,6 +245,7 @@ impl<'a> ClusterView<'a> {
                     .and_then(|s| s.update.as_ref());
                 let is_paused = update.is_some_and(|update| update.state == UpdateState::Paused);
                 if is_away(view)
+                    && view.key.1 == 0
                     && (view.is_current || !is_paused)
                     && !has_writable_mounts(state, view.task)
                 {

@@ -1,6 +1,6 @@
 //! Errors of the engine, by the way in which a client has to react.
 
-use agent::shared::{LaunchError, VolumeError};
+use agent::shared::{LaunchError, PluginError, VolumeError};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -82,7 +82,14 @@ impl From<VolumeError> for Error {
             VolumeError::InUse { .. } | VolumeError::HasMount { .. } => {
                 Self::Conflict(error.to_string())
             }
-            VolumeError::Io { .. } | VolumeError::Mount { .. } => Self::Failed(error.to_string()),
+            VolumeError::Plugin {
+                ref plugin,
+                error: PluginError::Absent(_),
+                ..
+            } => Self::Failed(format!("plugin \"{plugin}\" not found: {error}")),
+            VolumeError::Io { .. } | VolumeError::Mount { .. } | VolumeError::Plugin { .. } => {
+                Self::Failed(error.to_string())
+            }
             _ => Self::Invalid(error.to_string()),
         }
     }

@@ -187,7 +187,7 @@ impl Engine {
         }
     }
 
-    /// Removes a container's processes, cgroups and network, as far as they exist.
+    /// Removes a container's processes, cgroups, network and mounts of volume plugins, as far as they exist.
     pub(crate) async fn release(&self, id: &str) {
         let (deleted, detached) =
             tokio::join!(self.runtime().delete(id), self.networks().detach(id));
@@ -196,6 +196,18 @@ impl Engine {
             .filter_map(Result::err)
         {
             tracing::error!(container = id, %error, "can't clean up after a container");
+        }
+        self.unmount_plugins(id).await;
+    }
+
+    /// Unmounts the volumes of plugins that a container without a process has. Errors are logged.
+    pub(crate) async fn unmount_plugins(&self, id: &str) {
+        let (volumes, dir) = (self.volumes().clone(), self.dir(id));
+        if dir.plugin_mounts().exists()
+            && let Ok(Err(error)) =
+                tokio::task::spawn_blocking(move || volumes.unmount_plugins(&dir)).await
+        {
+            tracing::error!(container = id, %error, "can't unmount the volumes of plugins");
         }
     }
 

@@ -11,6 +11,7 @@ impl Engine {
         &self,
         name: Option<&str>,
         mut labels: Labels,
+        plugin: String,
         driver_opts: Labels,
     ) -> Result<String> {
         if name.is_none() {
@@ -21,27 +22,35 @@ impl Engine {
             created_at: rpc::now().0,
             labels,
             driver_opts,
+            plugin,
+            ..VolumeRecord::default()
         };
         if self.volumes().create(&name, &record)? {
-            self.publish_volume("create", &name);
+            self.publish_volume("create", &name, self.volumes().record(&name));
         }
         Ok(name)
     }
 
-    pub(crate) fn publish_volume(&self, action: &str, name: &str) {
+    pub(crate) fn publish_volume(&self, action: &str, name: &str, record: Option<VolumeRecord>) {
+        let record = record.unwrap_or_default();
         self.events()
-            .publish("volume", action, name, &[("driver", "local")]);
+            .publish("volume", action, name, &[("driver", record.driver())]);
     }
 
     pub fn volume(&self, name: &str) -> Result<VolumeInfo> {
-        let found = self.volumes().list_without_sizes(&[name.to_owned()]).pop();
+        let found = match self.volumes().list_without_sizes(&[name.to_owned()]).pop() {
+            None => self.volumes().find_in_plugins(name)?,
+            found => found,
+        };
         Ok(found.ok_or_else(|| VolumeError::NotFound(name.to_owned()))?)
     }
 
-    /// Removes a volume that no container or task uses, and returns its size in bytes.
-    pub fn remove_volume(&self, name: &str) -> Result<u64> {
-        let size = self.volumes().remove(name)?;
-        self.publish_volume("destroy", name);
+    /// Removes a volume that no container or task uses, and returns its size in bytes. With `force`, the node forgets a volume
+    /// whose plugin doesn't run.
+    pub fn remove_volume(&self, name: &str, force: bool) -> Result<u64> {
+        let record = self.volumes().record(name);
+        let size = self.volumes().remove_volume(name, force)?;
+        self.publish_volume("destroy", name, record);
         Ok(size.unwrap_or(0))
     }
 }

@@ -57,6 +57,7 @@ fn convert(volume: VolumeInfo) -> Volume {
         created_at: volume.record.created_at,
         options: volume.record.shown_options(),
         labels: volume.record.labels,
+        driver: volume.record.plugin,
         size: volume.size,
     }
 }

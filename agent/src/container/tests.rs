@@ -23,6 +23,7 @@ fn task() -> Task {
         desired: TaskState::Running,
         not_before: Timestamp(0),
         restarts: 0,
+        run: 0,
         addresses: Vec::new(),
         ports: Vec::new(),
         status: TaskStatus::default(),

@@ -42,11 +42,14 @@ impl Data for DataService {
             place,
             labels,
             driver_opts,
+            driver,
         } = request.into_inner();
         let record = VolumeRecord {
             created_at: rpc::now().0,
             labels,
             driver_opts,
+            plugin: driver,
+            ..VolumeRecord::default()
         };
         let volumes = self.0.volumes.clone();
         blocking(move || volumes.create(&place.unwrap_or_default().name, &record))

@@ -13,7 +13,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-/// Time for which logs of ended tasks are kept.
+/// Time for which logs of ended tasks are kept, except those of scheduled jobs.
 const LOG_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Number of ended tasks per service whose logs are kept. The repetitions of crash loops count separately, so that they don't
 /// displace the first failure.
@@ -115,11 +115,22 @@ pub(super) async fn remove_container(node: &NodeContext, id: &str) {
 /// Removes what remains of tasks for which `keep` returns false: mounts that a crash has left, and old logs.
 pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) -> bool) {
     let mut logs: BTreeMap<(String, bool), Vec<(SystemTime, TaskId)>> = BTreeMap::new();
+    let retained = node.volumes.retention().list();
+    let is_scheduled = |dir: &TaskDir| {
+        service_of(dir)
+            .parse()
+            .is_ok_and(|id| retained.scheduled_jobs.contains(&id))
+    };
     for (task, dir) in task_dirs(node) {
         if keep(task) {
             continue;
         }
-        let parts = [dir.image_mount(), dir.volumes(), dir.secrets()];
+        let parts = [
+            dir.image_mount(),
+            dir.volumes(),
+            dir.secrets(),
+            dir.plugin_mounts(),
+        ];
         if parts.iter().any(|part| part.exists())
             && let Err(problems) = remove_task(node, task).await
         {
@@ -128,7 +139,9 @@ pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) ->
         }
         let written = fs::metadata(dir.log()).and_then(|m| m.modified());
         match written {
-            Ok(modified) if modified.elapsed().unwrap_or_default() < LOG_AGE_MAX => {
+            Ok(modified)
+                if modified.elapsed().unwrap_or_default() < LOG_AGE_MAX || is_scheduled(&dir) =>
+            {
                 logs.entry((
                     service_of(&dir),
                     dir.path().join(CRASH_LOOP_MARKER).exists(),

@@ -25,7 +25,7 @@ pub(super) fn read_identity(dir: &Path) -> Option<VolumeReport> {
     serde_json::from_slice(&fs::read(dir.join(IDENTITY)).ok()?).ok()
 }
 
-fn write_identity(dir: &Path, id: CopyId) -> io::Result<VolumeReport> {
+pub(super) fn write_identity(dir: &Path, id: CopyId) -> io::Result<VolumeReport> {
     let entries = fs::read_dir(data_path(dir))
         .into_iter()
         .flatten()
@@ -58,7 +58,7 @@ impl Volumes {
         })
     }
 
-    fn locked<T>(&self, key: &str, work: impl FnOnce() -> T) -> T {
+    pub(super) fn locked<T>(&self, key: &str, work: impl FnOnce() -> T) -> T {
         let lock = self.lock_of(key);
         let _one_at_a_time = lock.lock().unwrap_or_else(PoisonError::into_inner);
         work()
@@ -75,6 +75,10 @@ impl Volumes {
         check_name(name)?;
         match self.load(name, &self.dir_of(name))? {
             None => Err(VolumeError::NotFound(name.to_owned())),
+            Some(record) if record.has_plugin() => Err(VolumeError::OfPlugin {
+                name: name.to_owned(),
+                plugin: record.plugin,
+            }),
             Some(record) if !record.driver_opts.is_empty() => {
                 Err(VolumeError::NotPlain(name.to_owned()))
             }

@@ -102,6 +102,56 @@ pub enum VolumeError {
         /// Reason why the new options can't replace them.
         reason: &'static str,
     },
+    /// The volume exists with another driver.
+    #[error(
+        "volume {name} exists on this node with the driver {existing}; use another name, or remove the volume's users and \
+         then the volume"
+    )]
+    OtherDriver {
+        /// Name of the volume.
+        name: String,
+        /// Driver of the existing volume.
+        existing: String,
+    },
+    /// A plugin's volume exists with other options.
+    #[error(
+        "volume {0} exists on this node with other driver options, and a plugin can't change them; use another name, or \
+         remove the volume's users and then the volume"
+    )]
+    OtherPluginOptions(String),
+    /// A call of the volume's plugin has failed.
+    #[error("volume {name}: the plugin {plugin} {error}")]
+    Plugin {
+        /// Name of the volume.
+        name: String,
+        /// Name of the plugin.
+        plugin: String,
+        /// Error of the call.
+        error: super::PluginError,
+    },
+    /// A plugin no longer has a volume that a service has used.
+    #[error(
+        "the plugin {plugin} no longer finds volume {name} ({message}); restore it there, or run `clusterctl volume forget \
+         {name}` to create it again"
+    )]
+    LostByPlugin {
+        /// Name of the volume.
+        name: String,
+        /// Name of the plugin.
+        plugin: String,
+        /// The plugin's words.
+        message: String,
+    },
+    /// The volume's files are a plugin's.
+    #[error(
+        "the plugin {plugin} keeps the files of volume {name}, so clusterd doesn't copy them; use the tools of that storage"
+    )]
+    OfPlugin {
+        /// Name of the volume.
+        name: String,
+        /// Name of the plugin.
+        plugin: String,
+    },
     /// No volume has this name.
     #[error("this node has no volume {0}")]
     NotFound(String),

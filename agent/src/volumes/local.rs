@@ -7,8 +7,9 @@ use super::directory::{
 };
 use super::error::VolumeError;
 use super::mount_table::mounts_in;
+use super::plugins::Plugins;
 use super::prepared_binds;
-use super::record::{ANONYMOUS_LABEL, VolumeRecord};
+use super::record::VolumeRecord;
 use super::retention::Retention;
 use super::users::{VolumeUser, users, users_where};
 use crate::task_dir::TaskDir;
@@ -43,6 +44,7 @@ struct Inner {
     locks: Mutex<BTreeMap<String, Arc<Mutex<()>>>>,
     changed: Notify,
     retention: Retention,
+    plugins: Plugins,
 }
 
 /// A volume of this node.
@@ -62,6 +64,10 @@ impl Volumes {
     /// Uses directories in clusterd's state directory. They are created with the first volume.
     #[must_use]
     pub fn new(state_dir: &Path) -> Self {
+        Self::with_plugins(state_dir, Plugins::default())
+    }
+
+    pub(super) fn with_plugins(state_dir: &Path, plugins: Plugins) -> Self {
         Self(Arc::new(Inner {
             dir: state_dir.join("volumes"),
             containers: state_dir.join("containers"),
@@ -69,7 +75,18 @@ impl Volumes {
             locks: Mutex::default(),
             changed: Notify::new(),
             retention: Retention::load(state_dir.join("agent/retained")),
+            plugins,
         }))
+    }
+
+    pub(super) fn plugins(&self) -> &Plugins {
+        &self.0.plugins
+    }
+
+    /// Returns the properties of a volume, or `None` if it doesn't exist or they can't be read.
+    pub fn record(&self, name: &str) -> Option<VolumeRecord> {
+        check_name(name).ok()?;
+        self.load(name, &self.dir_of(name)).ok()?
     }
 
     /// Returns the list of what the cluster's services need.
@@ -90,22 +107,6 @@ impl Volumes {
     /// Returns the directory that records which sources of binds are mount points.
     pub(super) fn marks_dir(&self) -> PathBuf {
         self.0.dir.with_file_name("agent").join("mount-points")
-    }
-
-    /// Returns the names of the volumes that mount a network file system.
-    pub(crate) fn shares(&self) -> Vec<String> {
-        let is_share = |volume: &VolumeInfo| {
-            volume
-                .record
-                .driver_opts
-                .get("type")
-                .is_some_and(|kind| super::paths::SHARED_TYPES.contains(&kind.as_str()))
-        };
-        self.list_without_sizes(&[])
-            .into_iter()
-            .filter(is_share)
-            .map(|volume| volume.name)
-            .collect()
     }
 
     /// Returns true if a prune may remove a volume: it has no users, and no rollback needs it.
@@ -154,6 +155,9 @@ impl Volumes {
         let _one_at_a_time = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = self.0.dir.join(name);
         let mut record = self.load(name, &dir)?;
+        if let Some(record) = self.plugin_record(name, record.as_ref(), options)? {
+            return self.mount_plugin(name, record, options, seed, task);
+        }
         match record {
             Some(_) => self.retention().check_open(name)?,
             None => self.retention().check_create(name)?,
@@ -169,6 +173,7 @@ impl Volumes {
             created_at: rpc::now().0,
             labels: options.labels.clone(),
             driver_opts: options.driver_opts.clone(),
+            ..VolumeRecord::default()
         });
         let data = match record.driver_opts.is_empty() {
             true => open_or_create(name, &dir, seed, || save(name, &dir, &record))?,
@@ -189,8 +194,20 @@ impl Volumes {
         let lock = self.lock_of(name);
         let _one_at_a_time = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = self.0.dir.join(name);
-        if self.load(name, &dir)?.is_some() {
+        let known = self.load(name, &dir)?;
+        if known.is_some() && !record.has_plugin() {
             return Ok(false);
+        }
+        let wanted = MountOptions {
+            driver: record.plugin.clone(),
+            driver_opts: record.driver_opts.clone(),
+            labels: record.labels.clone(),
+            ..MountOptions::default()
+        };
+        if let Some(mut record) = self.plugin_record(name, known.as_ref(), &wanted)? {
+            return self
+                .create_in_plugin(name, &mut record)
+                .map(|_| known.is_none());
         }
         self.retention().check_create(name)?;
         if !record.driver_opts.is_empty() {
@@ -272,8 +289,7 @@ impl Volumes {
             let record = self.load(name, &self.0.dir.join(name));
             // A volume with an unreadable record has data, too.
             record.map_or(true, |record| {
-                record
-                    .is_some_and(|r| r.has_local_data() && !r.labels.contains_key(ANONYMOUS_LABEL))
+                record.is_some_and(|r| r.has_local_data() && !r.is_anonymous())
             })
         });
         names
@@ -299,10 +315,7 @@ impl Volumes {
     pub fn list(&self, names: &[String]) -> Vec<VolumeInfo> {
         let mut volumes = self.list_without_sizes(names);
         // The files of a network file system may be out of reach.
-        for volume in volumes
-            .iter_mut()
-            .filter(|volume| volume.record.driver_opts.is_empty())
-        {
+        for volume in volumes.iter_mut().filter(|volume| volume.record.is_plain()) {
             volume.size = directory::size(&volume.mountpoint);
         }
         volumes
@@ -321,7 +334,10 @@ impl Volumes {
                     VolumeRecord::default()
                 }
             };
-            let mountpoint = data_path(&dir);
+            let mountpoint = match record.has_plugin() {
+                true => record.mountpoint.clone().unwrap_or_default(),
+                false => data_path(&dir),
+            };
             Some(VolumeInfo {
                 name,
                 mountpoint,
@@ -333,21 +349,39 @@ impl Volumes {
     }
 
     /// Removes a volume without users, with its files, and returns their size if it is known. The files of a mounted device
-    /// or share remain there.
+    /// or share remain there, and a plugin decides about its own.
     ///
     /// # Errors
     /// When there is no such volume, when it is in use, or when a file can't be removed.
     pub fn remove(&self, name: &str) -> Result<Option<u64>, VolumeError> {
+        self.remove_volume(name, false)
+    }
+
+    /// Does the same as [`Self::remove`]. With `force`, the node forgets a volume whose plugin doesn't run.
+    pub fn remove_volume(&self, name: &str, force: bool) -> Result<Option<u64>, VolumeError> {
         check_name(name)?;
         let lock = self.lock_of(name);
         let _one_at_a_time = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let dir = self.0.dir.join(name);
         let Some(record) = self.load(name, &dir)? else {
-            return Err(VolumeError::NotFound(name.to_owned()));
+            let found = self.find_in_plugins(name)?;
+            let volume = found.ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
+            VolumeError::unless_used(name, &self.users(name))?;
+            return self
+                .remove_from_plugin(name, &volume.record.plugin)
+                .map(|()| None);
         };
         VolumeError::unless_used(name, &self.users(name))?;
         let mut size = None;
-        if record.driver_opts.is_empty() {
+        if record.has_plugin() {
+            match self.remove_from_plugin(name, &record.plugin) {
+                Err(VolumeError::Plugin {
+                    error: super::PluginError::Absent(_),
+                    ..
+                }) if force => {}
+                removed => removed?,
+            }
+        } else if record.driver_opts.is_empty() {
             size = directory::size(&data_path(&dir));
         } else {
             unmount(name, &dir)?;
@@ -391,12 +425,13 @@ impl Volumes {
     pub fn release(&self, task: &TaskDir) -> Result<(), VolumeError> {
         let binds = self.binds_of(task);
         prepared_binds::remove(&binds).map_err(VolumeError::io("binds", "unmount", &binds))?;
+        self.unmount_plugins(task)?;
         let user = VolumeUser::take(task);
         let user = user.map_err(VolumeError::io("list", "read", &task.named_volumes()))?;
         for name in user.into_iter().flat_map(|user| user.volumes) {
             let dir = self.0.dir.join(&name);
             let record = self.load(&name, &dir)?;
-            if record.is_none_or(|record| record.driver_opts.is_empty()) {
+            if record.is_none_or(|record| record.has_plugin() || record.driver_opts.is_empty()) {
                 continue;
             }
             let lock = self.lock_of(&name);
@@ -422,7 +457,7 @@ impl Volumes {
         let loaded = VolumeRecord::load(dir).map_err(VolumeError::io(name, "read", dir))?;
         if let Some(record) = loaded {
             // Without its files, it is the rest of an interrupted creation or removal.
-            let is_complete = !record.driver_opts.is_empty() || data_path(dir).is_dir();
+            let is_complete = !record.is_plain() || data_path(dir).is_dir();
             return Ok(is_complete.then_some(record));
         }
         if !data_path(dir).is_dir() {

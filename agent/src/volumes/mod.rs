@@ -5,6 +5,7 @@
 //!   `record` has its properties, `device` mounts a device or share there, and `users` names the tasks that use it.
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
+//! - `plugins` has the volumes whose files a plugin provides.
 //! - `docker_folders` redirects binds of `/var/lib/docker`.
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
 
@@ -18,6 +19,7 @@ mod local;
 mod mount_table;
 mod mounts;
 mod paths;
+mod plugins;
 mod prepared_binds;
 mod record;
 mod retention;
@@ -33,5 +35,6 @@ pub use error::VolumeError;
 pub use local::{VolumeInfo, Volumes};
 pub(crate) use mounts::{MountsInput, prepare_mounts};
 pub(crate) use paths::kinds as path_kinds;
+pub use plugins::PluginError;
 pub use record::{ANONYMOUS_LABEL, VolumeRecord};
 pub(crate) use slots::{SlotDir, name_for};

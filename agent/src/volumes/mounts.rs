@@ -57,9 +57,10 @@ pub(crate) fn prepare_mounts(
         MountSource::Volume(name) => Some(name.clone()),
         _ => None,
     });
-    // Binds of a preparation that a crash has interrupted.
+    // Mounts of an earlier preparation. A plugin may have restarted since then.
     let binds = volumes.binds_of(input.dir);
     prepared_binds::remove(&binds).map_err(VolumeError::io("binds", "unmount", &binds))?;
+    volumes.unmount_plugins(input.dir)?;
     volumes.register(input.task.to_owned(), input.dir, names.collect())?;
     let mut preparation = Preparation {
         input,
@@ -130,6 +131,7 @@ impl Preparation<'_> {
                         !options.no_copy
                             && options.subpath.is_none()
                             && options.driver_opts.is_empty()
+                            && !mount.has_plugin()
                     })
                     .or_else(seed);
                 let data = self

@@ -1,11 +1,11 @@
 //! Properties of a volume, in a file beside its data. Volumes of version 0.1 have no such file.
 
-use api::model::Labels;
+use api::model::{Labels, has_shared_label};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Name of the file in the volume's directory.
 const FILE: &str = "volume.json";
@@ -21,8 +21,17 @@ pub struct VolumeRecord {
     pub created_at: i64,
     /// Labels.
     pub labels: Labels,
-    /// Options `type`, `o` and `device` of a volume that is mounted; empty for a plain directory.
+    /// Options of the plugin, or `type`, `o` and `device` of a volume that is mounted; empty for a plain directory.
     pub driver_opts: BTreeMap<String, String>,
+    /// Name of the plugin that has the files; empty for the driver `local`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub plugin: String,
+    /// The plugin has the scope `global`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_global: bool,
+    /// Directory at which the plugin has last mounted the volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mountpoint: Option<PathBuf>,
 }
 
 impl VolumeRecord {
@@ -50,8 +59,45 @@ impl VolumeRecord {
         }
     }
 
-    /// Returns the driver options for messages and lists, without passwords.
+    /// Returns true if a plugin has the volume's files.
+    pub fn has_plugin(&self) -> bool {
+        !self.plugin.is_empty()
+    }
+
+    /// Returns the name of the driver.
+    pub fn driver(&self) -> &str {
+        if self.has_plugin() {
+            &self.plugin
+        } else {
+            "local"
+        }
+    }
+
+    /// Returns true for a directory of the node that is no device or share.
+    pub fn is_plain(&self) -> bool {
+        !self.has_plugin() && self.driver_opts.is_empty()
+    }
+
+    /// Returns true for a network file system, and for a volume whose plugin gives each node the same files.
+    pub fn is_share(&self) -> bool {
+        let kind = self.driver_opts.get("type");
+        match self.has_plugin() {
+            true => !self.has_local_data(),
+            false => kind.is_some_and(|kind| super::paths::SHARED_TYPES.contains(&kind.as_str())),
+        }
+    }
+
+    /// Returns true for a volume with a random name.
+    pub fn is_anonymous(&self) -> bool {
+        self.labels.contains_key(ANONYMOUS_LABEL)
+    }
+
+    /// Returns the driver options for messages and lists, without passwords. Any option of a plugin may contain one.
     pub fn shown_options(&self) -> BTreeMap<String, String> {
+        if self.has_plugin() {
+            let keys = self.driver_opts.keys();
+            return keys.map(|key| (key.clone(), "***".to_owned())).collect();
+        }
         let hide = |option: &str| match option.split_once('=') {
             Some((key @ ("password" | "pass"), _)) => format!("{key}=***"),
             _ => option.to_owned(),
@@ -64,7 +110,11 @@ impl VolumeRecord {
     }
 
     /// Returns true if the volume's files are on a disk of this node, unlike those of a network file system or in memory.
+    /// A plugin with the scope `local` may keep them there.
     pub fn has_local_data(&self) -> bool {
+        if self.has_plugin() {
+            return !self.is_global && !has_shared_label(&self.labels);
+        }
         let kind = self.driver_opts.get("type").map_or("", String::as_str);
         self.driver_opts.is_empty() || matches!(kind, "btrfs" | "ext3" | "ext4" | "xfs" | "zfs")
     }

@@ -74,6 +74,15 @@ impl Run<'_, '_> {
                 }
             }
             Value::Map(entries) => {
+                let own = match key {
+                    _ if NAMED.contains(&key) => None,
+                    "deploy" => Some("x-schedule"),
+                    _ => path.starts_with("volumes.").then_some("x-shared"),
+                };
+                if let Some(entry) = entries.iter_mut().find(|e| Some(e.key.as_str()) == own) {
+                    let path = join_path(path, &entry.key);
+                    self.node(&mut entry.node, entry.at, &path, &entry.key);
+                }
                 let named = NAMED.contains(&key);
                 for entry in entries
                     .iter_mut()

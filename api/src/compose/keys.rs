@@ -79,7 +79,11 @@ pub(super) const DEPLOY: Keys = Keys::new(&[
     "rollback_config",
     "disconnect",
     "exclusive",
+    "x-schedule",
 ]);
+
+pub(super) const JOB_SCHEDULE: Keys =
+    Keys::new(&["cron", "time_zone", "overlap", "timeout", "catch_up"]);
 
 pub(super) const PLACEMENT: Keys = Keys::new(&[
     "constraints",

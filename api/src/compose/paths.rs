@@ -188,6 +188,10 @@ impl Folders<'_> {
 
     /// A volume that binds a folder: `driver_opts: {type: none, o: bind, device: ./data}`.
     fn volume(&self, volume: &mut Node) {
+        let driver = volume.get("driver").and_then(|entry| entry.node.scalar());
+        if driver.is_some_and(|driver| !driver.is_empty() && driver != "local") {
+            return;
+        }
         let options = volume
             .entries_mut()
             .iter_mut()

@@ -152,6 +152,16 @@ fn read_services<'n>(
         spec.services.insert(full, read.service);
     }
     depends_on::refuse_circles(&depends_on, report);
+    for (key, item) in depends_on.values().flatten() {
+        let other = spec.services.get(&scope.full_name(key));
+        if other.is_some_and(|other| other.spec.schedule.is_some()) {
+            report.refuse_with(
+                item,
+                format!("{key} runs only on its schedule, so no service can wait for it"),
+                "remove this dependency, or depend on a copy of that service without x-schedule",
+            );
+        }
+    }
     end_awaited_services(spec);
     if uses_default && !scope.networks.has("default") {
         let name = scope.networks.full_name("default", scope.input.stack);

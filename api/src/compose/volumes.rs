@@ -5,7 +5,7 @@ use super::field::{Field, Report};
 use super::keys::{self, VOLUME};
 use super::yaml::shorten;
 use super::{Input, names, node_path};
-use crate::model::Labels;
+use crate::model::{Labels, SHARED_LABEL, is_plugin_driver, plugin_driver};
 use std::collections::BTreeMap;
 
 /// The declared volumes.
@@ -22,7 +22,9 @@ pub(super) struct Volume {
     /// Full name, which may contain placeholders.
     pub name: String,
     pub labels: Labels,
-    /// Options for mounting it: `type`, `o` and `device`.
+    /// Volume plugin; empty for the driver `local`.
+    pub driver: String,
+    /// Options of the driver.
     pub driver_opts: BTreeMap<String, String>,
     is_external: bool,
 }
@@ -100,6 +102,7 @@ fn read_one(report: &mut Report<'_>, field: &Field<'_>, input: &Input<'_>) -> Vo
         return volume;
     };
     volume.is_external = external::read(report, &fields, &mut volume.name);
+    let is_shared = read_plugin(report, &fields, &mut volume);
     let mut ignored = Vec::new();
     for key in fields {
         if VOLUME.is_unset(&key) {
@@ -109,27 +112,61 @@ fn read_one(report: &mut Report<'_>, field: &Field<'_>, input: &Input<'_>) -> Vo
             "external" => {}
             "name" => volume.name = key.text(report, "a name").unwrap_or_default().into(),
             known if volume.is_external && VOLUME.honoured.contains(&known) => ignored.push(known),
-            "driver" => {
-                if let Some(driver) = key.text(report, "local")
-                    && !["local", ""].contains(&driver)
-                {
-                    report.refuse_with(
-                        &key,
-                        format!(
-                            "the driver {:?} is not supported, so the volume's data couldn't be reached",
-                            shorten(driver)
-                        ),
-                        "use driver: local, which mounts NFS and CIFS shares with driver_opts",
-                    );
-                }
+            "driver" => {}
+            "driver_opts" if volume.driver.is_empty() => {
+                volume.driver_opts = options(report, &key, input);
             }
-            "driver_opts" => volume.driver_opts = options(report, &key, input),
+            "driver_opts" => {
+                let pairs = key.pairs(report, "options").into_iter();
+                let pairs = pairs.map(|(_, key, value)| (key, value.unwrap_or_default()));
+                volume.driver_opts = pairs.collect();
+            }
             "labels" => volume.labels = super::labels::read(report, &key),
             _ => keys::refuse(report, &key, &VOLUME),
         }
     }
     external::ignore(report, field, &ignored);
+    if is_shared {
+        volume.labels.insert(SHARED_LABEL.into(), "true".into());
+    }
     volume
+}
+
+/// Reads `driver:`, and checks the keys that depend on it. Returns the value of `x-shared:`.
+fn read_plugin(report: &mut Report<'_>, fields: &[Field<'_>], volume: &mut Volume) -> bool {
+    let find = |name: &str| fields.iter().find(|key| key.key == name && !key.is_null());
+    if let Some(key) = find("driver").filter(|_| !volume.is_external) {
+        volume.driver = plugin_driver(key.text(report, "a driver").unwrap_or_default());
+        if !volume.driver.is_empty() && !is_plugin_driver(&volume.driver) {
+            report.refuse_with(
+                key,
+                format!("{:?} is not the name of a driver", shorten(&volume.driver)),
+                "use local, or the name of a volume plugin",
+            );
+        }
+    }
+    let copies = ["x-backup", "x-standby"].into_iter().filter_map(find);
+    for key in copies.filter(|key| !volume.driver.is_empty() && !key.is_off()) {
+        report.refuse_with(
+            key,
+            format!(
+                "the plugin {} keeps this volume's files, so clusterd doesn't copy them",
+                shorten(&volume.driver)
+            ),
+            "use the tools of that storage, or remove driver:",
+        );
+    }
+    let Some(key) = find("x-shared").filter(|key| key.flag(report) == Some(true)) else {
+        return false;
+    };
+    if volume.driver.is_empty() {
+        report.refuse_with(
+            key,
+            "applies only to a volume that this file creates with a plugin",
+            format!("add driver:, or create an external volume with the label {SHARED_LABEL}=true"),
+        );
+    }
+    true
 }
 
 /// Reads the options of the driver `local`: `type`, `o` and `device`, as for `mount`.

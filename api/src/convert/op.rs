@@ -70,6 +70,10 @@ impl From<&Op> for proto::Op {
                 at_revision: *at_revision,
                 update: update.to_proto(),
             }),
+            Op::SetRuns { id, runs } => Wire::SetRuns(proto::SetRuns {
+                id: id.to_proto(),
+                runs: runs.to_proto(),
+            }),
             Op::RemoveService(id) => Wire::RemoveService(id.to_proto()),
             Op::PutStack(stack) => Wire::PutStack(stack.to_proto()),
             Op::RemoveStack(name) => Wire::RemoveStack(name.clone()),
@@ -149,6 +153,10 @@ impl TryFrom<proto::Op> for Op {
                 vips: read("UpdateService", "vips", update.vips)?,
                 at_revision: update.at_revision,
                 update: read("UpdateService", "update", update.update)?,
+            },
+            Wire::SetRuns(set) => Self::SetRuns {
+                id: read("SetRuns", "id", set.id)?,
+                runs: read("SetRuns", "runs", set.runs)?,
             },
             Wire::RemoveService(id) => Self::RemoveService(read("Op", "remove_service", id)?),
             Wire::PutStack(stack) => Self::PutStack(stack.try_into()?),

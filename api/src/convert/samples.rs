@@ -173,6 +173,7 @@ fn op() -> impl Strategy<Value = Op> {
                 update,
             }
         }),
+        (s(), s()).prop_map(|(id, runs)| Op::SetRuns { id, runs }),
         s().prop_map(Op::RemoveService),
         s().prop_map(Op::PutStack),
         s().prop_map(Op::RemoveStack),

@@ -3,7 +3,9 @@
 //! Each node reports its level. The cluster's level is the lowest of its managers, and never falls. Managers write only
 //! what the cluster's level allows, and a task runs only on a node whose level covers its settings.
 
-use super::{ContainerSpec, MountOptions, MountSource, NodeDescription, Resources, TaskTemplate};
+use super::{
+    ContainerSpec, Mount, MountOptions, MountSource, NodeDescription, Resources, TaskTemplate,
+};
 
 /// Level of the first release.
 const LEVEL_FIRST: u32 = 1;
@@ -41,6 +43,7 @@ impl ContainerSpec {
             ),
             (shares, "pid or ipc of another service"),
             (has_new_driver, "the log drivers fluentd and gelf"),
+            (self.mounts.iter().any(Mount::has_plugin), "volume plugins"),
         ]
         .into_iter()
         .find_map(|(is_set, setting)| is_set.then_some(setting))
@@ -54,7 +57,8 @@ impl super::ServiceSpec {
         let container = &self.template.container;
         let is_counted = self.max_concurrent.is_some() || !container.resources.generic.is_empty();
         let counted = is_counted.then_some("generic resources and a limit of concurrent tasks");
-        container.guards_setting().or(counted)
+        let scheduled = self.schedule.is_some().then_some("scheduled jobs");
+        container.guards_setting().or(counted).or(scheduled)
     }
 }
 

@@ -48,7 +48,10 @@ pub struct MountOptions {
     pub create_source: bool,
     /// Labels of a volume that the mount creates.
     pub labels: Labels,
-    /// Options for mounting a new volume: `type`, `o` and `device`, as for `mount`.
+    /// Volume plugin, as the user named it; empty for the driver `local`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub driver: String,
+    /// Options of a new volume. Those of the driver `local` are `type`, `o` and `device`, as for `mount`.
     pub driver_opts: BTreeMap<String, String>,
     /// Present if the source of a bind is relative to a Compose file.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -1,7 +1,8 @@
 //! Nodes: the machines of the cluster.
 
 use super::{
-    CopyId, GenericResource, Labels, Meta, NodeId, PathKind, Protocol, Timestamp, VolumeReport,
+    CopyId, GenericResource, Labels, Meta, NodeId, PathKind, Protocol, Timestamp, VolumePlugin,
+    VolumeReport,
 };
 use crate::wire::Proto;
 use ipnet::Ipv4Net;
@@ -161,9 +162,15 @@ pub struct NodeDescription {
     /// Slots whose volumes without a name are on the node, as `SERVICE_ID.SLOT`. Only the first [`REPORTED_VOLUMES_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slots: Vec<String>,
-    /// Names of the volumes that mount a network file system.
+    /// Names of the volumes that mount a network file system, or whose plugin gives each node the same files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares: Vec<String>,
+    /// Volume plugins that answer, by name. Up to a limit.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub volume_plugins: BTreeMap<String, VolumePlugin>,
+    /// Plugins of the volumes that have one, by the name of the volume. Only the first [`REPORTED_VOLUMES_MAX`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub plugin_volumes: BTreeMap<String, String>,
     /// Names of the devices in the node's CDI files, such as `nvidia.com/gpu=0`. Up to a limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub devices: Vec<String>,

@@ -20,7 +20,7 @@ impl TaskTemplate {
         let binds = mounts.iter().any(|mount| mount.bind_root().is_some());
         let has_options = mounts
             .iter()
-            .any(|mount| !mount.options.driver_opts.is_empty());
+            .any(|mount| mount.has_plugin() || !mount.options.driver_opts.is_empty());
         let has_own_profile = security.seccomp.is_some()
             || security.apparmor.is_some()
             || !security.selinux.is_empty()

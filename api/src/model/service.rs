@@ -1,8 +1,8 @@
 //! Services: a container description, and how many tasks run it.
 
 use super::{
-    ContainerSpec, Disconnect, Labels, Meta, NetworkId, PayloadRef, Platform, RegistryAuth,
-    ServiceId, TaskAddress, UpdatePolicy, UpdateStatus,
+    ContainerSpec, Disconnect, JobRuns, JobSchedule, Labels, Meta, NetworkId, PayloadRef, Platform,
+    RegistryAuth, ServiceId, TaskAddress, UpdatePolicy, UpdateStatus,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,9 @@ pub struct Service {
     /// Progress of the last update; absent if the service was never updated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<UpdateStatus>,
+    /// Runs of a scheduled job; absent if the service never had a schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runs: Option<JobRuns>,
 }
 
 impl Service {
@@ -75,6 +78,9 @@ pub struct ServiceSpec {
     /// Runs each task until it succeeds, and not again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub job: bool,
+    /// Times at which the job runs; absent for a job that runs once for each configuration.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<JobSchedule>,
     /// Virtual addresses that the user chose.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub addresses: Vec<TaskAddress>,

@@ -46,6 +46,13 @@ pub struct Task {
     /// Generic resources of its node that the task holds until it has ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub resources: Vec<GenericResource>,
+    /// Number of the run of a scheduled job; 0 for other tasks.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub run: u32,
+}
+
+fn is_zero(number: &u32) -> bool {
+    *number == 0
 }
 
 impl Task {

@@ -6,7 +6,7 @@
 //! a move starts ─► incoming ────┘ └──────► obsolete      (moved away; also an incoming copy whose move is undone)
 //! ```
 
-use super::{CopyId, Meta, NodeId, TaskId, Timestamp};
+use super::{CopyId, Meta, NodeId, ServiceId, TaskId, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -265,6 +265,10 @@ pub struct Retained {
     pub paths: BTreeSet<String>,
     /// Volumes of the services' previous configurations. No prune removes them, but a user who names one may.
     pub for_rollback: BTreeSet<String>,
+    /// A service names a volume plugin, so a task may wait for the node's next report.
+    pub needs_plugins: bool,
+    /// Scheduled jobs. The logs of their last runs don't expire.
+    pub scheduled_jobs: BTreeSet<ServiceId>,
 }
 
 /// Rules for a node's copy of a volume.

@@ -1,5 +1,6 @@
 //! Application of transactions, as a whole or not at all.
 
+mod jobs;
 mod networks;
 mod payloads;
 mod tasks;
@@ -7,8 +8,8 @@ mod volumes;
 
 use super::{ApplyError, ErrorKind, Event, Holder, Op, State, Transaction};
 use crate::model::{
-    Meta, NetworkId, Node, NodeId, Role, Service, ServiceId, ServiceSpec, Stack, Task, TaskId,
-    TaskState, TaskStatus, Timestamp, UpdateStatus,
+    JobRuns, Meta, NetworkId, Node, NodeId, Role, Service, ServiceId, ServiceSpec, Stack, Task,
+    TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -186,6 +187,7 @@ impl Run<'_> {
                 at_revision,
                 update,
             } => self.update_service(id, *spec, vips, at_revision, update),
+            Op::SetRuns { id, runs } => self.set_runs(id, *runs),
             Op::RemoveService(id) => self.remove_service(id),
             Op::PutStack(stack) => {
                 let meta = match self.state.stacks.get(stack.name.as_str()) {
@@ -344,6 +346,7 @@ impl Run<'_> {
         self.check_ingress_ports(service.id, &service.spec)?;
         service.meta = self.new_meta();
         service.template_revision = self.revision;
+        service.runs = JobRuns::after_change(None, &service.spec, self.at);
         self.put_template(service.id, &service.spec);
         let event = self.state.set_service(service.id, Some(Arc::new(service)));
         self.events.push(event);
@@ -415,6 +418,7 @@ impl Run<'_> {
         let new = Service {
             id,
             meta: self.changed_meta(old.meta),
+            runs: JobRuns::after_change(Some(&old), &spec, self.at),
             spec,
             template_revision,
             vips,

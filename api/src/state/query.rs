@@ -66,30 +66,38 @@ impl State {
     }
 
     /// Returns the number of tasks that a service should run now. For a global service, these are its slots on nodes that
-    /// are neither down nor drained.
+    /// are neither down nor drained. A scheduled job has none between its runs.
     #[must_use]
     pub fn desired_tasks(&self, service: &Service) -> u32 {
-        service.spec.mode.replicas().unwrap_or_else(|| {
-            // The newest task of each slot that has a node tells which node the slot belongs to.
-            let mut slots: BTreeMap<u32, (bool, Timestamp, &Arc<Task>)> = BTreeMap::new();
-            let tasks = self.tasks_of_service(service.id);
-            for task in tasks.filter(|task| task.desired < TaskState::Remove) {
-                let this = (task.node.is_some(), task.meta.created_at, task);
-                let newest = slots.entry(task.slot).or_insert(this);
-                if (this.0, this.1) > (newest.0, newest.1) {
-                    *newest = this;
+        let runs = match (&service.spec.schedule, &service.runs) {
+            (Some(_), Some(runs)) => u32::try_from(runs.running().count()).unwrap_or(u32::MAX),
+            _ => 1,
+        };
+        let replicas = service.spec.mode.replicas();
+        replicas
+            .map(|replicas| replicas.saturating_mul(runs))
+            .unwrap_or_else(|| {
+                // The newest task of each slot that has a node tells which node the slot belongs to.
+                let mut slots: BTreeMap<u32, (bool, Timestamp, &Arc<Task>)> = BTreeMap::new();
+                let tasks = self.tasks_of_service(service.id);
+                let tasks = tasks.filter(|task| !service.is_of_past_run(task));
+                for task in tasks.filter(|task| task.desired < TaskState::Remove) {
+                    let this = (task.node.is_some(), task.meta.created_at, task);
+                    let newest = slots.entry(task.slot).or_insert(this);
+                    if (this.0, this.1) > (newest.0, newest.1) {
+                        *newest = this;
+                    }
                 }
-            }
-            let wanted = slots.values().filter(|(.., task)| match task.node {
-                Some(id) => self.nodes.get(&id).is_some_and(|node| {
-                    node.status.state != NodeState::Down
-                        && node.spec.availability != Availability::Drain
-                }),
-                // One with a lower desired state only tells why the service runs nowhere.
-                None => task.desired == TaskState::Running,
-            });
-            u32::try_from(wanted.count()).unwrap_or(u32::MAX)
-        })
+                let wanted = slots.values().filter(|(.., task)| match task.node {
+                    Some(id) => self.nodes.get(&id).is_some_and(|node| {
+                        node.status.state != NodeState::Down
+                            && node.spec.availability != Availability::Drain
+                    }),
+                    // One with a lower desired state only tells why the service runs nowhere.
+                    None => task.desired == TaskState::Running,
+                });
+                u32::try_from(wanted.count()).unwrap_or(u32::MAX)
+            })
     }
 
     /// Returns the name of a service's stack if that was removed. The service stays until the stack's last task has ended,

@@ -1,7 +1,7 @@
 //! Transactions and the operations they consist of.
 
 use crate::model::{
-    Cluster, ClusterVolume, ContainerEndpoint, Labels, Network, NetworkId, Node, NodeCert,
+    Cluster, ClusterVolume, ContainerEndpoint, JobRuns, Labels, Network, NetworkId, Node, NodeCert,
     NodeDescription, NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Service,
     ServiceId, ServiceSpec, Stack, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp,
     UpdateStatus,
@@ -104,6 +104,13 @@ pub enum Op {
         at_revision: u64,
         /// New state of the service's update. `None`: a changed template starts an update, and else the state stays.
         update: Option<UpdateStatus>,
+    },
+    /// Replaces the runs of a scheduled job.
+    SetRuns {
+        /// The service.
+        id: ServiceId,
+        /// New value. Its `version` is the one that the caller has read.
+        runs: Box<JobRuns>,
     },
     /// Removes a service. Its tasks get the desired state `Remove`.
     RemoveService(ServiceId),

@@ -1,6 +1,7 @@
 //! Value of the option `--mount`: `type=volume,source=data,target=/data,readonly`.
 
 use super::size;
+use std::collections::BTreeMap;
 
 /// Settings of a mount as they were written. The receiver checks that they suit the type.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -13,6 +14,9 @@ pub struct MountOption {
     pub bind_propagation: Option<String>,
     pub volume_nocopy: Option<bool>,
     pub volume_subpath: Option<String>,
+    pub volume_driver: Option<String>,
+    pub volume_options: BTreeMap<String, String>,
+    pub volume_labels: BTreeMap<String, String>,
     pub tmpfs_bytes: Option<u64>,
     pub tmpfs_mode: Option<u32>,
 }
@@ -22,7 +26,7 @@ pub struct MountOption {
 pub enum Error {
     #[error(
         "unknown key {0:?}; use type, source, target, readonly, bind-propagation, volume-nocopy, volume-subpath, \
-         tmpfs-size, tmpfs-mode"
+         volume-driver, volume-opt, volume-label, tmpfs-size, tmpfs-mode"
     )]
     Key(String),
     #[error("{key}: {value:?} is not {expected}")]
@@ -43,7 +47,7 @@ impl std::str::FromStr for MountOption {
             kind: "volume".to_owned(),
             ..Self::default()
         };
-        for part in text.split(',').map(str::trim) {
+        for part in fields(text) {
             let (key, value) = part.split_once('=').unwrap_or((part, ""));
             let wrong = |expected| Error::Value {
                 key: key.to_owned(),
@@ -55,6 +59,10 @@ impl std::str::FromStr for MountOption {
                 "0" | "f" | "false" | "no" | "off" => Ok(Some(false)),
                 _ => Err(wrong("true or false")),
             };
+            let pair = || {
+                let (key, value) = value.split_once('=').unwrap_or((value, ""));
+                [(key.to_owned(), value.to_owned())]
+            };
             match key.to_ascii_lowercase().as_str() {
                 "type" => mount.kind = value.to_ascii_lowercase(),
                 "source" | "src" => mount.source = Some(value.to_owned()),
@@ -65,6 +73,9 @@ impl std::str::FromStr for MountOption {
                 "bind-propagation" => mount.bind_propagation = Some(value.to_owned()),
                 "volume-nocopy" => mount.volume_nocopy = flag()?,
                 "volume-subpath" => mount.volume_subpath = Some(value.to_owned()),
+                "volume-driver" => mount.volume_driver = Some(value.to_owned()),
+                "volume-opt" => mount.volume_options.extend(pair()),
+                "volume-label" => mount.volume_labels.extend(pair()),
                 "tmpfs-size" => {
                     let bytes = size::bytes(value).ok_or_else(|| wrong("a size such as 64m"))?;
                     mount.tmpfs_bytes = Some(bytes);
@@ -84,9 +95,36 @@ impl std::str::FromStr for MountOption {
     }
 }
 
+/// Splits at commas, except in a field in double quotes: `"volume-opt=o=addr=nas,rw"`.
+fn fields(text: &str) -> Vec<&str> {
+    let (mut fields, mut rest) = (Vec::new(), Some(text));
+    while let Some(text) = rest.map(str::trim_start) {
+        let field;
+        (field, rest) = match text.strip_prefix('"').and_then(|text| text.split_once('"')) {
+            Some((quoted, "")) => (quoted, None),
+            Some((quoted, after)) if after.starts_with(',') => (quoted, after.get(1..)),
+            _ => match text.split_once(',') {
+                Some((field, after)) => (field, Some(after)),
+                None => (text, None),
+            },
+        };
+        fields.push(field.trim());
+    }
+    fields
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn options_of_a_driver_may_contain_commas_in_quotes() {
+        let text = r#"dst=/b,volume-driver=x,"volume-opt=o=addr=nas,rw",volume-opt=a=b=c"#;
+        let mount: MountOption = text.parse().unwrap();
+        assert_eq!(mount.volume_driver.as_deref(), Some("x"));
+        assert_eq!(mount.volume_options["o"], "addr=nas,rw");
+        assert_eq!(mount.volume_options["a"], "b=c");
+    }
 
     #[test]
     fn a_flag_is_true_or_false_in_any_case() {

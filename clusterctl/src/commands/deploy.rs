@@ -151,13 +151,20 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         progress.print(note);
     }
     drop(progress);
-    if args.detach {
-        return output::line(format!("Stack {name} is being deployed."));
-    }
     let filter = ListServicesRequest {
         stack: Some(name.clone()),
         ..ListServicesRequest::default()
     };
+    if spec
+        .services
+        .values()
+        .any(|service| service.spec.schedule.is_some())
+    {
+        super::service::schedule::print_next_runs(client, &filter).await?;
+    }
+    if args.detach {
+        return output::line(format!("Stack {name} is being deployed."));
+    }
     // Covers unchanged services too: tasks that an earlier deploy started may still fail.
     let wait = wait::WaitOptions {
         timeout: args.timeout,
@@ -210,7 +217,16 @@ async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<(
     let template = stack.payloads.iter().any(|payload| payload.is_template);
     let mut services = stack.services.values();
     let setting = services.find_map(|service| service.spec.guards_setting());
-    if let Some(setting) = setting.or(template.then_some("templates in secrets and configs")) {
+    check_setting(
+        client,
+        setting.or(template.then_some("templates in secrets and configs")),
+    )
+    .await
+}
+
+/// Refuses a setting of this release while a manager runs an earlier one.
+pub(super) async fn check_setting(client: &Client, setting: Option<&str>) -> Result<()> {
+    if let Some(setting) = setting {
         let status = client
             .control()
             .get_status(api::proto::GetStatusRequest {})

@@ -1,7 +1,9 @@
 //! The rows of lists as `--format json` prints them: an object of the cluster's state with related counts.
 
 use anyhow::{Context, Result};
-use api::model::{Network, Node, PublishedPort, Service, ServiceMode, ServiceSpec, Stack, Task};
+use api::model::{
+    JobRun, Network, Node, PublishedPort, Service, ServiceMode, ServiceSpec, Stack, Task, Timestamp,
+};
 use api::proto;
 use serde::Serialize;
 
@@ -99,6 +101,12 @@ pub struct ServiceRow {
     /// Tasks that ended successfully and will not run again.
     pub completed: u32,
     pub networks: Vec<String>,
+    /// Newest run of a scheduled job that has a result.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_run: Option<JobRun>,
+    /// Next due time of a scheduled job that is not suspended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_run: Option<Timestamp>,
 }
 
 impl TryFrom<proto::ServiceRow> for ServiceRow {
@@ -117,6 +125,11 @@ impl TryFrom<proto::ServiceRow> for ServiceRow {
         });
         service.spec.ports.extend(ingress.collect::<Vec<_>>());
         Ok(Self {
+            last_run: service
+                .runs
+                .as_ref()
+                .and_then(|runs| runs.last_ended().cloned()),
+            next_run: service.next_run(),
             service,
             running: row.running,
             wanted: row.wanted,

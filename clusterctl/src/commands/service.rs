@@ -4,6 +4,7 @@ mod change;
 mod compose;
 mod merge;
 mod pretty;
+pub(super) mod schedule;
 mod settings;
 
 use super::rows::{ServiceRow, convert_rows};
@@ -30,6 +31,7 @@ enum Command {
     Update(Box<change::Update>),
     Rollback(change::Rollback),
     Restart(change::Restart),
+    Run(schedule::Run),
     /// List services
     #[command(
         visible_alias = "list",
@@ -125,6 +127,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Update(args) => change::update(client, *args).await,
         Command::Rollback(args) => change::rollback(client, args).await,
         Command::Restart(args) => change::restart(client, args).await,
+        Command::Run(args) => schedule::run(client, args).await,
         Command::Inspect {
             services,
             pretty,
@@ -188,6 +191,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                     undo: "another `clusterctl service scale` undoes the change",
                 };
                 wait::services_running(client, &filter, wait).await?;
+                schedule::print_next_runs(client, &filter).await?;
             }
             Ok(())
         }
@@ -242,24 +246,32 @@ pub async fn ls(
     if quiet {
         return rows.iter().try_for_each(|row| output::line(row.service.id));
     }
-    output::list(
-        format,
-        &rows,
-        &[
-            "ID", "NAME", "MODE", "REPLICAS", "IMAGE", "NETWORKS", "PORTS",
-        ],
-        |row| {
-            vec![
-                short_id(row.service.id),
-                row.service.spec.name.clone(),
-                row.mode().into(),
-                row.replicas(),
-                row.image(),
-                output::join(&row.networks),
-                row.ports(),
-            ]
-        },
-    )
+    let mut header = vec![
+        "ID", "NAME", "MODE", "REPLICAS", "IMAGE", "NETWORKS", "PORTS",
+    ];
+    let has_jobs = rows.iter().any(|row| row.service.spec.schedule.is_some());
+    if has_jobs {
+        header.extend(["LAST RUN", "NEXT RUN"]);
+    }
+    let now = jiff::Timestamp::now();
+    output::list(format, &rows, &header, |row| {
+        let mut columns = vec![
+            short_id(row.service.id),
+            row.service.spec.name.clone(),
+            row.mode().into(),
+            row.replicas(),
+            row.image(),
+            output::join(&row.networks),
+            row.ports(),
+        ];
+        if has_jobs {
+            columns.extend([
+                schedule::last_run(&row.service, now),
+                schedule::next_run(&row.service, now),
+            ]);
+        }
+        columns
+    })
 }
 
 #[cfg(test)]

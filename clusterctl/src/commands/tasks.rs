@@ -207,8 +207,12 @@ fn line(
             output::plural(count, "restart", "restarts")
         ),
     };
+    let run = match task.run {
+        0 => String::new(),
+        number => format!(" (run {number})"),
+    };
     let state = format!(
-        "{} {}{restarts}",
+        "{} {}{run}{restarts}",
         task.status.state.as_str(),
         ago(task.status.at.0, now)
     );

@@ -121,7 +121,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             }
             let header = ["DRIVER", "VOLUME NAME", "NODES"];
             output::list(format.format, &rows, &header, |row| {
-                vec![row.driver.into(), row.name.clone(), row.nodes_text()]
+                vec![row.driver.clone(), row.name.clone(), row.nodes_text()]
             })
         }
         Command::Inspect { volumes, json: _ } => {

@@ -64,7 +64,7 @@ pub struct WaitOptions<'a> {
     pub undo: &'a str,
 }
 
-/// Waits until services run the configured number of tasks.
+/// Waits until services run the configured number of tasks. Leaves out scheduled jobs.
 ///
 /// # Errors
 /// After the timeout, with the services that miss tasks, and the reasons.
@@ -124,7 +124,8 @@ async fn until_running(
     let mut settled: Option<(Instant, BTreeSet<TaskId>)> = None;
     loop {
         let reply = client.control().list_services(filter.clone()).await?;
-        let services: Vec<ServiceRow> = convert_rows(reply.into_inner().services)?;
+        let mut services: Vec<ServiceRow> = convert_rows(reply.into_inner().services)?;
+        services.retain(|row| row.service.spec.schedule.is_none());
         let findings = monitor.poll(&services).await?;
         if findings.waiting.is_empty() {
             // A task that fails shortly after each start also runs for a moment: wait longer after a failure.

@@ -101,7 +101,9 @@ async fn dispatch(api: Arc<Api>, call: Call) -> Result<Response> {
 /// Returns the refusal of a request that is no operation.
 fn no_route(path: &str) -> ApiError {
     match path.split('/').collect::<Vec<_>>().as_slice() {
-        ["plugins", ..] => ApiError::unsupported("clusterd does not support plugins"),
+        ["plugins", ..] => ApiError::unsupported(
+            "clusterd does not support plugins that Docker manages; run a volume plugin as a program of the node, with its socket in /run/docker/plugins",
+        ),
         ["containers", _, "checkpoints", ..] => {
             ApiError::unsupported("clusterd does not support checkpoints")
         }

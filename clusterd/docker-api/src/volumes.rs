@@ -2,7 +2,8 @@
 
 use crate::Api;
 use crate::protocol::{ApiError, Request, Response, Result, response, time};
-use agent::shared::{ANONYMOUS_LABEL, VolumeInfo};
+use agent::shared::VolumeInfo;
+use api::model::{is_plugin_driver, plugin_driver};
 use docker_types::VolumeOp;
 use docker_types::models::{Volume, VolumeCreateOptions, VolumePruneResponse, VolumeScopeEnum};
 use docker_types::system::Volumes;
@@ -26,13 +27,19 @@ pub(crate) async fn route(
             spawn_blocking(move || create(&engine, body))
         }
         VolumeOp::Prune => spawn_blocking(move || prune(&engine, &request)),
-        VolumeOp::Remove => spawn_blocking(move || match engine.remove_volume(&name) {
-            Err(engine::Error::NotFound(_)) if request.flag("force") => Ok(response::no_content()),
-            Err(engine::Error::Conflict(cause)) => Err(ApiError::conflict(format!(
-                "remove {name}: volume is in use - {cause}"
-            ))),
-            removed => Ok(removed.map(|_| response::no_content())?),
-        }),
+        VolumeOp::Remove => {
+            spawn_blocking(
+                move || match engine.remove_volume(&name, request.flag("force")) {
+                    Err(engine::Error::NotFound(_)) if request.flag("force") => {
+                        Ok(response::no_content())
+                    }
+                    Err(engine::Error::Conflict(cause)) => Err(ApiError::conflict(format!(
+                        "remove {name}: volume is in use - {cause}"
+                    ))),
+                    removed => Ok(removed.map(|_| response::no_content())?),
+                },
+            )
+        }
     };
     answer.await?
 }
@@ -40,8 +47,11 @@ pub(crate) async fn route(
 pub(crate) fn describe(volume: &VolumeInfo) -> Volume {
     Volume {
         name: volume.name.clone(),
-        driver: "local".into(),
-        scope: Some(VolumeScopeEnum::LOCAL),
+        driver: volume.record.driver().into(),
+        scope: Some(match volume.record.is_global {
+            true => VolumeScopeEnum::GLOBAL,
+            false => VolumeScopeEnum::LOCAL,
+        }),
         mountpoint: volume.mountpoint.display().to_string(),
         created_at: Some(time::format_ms(volume.record.created_at)),
         labels: volume.record.labels.clone().into_iter().collect(),
@@ -50,11 +60,12 @@ pub(crate) fn describe(volume: &VolumeInfo) -> Volume {
     }
 }
 
-pub(crate) fn check_driver(driver: &str) -> Result<()> {
-    match driver {
-        "" | "local" => Ok(()),
-        _ => Err(ApiError::invalid(format!(
-            "clusterd has no volume driver {driver}; use local, which also mounts NFS and CIFS"
+/// Returns the plugin that a driver names; empty for `local`.
+pub(crate) fn read_driver(driver: &str) -> Result<String> {
+    match driver.is_empty() || is_plugin_driver(driver) {
+        true => Ok(plugin_driver(driver)),
+        false => Err(ApiError::invalid(format!(
+            "{driver:?} is not the name of a volume driver; use local, or the name of a volume plugin"
         ))),
     }
 }
@@ -63,18 +74,20 @@ fn list(engine: &Engine, request: &Request) -> Result<Response> {
     let filters = request.filters(&["dangling", "driver", "label", "name"])?;
     let (dangling, names) = (filters.flag("dangling")?, filters.patterns("name")?);
     let mut volumes = engine.volumes().list_without_sizes(&[]);
+    let (of_plugins, warnings) = engine.volumes().unrecorded();
+    volumes.extend(of_plugins);
     volumes.retain(|volume| {
         filters.labels(&volume.record.labels)
             && names
                 .as_ref()
                 .is_none_or(|names| names.is_match(&volume.name))
-            && filters.any("driver", |driver| driver == "local")
+            && filters.any("driver", |driver| driver == volume.record.driver())
             && dangling
                 .is_none_or(|dangling| dangling == engine.volumes().is_dangling(&volume.name))
     });
     Ok(response::json(&Volumes {
         volumes: volumes.iter().map(describe).collect(),
-        warnings: None,
+        warnings: Some(warnings).filter(|warnings| !warnings.is_empty()),
     }))
 }
 
@@ -87,10 +100,10 @@ fn create(engine: &Engine, body: VolumeCreateOptions) -> Result<Response> {
             "clusterd does not support Volume.ClusterVolumeSpec; leave it out, and the volume stays on this node",
         ));
     }
-    check_driver(&body.driver.unwrap_or_default())?;
     let name = engine.create_volume(
         body.name.as_deref().filter(|name| !name.is_empty()),
         body.labels.into_iter().flatten().collect(),
+        read_driver(&body.driver.unwrap_or_default())?,
         body.driver_opts.into_iter().flatten().collect(),
     )?;
     Ok(response::created(&describe(&engine.volume(&name)?)))
@@ -102,10 +115,10 @@ fn prune(engine: &Engine, request: &Request) -> Result<Response> {
     let (mut removed, mut bytes) = (Vec::new(), 0);
     for VolumeInfo { name, record, .. } in engine.volumes().list_without_sizes(&[]) {
         let is_chosen = filters.labels(&record.labels)
-            && record.driver_opts.is_empty()
-            && (with_named || record.labels.contains_key(ANONYMOUS_LABEL))
+            && record.is_plain()
+            && (with_named || record.is_anonymous())
             && engine.volumes().is_dangling(&name);
-        match is_chosen.then(|| engine.remove_volume(&name)) {
+        match is_chosen.then(|| engine.remove_volume(&name, false)) {
             None | Some(Err(engine::Error::Conflict(_) | engine::Error::NotFound(_))) => {}
             Some(size) => {
                 bytes += size?;

@@ -13,7 +13,7 @@ mod stack_networks;
 mod warnings;
 
 use super::cluster::OLD_MANAGER;
-use super::{lookup, networks, room, validate, volumes};
+use super::{jobs, lookup, networks, room, validate, volumes};
 use crate::refusal::Refusal;
 use api::model::{
     EndpointMode, LEVEL_GUARDS, Network, NetworkAttachment, NetworkId, Payload, PayloadId,
@@ -110,6 +110,10 @@ pub fn single(
         payloads: plan.payloads(&spec, &mut new_id),
     };
     plan.service(name, service, &ids, &mut new_id);
+    if let Some(service) = plan.state.service_by_name(name) {
+        plan.problems
+            .extend(jobs::dependency_problems(&plan.state, service));
+    }
     plan.result().map(|plan| plan.ops)
 }
 
@@ -252,6 +256,7 @@ impl Plan {
         new_id: &mut impl FnMut() -> u128,
     ) {
         let mut spec = wanted.spec.clone();
+        spec.fit_to_schedule();
         for (network, aliases) in &wanted.networks {
             // A missing network has been reported already.
             let Some(id) = ids.networks.get(network) else {
@@ -279,7 +284,8 @@ impl Plan {
                 templating,
             });
         }
-        if let Some(setting) = spec.template.container.guards_setting()
+        let scheduled = spec.schedule.as_ref().map(|_| "scheduled jobs");
+        if let Some(setting) = spec.template.container.guards_setting().or(scheduled)
             && self.state.level() < api::model::LEVEL_GUARDS
         {
             self.problems.push(format!(
@@ -342,6 +348,7 @@ impl Plan {
                     spec,
                     template_revision: 0,
                     previous: None,
+                    runs: None,
                     update: None,
                     vips,
                 };

@@ -17,6 +17,7 @@ mod doctor;
 mod events;
 mod exec;
 mod images;
+mod jobs;
 mod log_source;
 mod logs;
 mod lookup;

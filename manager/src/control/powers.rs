@@ -101,7 +101,8 @@ pub async fn volumes_with_options(control: &Control, node: &Node) -> Option<BTre
     };
     let reply = tokio::time::timeout(ANSWER_BOUND, client.list_volumes(request)).await;
     let volumes = reply.ok()?.ok()?.into_inner().volumes.into_iter();
-    let with_options = volumes.filter(|volume| !volume.options.is_empty());
+    let with_options =
+        volumes.filter(|volume| !volume.options.is_empty() || !volume.driver.is_empty());
     Some(with_options.map(|volume| volume.name).collect())
 }
 

@@ -2,8 +2,8 @@
 
 use super::{
     Control, address, backup_stream, backups, ca, claims, cluster, doctor, events, exec, images,
-    logs, networks, nodes, payloads, rebalance, roles, services, stacks, status, tasks, tunnel,
-    volumes, worker_view,
+    jobs, logs, networks, nodes, payloads, rebalance, roles, services, stacks, status, tasks,
+    tunnel, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -118,6 +118,7 @@ delegate! {
     remove_service(RemoveServiceRequest) -> RemoveServiceReply = services::remove,
     put_service(PutServiceRequest) -> Service = images::review::put_service,
     rollback_service(RollbackServiceRequest) -> Service = services::rollback,
+    run_job(RunJobRequest) -> JobRun = jobs::run,
     rebalance(RebalanceRequest) -> RebalanceReply = rebalance::rebalance,
     list_tasks(ListTasksRequest) -> ListTasksReply = tasks::list,
     note_backup(NoteBackupRequest) -> NoteBackupReply = backups::note,

@@ -3,7 +3,7 @@
 use super::{Change, Control, deploy, images, lookup, shortage, validate};
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{Service, ServiceId, StackService, UpdateState, UpdateStatus};
+use api::model::{LEVEL_GUARDS, Service, ServiceId, StackService, UpdateState, UpdateStatus};
 use api::proto::{
     self, ListServicesReply, ListServicesRequest, PutServiceRequest, RemoveServiceReply,
     RemoveServiceRequest, RollbackServiceRequest, ScaleServiceRequest, ServiceRow,
@@ -123,6 +123,7 @@ pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto:
     let pins = images::resolve(control, vec![&service.spec]).await;
     control
         .change(|state, at| {
+            check_client_level(state, &name, request.level)?;
             let mut service = service.clone();
             pins.apply(state, &mut service.spec);
             let ops = deploy::single(state, &service, request.at_revision, at, rand::random)?;
@@ -130,6 +131,20 @@ pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto:
         })
         .await?;
     get(control, |state| state.service_by_name(&name).cloned())
+}
+
+/// Refuses the update of a client that has read a service without its schedule or its volume plugins.
+fn check_client_level(state: &State, name: &str, level: u32) -> Result<(), Refusal> {
+    let Some(service) = state.service_by_name(name).filter(|_| level < LEVEL_GUARDS) else {
+        return Ok(());
+    };
+    let spec = &service.spec;
+    if spec.schedule.is_some() || spec.template.plugin_mounts().next().is_some() {
+        return Err(Refusal::first(format!(
+            "service {name} has a schedule or a volume plugin, which this client's release would remove; upgrade it"
+        )));
+    }
+    Ok(())
 }
 
 pub async fn rollback(

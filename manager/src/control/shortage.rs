@@ -75,7 +75,8 @@ pub fn completed(state: &State, service: &Service, now: Timestamp) -> u32 {
 /// Returns a service's tasks by slot.
 fn slots<'a>(state: &'a State, service: &Service) -> BTreeMap<u32, Vec<&'a Task>> {
     let mut slots: BTreeMap<u32, Vec<&Task>> = BTreeMap::new();
-    for task in state.tasks_of_service(service.id) {
+    let tasks = state.tasks_of_service(service.id);
+    for task in tasks.filter(|task| !service.is_of_past_run(task)) {
         slots.entry(task.slot).or_default().push(task);
     }
     slots
@@ -131,7 +132,8 @@ pub fn held(state: &State, task: &Task) -> Option<String> {
     }
     let volume = scheduler::bound_volume(state, task)?;
     let name = &node.description.hostname;
-    Some(scheduler::volumes::waits_for(name, "is down", &volume))
+    scheduler::volumes::waits_for_plugin(state, name, "is down", &volume)
+        .or_else(|| Some(scheduler::volumes::waits_for(name, "is down", &volume)))
 }
 
 #[cfg(test)]

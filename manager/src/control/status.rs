@@ -170,6 +170,7 @@ fn summary(state: &State, clocks: &BTreeMap<NodeId, i64>) -> ClusterStatus {
         services_short_count: count(short.count),
         tasks_completed: short.completed,
         data_warnings: super::volumes::notes::of_status(state),
+        job_warnings: super::jobs::warnings(state, now()),
         level: state.level(),
         ..ClusterStatus::default()
     }

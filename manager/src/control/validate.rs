@@ -200,6 +200,20 @@ pub fn service(spec: &ServiceSpec, problems: &mut Problems) {
     if spec.max_concurrent == Some(0) {
         problems.push(format!("{what}: a job needs at least one concurrent task"));
     }
+    if let Some(schedule) = &spec.schedule {
+        problems.extend(
+            schedule
+                .times
+                .check()
+                .err()
+                .map(|error| format!("{what}: {error}")),
+        );
+        if schedule.overlap == api::model::Overlap::Allow && spec.template.disconnect.exclusive {
+            problems.push(format!(
+                "{what}: overlap: allow runs several tasks at a time, and exclusive allows one; remove one of the two"
+            ));
+        }
+    }
     bounded(&what, "platforms", spec.platforms.len(), problems);
     for platform in &spec.platforms {
         container::line(&what, "platform", &platform.to_string(), problems);

@@ -36,7 +36,9 @@ impl RetainedLists {
         };
         let adds_to_lists = |service: &Service| {
             let is_missing = |image| self.0.values().any(|list| !list.images.contains(image));
-            has_mounts(service) || images(service).into_iter().any(is_missing)
+            has_mounts(service)
+                || service.spec.schedule.is_some()
+                || images(service).into_iter().any(is_missing)
         };
         match event {
             Event::Volume(..) | Event::Service(_, _, None) | Event::Stack(_, _, None) => true,
@@ -44,8 +46,17 @@ impl RetainedLists {
             Event::Stack(_, None, Some(stack)) => state
                 .services_of_stack(&stack.name)
                 .any(|service| adds_to_lists(service)),
+            // Only the runs of a job have changed.
+            Event::Service(_, Some(old), Some(new))
+                if old.runs != new.runs && old.spec == new.spec =>
+            {
+                false
+            }
             Event::Service(_, Some(old), Some(new)) => {
-                has_mounts(old) || has_mounts(new) || images(old) != images(new)
+                has_mounts(old)
+                    || has_mounts(new)
+                    || images(old) != images(new)
+                    || old.spec.schedule != new.spec.schedule
             }
             Event::Service(_, None, Some(new)) => adds_to_lists(new),
             Event::Node(_, Some(old), Some(new)) => {

@@ -162,6 +162,22 @@ fn service(old: Option<&Service>, new: Option<&Service>) -> Vec<ClusterEvent> {
         (None, None) => return Vec::new(),
     };
     let mut events = Vec::new();
+    if old.spec == new.spec {
+        let before = || old.runs.iter().flat_map(|runs| &runs.list);
+        for run in new.runs.iter().flat_map(|runs| &runs.list).rev() {
+            if before().all(|known| (known.number, known.state) != (run.number, run.state)) {
+                let state = if run.is_running() {
+                    "started"
+                } else {
+                    run.state.as_str()
+                };
+                events.push(ClusterEvent {
+                    at: run.ended_at.unwrap_or(run.started_at).0,
+                    ..event(&format!("run {state}"), &run.message)
+                });
+            }
+        }
+    }
     let state = |service: &Service| service.update.as_ref().map(|update| update.state);
     let is_rollback = state(new) == Some(UpdateState::RollingBack);
     if old.spec != new.spec && !is_rollback {

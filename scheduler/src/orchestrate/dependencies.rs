@@ -133,10 +133,11 @@ fn counts(task: &Task) -> bool {
         && task.status.state != TaskState::Orphaned
 }
 
-/// Returns true once a service no longer has to wait for a dependency. Nothing waits for a service that was removed or has
-/// no desired tasks. With `only_current`, tasks of earlier configurations don't count.
+/// Returns true once a service no longer has to wait for a dependency. Nothing waits for a service that was removed, has
+/// no desired tasks or runs on a schedule. With `only_current`, tasks of earlier configurations don't count.
 fn is_met(state: &State, on: &Dependency, only_current: bool) -> bool {
-    let Some(service) = state.service_by_name(&on.service) else {
+    let service = state.service_by_name(&on.service);
+    let Some(service) = service.filter(|service| service.spec.schedule.is_none()) else {
         return true;
     };
     let tasks = || {

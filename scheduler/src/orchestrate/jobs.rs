@@ -3,7 +3,7 @@
 //! A slot works from its first task of the current configuration until the restart policy allows no further one.
 
 use super::restart::{self, Restart};
-use super::slot;
+use super::{scheduled, slot};
 use crate::view::{ServiceTasks, Slot};
 use api::model::{Service, Timestamp};
 
@@ -52,5 +52,6 @@ fn works(service: &Service, slot: &Slot<'_, '_>, now: Timestamp) -> bool {
         let ends = slot::ends(slot.tasks, false, now);
         matches!(restart::decide(service, &ends, now), Restart::Never { .. })
     };
-    !has_ended(slot) || !(waits(slot) || is_final())
+    scheduled::outcome(service, slot, now).is_none()
+        && (!has_ended(slot) || !(waits(slot) || is_final()))
 }

@@ -11,6 +11,8 @@ mod plan;
 mod replicated;
 mod restart;
 mod rollback;
+mod runs;
+mod scheduled;
 mod slot;
 mod successor;
 mod teardown;
@@ -20,6 +22,7 @@ use crate::view::{ClusterView, ServiceTasks};
 use api::model::{ClusterSpec, ServiceMode, Timestamp};
 pub(crate) use plan::{Outgoing, Plan, TaskRequest, shut_down};
 pub use rollback::rollback;
+pub use runs::run_now;
 pub(crate) use slot::has_completed;
 pub(crate) use teardown::finished_stacks;
 pub(crate) use update::{Placed, starts_first};
@@ -42,12 +45,25 @@ pub(crate) fn plan<'v, 'a>(
         || ClusterSpec::default().task_history,
         |c| c.spec.task_history,
     );
-    let mut plan = match service.service.spec.mode {
+    let mut plan = match &service.service.spec.schedule {
+        Some(schedule) => scheduled::plan(view, service, schedule, history, now),
+        None => plan_mode(view, service, history, now),
+    };
+    update::advance(view.state, &mut plan, now);
+    plan
+}
+
+/// Plans the slots of a service, or of one run of a scheduled job.
+fn plan_mode<'v, 'a>(
+    view: &'v ClusterView<'a>,
+    service: ServiceTasks<'v, 'a>,
+    history: u32,
+    now: Timestamp,
+) -> Plan<'v, 'a> {
+    match service.service.spec.mode {
         ServiceMode::Replicated { replicas } => {
             replicated::plan(view.state, service, replicas, history, now)
         }
         ServiceMode::Global => global::plan(view, service, history, now),
-    };
-    update::advance(view.state, &mut plan, now);
-    plan
+    }
 }

@@ -21,6 +21,8 @@ pub(crate) struct Outgoing<'a> {
 #[derive(Default)]
 pub(crate) struct TaskRequest<'a> {
     pub slot: u32,
+    /// Run of a scheduled job; 0 for other services.
+    pub run: u32,
     /// The task, if it exists already and waits for a node.
     pub pending: Option<&'a Task>,
     /// The node that the slot belongs to. None if the service is not global.

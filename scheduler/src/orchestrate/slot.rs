@@ -11,7 +11,7 @@
 
 use super::plan::{Plan, TaskRequest, shut_down};
 use super::restart::{self, Restart, TaskEnd};
-use super::{dependencies, successor};
+use super::{dependencies, scheduled, successor};
 use crate::view::{Condition, Slot, TaskView, is_live};
 use api::model::{Service, Task, TaskState, Timestamp};
 use api::state::{Op, State};
@@ -51,6 +51,13 @@ pub(crate) fn has_completed(
 
 /// Plans one slot. Returns true if the slot has a live task or requests one now.
 pub(super) fn plan_slot<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) -> bool {
+    if scheduled::outcome(plan.service.service, slot, now).is_some() {
+        for task in slot.tasks.iter().filter(|t| is_live(t.task)) {
+            let op = plan.end(task, TaskState::Shutdown);
+            plan.ops.extend(op);
+        }
+        return false;
+    }
     let has_task = plan_tasks(slot, now, plan);
     plan.update.end_slot();
     has_task

@@ -7,7 +7,7 @@
 use super::filters::ConstraintFilter;
 use super::volumes::Volumes;
 use crate::view::{ClusterView, Condition, ServiceTasks};
-use crate::volumes::{Data, SlotRef, forget_cure, replicas_share};
+use crate::volumes::{Data, SlotRef, forget_cure, is_shared_by_plugin, replicas_share};
 use api::model::{
     ClusterVolume, CopyState, LEVEL_VOLUMES, NodeId, NodeState, PathKind, REPORTED_PATHS_MAX,
     Service, VolumeCopy, WAITS_FOR_PATHS, data_title, is_folder, split_slot,
@@ -105,7 +105,8 @@ impl<'a> Claims<'a> {
                 .filter_map(|id| view.node_index(id))
                 .collect()
         };
-        let sources = self.sources(volumes, slot);
+        let mut sources = self.sources(volumes, slot);
+        sources.retain(|source| !is_shared_by_plugin(view.state, source.data.mount));
         match self
             .by_copies(view, &sources)
             .and_then(|found| self.by_paths(view, &sources, found))

@@ -360,6 +360,7 @@ fn new_task(
         service: service.id,
         service_name: name.clone(),
         slot: request.slot,
+        run: request.run,
         restarts: request.restarts,
         template_revision: service.template_revision,
         node: None,

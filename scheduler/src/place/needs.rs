@@ -63,6 +63,8 @@ pub(super) enum Unfit {
     NoPath(String),
     /// The node lacks the devices of this request.
     NoDevice(String),
+    /// The node lacks this volume plugin.
+    NoPlugin(String),
     /// The slot's data can't be used there yet, for this reason.
     Busy(String),
 }
@@ -161,6 +163,9 @@ impl<'a> Needs<'a> {
         }
         if let Some(request) = self.service.spec.template.missing_device(known) {
             return Some(Unfit::NoDevice(request.to_string()));
+        }
+        if let Some(plugin) = self.service.spec.template.missing_plugin(known) {
+            return Some(Unfit::NoPlugin(plugin.to_owned()));
         }
         let is_missing = |path: &&String| {
             known

@@ -51,6 +51,10 @@ impl Unfit {
                 Verb::Has,
                 format!("no {request} in /etc/cdi or /var/run/cdi"),
             ),
+            Self::NoPlugin(name) => (
+                Verb::Has,
+                format!("no volume plugin {name} in /run/docker/plugins"),
+            ),
             Self::Busy(reason) => (Verb::Is, reason.clone()),
         }
     }

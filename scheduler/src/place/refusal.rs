@@ -6,7 +6,7 @@ use super::needs::{Needs, Unfit};
 use super::reasons::Reasons;
 use crate::orchestrate::{TaskRequest, dependencies};
 use crate::view::ServiceTasks;
-use crate::volumes::waits_for;
+use crate::volumes::{waits_for, waits_for_plugin};
 use api::model::Service;
 
 /// The reasons for one service's tasks.
@@ -123,8 +123,11 @@ impl<'a> Refusals<'a> {
         let (hostname, clause) = (placer.hostname(node), unfit.clause(&self.needs));
 
         Some(match unfit {
-            Unfit::Busy(_) | Unfit::NoHost => format!("waits for {hostname}, which {clause}"),
-            _ if has_copy(node) => waits_for(&hostname, &clause, &name),
+            Unfit::Busy(_) | Unfit::NoHost | Unfit::NoPlugin(_) => {
+                format!("waits for {hostname}, which {clause}")
+            }
+            _ if has_copy(node) => waits_for_plugin(placer.view.state, &hostname, &clause, &name)
+                .unwrap_or_else(|| waits_for(&hostname, &clause, &name)),
             _ => format!(
                 "waits for {hostname}, which {clause} and has {name}; copy that to another node"
             ),

@@ -195,6 +195,7 @@ fn addresses_come_from_the_range_without_reserved_ones() {
             spec,
             template_revision: 0,
             previous: None,
+            runs: None,
             update: None,
             vips,
         }))]);
@@ -382,6 +383,7 @@ fn a_service_keeps_its_virtual_addresses() {
         spec: spec.clone(),
         template_revision: 0,
         previous: None,
+        runs: None,
         update: None,
         vips: first.clone(),
     };

@@ -221,6 +221,7 @@ impl TestCluster {
             spec,
             template_revision: 0,
             previous: None,
+            runs: None,
             update: None,
             vips: BTreeMap::new(),
         };
@@ -289,12 +290,12 @@ impl TestCluster {
                 Op::UpdateService {
                     update: Some(_),
                     ..
-                }
+                } | Op::SetRuns { .. }
             )
         };
         let transactions = decision.transactions.iter().chain(&again.transactions);
         if transactions.flat_map(|t| &t.ops).any(is_progress) {
-            // An update has made progress, and may have been rolled back.
+            // A run has started or ended, or an update has made progress and may have been rolled back.
             return self.pass();
         }
         // The first pass has stopped a service's last ready task, so one on a node that is down is given up.

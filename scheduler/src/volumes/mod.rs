@@ -2,6 +2,7 @@
 //!
 //! - `mounts` finds the volumes and folders of a slot, and `demand` the services of a volume.
 //! - `observe` updates the stored volumes from tasks and from the reports of nodes.
+//! - `plugins` decides which volumes of plugins hold a task.
 //! - `retained` lists what each node must keep.
 //! - `moves` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
 
@@ -10,6 +11,7 @@ mod forget;
 mod mounts;
 pub mod moves;
 mod observe;
+mod plugins;
 mod retained;
 
 pub use demand::Demand;
@@ -18,6 +20,7 @@ pub use mounts::{Data, SlotRef, replicas_share};
 pub(crate) use mounts::{has_data, is_data_on, is_held};
 pub use observe::{Observed, observe};
 pub(crate) use observe::{changes, last_users, note_use};
+pub use plugins::{is_shared_by_plugin, plugin_of, plugin_refusal, waits_for_plugin};
 pub use retained::{image_key, retained};
 
 use api::model::{ClusterVolume, data_title, is_folder};

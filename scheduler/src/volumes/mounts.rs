@@ -46,6 +46,7 @@ fn source(mount: &Mount) -> Option<&str> {
             .map_or("", String::as_str)
     };
     let path = match &mount.source {
+        MountSource::Volume(name) if mount.has_plugin() => return Some(name),
         MountSource::Volume(_) if option("o").split(',').any(|o| o == "bind" || o == "rbind") => {
             option("device")
         }

@@ -101,6 +101,9 @@ pub fn begin(
         .filter_map(|name| observed.volumes.get(name))
     {
         let name = &volume.name;
+        if let Some(refusal) = super::plugin_refusal(state, name) {
+            return Err(refusal);
+        }
         if volume.moving().is_some() {
             return Err(format!(
                 "volume {name} is moving already; `clusterctl volume move --cancel {name}` ends that"

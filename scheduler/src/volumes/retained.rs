@@ -27,14 +27,20 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
             .map(|service| format!("service {}", service.spec.name))
             .collect()
     };
-    let services = state
-        .services()
-        .values()
-        .filter(|service| state.removed_stack(service).is_none());
+    let services = || {
+        let all = state.services().values();
+        all.filter(|service| state.removed_stack(service).is_none())
+    };
     let mut common = Retained {
         volumes: BTreeMap::new(),
         for_rollback: demand.for_rollback.clone(),
-        images: services
+        needs_plugins: services()
+            .any(|service| service.spec.template.plugin_mounts().next().is_some()),
+        scheduled_jobs: services()
+            .filter(|service| service.spec.schedule.is_some())
+            .map(|service| service.id)
+            .collect(),
+        images: services()
             .flat_map(|service| service.templates())
             .map(|template| image_key(&template.container).to_owned())
             .collect(),

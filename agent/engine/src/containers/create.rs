@@ -108,7 +108,7 @@ impl Engine {
             let new: BTreeSet<&String> = mounts
                 .iter()
                 .filter_map(|mount| match &mount.source {
-                    MountSource::Volume(name) if !self.volumes().mountpoint(name).exists() => {
+                    MountSource::Volume(name) if self.volumes().record(name).is_none() => {
                         Some(name)
                     }
                     _ => None,
@@ -116,8 +116,9 @@ impl Engine {
                 .collect();
             // Marks all volumes as used, and creates and fills the new ones.
             self.mount(container).await?;
+            self.unmount_plugins(&container.id).await;
             for name in new {
-                self.publish_volume("create", name);
+                self.publish_volume("create", name, self.volumes().record(name));
             }
         }
         container.save().await

@@ -60,7 +60,7 @@ impl Engine {
                 .iter()
                 .filter(|_| with_volumes)
             {
-                if let Err(error) = engine.remove_volume(name) {
+                if let Err(error) = engine.remove_volume(name, false) {
                     tracing::info!(%error, "an anonymous volume outlives its container");
                 }
             }

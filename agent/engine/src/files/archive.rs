@@ -19,6 +19,8 @@ pub struct FileView {
     pub(super) rootfs: PathBuf,
     pub(super) mounts: Vec<BindMount>,
     pub(super) _user: Arc<()>,
+    /// Its drop, which follows that of `_user`, unmounts the volumes of plugins.
+    pub(super) _end: Option<tokio::sync::oneshot::Sender<()>>,
 }
 
 /// Properties of a file.

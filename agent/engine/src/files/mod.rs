@@ -46,6 +46,7 @@ impl Engine {
         let _lock = container.lock().await?;
         let (record, rootfs) = (with_files(container)?, container.dir.rootfs());
         let is_running = record.state.status.has_process();
+        let end = (!is_running).then(|| self.unmount_plugins_later(container));
         let mut mounts = match is_running {
             true => binds_of(&self.runtime().config(container.runtime_id())?),
             false => self.mount(container).await?.mounts,
@@ -67,9 +68,27 @@ impl Engine {
                 rootfs,
                 mounts,
                 _user: user,
+                _end: end,
             })
         })
         .await
+    }
+
+    /// Unmounts a stopped container's volumes of plugins after the result is dropped, unless it has been started meanwhile.
+    fn unmount_plugins_later(&self, container: &Container) -> tokio::sync::oneshot::Sender<()> {
+        let (end, ended) = tokio::sync::oneshot::channel();
+        let (engine, id) = (self.clone(), container.id.clone());
+        tokio::spawn(async move {
+            let _ = ended.await;
+            if let Ok(container) = engine.find(&id)
+                && let Ok(_lock) = container.lock().await
+                && !container.status().has_process()
+                && Arc::strong_count(&container.file_users) == 1
+            {
+                engine.unmount_plugins(&id).await;
+            }
+        });
+        end
     }
 
     /// Returns the paths in which a container differs from its image.

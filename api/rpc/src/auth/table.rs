@@ -90,6 +90,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/RemoveService", Access::Operate),
     ("/clusterd.v1.Control/PutService", Access::Operate),
     ("/clusterd.v1.Control/RollbackService", Access::Operate),
+    ("/clusterd.v1.Control/RunJob", Access::Operate),
     ("/clusterd.v1.Control/Rebalance", Access::Operate),
     ("/clusterd.v1.Control/Events", Access::Read),
     ("/clusterd.v1.Control/ListTasks", Access::ReadOwn),

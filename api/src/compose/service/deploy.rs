@@ -1,6 +1,6 @@
 //! `deploy:`, how and where the tasks of a service run.
 
-use super::{resources, update};
+use super::{resources, schedule, update};
 use crate::compose::field::{Field, Report};
 use crate::compose::keys::{self, DEPLOY, DISCONNECT, PLACEMENT, PREFERENCE, RESTART_POLICY};
 use crate::compose::yaml::shorten;
@@ -63,9 +63,11 @@ pub(super) fn read(
             "disconnect" | "x-disconnect" => {
                 spec.template.disconnect.stop_after_ms = stop_after(report, &key);
             }
+            "x-schedule" => spec.schedule = schedule::read(report, &key),
             _ => keys::refuse(report, &key, &DEPLOY),
         }
     }
+    spec.fit_to_schedule();
     if spec.job {
         end_on_success(spec);
     }

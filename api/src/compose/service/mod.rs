@@ -20,6 +20,7 @@ mod peers;
 mod ports;
 mod process;
 mod resources;
+mod schedule;
 mod security;
 mod update;
 mod volumes;
@@ -124,6 +125,10 @@ pub(super) fn read<'n>(
                 .mode
                 .scale(key.number(report, 0, u32::MAX).unwrap_or(1)),
             "deploy" => deploy::read(report, key, field, &mut spec),
+            // Ignoring it, like other extensions, would run the job without end.
+            "x-schedule" => {
+                report.refuse_with(key, "unknown key", "did you mean deploy.x-schedule?")
+            }
             "depends_on" => {
                 (depends_on, terms) =
                     depends_on::read(&scope.services.keys, field.key, key, report);

@@ -70,6 +70,7 @@ fn volume(
     if let Some(volume) = scope.volumes.find(name) {
         let options = MountOptions {
             labels: volume.labels,
+            driver: volume.driver,
             driver_opts: volume.driver_opts,
             ..MountOptions::default()
         };

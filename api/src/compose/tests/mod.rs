@@ -12,9 +12,11 @@ mod keys;
 mod mounts;
 mod node_features;
 mod payloads;
+mod plugins;
 mod properties;
 mod published;
 mod samples;
+mod schedules;
 mod values;
 
 use super::*;

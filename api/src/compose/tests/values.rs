@@ -350,8 +350,8 @@ fn invalid_volumes_are_refused() {
     ]);
     for (text, want) in [
         (
-            "volumes: {a: {driver: nfs}}",
-            "volumes.a.driver: the driver \"nfs\" is not supported, so the volume's data couldn't be reached; use driver: local, which mounts NFS and CIFS shares with driver_opts",
+            "volumes: {a: {driver: 'n f s'}}",
+            "volumes.a.driver: \"n f s\" is not the name of a driver; use local, or the name of a volume plugin",
         ),
         (
             "volumes: {a/b: }",

@@ -134,6 +134,7 @@ pub(super) fn service(id: u128, spec: ServiceSpec, vips: BTreeMap<NetworkId, Ipv
         spec,
         template_revision: 0,
         previous: None,
+        runs: None,
         update: None,
         vips,
     }
@@ -151,6 +152,7 @@ pub(super) fn task(id: u128, service: u128, template_revision: u64) -> Task {
         desired: TaskState::Running,
         not_before: Timestamp(0),
         restarts: 0,
+        run: 0,
         addresses: Vec::new(),
         ports: Vec::new(),
         status: TaskStatus::default(),

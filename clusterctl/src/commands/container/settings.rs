@@ -83,7 +83,7 @@ pub struct Settings {
     /// Mount a volume or a path of the container's node
     #[arg(long, short, value_parser = values::volume, value_name = "[SOURCE:]TARGET[:ro]")]
     volume: Vec<String>,
-    /// Add a mount; keys: type, source, target, readonly, volume-nocopy, bind-propagation, tmpfs-size
+    /// Add a mount; keys: type, source, target, readonly, volume-nocopy, volume-driver, volume-opt, bind-propagation, tmpfs-size
     #[arg(long, value_parser = values::mount, value_name = "KEY=VALUE,...")]
     mount: Vec<Mount>,
     /// Mount the volumes of another container of the node

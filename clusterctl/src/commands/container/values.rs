@@ -125,6 +125,16 @@ pub fn mount(text: &str) -> Result<Mount> {
         let options = mount.volume_options.get_or_insert_default();
         (options.no_copy, options.subpath) = (written.volume_nocopy, written.volume_subpath);
     }
+    if !written.volume_labels.is_empty() {
+        mount.volume_options.get_or_insert_default().labels =
+            Some(written.volume_labels.into_iter().collect());
+    }
+    if written.volume_driver.is_some() || !written.volume_options.is_empty() {
+        let options = mount.volume_options.get_or_insert_default();
+        let driver = options.driver_config.get_or_insert_default();
+        driver.name = written.volume_driver;
+        driver.options = Some(written.volume_options.into_iter().collect());
+    }
     if written.tmpfs_bytes.is_some() || written.tmpfs_mode.is_some() {
         let options = mount.tmpfs_options.get_or_insert_default();
         options.size_bytes = written.tmpfs_bytes.map(i64::try_from).transpose()?;

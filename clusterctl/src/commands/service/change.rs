@@ -2,14 +2,18 @@
 
 use super::compose::{self, Options};
 use super::merge::{self, Changes};
+use super::schedule::{self, ScheduleArgs};
 use super::settings::{Lists, Removals, Settings, name_for_update};
 use crate::client::Client;
 use crate::commands::deploy::check::warn;
+use crate::commands::deploy::check_setting;
 use crate::commands::wait;
 use crate::credentials::RegistryAuthArg;
 use crate::output;
-use anyhow::{Context, Result};
-use api::model::{NetworkSpec, PinnedImage, PullPolicy, Service, StackService};
+use anyhow::{Context, Result, ensure};
+use api::model::{
+    LEVEL, NetworkSpec, PinnedImage, PullPolicy, RestartCondition, Service, StackService,
+};
 use api::proto::{
     CreateNetworkRequest, ListServicesRequest, PutServiceRequest, RollbackServiceRequest,
 };
@@ -31,7 +35,8 @@ Examples:
   clusterctl service create --name web --replicas 2 -p 8080:80 nginx
   clusterctl service create --name db --network shop --mount source=data,target=/var/lib/mysql \\
       -e MYSQL_ROOT_PASSWORD=secret mysql:5.7
-  clusterctl service create --name migrate --mode replicated-job --network shop shop/app ./migrate")]
+  clusterctl service create --name migrate --mode replicated-job --network shop shop/app ./migrate
+  clusterctl service create --name report --schedule \"0 3 * * *\" --schedule-timeout 1h shop/app ./report")]
 pub struct Create {
     /// Name of the service; without it, the cluster gets one from the image
     #[arg(long, value_name = "NAME")]
@@ -41,6 +46,8 @@ pub struct Create {
     mode: Option<String>,
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    schedule: ScheduleArgs,
     #[command(flatten)]
     lists: Lists,
     #[command(flatten)]
@@ -80,8 +87,13 @@ pub struct Update {
     /// Return to the configuration before the last change
     #[arg(long)]
     rollback: bool,
+    /// Remove the schedule; the job then runs once for each configuration, the first time now
+    #[arg(long, help_heading = "Schedule", conflicts_with = "ScheduleArgs")]
+    schedule_rm: bool,
     #[command(flatten)]
     settings: Settings,
+    #[command(flatten)]
+    schedule: ScheduleArgs,
     #[command(flatten)]
     lists: Lists,
     #[command(flatten)]
@@ -148,6 +160,13 @@ pub async fn create(client: &Client, args: Create) -> Result<()> {
         lists: &args.lists,
     })?;
     warn(&warnings);
+    args.schedule.apply(&mut service.spec)?;
+    if service.spec.schedule.is_some() && args.settings.restart_condition.is_none() {
+        // A job's --mode has chosen on-failure, which is not the default of a schedule.
+        service.spec.template.restart.condition = RestartCondition::Any;
+        service.spec.fit_to_schedule();
+    }
+    check_setting(client, service.spec.guards_setting()).await?;
     if service.networks.is_empty() && service.spec.template.network_mode.is_default() {
         create_default_network(client).await?;
         service
@@ -158,6 +177,7 @@ pub async fn create(client: &Client, args: Create) -> Result<()> {
     let request = PutServiceRequest {
         service: Some((&service).into()),
         at_revision: None,
+        level: LEVEL,
     };
     let made = client.control().put_service(request).await?.into_inner();
     output::line(Service::try_from(made)?.id)?;
@@ -231,6 +251,8 @@ pub async fn update(client: &Client, args: Update) -> Result<()> {
             removals: &args.removals,
         };
         let mut service = merge::apply(service, changes)?;
+        args.schedule.apply(&mut service.spec)?;
+        service.spec.schedule.take_if(|_| args.schedule_rm);
         service.spec.template.force += u64::from(args.force);
         args.common.registry_auth.attach([&mut service.spec]);
         keep_build(&mut service, !args.force && args.image.is_none());
@@ -251,6 +273,11 @@ pub async fn restart(client: &Client, args: Restart) -> Result<()> {
     let mut names = Vec::new();
     for service in &args.services {
         let force = |mut service: StackService| {
+            let name = &service.spec.name;
+            ensure!(
+                service.spec.schedule.is_none(),
+                "service {name} runs on a schedule; `clusterctl service run {name}` runs it now"
+            );
             service.spec.template.force += 1;
             let policy = service.spec.template.container.pull_policy;
             keep_build(&mut service, policy != PullPolicy::Always);
@@ -301,9 +328,11 @@ async fn change(
         let old = Service::try_from(old)?;
         let revision = old.meta.revision;
         let changed = edit(by_name(old, row.networks))?;
+        check_setting(client, changed.spec.guards_setting()).await?;
         let request = PutServiceRequest {
             service: Some((&changed).into()),
             at_revision: Some(revision),
+            level: LEVEL,
         };
         match client.control().put_service(request).await {
             Ok(_) => return Ok(changed.spec.name),
@@ -344,7 +373,11 @@ impl Common {
             is_quiet: self.quiet,
             undo,
         };
-        wait::services_running(client, &filter, options).await
+        wait::services_running(client, &filter, options).await?;
+        match self.quiet {
+            true => Ok(()),
+            false => schedule::print_next_runs(client, &filter).await,
+        }
     }
 }
 

@@ -174,8 +174,27 @@ fn build(options: Options<'_>) -> Result<Value> {
         "secrets": named("secrets", "source"),
         "configs": named("configs", "source"),
     });
+    for text in &lists.mount {
+        declare_driver(&mut file["volumes"], text.parse()?)?;
+    }
     file["services"] = json!({name: service});
     Ok(file)
+}
+
+/// Declares the volume of a mount that has a driver or its options.
+fn declare_driver(volumes: &mut Value, mount: MountOption) -> Result<()> {
+    if mount.volume_driver.is_none() && mount.volume_options.is_empty() {
+        return Ok(());
+    }
+    let Some(name) = mount.source.filter(|_| mount.kind == "volume") else {
+        bail!(
+            "mount {}: volume-driver and volume-opt need type=volume and source=NAME",
+            mount.target
+        );
+    };
+    volumes[&name] =
+        json!({"name": name, "driver": mount.volume_driver, "driver_opts": mount.volume_options});
+    Ok(())
 }
 
 /// Declares objects that exist outside the stack.
@@ -260,6 +279,10 @@ fn mount(text: &str) -> Result<Value> {
         ("bind.propagation", json!(written.bind_propagation)),
         ("volume.nocopy", json!(written.volume_nocopy)),
         ("volume.subpath", json!(written.volume_subpath)),
+        (
+            "volume.labels",
+            json!(Some(written.volume_labels).filter(|labels| !labels.is_empty())),
+        ),
         ("tmpfs.size", json!(written.tmpfs_bytes)),
         ("tmpfs.mode", json!(written.tmpfs_mode)),
     ] {

@@ -41,6 +41,12 @@ pub fn text(row: &ServiceRow) -> String {
     text.line("Labels", pairs(&spec.labels));
     text.line("Mode", row.mode());
     text.line("Tasks", format!("{} running", row.replicas()));
+    if let Some(schedule) = &spec.schedule {
+        let now = jiff::Timestamp::now();
+        text.line("Schedule", &schedule.times);
+        text.line("Last run", super::schedule::last_run(service, now));
+        text.line("Next run", super::schedule::next_run(service, now));
+    }
     text.line("Created", format_timestamp(service.meta.created_at.0));
     text.line("Updated", format_timestamp(service.meta.updated_at.0));
     if let Some(update) = &service.update {

@@ -183,7 +183,7 @@ pub struct Lists {
     /// Set a label of the containers
     #[arg(long, value_name = "KEY[=VALUE]")]
     pub container_label: Vec<String>,
-    /// Mount a volume, a folder of the node or memory: type=volume,source=NAME,target=PATH[,readonly]
+    /// Mount a volume, a folder of the node or memory: type=volume,source=NAME,target=PATH[,readonly][,volume-driver=PLUGIN,volume-opt=KEY=VALUE]
     #[arg(long, value_name = "MOUNT")]
     pub mount: Vec<String>,
     /// Publish a port on all nodes: PORT:CONTAINER_PORT, or published=PORT,target=PORT[,mode=host]

@@ -221,6 +221,7 @@ impl Report {
                     cluster.services_short_count,
                 ))
                 .chain(cluster.data_warnings)
+                .chain(cluster.job_warnings)
                 .chain(ls::failure(&backups))
                 .collect(),
             managers,

@@ -12,7 +12,8 @@ Services that mount the volume run on its node.
 
 Examples:
   clusterctl volume create shop_data
-  clusterctl volume create --node node2 --label tier=db shop_data")]
+  clusterctl volume create --node node2 --label tier=db shop_data
+  clusterctl volume create -d rclone -o remote=storage:shop shop_files")]
 pub struct Args {
     /// Node for the volume [default: the one that has it, or else this one]
     #[arg(long, value_name = "NODE")]
@@ -20,7 +21,10 @@ pub struct Args {
     /// Add a label
     #[arg(long, value_name = "KEY=VALUE")]
     label: Vec<String>,
-    /// Set an option of the driver: type, o or device
+    /// Volume plugin of the node that keeps the files
+    #[arg(short, long, value_name = "DRIVER", default_value = "local")]
+    driver: String,
+    /// Set an option of the driver; those of local are type, o and device
     #[arg(short, long, value_name = "KEY=VALUE")]
     opt: Vec<String>,
     /// Name; a stack calls its volumes STACK_NAME
@@ -35,7 +39,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .map(|text| names::parse_label(text))
             .collect::<Result<_>>()
     };
+    let driver = api::model::plugin_driver(&args.driver);
+    let setting = (!driver.is_empty()).then_some("volume plugins");
+    crate::commands::deploy::check_setting(client, setting).await?;
     let request = CreateVolumeRequest {
+        driver,
         labels: pairs(&args.label)?,
         driver_opts: pairs(&args.opt)?,
         place: Some(super::place(client, args.volume, args.node).await?),

@@ -52,7 +52,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         .flat_map(|row| {
             let name = row.name;
             let nodes = row.nodes.into_iter();
-            let unused = nodes.filter(|on| on.is_dangling() && on.trouble.is_none());
+            let unused =
+                nodes.filter(|on| on.is_dangling() && on.trouble.is_none() && on.plugin.is_none());
             unused.map(move |on| Unused {
                 name: name.clone(),
                 node_id: on.id,

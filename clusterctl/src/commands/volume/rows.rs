@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 #[derive(Debug, Serialize)]
 pub struct VolumeRow {
     pub name: String,
-    pub driver: &'static str,
+    pub driver: String,
     pub labels: Labels,
     /// Each has its own files, unless the options name a network share.
     pub nodes: Vec<OnNode>,
@@ -28,7 +28,10 @@ pub struct OnNode {
     pub mountpoint: Option<String>,
     /// Milliseconds since the epoch.
     pub created_at: Option<i64>,
-    /// Options `type`, `o` and `device` of the driver.
+    /// Volume plugin; `None` for the driver `local`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub plugin: Option<String>,
+    /// Options of the driver.
     pub options: BTreeMap<String, String>,
     /// Size in bytes. `volume inspect` shows it, unless the volume has too many files.
     pub size: Option<u64>,
@@ -63,6 +66,7 @@ pub fn group(rows: Vec<proto::VolumeRow>) -> Result<Vec<VolumeRow>> {
             hostname: row.node,
             mountpoint: answered.then_some(volume.mountpoint),
             created_at: answered.then_some(volume.created_at),
+            plugin: Some(volume.driver).filter(|driver| !driver.is_empty()),
             options: volume.options,
             size: volume.size,
             users: row.users,
@@ -72,11 +76,14 @@ pub fn group(rows: Vec<proto::VolumeRow>) -> Result<Vec<VolumeRow>> {
         match groups.last_mut().filter(|group| group.name == volume.name) {
             Some(group) => {
                 group.labels.extend(volume.labels);
+                if let Some(plugin) = &on.plugin {
+                    group.driver.clone_from(plugin);
+                }
                 group.nodes.push(on);
             }
             None => groups.push(VolumeRow {
                 name: volume.name,
-                driver: "local",
+                driver: on.plugin.clone().unwrap_or_else(|| "local".into()),
                 labels: volume.labels,
                 nodes: vec![on],
             }),

@@ -146,13 +146,21 @@ pub(super) fn mounts(api: &Api, record: &Record) -> Vec<MountPoint> {
             ..MountPoint::default()
         };
         match &mount.source {
-            MountSource::Volume(name) => Some(MountPoint {
-                kind: "volume".into(),
-                name: name.clone(),
-                driver: "local".into(),
-                source: api.engine.volumes().mountpoint(name).display().to_string(),
-                ..common
-            }),
+            MountSource::Volume(name) => {
+                let volumes = api.engine.volumes();
+                let volume = volumes.record(name).unwrap_or_default();
+                let driver = volume.driver().to_owned();
+                let source = volume
+                    .mountpoint
+                    .unwrap_or_else(|| volumes.mountpoint(name));
+                Some(MountPoint {
+                    kind: "volume".into(),
+                    name: name.clone(),
+                    driver,
+                    source: source.display().to_string(),
+                    ..common
+                })
+            }
             MountSource::Bind(path) => Some(MountPoint {
                 kind: "bind".into(),
                 source: path.clone(),

@@ -3,6 +3,7 @@
 use super::settings::{self, Update};
 use crate::protocol::{ApiError, Request, Response, Result, response};
 use crate::{Api, volumes};
+use api::model::{Mount, MountOptions, MountSource};
 use docker_types::endpoint::Connect;
 use docker_types::models::{
     ContainerCreateResponse, ContainerPruneResponse, ContainerUpdateResponse, ContainerWaitResponse,
@@ -10,12 +11,13 @@ use docker_types::models::{
 use engine::{Container, Engine, WaitFor};
 use http::StatusCode;
 use runtime::Signal;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> {
     let body = settings::read(&request.value().await?)?;
-    let config = settings::config(&body, &|name| {
+    let mut config = settings::config(&body, &|name| {
         api.engine.find(name).ok().map(|other| other.record())
     })?;
     // After a failure the image is missing, and the client pulls it.
@@ -37,12 +39,27 @@ pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> 
             config.spec.image
         )));
     }
-    // A volume driver matters only to a container with volumes, which may be those of its image.
-    if let Err(error) = volumes::check_driver(&body.host_config.volume_driver)
+    // A volume driver also applies to the volumes without a name, which may be those of the image.
+    if !api::model::plugin_driver(&body.host_config.volume_driver).is_empty()
         && let Ok(image) = api.images.get(&config.spec.image)
-        && !(image.config.volumes.is_empty() && config.volumes.is_empty())
     {
-        return Err(error);
+        for target in image.config.volumes.iter().chain(&config.volumes) {
+            let mounts = &mut config.spec.mounts;
+            if mounts
+                .iter()
+                .all(|mount| Path::new(&mount.target) != Path::new(target))
+            {
+                mounts.push(Mount {
+                    source: MountSource::Anonymous,
+                    target: target.clone(),
+                    read_only: false,
+                    options: MountOptions {
+                        driver: volumes::read_driver(&body.host_config.volume_driver)?,
+                        ..MountOptions::default()
+                    },
+                });
+            }
+        }
     }
     let has_ports = !config.ports.is_empty();
     let record = api

@@ -80,6 +80,8 @@ fn convert_one(event: ClusterEvent) -> Option<Event> {
         .into_iter()
         .find(|kind| *kind == event.kind)?;
     let action = match event.action.as_str() {
+        // The runs of a scheduled job don't change the service.
+        action if action.starts_with("run ") => return None,
         "created" | "joined" => "create",
         "removed" => "remove",
         _ => "update",

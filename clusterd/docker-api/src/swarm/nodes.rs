@@ -96,7 +96,12 @@ fn describe(node: &Node, ca: &CaStatus) -> models::NodeDescription {
         engine: Some(models::EngineDescription {
             engine_version: Some(DOCKER_VERSION.into()),
             labels: Some(show_map(&description.engine_labels)),
-            plugins: Some(Vec::new()),
+            plugins: Some(Vec::from_iter(description.volume_plugins.keys().map(
+                |name| models::EngineDescriptionPlugins {
+                    typ: Some("Volume".into()),
+                    name: Some(name.clone()),
+                },
+            ))),
         }),
         tls_info: Some(models::TlsInfo {
             trust_root: (node.cert.issuer == ca.digest).then(|| ca.cert_pem.clone()),

@@ -143,6 +143,16 @@ fn show(
 }
 
 fn update_status(service: &Service) -> Option<ServiceUpdateStatus> {
+    // Otherwise clients would wait for the next run.
+    if service.spec.schedule.is_some() {
+        let at = time::format_ms(service.meta.updated_at.0);
+        return Some(ServiceUpdateStatus {
+            state: Some(ShownState::COMPLETED),
+            started_at: Some(at.clone()),
+            completed_at: Some(at),
+            message: Some("the next run has this configuration".into()),
+        });
+    }
     let update = service.update.as_ref()?;
     // Clients stop waiting when they see an update that has ended. So it is hidden after a later change, such as scaling,
     // and for a job, whose tasks they have to wait for.
@@ -262,6 +272,7 @@ async fn put(
         .put_service(PutServiceRequest {
             service,
             at_revision,
+            level: api::model::LEVEL,
         })
         .await
     {

@@ -73,13 +73,18 @@ struct Info<S> {
 
 pub(super) async fn info(api: &Api) -> impl Serialize {
     let swarm = swarm::info(api).await;
+    let volumes = api.engine.volumes().clone();
+    let plugins = tokio::task::spawn_blocking(move || volumes.volume_plugins()).await;
+    let drivers = ["local".to_owned()]
+        .into_iter()
+        .chain(plugins.unwrap_or_default().into_keys());
     Info {
-        node: node(api),
+        node: node(api, drivers.collect()),
         swarm,
     }
 }
 
-fn node(api: &Api) -> SystemInfo {
+fn node(api: &Api, volume_drivers: Vec<String>) -> SystemInfo {
     let containers = api.engine.containers();
     let count = |status| {
         containers
@@ -119,7 +124,7 @@ fn node(api: &Api) -> SystemInfo {
         }),
         oom_kill_disable: Some(!is_v2),
         plugins: Some(PluginsInfo {
-            volume: texts(&["local"]),
+            volume: Some(volume_drivers),
             network: texts(&["bridge", "host", "null", "overlay"]),
             log: texts(&["fluentd", "gelf", "journald", "json-file", "syslog"]),
             authorization: texts(&[]),

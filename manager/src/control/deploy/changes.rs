@@ -75,6 +75,11 @@ fn count_tasks(
     new: Option<&Service>,
     change: &mut StackChange,
 ) {
+    // A change of a scheduled job starts no task, and only 0 replicas stop a run.
+    let is_scheduled = |service: &Service| service.spec.schedule.is_some();
+    if new.is_some_and(|new| new.spec.due_times().is_some()) && old.is_none_or(is_scheduled) {
+        return;
+    }
     let is_live = |task: &&std::sync::Arc<api::model::Task>| {
         task.desired <= TaskState::Running && !task.status.state.is_ended()
     };
@@ -85,7 +90,8 @@ fn count_tasks(
     });
     let live = u32::try_from(live).unwrap_or(u32::MAX);
     // The number of tasks of a global service follows from the nodes, which a deploy doesn't change.
-    let wanted = new.map_or(0, |new| new.spec.mode.replicas().unwrap_or(live));
+    let continuous = new.filter(|new| !is_scheduled(new));
+    let wanted = continuous.map_or(0, |new| new.spec.mode.replicas().unwrap_or(live));
     if let (Some(old), Some(new)) = (old, new)
         && old.template_revision != new.template_revision
     {
@@ -177,6 +183,7 @@ const KEYS: &[(&str, &str)] = &[
     ("template.", ""),
     ("mode.replicated.replicas", "deploy.replicas"),
     ("mode", "deploy.mode"),
+    ("schedule", "deploy.x-schedule"),
     ("endpoint_mode", "deploy.endpoint_mode"),
     ("labels", "deploy.labels"),
     ("update", "deploy.update_config"),

@@ -198,6 +198,7 @@ fn objects_of_other_stacks_are_refused_and_all_problems_reported() {
         spec: foreign,
         template_revision: 0,
         previous: None,
+        runs: None,
         update: None,
         vips: BTreeMap::new(),
     };

@@ -82,6 +82,17 @@ fn options(what: &str, mount: &Mount, problems: &mut Problems) {
             ));
         }
     }
+    if mount.has_plugin() && !api::model::is_plugin_driver(&options.driver) {
+        problems.push(format!(
+            "{what}: {:.80?} is not the name of a volume driver",
+            options.driver
+        ));
+    }
+    if mount.has_plugin() && !matches!(mount.source, MountSource::Volume(_)) {
+        problems.push(format!(
+            "{what}: the volume of a plugin needs a name; add a source"
+        ));
+    }
     labels(what, &options.labels, problems);
     bounded(what, "driver options", options.driver_opts.len(), problems);
     for (key, value) in &options.driver_opts {

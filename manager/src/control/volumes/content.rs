@@ -1,12 +1,13 @@
 //! Creates, exports, imports and forgets volumes. Archives pass through the leader without being stored.
 
 use super::{
-    caller, check_level, choose, data_client, data_node, failed_on, find, wait_for_report,
+    caller, check_level, choose, data_client, data_node, failed_on, find, refuse_plugin,
+    wait_for_report,
 };
 use crate::ReplyStream;
 use crate::control::{Change, Control, lookup, validate};
 use crate::refusal::Refusal;
-use api::model::{CopyState, Node, NodeId, NodeState, VolumeCopy, VolumeReport};
+use api::model::{CopyState, LEVEL_GUARDS, Node, NodeId, NodeState, VolumeCopy, VolumeReport};
 use api::proto::{CreateVolumeRequest, DataChunk, VolumePlace};
 use api::state::State;
 use futures_util::TryStreamExt;
@@ -56,13 +57,20 @@ pub async fn create(
     let node = control
         .read(|state| destination(state, &place, caller))
         .await??;
-    let is_reported = request.driver_opts.is_empty();
+    let has_plugin = !request.driver.is_empty();
+    if has_plugin && node.description.level < LEVEL_GUARDS {
+        return Err(Status::failed_precondition(format!(
+            "node {} runs an earlier release without volume plugins; upgrade clusterd there",
+            lookup::name(&node)
+        )));
+    }
+    let is_reported = has_plugin || request.driver_opts.is_empty();
     data_client(control, &node)
         .create_volume(request)
         .await
         .map_err(failed_on(&node))?;
     wait_for_report(control, node.id, |known| {
-        !is_reported || known.volumes.contains(&place.name)
+        !is_reported || known.volumes.contains(&place.name) || known.shares.contains(&place.name)
     })
     .await;
     Ok(VolumePlace {
@@ -76,6 +84,7 @@ pub async fn export(
     place: VolumePlace,
 ) -> Result<ReplyStream<DataChunk>, Status> {
     let holder = |state: &State| {
+        refuse_plugin(state, &place.name)?;
         data_node(
             state,
             choose(find(&observe(state), &place.name)?, &place.node, "--node")?.node,
@@ -97,7 +106,11 @@ pub async fn import(
     let mut input = request.into_inner();
     let (place, _) = chunks::read_header(&mut input).await?;
     let node = control
-        .read(|state| check_level(state).and_then(|()| destination(state, &place, caller)))
+        .read(|state| {
+            check_level(state)?;
+            refuse_plugin(state, &place.name)?;
+            destination(state, &place, caller)
+        })
         .await??;
     let archive = chunks::request(chunks::header(&place.name, ""), input);
     let report = data_client(control, &node)

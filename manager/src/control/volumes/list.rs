@@ -12,7 +12,7 @@ use api::proto::{
 };
 use api::state::State;
 use futures_util::future::join_all;
-use scheduler::volumes::{moves, observe};
+use scheduler::volumes::{moves, observe, plugin_of};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -112,7 +112,8 @@ fn merge(
                 });
                 let known = place.known.into_iter();
                 let known = known.filter(|name| names.is_empty() || names.contains(name));
-                let volume = |name| Volume {
+                let volume = |name: String| Volume {
+                    driver: plugin_of(state, &name).unwrap_or_default().into(),
                     name,
                     ..Volume::default()
                 };

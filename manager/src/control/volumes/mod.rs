@@ -11,6 +11,7 @@ mod list;
 pub(crate) mod mover;
 pub(super) mod moves;
 pub(super) mod notes;
+mod plugins;
 pub(crate) mod spares;
 
 pub(super) use list::{list, remove};
@@ -93,6 +94,11 @@ fn data_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
         "node {} {problem}",
         lookup::name(node)
     )))
+}
+
+/// Refuses to copy the files of a plugin's volume.
+fn refuse_plugin(state: &State, name: &str) -> Result<(), Refusal> {
+    scheduler::volumes::plugin_refusal(state, name).map_or(Ok(()), |text| Err(Refusal::first(text)))
 }
 
 /// Finds a volume or folder that has copies.

@@ -1,6 +1,6 @@
 //! Starts, shows and cancels moves of volumes, and plans the drain of a node.
 
-use super::{check_level, choose, data_node, find};
+use super::{check_level, choose, data_node, find, refuse_plugin};
 use crate::control::{Change, Control, lookup};
 use crate::refusal::Refusal;
 use api::model::{Availability, CopyState, MoveStep, Node, NodeState, data_title, is_folder};
@@ -37,6 +37,7 @@ pub fn begin(
             "{name} is a folder, and only named volumes move; drain its node, and copy the folder to another"
         )));
     }
+    refuse_plugin(state, name)?;
     let volume = find(&observed, name)?;
     let from = choose(volume, &place.from, "--from")?.node;
     let wanted = (!place.node.is_empty())

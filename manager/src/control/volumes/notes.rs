@@ -6,7 +6,9 @@ use api::model::{
     is_folder, slot_data_note,
 };
 use api::state::State;
-use scheduler::volumes::{Data, Observed, SlotRef, forget_cure, observe, replicas_share};
+use scheduler::volumes::{
+    Data, Observed, SlotRef, forget_cure, is_shared_by_plugin, observe, replicas_share,
+};
 
 /// Maximum number of warnings in the status.
 const WARNINGS_MAX: usize = 20;
@@ -21,9 +23,10 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
         .filter_map(|name| after.service_by_name(name))
     {
         let name = &service.spec.name;
+        notes.extend(super::plugins::notes(after, service));
         for data in SlotRef::new(service, 1)
             .data()
-            .filter(|data| !holds_nothing(after, data))
+            .filter(|data| !holds_nothing(after, data) && !is_shared_by_plugin(after, data.mount))
         {
             if !is_folder(&data.name)
                 && !data.is_template
@@ -32,7 +35,7 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
                 notes.extend(missing_external(&observed, &data.name));
             }
             notes.extend(replaced(before, service, &data));
-            notes.extend(held(&observed, service, &data));
+            notes.extend(held(&observed, service, &data).filter(|_| !data.mount.has_plugin()));
             notes.extend(writers(&observed, service, &data));
         }
         let read = SlotRef::new(service, 1)

@@ -206,6 +206,7 @@ impl World {
                     desired: TaskState::Running,
                     not_before: Timestamp(0),
                     restarts: 0,
+                    run: 0,
                     resources: Vec::new(),
                     addresses,
                     ports: vec![],

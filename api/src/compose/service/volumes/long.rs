@@ -119,8 +119,8 @@ fn read_kind(report: &mut Report<'_>, key: &Field<'_>) -> Option<Kind> {
                 "use type: bind",
             ),
             _ => (
-                "volumes of storage plugins are not supported, so their data couldn't be reached",
-                "use type: volume, with driver_opts for NFS and CIFS shares",
+                "volumes of CSI plugins are not supported, so their data couldn't be reached",
+                "use type: volume, with a volume plugin as driver, or with driver_opts for NFS and CIFS shares",
             ),
         };
         report.refuse_with(key, problem, cure);

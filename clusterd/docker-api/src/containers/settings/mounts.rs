@@ -2,7 +2,7 @@
 
 use super::{Find, given, or_empty, unsupported};
 use crate::protocol::{ApiError, Result};
-use crate::volumes::check_driver;
+use crate::volumes::read_driver;
 use api::model::{Mount, MountOptions, MountSource};
 use docker_types::host_config::HostConfig;
 use docker_types::models::{self, MountTypeEnum};
@@ -12,11 +12,11 @@ pub(super) fn convert(host: &HostConfig, find: Find<'_>) -> Result<Vec<Mount>> {
     let binds = host.binds.iter().flatten().map(|text| short(text));
     let mut mounts = binds.collect::<Result<Vec<_>>>()?;
     // The driver applies to volumes only, and `Mounts` name their own.
-    if mounts
-        .iter()
-        .any(|mount| !matches!(mount.source, MountSource::Bind(_)))
+    for mount in mounts
+        .iter_mut()
+        .filter(|mount| !matches!(mount.source, MountSource::Bind(_)))
     {
-        check_driver(&host.volume_driver)?;
+        mount.options.driver = read_driver(&host.volume_driver)?;
     }
     for mount in or_empty(&host.mounts) {
         mounts.push(long(mount)?);
@@ -122,7 +122,7 @@ fn long(mount: models::Mount) -> Result<Mount> {
         MountTypeEnum::VOLUME => {
             let volume = mount.volume_options.unwrap_or_default();
             let driver = volume.driver_config.unwrap_or_default();
-            check_driver(&driver.name.unwrap_or_default())?;
+            options.driver = read_driver(&driver.name.unwrap_or_default())?;
             options.subpath = volume.subpath.and_then(given);
             options.no_copy = volume.no_copy == Some(true);
             options.labels = volume.labels.into_iter().flatten().collect();

@@ -33,7 +33,7 @@ fn a_setting_that_changes_isolation_data_or_reachability_is_refused_by_name() {
         (json!({ "Binds": ["/a:/b:fast"] }), "fast"),
         (json!({ "Binds": ["a/b:/b"] }), "absolute path"),
         (
-            json!({ "Binds": ["a:/b"], "VolumeDriver": "flocker" }),
+            json!({ "Binds": ["a:/b"], "VolumeDriver": "flocker?" }),
             "flocker",
         ),
         (

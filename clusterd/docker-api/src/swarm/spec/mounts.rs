@@ -35,7 +35,7 @@ pub(super) fn read(mount: models::Mount) -> Result<Mount> {
         ),
         Kind::VOLUME => (
             nonzero(name).map_or(MountSource::Anonymous, MountSource::Volume),
-            read_volume(&what, mount.volume_options.unwrap_or_default())?,
+            read_volume(mount.volume_options.unwrap_or_default())?,
         ),
         Kind::TMPFS => (
             read_tmpfs(&what, mount.tmpfs_options.unwrap_or_default())?,
@@ -76,15 +76,10 @@ fn read_bind(what: &str, bind: MountBindOptions) -> Result<MountOptions> {
     })
 }
 
-fn read_volume(what: &str, volume: MountVolumeOptions) -> Result<MountOptions> {
+fn read_volume(volume: MountVolumeOptions) -> Result<MountOptions> {
     let driver = volume.driver_config.unwrap_or_default();
-    if let Some(name) = driver.name.and_then(nonzero).filter(|name| name != "local") {
-        return Err(invalid(
-            what,
-            format!("the volume driver {name:?} is not supported; use local"),
-        ));
-    }
     Ok(MountOptions {
+        driver: crate::volumes::read_driver(&driver.name.unwrap_or_default())?,
         no_copy: volume.no_copy.unwrap_or_default(),
         labels: read_map(volume.labels),
         subpath: volume.subpath.and_then(nonzero),
@@ -141,11 +136,13 @@ pub(super) fn show(mount: &Mount) -> models::Mount {
 }
 
 fn show_volume(options: &MountOptions) -> MountVolumeOptions {
-    let driver =
-        nonzero(show_map(&options.driver_opts)).map(|options| MountVolumeOptionsDriverConfig {
-            name: Some("local".into()),
-            options: Some(options),
-        });
+    let driver_opts = nonzero(show_map(&options.driver_opts));
+    let name =
+        nonzero(options.driver.clone()).or_else(|| driver_opts.as_ref().map(|_| "local".into()));
+    let driver = name.map(|name| MountVolumeOptionsDriverConfig {
+        name: Some(name),
+        options: driver_opts,
+    });
     MountVolumeOptions {
         no_copy: nonzero(options.no_copy),
         labels: nonzero(show_map(&options.labels)),

@@ -1,0 +1,143 @@
+//! Scheduled jobs: runs that users start, the remarks of deploys, and the warnings of the status.
+
+use super::{Change, Control, lookup};
+use crate::refusal::Refusal;
+use api::model::{CLOCK_ERROR_MS, JobRunState, Service, Timestamp};
+use api::proto::{self, RunJobRequest};
+use api::state::State;
+use tonic::Status;
+
+/// Maximum number of warnings in the status.
+const WARNINGS_MAX: usize = 20;
+
+pub async fn run(control: &Control, request: RunJobRequest) -> Result<proto::JobRun, Status> {
+    control
+        .change(|state, at| {
+            let service = lookup::service(state, &request.service)?;
+            let (op, run) = scheduler::run_now(&service, at).map_err(Refusal::first)?;
+            Ok(Change {
+                ops: vec![op],
+                answer: (&run).into(),
+            })
+        })
+        .await
+}
+
+/// Returns the problems of a service that waits for a scheduled job, or that is one and is waited for.
+pub fn dependency_problems(state: &State, service: &Service) -> Vec<String> {
+    let is_scheduled = |name: &str| {
+        let other = state.service_by_name(name);
+        other.is_some_and(|other| other.spec.schedule.is_some())
+    };
+    let problem = |name: &str, job: &str| {
+        format!(
+            "service {name} depends on {job}, which would run only on its schedule; remove that dependency first"
+        )
+    };
+    let spec = &service.spec;
+    let awaited = spec
+        .depends_on
+        .iter()
+        .filter(|on| is_scheduled(&on.service));
+    let mut problems: Vec<String> = awaited.map(|on| problem(&spec.name, &on.service)).collect();
+    if spec.schedule.is_some() {
+        let waiting = lookup::services(state).filter(|other| {
+            other
+                .spec
+                .depends_on
+                .iter()
+                .any(|on| on.service == spec.name)
+        });
+        problems.extend(waiting.map(|other| problem(&other.spec.name, &spec.name)));
+    }
+    problems
+}
+
+/// Returns the warnings about failed runs and about due times without a run.
+pub fn warnings(state: &State, now: Timestamp) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for service in lookup::services(state).filter(|service| service.spec.due_times().is_some()) {
+        let (name, Some(runs)) = (&service.spec.name, &service.runs) else {
+            continue;
+        };
+        if let Some(run) = runs
+            .last_ended()
+            .filter(|run| run.state == JobRunState::Failed)
+        {
+            warnings.push(format!(
+                "run {} of job {name} failed: {}; see `clusterctl service logs {name}`, and repeat it with \
+                 `clusterctl service run {name}`",
+                run.number, run.message
+            ));
+        }
+        if !runs.skipped.is_empty() {
+            warnings.push(format!(
+                "job {name} skipped its last due time: {}; see `clusterctl service ps {name}`",
+                runs.skipped
+            ));
+        }
+        if runs.handled.since_ms(now) > CLOCK_ERROR_MS {
+            warnings.push(format!(
+                "job {name} waits, because the leader's clock was {} minutes later at its last due time than it is now; \
+                 correct the clock, or if it is right now, change the job's schedule",
+                runs.handled.since_ms(now) / 60_000
+            ));
+        }
+    }
+    warnings.sort();
+    if warnings.len() > WARNINGS_MAX {
+        let more = warnings.split_off(WARNINGS_MAX - 1).len();
+        warnings.push(format!(
+            "{more} more warnings about jobs; see `clusterctl service ls`"
+        ));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::deploy;
+    use crate::testing::{apply, service, state_of};
+    use api::model::{Dependency, JobSchedule, LEVEL, Schedule, StackService};
+    use api::state::Op;
+
+    /// Returns the error of giving the service `job` a schedule.
+    fn refusal(state: &State) -> Option<String> {
+        let job = state.service_by_name("job").unwrap();
+        let mut changed = StackService {
+            spec: job.spec.clone(),
+            ..StackService::default()
+        };
+        changed.spec.template.container.image = "busybox".into();
+        changed.spec.schedule = Some(JobSchedule {
+            times: Schedule::new("@daily", "").unwrap(),
+            ..JobSchedule::default()
+        });
+        let planned = deploy::single(state, &changed, Some(job.meta.revision), Timestamp(0), || 9);
+        planned.err().map(|refusal| refusal.text)
+    }
+
+    #[test]
+    fn a_schedule_needs_current_managers_and_no_dependents() {
+        let mut state = state_of(vec![Op::CreateService(Box::new(service(1, "job")))]);
+        assert!(
+            refusal(&state)
+                .unwrap()
+                .contains("scheduled jobs: a manager runs an earlier release")
+        );
+        apply(&mut state, vec![Op::RaiseLevel(LEVEL)]);
+        assert_eq!(refusal(&state), None);
+        let mut web = service(2, "web");
+        web.spec.depends_on.push(Dependency {
+            service: "job".into(),
+            ..Dependency::default()
+        });
+        apply(&mut state, vec![Op::CreateService(Box::new(web))]);
+        assert!(
+            refusal(&state)
+                .unwrap()
+                .contains("service web depends on job")
+        );
+    }
+}

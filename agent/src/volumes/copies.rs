@@ -75,6 +75,10 @@ impl Volumes {
         check_name(name)?;
         match self.load(name, &self.dir_of(name))? {
             None => Err(VolumeError::NotFound(name.to_owned())),
+            Some(record) if record.has_plugin() => Err(VolumeError::OfPlugin {
+                name: name.to_owned(),
+                plugin: record.plugin,
+            }),
             Some(record) if !record.driver_opts.is_empty() => {
                 Err(VolumeError::NotPlain(name.to_owned()))
             }

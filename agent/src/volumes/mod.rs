@@ -8,6 +8,7 @@
 //! - `restores` fills copies from snapshots, and switches them in.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
 //! - `instant` copies volumes as they are at one instant.
+//! - `plugins` has the volumes whose files a plugin provides.
 //! - `docker_folders` redirects binds of `/var/lib/docker`.
 //! - `prepared_binds`, `tmpfs`, `in_root` and `mount_table` are tools for these.
 
@@ -23,6 +24,7 @@ mod local;
 mod mount_table;
 mod mounts;
 mod paths;
+mod plugins;
 mod prepared_binds;
 mod record;
 mod restores;
@@ -40,6 +42,7 @@ pub use error::VolumeError;
 pub use local::{VolumeInfo, Volumes};
 pub(crate) use mounts::{MountsInput, prepare_mounts};
 pub(crate) use paths::kinds as path_kinds;
+pub use plugins::PluginError;
 pub use record::{ANONYMOUS_LABEL, VolumeRecord};
 pub(crate) use restores::RestoredCopy;
 pub(crate) use slots::{SlotDir, name_for};

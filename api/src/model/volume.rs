@@ -7,7 +7,7 @@
 //! a standby is promoted ─────────────────► superseded    (the former copy, until it is set aside)
 //! ```
 
-use super::{CopyId, Meta, NodeId, Promotion, Standby, TaskId, Timestamp};
+use super::{CopyId, Meta, NodeId, Promotion, ServiceId, Standby, TaskId, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -294,6 +294,10 @@ pub struct Retained {
     pub for_rollback: BTreeSet<String>,
     /// Identities of the copies that restores fill on the node.
     pub restores: BTreeSet<CopyId>,
+    /// A service names a volume plugin, so a task may wait for the node's next report.
+    pub needs_plugins: bool,
+    /// Scheduled jobs. The logs of their last runs don't expire.
+    pub scheduled_jobs: BTreeSet<ServiceId>,
 }
 
 /// Rules for a node's copy of a volume.

@@ -133,7 +133,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             let header = ["DRIVER", "VOLUME NAME", "NODES", "BACKUP", "STANDBY"];
             output::list(format.format, &rows, &header, |row| {
                 vec![
-                    row.driver.into(),
+                    row.driver.clone(),
                     row.name.clone(),
                     row.nodes_text(),
                     backup::column(&row.nodes),

@@ -177,6 +177,7 @@ fn summary(state: &State, clocks: &BTreeMap<NodeId, i64>) -> ClusterStatus {
             super::volumes::notes::of_status(state),
         ]
         .concat(),
+        job_warnings: super::jobs::warnings(state, now()),
         level: state.level(),
         ..ClusterStatus::default()
     }

@@ -2,6 +2,7 @@
 //!
 //! - `mounts` finds the volumes and folders of a slot, and `demand` the services of a volume.
 //! - `observe` updates the stored volumes from tasks and from the reports of nodes.
+//! - `plugins` decides which volumes of plugins hold a task.
 //! - `retained` lists what each node must keep, and `policies` the protection that stacks ask for.
 //! - `backups` finds the data of one instant, and the backups that are due.
 //! - `moves`, `restores` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
@@ -13,6 +14,7 @@ mod forget;
 mod mounts;
 pub mod moves;
 mod observe;
+mod plugins;
 mod policies;
 pub mod restores;
 mod retained;
@@ -24,6 +26,7 @@ pub use mounts::{Data, SlotRef, replicas_share};
 pub(crate) use mounts::{has_data, is_data_on, is_held};
 pub use observe::{Observed, observe};
 pub(crate) use observe::{changes, last_users, note_use};
+pub use plugins::{is_shared_by_plugin, plugin_of, plugin_refusal, waits_for_plugin};
 pub use policies::{of_stack as policies_of_stack, policies};
 pub use retained::{image_key, retained};
 

@@ -13,9 +13,11 @@ mod keys;
 mod mounts;
 mod node_features;
 mod payloads;
+mod plugins;
 mod properties;
 mod published;
 mod samples;
+mod schedules;
 mod standby;
 mod values;
 

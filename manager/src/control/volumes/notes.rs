@@ -7,7 +7,9 @@ use api::model::{
 };
 use api::state::State;
 use scheduler::volumes::standby::Set;
-use scheduler::volumes::{Data, Observed, SlotRef, loss_cure, observe, replicas_share};
+use scheduler::volumes::{
+    Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, observe, replicas_share,
+};
 
 /// Maximum number of warnings in the status.
 const WARNINGS_MAX: usize = 20;
@@ -22,9 +24,10 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
         .filter_map(|name| after.service_by_name(name))
     {
         let name = &service.spec.name;
+        notes.extend(super::plugins::notes(after, service));
         for data in SlotRef::new(service, 1)
             .data()
-            .filter(|data| !holds_nothing(after, data))
+            .filter(|data| !holds_nothing(after, data) && !is_shared_by_plugin(after, data.mount))
         {
             if !is_folder(&data.name)
                 && !data.is_template
@@ -33,7 +36,7 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
                 notes.extend(missing_external(&observed, &data.name));
             }
             notes.extend(replaced(before, service, &data));
-            notes.extend(held(&observed, service, &data));
+            notes.extend(held(&observed, service, &data).filter(|_| !data.mount.has_plugin()));
             notes.extend(writers(&observed, service, &data));
         }
         let read = SlotRef::new(service, 1)

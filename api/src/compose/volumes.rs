@@ -257,3 +257,9 @@ fn options(
     }
     options
 }
+
+fn is_bind(options: &BTreeMap<String, String>) -> bool {
+    options
+        .get("o")
+        .is_some_and(|o| o.split(',').any(|o| o == "bind" || o == "rbind"))
+}

@@ -138,6 +138,7 @@ fn a_new_copy_of_an_unchanged_file_is_not_read() -> Result<()> {
             copy: fixture.dir.path().join(name),
             index: fixture.dir.path().join(name).with_extension("index"),
         };
+        mirror.round(Writers::Running, &|| false)?;
         mirror.round(Writers::Paused, &|| false)?;
         let versions = volume_data::file_versions(&mirror.index)?.len();
         let mut backup = fixture.backup();

@@ -33,6 +33,7 @@ impl Source {
         let found = StateSnapshot::find(repository.clone(), (cluster, &source.snapshot), state_dir);
         let snapshot = found.await.map_err(plain)?;
         repository.id.clone_from(&snapshot.repository);
+        repository.secrets.key.clone_from(&snapshot.key);
         let file = snapshot.state().await.map_err(plain)?;
         Ok((
             Self {

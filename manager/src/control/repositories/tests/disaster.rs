@@ -95,18 +95,21 @@ fn the_data_of_a_remaining_worker_is_not_replaced() {
 fn data_that_is_newer_than_the_state_is_awaited_until_it_is_given_up() {
     let mut state = cluster(&[2]);
     lose(&mut state, 2);
-    let late = VolumeSnapshot {
+    let mut late = VolumeSnapshot {
         at: NOW.0 + 1,
         hostname: "node2".into(),
         ..snapshot("late", 1, "")
     };
+    late.parts[1].name = "new".into();
     await_data(&mut state, &[late]);
-    let missing = round(&mut state, &[], &["data"]);
+    // No service mounts the snapshot's folder.
     assert_eq!(
-        missing,
-        ["folder /srv/other", "volume logs"]
-            .map(|title| format!("{title} of node2: repository near lacks its snapshot"))
+        round(&mut state, &[], &["data"]),
+        [
+            "volume logs of node2: it has no backup",
+            "volume new of node2: repository near lacks its snapshot"
+        ]
     );
-    assert_eq!(round(&mut state, &[], &["logs", "/srv/other"]), [""; 0]);
+    assert_eq!(round(&mut state, &[], &["logs", "new"]), [""; 0]);
     assert!(!is_awaited(&state));
 }

@@ -259,7 +259,7 @@ pub async fn remove(control: &Control, request: RemoveRepositoryRequest) -> Resu
         let users = state.repository_users(name);
         if !users.is_empty() {
             return Err(Refusal::first(format!(
-                "repository {name} is in use by {}; change x-backup and deploy, or wait for the restore",
+                "repository {name} is in use by {}; change x-backup and deploy, change the schedule, or wait for the restore",
                 users.join(", ")
             )));
         }

@@ -32,6 +32,9 @@ const STATE_FILE: &str = "cluster.backup";
 const SCHEDULED: &str = "cluster/scheduled";
 const MANUAL: &str = "cluster/manual";
 
+/// Key of the metadata that names the files and images that a snapshot lacks.
+const LACKS: &str = "lacks";
+
 /// Held while a backup uses the staging folder.
 static STAGING: Mutex<()> = Mutex::const_new(());
 
@@ -111,7 +114,9 @@ pub(super) async fn save(
         host: node.hostname.clone(),
         time: snapshots::system_time(Timestamp(content.at)),
         tags: Vec::new(),
-        metadata: [].into(),
+        metadata: (saved.warnings.first().into_iter())
+            .map(|first| (LACKS.to_owned(), first.clone()))
+            .collect(),
     };
     let start = Instant::now();
     let snapshot = link.run(backup, reporter).await?.snapshot;
@@ -193,6 +198,8 @@ pub struct StateSnapshot {
     state_dir: PathBuf,
     /// Id of the repository.
     pub repository: String,
+    /// Key of the repository's files.
+    pub key: String,
     /// The cluster's snapshots of volumes, the oldest first.
     pub volumes: Vec<VolumeSnapshot>,
 }
@@ -219,6 +226,7 @@ impl StateSnapshot {
             dir: blocking(move || staging(&dir).map_err(unwritable)).await?,
             state_dir: state_dir.to_owned(),
             repository: opened.id,
+            key: opened.key.0,
             volumes: own.map(snapshots::describe).collect(),
         })
     }
@@ -320,16 +328,24 @@ fn choose<'s>(all: &'s [Snapshot], cluster: &str, id: &str) -> Result<&'s Snapsh
     let clusters = BTreeSet::from_iter(found.iter().map(|it| &it.cluster));
     if let Some(latest) = found.last()
         && clusters.len() == 1
-        && (id.is_empty() || found.len() == 1)
+        && match id {
+            "" => !latest.metadata.contains_key(LACKS),
+            _ => found.len() == 1,
+        }
     {
         return Ok(latest);
     }
     let line = |it: &Snapshot| {
         let time = jiff::Timestamp::try_from(it.time).unwrap_or_default();
         let id = short_snapshot(&it.id);
+        let lacks = it
+            .metadata
+            .get(LACKS)
+            .map(|text| format!(" ({})", text.escape_debug()));
         format!(
-            "\n  snapshot {id} of cluster {} at {time:.0}",
-            it.cluster.escape_debug()
+            "\n  snapshot {id} of cluster {} at {time:.0}{}",
+            it.cluster.escape_debug(),
+            lacks.unwrap_or_default()
         )
     };
     let newest: String = of_state().rev().take(20).map(line).collect();
@@ -377,6 +393,14 @@ mod tests {
                     .contains("c1 of cluster two")
             );
         }
+        let mut incomplete = all[..2].to_vec();
+        (incomplete[1].metadata).insert(LACKS.into(), "no image".into());
+        assert!(
+            choose(&incomplete, "", "")
+                .unwrap_err()
+                .contains("(no image)")
+        );
+        assert!(choose(&incomplete, "", "a2").is_ok());
         assert!(
             chosen(&all[2..3], "", "")
                 .unwrap_err()

@@ -2,7 +2,9 @@
 //! each volume with a backup waits for its data.
 
 use super::{RecoverError, Restored, alone, is_there};
-use api::model::{AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, Repository, Role, Timestamp};
+use api::model::{
+    AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, Repository, Role, Timestamp, is_folder,
+};
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
 use futures_util::future::join_all;
@@ -43,7 +45,7 @@ impl Restored {
         templates.map(|it| it.container.clone()).collect()
     }
 
-    /// Gives the `silent` workers up, and makes volumes wait for their data. `source` has the id of the repository, and the
+    /// Gives the `silent` workers up, and makes volumes wait for their data. `source` has the id and key of the repository, and the
     /// location and credentials that have opened it. `snapshots` are the cluster's, the oldest first.
     ///
     /// # Errors
@@ -107,7 +109,7 @@ fn relocated(state: &State, source: &Repository, own: NodeId) -> Repository {
     let is_shared = old.node.is_none() && old.location == source.location;
     let is_own = !source.location.starts_with("s3:") && !is_shared;
     let node = state.nodes().get(&own).filter(|_| is_own);
-    let mut new = Repository {
+    Repository {
         name: old.name,
         meta: old.meta,
         node: node.map(|node| node.id),
@@ -115,9 +117,7 @@ fn relocated(state: &State, source: &Repository, own: NodeId) -> Repository {
             .map(|it| it.description.hostname.clone())
             .unwrap_or_default(),
         ..source.clone()
-    };
-    new.secrets.key = old.secrets.key;
-    new
+    }
 }
 
 /// Returns the volumes that have lost copies with a backup, each with those copies. Pure.
@@ -196,7 +196,10 @@ pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
             };
             for (copy, snapshot) in here.iter().filter(|(_, it)| !is_there(&it.hostname)) {
                 let was_used = !services.is_empty() && found.lost.contains(&*snapshot.hostname);
-                if was_used || snapshot.at > found.state_at {
+                // Each node with the repository's key can write snapshots, so none may name a folder of its choice.
+                let is_new =
+                    snapshot.at > found.state_at && (!services.is_empty() || !is_folder(name));
+                if was_used || is_new {
                     add(
                         copy,
                         &snapshot.hostname,
@@ -205,8 +208,15 @@ pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
                     );
                 }
             }
-            if let Some(other) = scheduled.filter(is_other).filter(|_| here.is_empty()) {
-                add("", "a lost node", None, (other, ""));
+            match scheduled.filter(is_other) {
+                Some(other) if is_global => {
+                    let is_listed = |host: &str| here.values().any(|it| it.hostname == host);
+                    for host in found.lost.iter().filter(|host| !is_listed(host)) {
+                        add(host, host, None, (other, ""));
+                    }
+                }
+                Some(other) if here.is_empty() => add("", "a lost node", None, (other, "")),
+                _ => {}
             }
         }
         (awaited != volume.awaited).then(|| ClusterVolume {

@@ -160,7 +160,8 @@ pub struct Snapshot {
     pub bytes_added: u64,
 }
 
-/// Lists the snapshots that match all given fields, oldest first.
+/// Lists the snapshots that match all given fields, oldest first. Leaves out damaged ones, so that
+/// they don't block the restore of others; a check and a prune fail at them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct List {
     pub cluster: Option<String>,

@@ -1,6 +1,6 @@
 //! Starts the restores of the data that a cluster lacks after its own restore from a repository.
 
-use super::{able_node, find, snapshots};
+use super::{able_node, snapshots};
 use crate::control::{Change, Control, lookup};
 use crate::refusal::Refusal;
 use api::model::{
@@ -21,14 +21,15 @@ pub async fn resume(
     request: ResumeRestoreRequest,
 ) -> Result<RemainingRestores, Status> {
     let needed = |state: &State| {
-        let all = state.volumes().values().flat_map(|it| it.awaited_copies());
-        let names = all.map(|it| (it.repository.clone(), find(state, &it.repository)));
-        BTreeMap::from_iter(names)
+        let mut awaited = state.volumes().values().flat_map(|it| it.awaited_copies());
+        let is_needed = awaited.next().is_some();
+        Vec::from_iter(state.repositories().values().filter(|_| is_needed).cloned())
     };
     let mut listings = Listings::new();
-    for (name, repository) in control.read(needed).await? {
-        let listed = async { snapshots::read(control, &*repository?, "").await };
-        listings.insert(name, listed.await.map_err(|it| it.message().to_owned()));
+    for repository in control.read(needed).await? {
+        let listed = snapshots::read(control, &repository, "").await;
+        let listed = listed.map_err(|status| status.message().to_owned());
+        listings.insert(repository.name.clone(), listed);
     }
     let change = |state: &State, _| {
         let (ops, answer) = plan(state, &request, &listings, &mut rand::random)?;
@@ -131,7 +132,7 @@ fn start(
             other.last_restore = Some(VolumeRestore {
                 id: CopyId(ids()),
                 copy: CopyId(ids()),
-                repository: awaited.repository.clone(),
+                repository: snapshot.repository.clone(),
                 snapshot: snapshot.id.clone(),
                 taken_at: Timestamp(snapshot.at),
                 source: name.to_owned(),
@@ -145,21 +146,26 @@ fn start(
     Ok(())
 }
 
+/// Returns the newest snapshot of a copy in all repositories, unless the one that should have it can't be read.
 fn snapshot_of<'l>(
     state: &State,
     (name, awaited): (&str, &AwaitedCopy),
     listings: &'l Listings,
 ) -> Result<&'l VolumeSnapshot, String> {
-    let listed = listings.get(&awaited.repository).ok_or("try again")?;
+    if let Some(Err(reason)) = listings.get(&awaited.repository) {
+        return Err(format!(
+            "{reason}; for a snapshot in another repository, use `clusterctl volume restore --from`"
+        ));
+    }
     let cluster = snapshots::cluster_of(state);
     let is_wanted = |snapshot: &&VolumeSnapshot| {
         let mut parts = snapshot.parts.iter();
         snapshot.cluster == cluster
-            && snapshot.id.starts_with(&awaited.snapshot)
             && parts
                 .any(|it| it.name == name && (awaited.copy.is_empty() || it.copy == awaited.copy))
     };
-    (listed.as_ref()?.iter().rfind(is_wanted))
+    let all = listings.values().flatten().flatten();
+    (all.filter(is_wanted).max_by_key(|snapshot| snapshot.at))
         .ok_or_else(|| format!("repository {} lacks its snapshot", awaited.repository))
 }
 

@@ -20,8 +20,8 @@ pub(super) fn list(session: &Session, filter: &List) -> Result<Vec<Snapshot>> {
             && (filter.path.iter()).all(|path| snapshot.paths.contains(path))
     };
     let mut snapshots = Vec::new();
-    for file in read_all(session)? {
-        snapshots.extend(Some(describe(&file?)).filter(matches));
+    for file in read_all(session)?.iter().flatten() {
+        snapshots.extend(Some(describe(file)).filter(matches));
     }
     snapshots.sort_by(|a, b| (a.time, &a.id).cmp(&(b.time, &b.id)));
     Ok(snapshots)

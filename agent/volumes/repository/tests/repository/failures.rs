@@ -196,5 +196,10 @@ fn damage_fails_checks_restores_and_backups() -> Result<()> {
         "parent tree",
     );
     assert_eq!(fixture.files("snapshots").len(), 1);
+
+    fs::write(fixture.stored.join("snapshots").join("0".repeat(64)), "?")?;
+    assert_eq!(fixture.run(List::default())?.len(), 1);
+    let check = fixture.run(Check { read_data: false });
+    assert_fails(check, ErrorKind::Damaged, "snapshots/0000");
     Ok(())
 }

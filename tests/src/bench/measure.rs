@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 
 use super::{
-    NODES, System, Task, buildx, docker, figure::Figure, floor, images, loss, memory, net, ports,
-    resolve, scale, services, volumes,
+    NODES, System, Task, backups, buildx, docker, failover, figure::Figure, floor, images, loss,
+    memory, net, ports, resolve, scale, services, volumes,
 };
 use crate::wait_for;
 
@@ -43,8 +43,8 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
         .chain(own)
         .chain(ports::ROWS)
         .chain(volumes::ROWS)
-        .chain(super::backups::ROWS)
-        .chain(super::failover::ROWS)
+        .chain(backups::ROWS)
+        .chain(failover::ROWS)
         .chain(floor::ROWS)
 }
 
@@ -329,6 +329,8 @@ mod tests {
                 &services::ROWS[..],
                 &ports::ROWS[..],
                 &volumes::ROWS[..],
+                &backups::ROWS[..],
+                &failover::ROWS[..],
                 &floor::ROWS[..]
             ]
             .concat()

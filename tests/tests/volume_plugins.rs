@@ -6,7 +6,7 @@ use cluster_tests::paths;
 use std::fs;
 use std::path::Path;
 
-/// Starts the plugin. It ends with its node.
+/// Starts the plugin, which ends with its node. Without `--forget-state`, rclone 1.73 hangs while it restores a mount.
 fn start_plugin(node: Shell<'_>) -> Result<()> {
     let rclone = paths::bin_dir()?.with_file_name("peers/bin/rclone");
     ensure!(
@@ -16,7 +16,7 @@ fn start_plugin(node: Shell<'_>) -> Result<()> {
     );
     node.ok(&format!(
         "mkdir -p /run/docker/plugins; setsid '{}' serve docker --config /srv/rclone.conf --cache-dir /srv/rclone-cache \
-         --base-dir /mnt/rclone --socket-addr /run/docker/plugins/rclone.sock </dev/null >>rclone.log 2>&1 &",
+         --forget-state --base-dir /mnt/rclone --socket-addr /run/docker/plugins/rclone.sock </dev/null >>rclone.log 2>&1 &",
         rclone.display()
     ))?;
     node.prints_soon(
@@ -106,11 +106,14 @@ fn tasks_and_containers_use_the_volumes_of_rclone() {
         one.deploy(&stack(remote, "x-shared: true"))?;
         one.prints("c exec s_app cat /a/file", "first")?;
 
-        // After a reboot, the plugin restores the mount of the lost container.
+        // After a reboot, the lost container's unmount waits for the plugin, which has forgotten the shared volume.
         one.0.reboot()?;
         one.waits("s_app", "no volume plugin rclone")?;
+        let files = "ls /var/lib/clusterd/volumes/s_files";
+        one.prints_soon(files, "unmounts")?;
         start_plugin(one)?;
         one.prints_soon("c exec s_app cat /a/file", "first")?;
+        ensure!(!one.ok(files)?.contains("unmounts"));
         has_mounts(one, "s_files", 1)?;
         one.ok("c stack rm s; c volume prune -af")?;
         has_mounts(one, "s_files", 0)?;

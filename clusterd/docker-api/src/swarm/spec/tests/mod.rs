@@ -176,7 +176,7 @@ fn a_refusal_names_the_field() {
             "VolumeOptions",
         ),
         (
-            mount(json!({"Type": "volume", "VolumeOptions": {"DriverConfig": {"Name": "ebs"}}})),
+            mount(json!({"Type": "volume", "VolumeOptions": {"DriverConfig": {"Name": "ebs?"}}})),
             "ebs",
         ),
     ] {

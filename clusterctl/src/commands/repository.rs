@@ -5,6 +5,7 @@ pub mod reports;
 
 use super::{Errors, node};
 use crate::client::Client;
+use crate::exit::Interrupted;
 use crate::output::{self, Format, FormatArg, plural};
 use crate::passphrase::{self, PassphraseArgs};
 use crate::progress::Progress;
@@ -240,7 +241,12 @@ async fn create(
     let request = args.request(client, location, secrets).await?;
     let mut progress = Progress::start();
     progress.show_on_terminal("opening the repository");
-    let created = client.uploads().create_repository(request).await;
+    let mut control = client.uploads();
+    // The cluster must not keep a generated key that the user has never seen.
+    let created: Result<_> = tokio::select! {
+        created = control.create_repository(request) => created.map_err(Into::into),
+        _ = tokio::signal::ctrl_c() => Err(Interrupted("interrupted; see `clusterctl repository ls`".into()).into()),
+    };
     drop(progress);
     if generate_key && created.is_err() {
         let key = passphrase.as_str();

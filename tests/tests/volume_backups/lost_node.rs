@@ -52,15 +52,17 @@ fn scenario(lab: &Lab) -> Result<()> {
         .parse()?;
     ensure!(after > before, "the client has not written meanwhile");
 
+    // The staging copy is being deleted, so some files vanish.
     let stored = format!(
-        "grep -rlaF -e '{PASSPHRASE}' -e {SECRET_KEY} /var/lib/clusterd --exclude-dir=images"
+        "grep -rlsaF -e '{PASSPHRASE}' -e {SECRET_KEY} /var/lib/clusterd --exclude-dir=images"
     );
     let stored = worker.ok(&format!(
         "{stored} --exclude-dir=containers -D skip || true"
     ))?;
     let logs = lab.nodes().map(|node| node.log_tail(10_000));
     let shown = logs.collect::<String>() + &manager.ok("c repository ls --format json")?;
-    ensure!(stored.is_empty() && !shown.contains(PASSPHRASE) && !shown.contains(SECRET_KEY));
+    ensure!(stored.is_empty(), "the worker stores a secret in {stored}");
+    ensure!(!shown.contains(PASSPHRASE) && !shown.contains(SECRET_KEY));
 
     worker.0.power_off()?;
     manager.prints_soon(

@@ -156,6 +156,7 @@ fn a_strict_worker_keeps_only_the_calls_that_concern_itself() {
         "Dispatch/Session",
         "Images/Describe",
         "Images/ReadLayer",
+        "Repositories/UseFolder",
     ];
     let forwarded = Origin::worker(NodeId(9)).to_string();
     for path in all_methods() {

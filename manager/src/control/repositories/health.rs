@@ -3,8 +3,8 @@
 use super::restore;
 use api::convert;
 use api::model::{
-    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, NodeId, NodeState, Severity,
-    StackSpec, Subject, Timestamp, VolumeCopy, data_title, is_folder,
+    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_GUARDS, NodeId, NodeState,
+    Severity, StackSpec, Subject, Timestamp, VolumeCopy, data_title, is_folder,
 };
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
@@ -113,6 +113,10 @@ fn late(
         let cause = format!("the backup of {title} has failed: {}", failure.message);
         let cure = obstacle().unwrap_or_else(|| format!("it is repeated, and {by_hand}"));
         return Some((cause, cure));
+    }
+    let node = state.nodes().get(&copy.node);
+    if node.is_some_and(|node| node.description.feature_level() < LEVEL_GUARDS) {
+        return Some((format!("{title} gets no backups"), obstacle()?));
     }
     if copy.is_overdue(now) {
         let hours = now.since_ms(copy.open_since()?) / 3_600_000;

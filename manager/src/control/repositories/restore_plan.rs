@@ -11,7 +11,7 @@ use api::model::{
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
 use scheduler::volumes::backups::{Parts, current_copies};
-use scheduler::volumes::{Observed, observe, put, restores};
+use scheduler::volumes::{Data, Observed, SlotRef, observe, put, restores};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -280,8 +280,10 @@ impl<'a> Planner<'a> {
                     .filter_map(|id| able_node(state, *id).ok());
                 let free =
                     all.filter(|node| self.copies(name).iter().all(|(_, it)| it.node != node.id));
+                let others = self.nodes_of_other_data(&services);
                 let best = free.min_by_key(|node| {
                     (
+                        !others.contains(&node.id),
                         restores::obstacle(state, &services, node).is_some(),
                         node.spec.availability != Availability::Active,
                         node.description.low_disk_bytes.is_some(),
@@ -308,6 +310,20 @@ impl<'a> Planner<'a> {
         }
         notes.extend(doubts.iter().map(|doubt| format!("Warning: {doubt}")));
         Ok(to)
+    }
+
+    /// Returns the nodes that have the only copy of some data of these services, or that a restore is filling one on.
+    fn nodes_of_other_data(&self, services: &[&Service]) -> BTreeSet<NodeId> {
+        let data = services.iter().flat_map(|it| SlotRef::new(it, 1).data());
+        let node = |data: Data<'_>| {
+            let volume = self.observed.volumes.get(&data.name)?;
+            match (volume.restoring(), &self.copies(&data.name)[..]) {
+                (Some(restore), _) => Some(restore.to),
+                (None, [(_, only)]) if only.state != CopyState::Missing => Some(only.node),
+                _ => None,
+            }
+        };
+        data.filter(|it| !it.is_template).filter_map(node).collect()
     }
 
     /// Names the data that would hold the services to their former node.

@@ -136,6 +136,18 @@ fn a_restore_takes_the_services_other_volumes_along_or_names_them() {
     lose(&mut state, 2);
     let lines = restore(&state, &snapshots, |_| {}).unwrap();
     assert_eq!(lines[..2], ["data ab 2>1", "logs ab 2>1"]);
+
+    // Volumes that are restored one by one meet on one node.
+    let logs = RestoreVolumeRequest {
+        name: "logs".into(),
+        node: "node3".into(),
+        only: true,
+        ..RestoreVolumeRequest::default()
+    };
+    let (ops, _) = restore_plan::begin(&state, &logs, &snapshots, &mut rand::random).unwrap();
+    apply(&mut state, ops);
+    let lines = restore(&state, &snapshots, |it| it.only = true).unwrap();
+    assert_eq!(lines[0], "data ab 2>3");
 }
 
 #[test]
@@ -188,6 +200,17 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     assert!(findings.len() == 1 && findings[0].cause.contains("would be lost together"));
     let warnings = health::warnings(&state, NOW.plus_ms(4 * 3_600_000));
     assert!(warnings[0].contains("overdue by 3 h"), "{warnings:?}");
+
+    let mut node = Node::clone(&state.nodes()[&NodeId(1)]);
+    node.description.level = LEVEL_VOLUMES;
+    let downgrade = Op::SetNodeStatus {
+        id: node.id,
+        status: node.status,
+        description: Some(Box::new(node.description)),
+        addr: None,
+    };
+    apply(&mut state, vec![downgrade]);
+    assert!(health::warnings(&state, NOW)[0].contains("runs an earlier release"));
 
     let (ops, reply) = deploy::plan(&state, &file(None), NOW, || 2).unwrap();
     assert_eq!(reply.removed, ["volume-policy data"]);

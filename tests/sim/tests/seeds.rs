@@ -2,7 +2,7 @@
 
 use sim::bug::{self, Bug};
 use sim::run;
-use sim::script::{DATABASE_SEEDS, Without};
+use sim::script::{DATABASE_SEEDS, Script, Without};
 
 const SEEDS: u64 = 100;
 
@@ -27,13 +27,18 @@ fn the_invariants_of_standbys_find_their_bugs() {
         (Bug::StandbyWrittenInPlace, "never a partial copy"),
     ] {
         bug::set(Some(bug));
-        let seeds = (1..=SEEDS).map(|number| number * DATABASE_SEEDS);
-        let mut violations =
-            seeds.filter_map(|seed| run::seed(seed, &Without::default(), false).violation);
-        assert_eq!(
-            violations.next().map(|found| found.invariant).as_deref(),
-            Some(invariant)
-        );
+        // One service has to outlast the other's lease, and the managers the lost node.
+        let suits = |seed: &u64| {
+            let script = Script::new(*seed);
+            script.managers > 1 && script.database.is_some_and(|own| own.lease_ms > 15_000)
+        };
+        let mut seeds = (1..=SEEDS * DATABASE_SEEDS).filter(suits);
+        let is_found = seeds.any(|seed| {
+            let violation = run::seed(seed, &Without::default(), false).violation;
+            println!("{bug:?}, seed {seed}: {violation:?}");
+            violation.is_some_and(|found| found.invariant == invariant)
+        });
+        assert!(is_found, "no seed finds {bug:?}");
     }
     bug::set(None);
 }

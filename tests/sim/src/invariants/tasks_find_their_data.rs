@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 pub struct State {
     /// Node on which each slot has last run with each volume.
     homes: BTreeMap<(ServiceId, u32, String), NodeId>,
-    /// Node on which each volume was last promoted. Tasks on its former node may report their start later.
-    promoted: BTreeMap<String, NodeId>,
+    /// Node on which the database was last promoted. Tasks on its former node may report their start later.
+    promoted: Option<NodeId>,
 }
 
 impl Invariant for State {
@@ -50,7 +50,7 @@ impl Invariant for State {
                 Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
                 Event::Volume(_, old, Some(new)) => {
                     if let Some(promoted) = crate::standby::promoted(old.as_deref(), new) {
-                        self.promoted.insert(new.name.clone(), promoted);
+                        self.promoted = Some(promoted);
                         let homes = self.homes.iter_mut();
                         for (_, home) in homes.filter(|((_, _, name), _)| *name == new.name) {
                             *home = promoted;
@@ -88,7 +88,9 @@ impl State {
                     ));
                 }
                 _ if may_write(new) && state.level() >= LEVEL_VOLUMES => {
-                    let home = self.promoted.get(&key.2).copied();
+                    let home = self
+                        .promoted
+                        .filter(|_| crate::standby::is_database(&key.2));
                     self.homes.insert(key, home.unwrap_or(node));
                 }
                 _ => {}

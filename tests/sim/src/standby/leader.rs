@@ -135,8 +135,11 @@ impl World {
         set: &Set<'_>,
     ) -> Vec<Op> {
         let now = self.clock(leader);
+        let policy = set
+            .policy
+            .filter(|_| !is_active(Bug::PromotedBeforeLeaseEnds));
         let request = Request {
-            failover: set.policy.map_or(Failover::Manual, |own| own.failover),
+            failover: policy.map_or(Failover::Manual, |own| own.failover),
             ..Request::AUTOMATIC
         };
         if promote::check(state, observed, set, request, now).is_err() {

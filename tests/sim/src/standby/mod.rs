@@ -41,7 +41,7 @@ pub fn promoted(old: Option<&ClusterVolume>, new: &ClusterVolume) -> Option<Node
 pub struct Database {
     policy: StandbyPolicy,
     /// Lease of the second service, ms.
-    lease_ms: u64,
+    pub lease_ms: u64,
     /// Time from which the stack has the second volume, ms.
     grows_at: u64,
     /// Index of the first fault that hits whichever host has the volumes then.

@@ -151,11 +151,11 @@ impl Volumes {
             }
             Err(error) => return Err(failed(name, &driver)(error)),
         }
-        self.store(name, record)?;
+        self.store_record(name, record)?;
         Ok(plugin)
     }
 
-    fn store(&self, name: &str, record: &VolumeRecord) -> Result<(), VolumeError> {
+    fn store_record(&self, name: &str, record: &VolumeRecord) -> Result<(), VolumeError> {
         if self.record(name).as_ref() == Some(record) {
             return Ok(());
         }
@@ -208,7 +208,7 @@ impl Volumes {
             .map_err(failed(name, &record.plugin))?;
         note(Some(path.clone()))?;
         record.mountpoint = Some(path.clone());
-        self.store(name, &record)?;
+        self.store_record(name, &record)?;
         fill(name, &path, seed)?;
         Ok(path)
     }

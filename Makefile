@@ -48,6 +48,7 @@ test-long: ## Run the lab tests that take minutes each: faults during moves, ear
 	@tests/deps test
 	$(CARGO) build --workspace --bins --tests
 	@TARGETS=--tests tests/images/build
+	@tests/backup-tools
 	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 long::$(FILTER)
 
 test-vm: ## Run the tests of containers, limits and networks in a guest with Debian's kernel (root); FILTER=regex chooses
@@ -103,6 +104,7 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 	@tests/deps bench
 	@tests/newest-docker
 	@tests/docker-plugins
+	@tests/backup-tools
 	@tests/images/build
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-tests $(addprefix --bin ,clusterd clusterctl bench lab scale)
 	$(OUT)/$(PROFILE)/bench $(ROWS)

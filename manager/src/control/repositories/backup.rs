@@ -70,6 +70,9 @@ impl Backup {
         let (policy, observed) = (&run.policy, observe(state));
         let repository = find(state, &policy.repository)?;
         let mut backup = Self::new(state, &observed, place, repository, policy.options.clone())?;
+        // Volumes that stop sharing a policy leave the series, so the `keep` of one can't remove the history of another.
+        let others = run.serves.iter().filter(|name| *name != place.0);
+        (backup.request.series).extend(others.map(|name| format!("+{name}")));
         backup.request.due = Some(run.due.0);
         backup.request.keep = policy.keep.as_ref().map(Into::into);
         backup.request.time_zone = policy.schedule.time_zone.clone();

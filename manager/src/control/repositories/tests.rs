@@ -1,5 +1,6 @@
 mod disaster;
 
+use super::backup::Backup;
 use super::{health, restore_plan};
 use crate::control::deploy;
 use crate::refusal::Refusal;
@@ -218,4 +219,20 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     assert_eq!(reply.removed, ["volume-policy data"]);
     apply(&mut state, ops);
     apply(&mut state, vec![Op::RemoveRepository("near".into())]);
+}
+
+#[test]
+fn a_shared_backup_is_not_in_the_series_of_one_of_its_volumes() {
+    let state = cluster(&[1]);
+    let series = |names: &[&str]| {
+        let run = scheduler::volumes::backups::Run {
+            due: NOW,
+            serves: names.iter().map(|name| (*name).to_owned()).collect(),
+            policy: hourly("near").unwrap(),
+        };
+        let backup = Backup::scheduled(&state, ("data", NodeId(1)), &run);
+        backup.unwrap().request.series
+    };
+    assert_eq!(series(&["data"]), "data");
+    assert_eq!(series(&["data", "logs"]), "data+logs");
 }

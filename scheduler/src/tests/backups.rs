@@ -172,3 +172,18 @@ fn the_copies_of_replicas_have_runs_and_names_of_their_own() {
     let names = Vec::from_iter(copies.iter().map(|(name, it)| (name.as_str(), it.node.0)));
     assert_eq!(names, [("svc1.1", 1), ("svc1.2", second)]);
 }
+
+#[test]
+fn a_node_that_the_constraints_exclude_gets_no_run() {
+    let (mut cluster, _) = shop();
+    deploy(&mut cluster, &[("keys", hourly())]);
+    cluster.global(2, |spec| {
+        with(["keys"])(spec);
+        spec.template.placement.constraints = vec!["node.hostname==node2".parse().unwrap()];
+    });
+    cluster.settle();
+    report(&mut cluster, 2, &[("keys", 20)]);
+    report(&mut cluster, 3, &[("keys", 30)]);
+    let runs = due_at(&mut cluster, HOUR).runs;
+    assert!(runs.keys().map(|(_, node)| node.0).eq([2]), "{runs:?}");
+}

@@ -5,6 +5,7 @@
 
 use super::mounts::SlotRef;
 use super::{Observed, policies, policies_of_stack};
+use crate::place::ConstraintFilter;
 use api::model::{
     BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup,
     LEVEL_GUARDS, MountSource, NodeId, NodeState, PathKind, Service, Timestamp, VolumeBackup,
@@ -274,6 +275,20 @@ impl Scheduled<'_> {
     }
 }
 
+/// Returns true if a node only reports a volume's name: no slot has its data there, and the constraints of the volume's
+/// services exclude the node. A backup would give that node the secrets of the repository.
+fn is_stray(state: &State, observed: &Observed<'_>, volume: &ClusterVolume, on: NodeId) -> bool {
+    let Some(node) = state.nodes().get(&on) else {
+        return false;
+    };
+    let excludes = |service: &&Service| {
+        let mut constraints = service.spec.template.placement.constraints.iter();
+        constraints.any(|constraint| !ConstraintFilter::new(constraint).matches(node))
+    };
+    let services = observed.demand.services(&volume.name);
+    volume.slots_on(on).next().is_none() && !services.is_empty() && services.iter().all(excludes)
+}
+
 /// Returns all copies that have a schedule.
 #[must_use]
 pub fn scheduled<'o>(
@@ -291,6 +306,9 @@ pub fn scheduled<'o>(
             let repository = state.repositories().get(policy.repository.as_str());
             let changed_at = repository.map_or(deployed_at, |it| it.meta.updated_at);
             for (copy, VolumeCopy { node, .. }) in current_copies(observed, volume) {
+                if is_stray(state, observed, volume, *node) {
+                    continue;
+                }
                 let handled = volume.backups_of(&copy).and_then(|record| record.due);
                 // A leader whose clock was far ahead must not suspend the backups.
                 let handled = Some(handled.unwrap_or(deployed_at));

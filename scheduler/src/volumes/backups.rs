@@ -375,7 +375,15 @@ pub fn due(state: &State, observed: &Observed<'_>, now: Timestamp) -> Due {
                 && parts.copies.contains_key(&other.volume.name)
                 && runner(other) == runner(copy)
         });
-        let serves: BTreeSet<String> = alike.map(|other| other.volume.name.clone()).collect();
+        let mut serves: BTreeSet<String> = alike.map(|other| other.volume.name.clone()).collect();
+        // The run saves the instant of its first volume. If that lacks this one, the due time would never close.
+        let lacks = |first: &String| {
+            let saved = || Parts::of(state, observed, first, copy.node, binds).copies;
+            first != name && !saved().contains_key(name)
+        };
+        if serves.first().is_some_and(lacks) {
+            serves = BTreeSet::from([name.clone()]);
+        }
         let due = copy.policy.schedule.due(copy.handled, now);
         if let (Some(first), Some(due)) = (serves.first().cloned(), due) {
             let policy = copy.policy.clone();

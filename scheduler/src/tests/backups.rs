@@ -187,3 +187,15 @@ fn a_node_that_the_constraints_exclude_gets_no_run() {
     let runs = due_at(&mut cluster, HOUR).runs;
     assert!(runs.keys().map(|(_, node)| node.0).eq([2]), "{runs:?}");
 }
+
+#[test]
+fn the_copies_on_hosts_of_one_name_have_different_names() {
+    let (mut cluster, _) = shop();
+    for node in [2, 3] {
+        cluster.describe(NodeId(node), |node| node.hostname = "twin".into());
+        report(&mut cluster, node, &[("keys", node)]);
+    }
+    let observed = observe(&cluster.state);
+    let copies = backups::current_copies(&observed, &observed.volumes["keys"]);
+    assert_ne!(copies[0].0, copies[1].0);
+}

@@ -33,9 +33,11 @@ pub fn current_copies<'v>(
     let copies: Vec<_> = volume.copies.iter().filter(is_current).collect();
     let name = |copy: &VolumeCopy| {
         let slot = volume.slots_on(copy.node).min_by_key(|it| split_slot(it));
+        let is_namesake = |it: &&VolumeCopy| it.node != copy.node && it.hostname == copy.hostname;
         match slot.filter(|_| !is_global) {
             _ if copies.len() == 1 && !is_global => String::new(),
             Some(slot) => slot.to_owned(),
+            None if copies.iter().any(is_namesake) => format!("{}-{}", copy.hostname, copy.node),
             None => copy.hostname.clone(),
         }
     };

@@ -5,8 +5,9 @@ use super::snapshots::cluster_of;
 use crate::control::{lookup, validate};
 use crate::refusal::Refusal;
 use api::model::{
-    Availability, ClusterVolume, CopyId, CopyState, Node, NodeId, NodeState, RestoreStep, Service,
-    Timestamp, VolumeCopy, VolumeRestore, data_title, is_folder, short_snapshot, split_slot,
+    Availability, ClusterVolume, CopyId, CopyState, Node, NodeId, NodeState, RestoreStep, Role,
+    Service, Timestamp, VolumeCopy, VolumeRestore, data_title, is_folder, short_snapshot,
+    split_slot,
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
@@ -280,12 +281,22 @@ impl<'a> Planner<'a> {
                     .filter_map(|id| able_node(state, *id).ok());
                 let free =
                     all.filter(|node| self.copies(name).iter().all(|(_, it)| it.node != node.id));
-                let others = self.nodes_of_other_data(&services);
+                // A new volume goes where its source is, or may be. Managers have the repository's secrets already.
+                let source = &self.request.name;
+                let guides = match services.is_empty() {
+                    true => self.observed.demand.services(source),
+                    false => &services[..],
+                };
+                let mut others = self.nodes_of_other_data(guides);
+                if services.is_empty() {
+                    others.extend(self.copies(source).iter().map(|(_, it)| it.node));
+                }
                 let best = free.min_by_key(|node| {
                     (
                         !others.contains(&node.id),
-                        restores::obstacle(state, &services, node).is_some(),
+                        restores::obstacle(state, guides, node).is_some(),
                         node.spec.availability != Availability::Active,
+                        guides.is_empty() && node.spec.role != Role::Manager,
                         node.description.low_disk_bytes.is_some(),
                         state
                             .tasks_of_node(node.id)

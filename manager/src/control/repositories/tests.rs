@@ -126,7 +126,7 @@ fn a_restore_takes_the_services_other_volumes_along_or_names_them() {
     let copy = restore(&state, &snapshots, |it| {
         (it.new_name, it.snapshot) = ("old".into(), "aa".into())
     });
-    assert!(copy.unwrap()[0].starts_with("old aa 0>"));
+    assert_eq!(copy.unwrap()[0], "old aa 0>2");
     let refused = |change: fn(&mut RestoreVolumeRequest)| {
         restore(&state, &snapshots, change).unwrap_err().text
     };

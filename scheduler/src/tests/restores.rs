@@ -145,3 +145,18 @@ fn a_recovered_state_continues_no_restore() {
     cluster.apply(after_recovery(&cluster.state));
     assert_eq!(cluster.state.volumes()["data"].last_restore, None);
 }
+
+#[test]
+fn a_failed_restore_holds_a_task_without_data_until_it_is_cancelled() {
+    let mut cluster = TestCluster::with_current_nodes(3);
+    begin(&mut cluster, None, 3);
+    let db = cluster.service(1, 1, with(["data"]));
+    let failed = restores::enter(&observe(&cluster.state), ID, RestoreStep::Undone, "full");
+    cluster.apply(failed.into_iter().map(put).collect());
+    cluster.settle();
+    assert_eq!(cluster.running(db), 0);
+    let cancelled = restores::cancel(&observe(&cluster.state), ID);
+    cluster.apply(cancelled.into_iter().map(put).collect());
+    cluster.settle();
+    assert_eq!(cluster.running(db), 1);
+}

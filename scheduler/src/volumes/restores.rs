@@ -17,6 +17,33 @@ use api::model::{
 use api::state::{Op, State};
 use std::collections::BTreeSet;
 
+/// Message of a restore that a user has undone.
+pub const CANCELLED: &str = "a user has cancelled it";
+
+/// Returns the failed restore of a volume that has no other data. It holds the tasks until a user repeats or cancels it.
+#[must_use]
+pub fn failed_without_data(volume: &ClusterVolume) -> Option<&VolumeRestore> {
+    let last = volume.last_restore.as_ref()?;
+    let has_failed = last.step == RestoreStep::Undone && last.message != CANCELLED;
+    let has_data = volume.copies.iter().any(|copy| copy.state.holds_data());
+    (has_failed && last.from.is_none() && !has_data).then_some(last)
+}
+
+/// Returns the volumes of a restore after a user has cancelled it, also if it has failed before.
+#[must_use]
+pub fn cancel(observed: &Observed<'_>, id: CopyId) -> Vec<ClusterVolume> {
+    let cancelled = |(volume, restore): (&ClusterVolume, &VolumeRestore)| ClusterVolume {
+        last_restore: Some(VolumeRestore {
+            step: RestoreStep::Undone,
+            message: CANCELLED.into(),
+            ..restore.clone()
+        }),
+        ..volume.clone()
+    };
+    let volumes = volumes_of(observed.volumes.values(), id);
+    volumes.map(cancelled).collect()
+}
+
 /// Returns the volumes of a restore, also after its end.
 pub fn volumes_of<'v>(
     volumes: impl Iterator<Item = &'v ClusterVolume>,
@@ -120,7 +147,9 @@ pub(crate) fn busy_nodes<'a>(
     state: &'a State,
     volume: &'a ClusterVolume,
 ) -> impl Iterator<Item = NodeId> {
-    let is_held = volume.restoring().is_some() || volume.awaited_copies().next().is_some();
+    let is_held = volume.restoring().is_some()
+        || volume.awaited_copies().next().is_some()
+        || failed_without_data(volume).is_some();
     let all = is_held.then(|| state.nodes().keys().copied());
     all.into_iter().flatten().filter(|node| {
         let copy = volume.copy_on(*node);

@@ -9,7 +9,7 @@ use api::model::{
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
 use scheduler::volumes::backups::{self, Parts, Scheduled, current_copies};
-use scheduler::volumes::{Observed, observe, policies, policies_of_stack};
+use scheduler::volumes::{Observed, observe, policies, policies_of_stack, restores};
 use std::collections::BTreeSet;
 
 /// Maximum number of warnings in the status, and of volumes that one finding names.
@@ -83,7 +83,16 @@ fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Probl
         let cause = format!("{} is not restored yet", data_title(&volume.name));
         Some((cause, "run `clusterctl restore --resume`".into()))
     });
-    let waiting = waiting.chain(awaited);
+    let failed = observed.volumes.values().filter_map(|volume| {
+        let last = restores::failed_without_data(volume).filter(|_| volume.awaited.is_empty())?;
+        let (name, title) = (&volume.name, data_title(&volume.name));
+        let cause = format!("the restore of {title} has failed: {}", last.message);
+        let cure = format!(
+            "repeat it, or let tasks start without that data with `clusterctl volume restore --cancel {name}`"
+        );
+        Some((cause, cure))
+    });
+    let waiting = waiting.chain(awaited).chain(failed);
     let unreachable = policies(state).into_iter().filter_map(|(name, policy)| {
         let mut nodes = state.nodes().values();
         let is_share = nodes.any(|node| node.description.shares.contains(&name));

@@ -113,8 +113,7 @@ pub async fn cancel(control: &Control, place: VolumePlace) -> Result<RestoreStat
                 data_title(&place.name)
             )));
         }
-        let reason = "a user has cancelled it";
-        let undone = restores::enter(&observe(state), last.id, RestoreStep::Undone, reason);
+        let undone = restores::cancel(&observe(state), last.id);
         Ok(Change {
             ops: undone.into_iter().map(put).collect(),
             answer: (),

@@ -211,7 +211,14 @@ async fn switch(control: &Control, id: CopyId) -> Result<(), Status> {
 
 /// Removes the result from the state. The node deletes unused files by itself.
 async fn forget(control: &Control, id: CopyId) -> Result<(), Status> {
+    let holds_tasks = |state: &State| {
+        let mut all = restores::volumes_of(state.volumes().values().map(AsRef::as_ref), id);
+        all.any(|(volume, _)| restores::failed_without_data(volume).is_some())
+    };
     sleep(RESULT_TIME).await;
+    while control.local.handle.read(holds_tasks) {
+        sleep(RESULT_TIME).await;
+    }
     store(control, |observed| {
         let all = restores::volumes_of(observed.volumes.values(), id);
         Vec::from_iter(all.map(|(volume, _)| ClusterVolume {

@@ -103,6 +103,8 @@ fn give_up(volume: &mut ClusterVolume) -> bool {
         volume.reassign(node, None);
     }
     volume.awaited.clear();
+    // A failed restore would hold the tasks too.
+    volume.last_restore = None;
     true
 }
 

@@ -22,6 +22,10 @@ use tonic::{Code, Status};
 
 /// Time after the first error at which a download is given up. Long enough for a reboot.
 const PATIENCE: Duration = Duration::from_secs(300);
+/// Duration of a download after which its error counts as the first one again.
+const RECOVERY: Duration = Duration::from_secs(60);
+/// Maximum number of such recoveries, so that an error that always comes late ends the restore too.
+const RECOVERIES_MAX: u32 = 10;
 /// Time for which the state keeps the result, for the command that follows the restore.
 const RESULT_TIME: Duration = Duration::from_secs(120);
 const RETRY: Duration = Duration::from_secs(1);
@@ -73,8 +77,9 @@ pub(crate) async fn run(control: &Control) {
 
 /// Repeats a step until the state leaves it, or undoes the restore.
 async fn perform(control: &Control, id: CopyId, step: RestoreStep) {
-    let mut failing_since = None;
+    let (mut failing_since, mut recoveries) = (None, 0);
     loop {
+        let start = Instant::now();
         let result = match step {
             RestoreStep::Filling => fill(control, id).await,
             // A scheduling pass ends this step.
@@ -86,6 +91,11 @@ async fn perform(control: &Control, id: CopyId, step: RestoreStep) {
             return;
         };
         let reason = printable(status.message());
+        // A report with bytes clears the last error.
+        let has_progressed = control.restores.of(id).1.is_empty();
+        if has_progressed && start.elapsed() > RECOVERY && recoveries < RECOVERIES_MAX {
+            (failing_since, recoveries) = (None, recoveries + 1);
+        }
         let since = *failing_since.get_or_insert_with(Instant::now);
         let is_hopeless = status.code() == Code::FailedPrecondition
             || (step == RestoreStep::Filling && since.elapsed() > PATIENCE);

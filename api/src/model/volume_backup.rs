@@ -64,7 +64,7 @@ pub struct VolumeRestore {
     pub to: NodeId,
     /// Current step.
     pub step: RestoreStep,
-    /// Reason why the restore was undone, or the place of the replaced data once it is done.
+    /// Reason why the restore was undone or its switch fails, or the place of the replaced data once it is done.
     pub message: String,
 }
 

@@ -86,6 +86,21 @@ pub fn enter(
     changed.collect()
 }
 
+/// Returns the volumes of a restore with the error of its switch. Empty if they have it already.
+#[must_use]
+pub fn note_failed_switch(observed: &Observed<'_>, id: CopyId, error: &str) -> Vec<ClusterVolume> {
+    let volumes = volumes_of(observed.volumes.values(), id);
+    let open = volumes.filter(|(_, it)| it.step == RestoreStep::Switching && it.message != error);
+    let noted = open.map(|(volume, restore)| ClusterVolume {
+        last_restore: Some(VolumeRestore {
+            message: error.to_owned(),
+            ..restore.clone()
+        }),
+        ..volume.clone()
+    });
+    noted.collect()
+}
+
 /// Returns the volumes of a restore after its node has switched them. `kept` returns the place of a volume's replaced data.
 #[must_use]
 pub fn finish(

@@ -87,7 +87,7 @@ fn status(control: &Control, state: &State, name: &str) -> Result<RestoreStatus,
     })
 }
 
-/// Returns the reason why a restore waits for a node that is down.
+/// Returns the reason why a restore waits: a node is down, or the switch fails.
 pub(super) fn wait(state: &State, volume: &ClusterVolume) -> Option<String> {
     let restore = volume.restoring()?;
     let to = state.nodes().get(&restore.to)?;
@@ -95,6 +95,12 @@ pub(super) fn wait(state: &State, volume: &ClusterVolume) -> Option<String> {
         let node = lookup::name(to);
         return Some(format!(
             "node {node} went down during the switch; bring it back, or if it is lost for good, run `clusterctl node rm {node}`"
+        ));
+    }
+    if restore.step == RestoreStep::Switching && !restore.message.is_empty() {
+        return Some(format!(
+            "the switch is repeated, and the services stay stopped, until this error ends: {}",
+            restore.message
         ));
     }
     let task = restores::tasks_in_the_way(state, volume).find(|task| state.may_still_run(task))?;

@@ -106,6 +106,11 @@ async fn perform(control: &Control, id: CopyId, step: RestoreStep) {
                 return;
             }
         }
+        if step == RestoreStep::Switching {
+            // The services are down, so `status` needs the cause. The next attempt stores it if this one can't.
+            let note = |it: &Observed<'_>| restores::note_failed_switch(it, id, &reason);
+            store(control, note).await.ok();
+        }
         control.restores.lock().entry(id).or_default().1 = reason;
         sleep(RETRY).await;
     }

@@ -4,7 +4,7 @@
 //! times that an outage missed count as one.
 
 use super::mounts::SlotRef;
-use super::{Observed, policies, policies_of_stack};
+use super::{Observed, plugin_of, policies, policies_of_stack};
 use crate::place::ConstraintFilter;
 use api::model::{
     BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup,
@@ -127,7 +127,10 @@ impl<'a> Parts<'a> {
                     if data.mount.read_only || !seen.insert(data.name.clone()) {
                         continue;
                     }
-                    match exclusion(&data, kind, policies.get(&data.name).copied(), binds) {
+                    let of_plugin =
+                        plugin_of(state, &data.name).map(|_| "a plugin keeps its files");
+                    let policy = policies.get(&data.name).copied();
+                    match of_plugin.or(exclusion(&data, kind, policy, binds)) {
                         Some(reason) => drop(parts.left_out.insert(data.name, reason)),
                         None => open.push(data.name),
                     }
@@ -304,6 +307,9 @@ pub fn scheduled<'o>(
             let (Some(policy), Some(volume)) = (&policy.backup, observed.volumes.get(&name)) else {
                 continue;
             };
+            if plugin_of(state, &name).is_some() {
+                continue;
+            }
             let deployed_at = stack.meta.updated_at;
             let repository = state.repositories().get(policy.repository.as_str());
             let changed_at = repository.map_or(deployed_at, |it| it.meta.updated_at);

@@ -43,6 +43,7 @@ impl Backup {
         now: Timestamp,
     ) -> Result<Self, Refusal> {
         let (observed, place) = (observe(state), request.place.clone().unwrap_or_default());
+        volumes::refuse_plugin(state, &place.name)?;
         let volume = volumes::find(&observed, &place.name)?;
         let node = volumes::choose(volume, &place.node, "--node")?.node;
         let repository = repository_for(state, &request.repository, &place.name, "--to")?;

@@ -9,7 +9,9 @@ use api::model::{
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
 use scheduler::volumes::backups::{self, Parts, Scheduled, current_copies};
-use scheduler::volumes::{Observed, observe, policies, policies_of_stack, restores};
+use scheduler::volumes::{
+    Observed, observe, plugin_of, plugin_refusal, policies, policies_of_stack, restores,
+};
 use std::collections::BTreeSet;
 
 /// Maximum number of warnings in the status, and of volumes that one finding names.
@@ -94,6 +96,16 @@ fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Probl
     });
     let waiting = waiting.chain(awaited).chain(failed);
     let unreachable = policies(state).into_iter().filter_map(|(name, policy)| {
+        if let Some(reason) = policy
+            .backup
+            .as_ref()
+            .and_then(|_| plugin_refusal(state, &name))
+        {
+            return Some((
+                format!("x-backup can't reach {}", data_title(&name)),
+                reason,
+            ));
+        }
         let mut nodes = state.nodes().values();
         let is_share = nodes.any(|node| node.description.shares.contains(&name));
         let mut services = observed.demand.services(&name).iter();
@@ -223,6 +235,7 @@ fn unprotected<'o>(state: &'o State, observed: &'o Observed<'_>, now: Timestamp)
         !is_folder(name)
             && !policies.contains_key(name)
             && volume.standbys.is_empty()
+            && plugin_of(state, name).is_none()
             && writers.any(|service| !service.spec.template.placement.ignore_volumes)
             && !current_copies(observed, volume)
                 .iter()
@@ -244,6 +257,7 @@ pub(in crate::control) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<Str
         let Some(policy) = &policy.backup else {
             continue;
         };
+        problems.extend(plugin_refusal(state, &name).map(|reason| format!("x-backup: {reason}")));
         let runner = backups::command_service(state, &observed, &name, &policy.options);
         let problem = check(policy).and(runner).err();
         problems.extend(problem.map(|problem| format!("{}: {problem}", data_title(&name))));

@@ -1,7 +1,7 @@
 //! Starts, shows and cancels restores of volumes.
 
 use super::{find, repository_for, restore_plan, snapshots};
-use crate::control::{Change, Control, lookup};
+use crate::control::{Change, Control, lookup, volumes};
 use crate::refusal::Refusal;
 use api::model::{ClusterVolume, NodeState, RestoreStep, VolumeRestore, data_title};
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace};
@@ -22,6 +22,7 @@ pub async fn start(
     };
     let mut notes = Vec::new();
     if !control.read(is_same).await? {
+        (control.local.handle).read(|state| volumes::refuse_plugin(state, target))?;
         let chosen =
             |state: &State| repository_for(state, &request.repository, &request.name, "--from");
         let repository = control.local.handle.read(chosen)?;

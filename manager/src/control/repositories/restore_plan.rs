@@ -2,7 +2,7 @@
 
 use super::able_node;
 use super::snapshots::cluster_of;
-use crate::control::{lookup, validate};
+use crate::control::{lookup, validate, volumes};
 use crate::refusal::Refusal;
 use api::model::{
     Availability, ClusterVolume, CopyId, CopyState, Node, NodeId, NodeState, RestoreStep, Role,
@@ -376,6 +376,7 @@ impl<'a> Planner<'a> {
 
     /// Returns a volume that nothing else is changing.
     fn idle_volume(&self, name: &str, to: &Node) -> Result<ClusterVolume, Refusal> {
+        volumes::refuse_plugin(self.state, name)?;
         let new = || ClusterVolume {
             name: name.to_owned(),
             ..ClusterVolume::default()

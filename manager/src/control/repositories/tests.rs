@@ -6,7 +6,9 @@ use crate::control::deploy;
 use crate::refusal::Refusal;
 use crate::testing::{self, apply, running, state_of};
 use api::model::*;
-use api::proto::{RestoreVolumeRequest, SnapshotPart, VolumeSnapshot};
+use api::proto::{
+    BackUpVolumeRequest, RestoreVolumeRequest, SnapshotPart, VolumePlace, VolumeSnapshot,
+};
 use api::state::{Op, State};
 
 const NOW: Timestamp = Timestamp(1_000);
@@ -235,4 +237,38 @@ fn a_shared_backup_is_not_in_the_series_of_one_of_its_volumes() {
     };
     assert_eq!(series(&["data"]), "data");
     assert_eq!(series(&["data", "logs"]), "data+logs");
+}
+
+#[test]
+fn the_volume_of_a_plugin_is_refused_or_left_out() {
+    let mut state = cluster(&[1]);
+    let mut node = Node::clone(&state.nodes()[&NodeId(1)]);
+    node.description.plugin_volumes = [("data".to_owned(), "nas".to_owned())].into();
+    let report = Op::SetNodeStatus {
+        id: node.id,
+        status: node.status,
+        description: Some(Box::new(node.description)),
+        addr: None,
+    };
+    apply(&mut state, vec![report]);
+    let request = BackUpVolumeRequest {
+        place: Some(VolumePlace {
+            name: "data".into(),
+            ..VolumePlace::default()
+        }),
+        ..BackUpVolumeRequest::default()
+    };
+    let refusals = [
+        Backup::asked(&state, &request, NOW).err().unwrap().text,
+        restore(&state, &[snapshot("aa", 1, "")], |_| {})
+            .unwrap_err()
+            .text,
+        deploy::plan(&state, &file(hourly("near")), NOW, || 2)
+            .unwrap_err()
+            .text,
+    ];
+    for text in refusals {
+        assert!(text.contains("the plugin nas keeps the files"), "{text}");
+    }
+    assert!(health::findings(&state, NOW)[0].cause.ends_with(": logs"));
 }

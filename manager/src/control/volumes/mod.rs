@@ -99,7 +99,7 @@ fn data_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
 }
 
 /// Refuses to copy the files of a plugin's volume.
-fn refuse_plugin(state: &State, name: &str) -> Result<(), Refusal> {
+pub(super) fn refuse_plugin(state: &State, name: &str) -> Result<(), Refusal> {
     scheduler::volumes::plugin_refusal(state, name).map_or(Ok(()), |text| Err(Refusal::first(text)))
 }
 

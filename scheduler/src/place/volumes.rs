@@ -140,7 +140,13 @@ impl<'a> Volumes<'a> {
         {
             if let Some(volume) = self.known.get(&name) {
                 let nodes = crate::volumes::restores::busy_nodes(self.state, volume);
-                let reason = || format!("held by the restore of {}", data_title(&name));
+                let reason = || {
+                    let held = format!("held by the restore of {}", data_title(&name));
+                    match volume.restoring().is_none() && volume.awaited_copies().next().is_some() {
+                        true => format!("{held} ({})", crate::volumes::RESUME_CURE),
+                        false => held,
+                    }
+                };
                 busy.extend(nodes.map(|node| (node, reason())));
             }
             if let Some(volume) = self

@@ -160,3 +160,22 @@ fn a_failed_restore_holds_a_task_without_data_until_it_is_cancelled() {
     cluster.settle();
     assert_eq!(cluster.running(db), 1);
 }
+
+#[test]
+fn a_task_that_waits_for_an_awaited_copy_names_the_resume() {
+    let (mut cluster, db) = database();
+    let mut volume = observe(&cluster.state).volumes.remove("data").unwrap();
+    volume.awaited.push(AwaitedCopy {
+        copy: String::new(),
+        hostname: "node1".into(),
+        from: Some(NodeId(1)),
+        repository: "offsite".into(),
+        snapshot: String::new(),
+        to: None,
+    });
+    cluster.apply(vec![put(volume), Op::RemoveNode(NodeId(1))]);
+    cluster.settle();
+    let message = cluster.message(db, 1);
+    assert!(message.contains("restore --resume"), "{message}");
+    assert!(!message.contains("volume forget"), "{message}");
+}

@@ -33,6 +33,9 @@ pub use retained::{image_key, retained};
 use api::model::{ClusterVolume, data_title, is_folder};
 use api::state::{Op, State};
 
+/// Advice for data that is awaited after the restore of a whole cluster.
+pub(crate) const RESUME_CURE: &str = "run `clusterctl restore --resume` to get its backup";
+
 /// Returns the operation that stores a volume.
 #[must_use]
 pub fn put(volume: ClusterVolume) -> Op {
@@ -66,6 +69,10 @@ pub fn waits_for(state: &State, hostname: &str, clause: &str, name: &str) -> Str
 /// Returns the advice for continuing after the loss of a volume.
 #[must_use]
 pub fn loss_cure(state: &State, name: &str) -> String {
+    let volume = state.volumes().get(name);
+    if volume.is_some_and(|volume| volume.awaited_copies().next().is_some()) {
+        return RESUME_CURE.into();
+    }
     standby::cure(state, name).unwrap_or_else(|| forget_cure(name))
 }
 

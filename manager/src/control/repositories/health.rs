@@ -86,7 +86,8 @@ fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Probl
         Some((cause, "run `clusterctl restore --resume`".into()))
     });
     let failed = observed.volumes.values().filter_map(|volume| {
-        let last = restores::failed_without_data(volume).filter(|_| volume.awaited.is_empty())?;
+        let is_awaited = volume.awaited_copies().next().is_some();
+        let last = restores::failed_without_data(volume).filter(|_| !is_awaited)?;
         let (name, title) = (&volume.name, data_title(&volume.name));
         let cause = format!("the restore of {title} has failed: {}", last.message);
         let cure = format!(

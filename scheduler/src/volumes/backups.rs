@@ -4,7 +4,8 @@
 //! times that an outage missed count as one.
 
 use super::mounts::SlotRef;
-use super::{Observed, policies, policies_of_stack};
+use super::{Observed, plugin_of, policies, policies_of_stack};
+use crate::place::ConstraintFilter;
 use api::model::{
     BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup,
     LEVEL_GUARDS, MountSource, NodeId, NodeState, PathKind, Service, Timestamp, VolumeBackup,
@@ -32,9 +33,11 @@ pub fn current_copies<'v>(
     let copies: Vec<_> = volume.copies.iter().filter(is_current).collect();
     let name = |copy: &VolumeCopy| {
         let slot = volume.slots_on(copy.node).min_by_key(|it| split_slot(it));
+        let is_namesake = |it: &&VolumeCopy| it.node != copy.node && it.hostname == copy.hostname;
         match slot.filter(|_| !is_global) {
             _ if copies.len() == 1 && !is_global => String::new(),
             Some(slot) => slot.to_owned(),
+            None if copies.iter().any(is_namesake) => format!("{}-{}", copy.hostname, copy.node),
             None => copy.hostname.clone(),
         }
     };
@@ -124,7 +127,10 @@ impl<'a> Parts<'a> {
                     if data.mount.read_only || !seen.insert(data.name.clone()) {
                         continue;
                     }
-                    match exclusion(&data, kind, policies.get(&data.name).copied(), binds) {
+                    let of_plugin =
+                        plugin_of(state, &data.name).map(|_| "a plugin keeps its files");
+                    let policy = policies.get(&data.name).copied();
+                    match of_plugin.or(exclusion(&data, kind, policy, binds)) {
                         Some(reason) => drop(parts.left_out.insert(data.name, reason)),
                         None => open.push(data.name),
                     }
@@ -274,6 +280,20 @@ impl Scheduled<'_> {
     }
 }
 
+/// Returns true if a node only reports a volume's name: no slot has its data there, and the constraints of the volume's
+/// services exclude the node. A backup would give that node the secrets of the repository.
+fn is_stray(state: &State, observed: &Observed<'_>, volume: &ClusterVolume, on: NodeId) -> bool {
+    let Some(node) = state.nodes().get(&on) else {
+        return false;
+    };
+    let excludes = |service: &&Service| {
+        let mut constraints = service.spec.template.placement.constraints.iter();
+        constraints.any(|constraint| !ConstraintFilter::new(constraint).matches(node))
+    };
+    let services = observed.demand.services(&volume.name);
+    volume.slots_on(on).next().is_none() && !services.is_empty() && services.iter().all(excludes)
+}
+
 /// Returns all copies that have a schedule.
 #[must_use]
 pub fn scheduled<'o>(
@@ -287,10 +307,16 @@ pub fn scheduled<'o>(
             let (Some(policy), Some(volume)) = (&policy.backup, observed.volumes.get(&name)) else {
                 continue;
             };
+            if plugin_of(state, &name).is_some() {
+                continue;
+            }
             let deployed_at = stack.meta.updated_at;
             let repository = state.repositories().get(policy.repository.as_str());
             let changed_at = repository.map_or(deployed_at, |it| it.meta.updated_at);
             for (copy, VolumeCopy { node, .. }) in current_copies(observed, volume) {
+                if is_stray(state, observed, volume, *node) {
+                    continue;
+                }
                 let handled = volume.backups_of(&copy).and_then(|record| record.due);
                 // A leader whose clock was far ahead must not suspend the backups.
                 let handled = Some(handled.unwrap_or(deployed_at));
@@ -357,7 +383,15 @@ pub fn due(state: &State, observed: &Observed<'_>, now: Timestamp) -> Due {
                 && parts.copies.contains_key(&other.volume.name)
                 && runner(other) == runner(copy)
         });
-        let serves: BTreeSet<String> = alike.map(|other| other.volume.name.clone()).collect();
+        let mut serves: BTreeSet<String> = alike.map(|other| other.volume.name.clone()).collect();
+        // The run saves the instant of its first volume. If that lacks this one, the due time would never close.
+        let lacks = |first: &String| {
+            let saved = || Parts::of(state, observed, first, copy.node, binds).copies;
+            first != name && !saved().contains_key(name)
+        };
+        if serves.first().is_some_and(lacks) {
+            serves = BTreeSet::from([name.clone()]);
+        }
         let due = copy.policy.schedule.due(copy.handled, now);
         if let (Some(first), Some(due)) = (serves.first().cloned(), due) {
             let policy = copy.policy.clone();

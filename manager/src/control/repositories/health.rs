@@ -9,7 +9,9 @@ use api::model::{
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
 use scheduler::volumes::backups::{self, Parts, Scheduled, current_copies};
-use scheduler::volumes::{Observed, observe, policies, policies_of_stack};
+use scheduler::volumes::{
+    Observed, observe, plugin_of, plugin_refusal, policies, policies_of_stack, restores,
+};
 use std::collections::BTreeSet;
 
 /// Maximum number of warnings in the status, and of volumes that one finding names.
@@ -83,8 +85,28 @@ fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Probl
         let cause = format!("{} is not restored yet", data_title(&volume.name));
         Some((cause, "run `clusterctl restore --resume`".into()))
     });
-    let waiting = waiting.chain(awaited);
+    let failed = observed.volumes.values().filter_map(|volume| {
+        let is_awaited = volume.awaited_copies().next().is_some();
+        let last = restores::failed_without_data(volume).filter(|_| !is_awaited)?;
+        let (name, title) = (&volume.name, data_title(&volume.name));
+        let cause = format!("the restore of {title} has failed: {}", last.message);
+        let cure = format!(
+            "repeat it, or let tasks start without that data with `clusterctl volume restore --cancel {name}`"
+        );
+        Some((cause, cure))
+    });
+    let waiting = waiting.chain(awaited).chain(failed);
     let unreachable = policies(state).into_iter().filter_map(|(name, policy)| {
+        if let Some(reason) = policy
+            .backup
+            .as_ref()
+            .and_then(|_| plugin_refusal(state, &name))
+        {
+            return Some((
+                format!("x-backup can't reach {}", data_title(&name)),
+                reason,
+            ));
+        }
         let mut nodes = state.nodes().values();
         let is_share = nodes.any(|node| node.description.shares.contains(&name));
         let mut services = observed.demand.services(&name).iter();
@@ -214,6 +236,7 @@ fn unprotected<'o>(state: &'o State, observed: &'o Observed<'_>, now: Timestamp)
         !is_folder(name)
             && !policies.contains_key(name)
             && volume.standbys.is_empty()
+            && plugin_of(state, name).is_none()
             && writers.any(|service| !service.spec.template.placement.ignore_volumes)
             && !current_copies(observed, volume)
                 .iter()
@@ -235,6 +258,7 @@ pub(in crate::control) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<Str
         let Some(policy) = &policy.backup else {
             continue;
         };
+        problems.extend(plugin_refusal(state, &name).map(|reason| format!("x-backup: {reason}")));
         let runner = backups::command_service(state, &observed, &name, &policy.options);
         let problem = check(policy).and(runner).err();
         problems.extend(problem.map(|problem| format!("{}: {problem}", data_title(&name))));

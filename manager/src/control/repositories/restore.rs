@@ -1,7 +1,7 @@
 //! Starts, shows and cancels restores of volumes.
 
 use super::{find, repository_for, restore_plan, snapshots};
-use crate::control::{Change, Control, lookup};
+use crate::control::{Change, Control, lookup, volumes};
 use crate::refusal::Refusal;
 use api::model::{ClusterVolume, NodeState, RestoreStep, VolumeRestore, data_title};
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace};
@@ -22,6 +22,7 @@ pub async fn start(
     };
     let mut notes = Vec::new();
     if !control.read(is_same).await? {
+        (control.local.handle).read(|state| volumes::refuse_plugin(state, target))?;
         let chosen =
             |state: &State| repository_for(state, &request.repository, &request.name, "--from");
         let repository = control.local.handle.read(chosen)?;
@@ -87,7 +88,7 @@ fn status(control: &Control, state: &State, name: &str) -> Result<RestoreStatus,
     })
 }
 
-/// Returns the reason why a restore waits for a node that is down.
+/// Returns the reason why a restore waits: a node is down, or the switch fails.
 pub(super) fn wait(state: &State, volume: &ClusterVolume) -> Option<String> {
     let restore = volume.restoring()?;
     let to = state.nodes().get(&restore.to)?;
@@ -95,6 +96,12 @@ pub(super) fn wait(state: &State, volume: &ClusterVolume) -> Option<String> {
         let node = lookup::name(to);
         return Some(format!(
             "node {node} went down during the switch; bring it back, or if it is lost for good, run `clusterctl node rm {node}`"
+        ));
+    }
+    if restore.step == RestoreStep::Switching && !restore.message.is_empty() {
+        return Some(format!(
+            "the switch is repeated, and the services stay stopped, until this error ends: {}",
+            restore.message
         ));
     }
     let task = restores::tasks_in_the_way(state, volume).find(|task| state.may_still_run(task))?;
@@ -113,8 +120,7 @@ pub async fn cancel(control: &Control, place: VolumePlace) -> Result<RestoreStat
                 data_title(&place.name)
             )));
         }
-        let reason = "a user has cancelled it";
-        let undone = restores::enter(&observe(state), last.id, RestoreStep::Undone, reason);
+        let undone = restores::cancel(&observe(state), last.id);
         Ok(Change {
             ops: undone.into_iter().map(put).collect(),
             answer: (),

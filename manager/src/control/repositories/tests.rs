@@ -1,11 +1,14 @@
 mod disaster;
 
+use super::backup::Backup;
 use super::{health, restore_plan};
 use crate::control::deploy;
 use crate::refusal::Refusal;
 use crate::testing::{self, apply, running, state_of};
 use api::model::*;
-use api::proto::{RestoreVolumeRequest, SnapshotPart, VolumeSnapshot};
+use api::proto::{
+    BackUpVolumeRequest, RestoreVolumeRequest, SnapshotPart, VolumePlace, VolumeSnapshot,
+};
 use api::state::{Op, State};
 
 const NOW: Timestamp = Timestamp(1_000);
@@ -125,7 +128,7 @@ fn a_restore_takes_the_services_other_volumes_along_or_names_them() {
     let copy = restore(&state, &snapshots, |it| {
         (it.new_name, it.snapshot) = ("old".into(), "aa".into())
     });
-    assert!(copy.unwrap()[0].starts_with("old aa 0>"));
+    assert_eq!(copy.unwrap()[0], "old aa 0>2");
     let refused = |change: fn(&mut RestoreVolumeRequest)| {
         restore(&state, &snapshots, change).unwrap_err().text
     };
@@ -218,4 +221,54 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     assert_eq!(reply.removed, ["volume-policy data"]);
     apply(&mut state, ops);
     apply(&mut state, vec![Op::RemoveRepository("near".into())]);
+}
+
+#[test]
+fn a_shared_backup_is_not_in_the_series_of_one_of_its_volumes() {
+    let state = cluster(&[1]);
+    let series = |names: &[&str]| {
+        let run = scheduler::volumes::backups::Run {
+            due: NOW,
+            serves: names.iter().map(|name| (*name).to_owned()).collect(),
+            policy: hourly("near").unwrap(),
+        };
+        let backup = Backup::scheduled(&state, ("data", NodeId(1)), &run);
+        backup.unwrap().request.series
+    };
+    assert_eq!(series(&["data"]), "data");
+    assert_eq!(series(&["data", "logs"]), "data+logs");
+}
+
+#[test]
+fn the_volume_of_a_plugin_is_refused_or_left_out() {
+    let mut state = cluster(&[1]);
+    let mut node = Node::clone(&state.nodes()[&NodeId(1)]);
+    node.description.plugin_volumes = [("data".to_owned(), "nas".to_owned())].into();
+    let report = Op::SetNodeStatus {
+        id: node.id,
+        status: node.status,
+        description: Some(Box::new(node.description)),
+        addr: None,
+    };
+    apply(&mut state, vec![report]);
+    let request = BackUpVolumeRequest {
+        place: Some(VolumePlace {
+            name: "data".into(),
+            ..VolumePlace::default()
+        }),
+        ..BackUpVolumeRequest::default()
+    };
+    let refusals = [
+        Backup::asked(&state, &request, NOW).err().unwrap().text,
+        restore(&state, &[snapshot("aa", 1, "")], |_| {})
+            .unwrap_err()
+            .text,
+        deploy::plan(&state, &file(hourly("near")), NOW, || 2)
+            .unwrap_err()
+            .text,
+    ];
+    for text in refusals {
+        assert!(text.contains("the plugin nas keeps the files"), "{text}");
+    }
+    assert!(health::findings(&state, NOW)[0].cause.ends_with(": logs"));
 }

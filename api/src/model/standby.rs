@@ -223,6 +223,20 @@ impl ClusterVolume {
         }
     }
 
+    /// Supersedes the standbys with data that a node's copy lacks, before a restore gives that copy the identity `new`.
+    pub fn supersede_held_standbys(&mut self, node: NodeId, new: CopyId) {
+        let copy = self.copy_on(node);
+        if self.is_stale(node) || copy.is_some_and(|copy| copy.id == Some(new)) {
+            return;
+        }
+        let old = copy
+            .filter(|copy| copy.state != CopyState::Missing)
+            .and_then(|copy| copy.id);
+        for standby in self.standbys.iter_mut().filter(|own| own.is_held(old)) {
+            standby.state = StandbyState::Superseded;
+        }
+    }
+
     /// Lets the copy with this identity overwrite the standbys, because a user has given it other data.
     pub fn replace_data(&mut self, id: CopyId) {
         for standby in &mut self.standbys {

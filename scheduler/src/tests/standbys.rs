@@ -295,6 +295,20 @@ fn a_restore_sets_the_standby_of_a_lost_volume_aside_and_lets_another_follow() {
 }
 
 #[test]
+fn a_restore_sets_the_standby_of_an_emptied_or_missing_volume_aside() {
+    let reports: [&[(&str, u128)]; 2] = [&[("data", 9), ("log", 8)], &HOME[1..]];
+    for volumes in reports {
+        let (mut cluster, _) = database(1);
+        report(&mut cluster, 1, volumes);
+        restores::begin(&mut cluster, Some(1), 1);
+        restores::filled(&mut cluster);
+        cluster.settle();
+        restores::switched(&mut cluster, 1);
+        assert_eq!(removals(&cluster), [(2, Action::SetStandbyAside)]);
+    }
+}
+
+#[test]
 fn a_node_of_an_earlier_release_gets_no_rounds() {
     let (mut cluster, _) = database(1);
     cluster.describe(NodeId(1), |node| node.level = LEVEL_VOLUMES);

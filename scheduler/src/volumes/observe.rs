@@ -232,6 +232,11 @@ fn note_report(state: &State, volume: &mut ClusterVolume, node: &Node) {
     if own.is_some_and(CopyState::is_transient) {
         return;
     }
+    // The report of a restored copy may arrive before the restore ends, and replaces the earlier identity.
+    let restore = volume.restoring().filter(|restore| restore.to == node.id);
+    if let Some(new) = id.filter(|id| restore.is_some_and(|restore| restore.copy == *id)) {
+        volume.supersede_held_standbys(node.id, new);
+    }
     // A machine that joins again is a new node. A clone of its disk, which has the same identities, is told apart by its
     // host name and by having been a member at the same time.
     let former = volume.copies.iter().position(|copy| {

@@ -80,9 +80,7 @@ pub fn finish(
             volume.supersede_standbys();
             volume.reassign(from, Some(node.id));
         }
-        if old.copy_on(node.id).map(|copy| copy.state) == Some(CopyState::Missing) {
-            volume.supersede_standbys();
-        }
+        volume.supersede_held_standbys(node.id, restore.copy);
         if !volume.is_stale(node.id) {
             volume.replace_data(restore.copy);
         }

@@ -183,8 +183,11 @@ mod long {
                 "rm {VOLUMES}/s_data/_data/*; mkdir new; touch new/imported"
             ))?;
             manager.prints_soon("c volume import s_data new", "s_data")?;
-            manager.prints_soon("c volume sync s_data", "The standby copy on node node2")?;
-            second.prints(
+            second.prints_soon(&format!("ls {VOLUMES}"), "s_data.aside-")?;
+            manager.prints_soon("c volume sync s_data", "The standby copy on node")?;
+            let is_second = manager.ok(STANDBYS)?.contains("node2 ready");
+            let standby = if is_second { second } else { third };
+            standby.prints(
                 &format!("ls {VOLUMES}/.standby/s_data/volume/_data"),
                 "imported",
             )?;

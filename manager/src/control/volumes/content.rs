@@ -138,10 +138,11 @@ pub async fn import(
                 .map(|copy| copy.node)
         {
             volume.set_state(lost, CopyState::Forgotten);
-            volume.supersede_standbys();
             volume.reassign(lost, Some(node.id));
         }
         if !volume.is_stale(node.id) {
+            // An import fills only an absent or empty volume, so the standbys may be all that is left of its data.
+            volume.supersede_standbys();
             volume.replace_data(report.id);
         }
         let ops = Vec::from_iter((volume != before).then(|| put(volume)));

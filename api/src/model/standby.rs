@@ -170,6 +170,8 @@ pub struct Promotion {
     pub is_forced: bool,
     /// Host name of the source's node, which may be removed later.
     pub from: String,
+    /// Other nodes whose standbys have a later instant, or one of unknown age. These are set aside.
+    pub newer: Vec<NodeId>,
 }
 
 impl Promotion {

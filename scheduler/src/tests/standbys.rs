@@ -210,6 +210,12 @@ fn a_failover_waits_for_the_lease_and_takes_the_latest_whole_instant() {
     report(&mut cluster, 3, &NEW[..1]);
     assert_eq!(last_move(&cluster).step, MoveStep::Finishing);
     activate(&mut cluster, 3);
+    // No round overwrites the later changes on node4.
+    assert_eq!(
+        (targets(&cluster), removals(&cluster)),
+        (vec![2], vec![(4, Action::SetStandbyAside)])
+    );
+    report_standbys(&mut cluster, 4, &[]);
     assert_eq!(
         (cluster.nodes_of(db), targets(&cluster)),
         (vec![3], vec![2, 4])
@@ -226,6 +232,15 @@ fn a_failover_waits_for_the_lease_and_takes_the_latest_whole_instant() {
         (cluster.nodes_of(db), targets(&cluster)),
         (vec![3], vec![1, 2, 4])
     );
+}
+
+#[test]
+fn a_standby_that_doesnt_answer_during_a_promotion_is_set_aside() {
+    let (mut cluster, _) = database(2);
+    lose(&mut cluster, 1, STOPPED_MS);
+    promote(&mut cluster, Request::AUTOMATIC).unwrap();
+    activate(&mut cluster, 2);
+    assert_eq!(removals(&cluster), [(3, Action::SetStandbyAside)]);
 }
 
 #[test]

@@ -174,6 +174,13 @@ pub fn begin(
         (true, Some(_)) => "that node has no standby copy; see `clusterctl volume ls`".into(),
         (true, None) => "it has no standby copy; see `clusterctl volume ls`".into(),
     })?;
+    let is_newer = |node: &NodeId| {
+        offers
+            .get(node)
+            .is_none_or(|offer| offer.values().any(|(_, at)| *at > best.taken_at))
+    };
+    let mut newer = Vec::from_iter(set.nodes(observed));
+    newer.retain(|node| *node != best.node.id && is_newer(node));
     let mut first = None;
     let mut ops = Vec::new();
     for volume in set.volumes(observed) {
@@ -207,6 +214,7 @@ pub fn begin(
                 failover: request.failover,
                 is_forced: request.is_forced,
                 from: copy.hostname.clone(),
+                newer: newer.clone(),
             }),
         });
         ops.push(put(volume));

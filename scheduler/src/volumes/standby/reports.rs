@@ -57,7 +57,10 @@ pub fn note_switch(volume: &mut ClusterVolume, moving: &VolumeMove) {
     let continued = promotion.map(|promotion| promotion.source).or(old);
     let is_forced = promotion.is_some_and(|promotion| promotion.is_forced);
     for standby in &mut volume.standbys {
-        if standby.source == continued || !standby.is_held(old) {
+        let is_newer = promotion.is_some_and(|promotion| promotion.newer.contains(&standby.node));
+        if is_newer && standby.source.is_some() {
+            standby.state = StandbyState::Superseded;
+        } else if standby.source == continued || !standby.is_held(old) {
             standby.is_outdated =
                 standby.source != continued && (is_forced || !standby.has_data_of(old));
             standby.follows = new;

@@ -408,6 +408,16 @@ fn standbys_go_with_the_key_or_the_volume_and_other_data_is_set_aside() {
 }
 
 #[test]
+fn a_removal_on_another_node_deletes_no_standby() {
+    let (mut cluster, db) = database(2);
+    cluster.apply(vec![Op::RemoveService(db), Op::RemoveStack("s".into())]);
+    cluster.settle();
+    cluster.describe(NodeId(2), |node| node.removed_volumes = vec![CopyId(7)]);
+    report(&mut cluster, 2, &HOME[..1]);
+    assert_eq!(removals(&cluster), []);
+}
+
+#[test]
 fn no_failover_is_automatic_if_it_could_do_harm() {
     let lost = |change: &dyn Fn(&mut TestCluster, ServiceId)| {
         let (mut cluster, db) = database(1);

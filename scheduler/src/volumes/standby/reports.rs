@@ -15,12 +15,24 @@ pub fn note_reports(state: &State, volume: &mut ClusterVolume) {
         standby.source = report.and_then(|report| report.source);
         report.is_some() || standby.state <= StandbyState::Spare
     });
+    // The node of a standby or of a cloned disk can report the identity of the copy in use too.
+    let is_original = |copy: &&VolumeCopy| {
+        let mut others = volume.copies.iter().filter(|other| other.node != copy.node);
+        !volume.is_stale(copy.node)
+            && !others.any(|other| other.id == copy.id && other.state.holds_data())
+    };
+    let originals: Vec<_> = volume
+        .copies
+        .iter()
+        .filter(is_original)
+        .map(|copy| copy.node)
+        .collect();
     for copy in &mut volume.copies {
         let (Some(id), Some(node)) = (copy.id, state.nodes().get(&copy.node)) else {
             continue;
         };
         // A user has removed the volume, so its standbys go too.
-        if node.description.removed_volumes.contains(&id) {
+        if originals.contains(&copy.node) && node.description.removed_volumes.contains(&id) {
             let own = volume
                 .standbys
                 .iter_mut()

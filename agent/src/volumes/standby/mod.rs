@@ -336,6 +336,8 @@ impl Volumes {
         match store.settle() {
             Ok(Some(_)) => return Ok(true),
             Ok(None) => remove(&store.volume.join(INSTANT)),
+            // The journal completes the round once there is space.
+            Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => Err(error),
             // The files are of no use as they are, and the source is there to repair them.
             Err(error) => {
                 tracing::warn!(volume = name, %error, "can't complete the last round of a standby copy");

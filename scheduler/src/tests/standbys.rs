@@ -367,6 +367,17 @@ fn lost_files_are_a_reason_to_promote_also_after_the_service_is_gone() {
 }
 
 #[test]
+fn the_volumes_of_a_removed_stack_are_promoted_together() {
+    let (mut cluster, db) = database(1);
+    cluster.apply(vec![Op::RemoveService(db), Op::RemoveStack("s".into())]);
+    cluster.settle();
+    lose(&mut cluster, 1, STOPPED_MS);
+    promote(&mut cluster, MANUAL).unwrap();
+    let log = cluster.state.volumes()["log"].last_move.as_ref();
+    assert_eq!(log.map(|own| own.id), Some(last_move(&cluster).id));
+}
+
+#[test]
 fn a_replaced_volume_overwrites_its_standby_only_if_a_user_has_replaced_it() {
     let (mut cluster, _) = database(1);
     report(&mut cluster, 1, &[("data", 9), ("log", 8)]);

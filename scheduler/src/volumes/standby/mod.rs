@@ -98,6 +98,9 @@ impl<'a> Set<'a> {
     ) -> Result<Self, String> {
         let home = home(volume)?;
         let mut group = moves::group(state, observed, &volume.name, home);
+        if group.services.is_empty() {
+            add_former_companions(observed, home, &mut group.volumes);
+        }
         group.volumes.retain(|name| {
             let copy = observed.volumes.get(name).and_then(|own| own.copy_on(home));
             copy.is_some_and(|copy| copy.state.holds_data())
@@ -253,6 +256,24 @@ impl<'a> Set<'a> {
     pub fn obstacle(&self, state: &State, observed: &Observed<'_>, node: &Node) -> Option<String> {
         let view = crate::view::ClusterView::new(state);
         assign::Obstacles::new(&view).of(self, observed, node)
+    }
+}
+
+/// Adds the volumes with standbys that the same slots have used on a node, and that no service mounts now, as after `stack rm`.
+fn add_former_companions(observed: &Observed<'_>, home: NodeId, names: &mut BTreeSet<String>) {
+    loop {
+        let volumes = names.iter().filter_map(|name| observed.volumes.get(name));
+        let slots: BTreeSet<&str> = volumes.flat_map(|volume| volume.slots_on(home)).collect();
+        let found = observed.volumes.values().find(|volume| {
+            !volume.standbys.is_empty()
+                && !names.contains(&volume.name)
+                && observed.demand.services(&volume.name).is_empty()
+                && volume.slots_on(home).any(|slot| slots.contains(slot))
+        });
+        let Some(found) = found else {
+            return;
+        };
+        names.insert(found.name.clone());
     }
 }
 

@@ -11,7 +11,7 @@ use crate::project_files::blocking;
 use crate::volumes::instant::{Options, Snapshot, Source};
 use crate::volumes::standby::{Arrival, Instant};
 use api::convert::{self, id_bytes};
-use api::model::{CopyId, NodeId, Timestamp};
+use api::model::{CopyId, NodeId, StandbyPolicy, Timestamp};
 use api::proto::data_client::DataClient;
 use api::proto::standby_change::Action;
 use api::proto::{
@@ -27,7 +27,7 @@ use std::io::Write;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{self, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status, Streaming};
@@ -37,6 +37,11 @@ use volume_data::Progress;
 const PURPOSE: &str = "standby";
 /// Timeout of a request's first message.
 const HEADER_BOUND: Duration = Duration::from_secs(20);
+/// Time for which the source keeps its local copy, in addition to three intervals.
+const KEEP: Duration = Duration::from_secs(3_600);
+/// Rest after a pause, as a multiple of its length. It is at most [`REST_MAX`] and half an interval.
+const REST_FACTOR: u32 = 4;
+const REST_MAX: Duration = Duration::from_secs(10);
 
 type LastSnapshot = Arc<tokio::sync::Mutex<Weak<Snapshot>>>;
 
@@ -49,6 +54,8 @@ pub(crate) struct Rounds {
     outgoing: Mutex<BTreeMap<Vec<String>, LastSnapshot>>,
     /// Volumes whose local copies it keeps for the next round.
     staged: Mutex<BTreeSet<String>>,
+    /// Times before which no round pauses a volume again, so that no standby's node can keep its services frozen.
+    rests: Mutex<BTreeMap<String, time::Instant>>,
 }
 
 impl Rounds {
@@ -68,6 +75,25 @@ impl Rounds {
 
     fn staged(&self) -> MutexGuard<'_, BTreeSet<String>> {
         self.staged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Starts a rest of these volumes, in the place of an earlier one.
+    fn rest(&self, names: &[String], length: Duration) {
+        let mut rests = self.rests.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = time::Instant::now();
+        rests.extend(names.iter().map(|name| (name.clone(), now + length)));
+        rests.retain(|_, end| *end > now);
+    }
+
+    /// Returns the end of the rest of these volumes, if it is in the future.
+    fn rests_until(&self, names: &[String]) -> Option<time::Instant> {
+        let rests = self.rests.lock().unwrap_or_else(PoisonError::into_inner);
+        let end = names
+            .iter()
+            .filter_map(|name| rests.get(name))
+            .max()
+            .copied();
+        end.filter(|end| *end > time::Instant::now())
     }
 
     fn last_snapshot(&self, names: &[String]) -> LastSnapshot {
@@ -170,20 +196,29 @@ pub async fn send(
     let round: StandbyRound = read_first(&mut input).await?;
     let ids = authorize(node, &round, caller).await?;
     let names: Vec<String> = round.volumes.iter().map(|own| own.name.clone()).collect();
-    let snapshot = snapshot(node, &names, &round).await.inspect_err(|_| {
-        // The files may have disappeared, which the managers should know at once.
-        node.volumes.notify();
-    })?;
-    let (volumes, staged, bandwidth) = (node.volumes.clone(), snapshot.clone(), round.bandwidth);
+    // The limits come from the leader, because the caller may be a worker.
+    let policies = names
+        .iter()
+        .filter_map(|name| node.volumes.retention().rules(name).standby_policy);
+    let policy = policies.reduce(StandbyPolicy::merge).unwrap_or_default();
+    let snapshot = snapshot(node, &names, round.is_move, policy)
+        .await
+        .inspect_err(|_| {
+            // The files may have disappeared, which the managers should know at once.
+            node.volumes.notify();
+        })?;
+    let (volumes, staged) = (node.volumes.clone(), snapshot.clone());
+    let bandwidth = policy.bandwidth.filter(|_| !round.is_move);
     let header = blocking(move || {
         let mut header = RoundHeader {
             taken_at: staged.at.0,
             volumes: Vec::new(),
         };
         for ((volume, id), staged) in round.volumes.iter().zip(ids).zip(&staged.folders) {
-            if !round.is_move {
-                volumes.check_source(&volume.name, id, &staged.path, volume.is_guarded)?;
-            }
+            // Without a policy, as in a move after `stack rm`, the guard stays as it is.
+            let rules = volumes.retention().rules(&volume.name);
+            let is_guarded = rules.standby_policy.map(|_| rules.is_guarded);
+            volumes.check_source(&volume.name, id, &staged.path, is_guarded)?;
             let mut listed = volumes.list_without_sizes(std::slice::from_ref(&volume.name));
             let labels = listed.pop().map(|own| own.record.labels);
             let labels = labels.unwrap_or_default();
@@ -214,7 +249,11 @@ async fn authorize(
             rules.id == Some(id)
                 && match round.is_move {
                     true => rules.moves_to == Some(caller) && (rules.is_closed || !round.is_final),
-                    false => rules.standby_nodes.contains(&caller) && !rules.is_closed,
+                    false => {
+                        rules.standby_nodes.contains(&caller)
+                            && rules.standby_policy.is_some()
+                            && !rules.is_closed
+                    }
                 }
         })
         .await?;
@@ -233,21 +272,33 @@ async fn authorize(
 async fn snapshot(
     node: &NodeContext,
     names: &[String],
-    round: &StandbyRound,
+    is_move: bool,
+    policy: StandbyPolicy,
 ) -> Result<Arc<Snapshot>, Status> {
     let (asked_at, last) = (rpc::now(), node.standby_rounds.last_snapshot(names));
     let mut last = last.lock().await;
     let shared = last.upgrade();
-    if let Some(shared) = shared.filter(|shared| !round.is_move && shared.at >= asked_at) {
+    if let Some(shared) = shared.filter(|shared| !is_move && shared.at >= asked_at) {
         return Ok(shared);
     }
+    let (rounds, every) = (&node.standby_rounds, Duration::from_millis(policy.every_ms));
+    while let Some(end) = rounds.rests_until(names).filter(|_| !is_move) {
+        time::sleep_until(end).await;
+    }
+    // Applies if the caller disconnects during the pause.
+    let rest_max = REST_MAX.min(every / 2);
+    rounds.rest(names, rest_max);
     let sources: Vec<Source> = names.iter().cloned().map(Source::Volume).collect();
     let options = Options {
-        keep: Some(Duration::from_millis(round.keep_ms)),
+        keep: Some(every * 3 + KEEP),
         ..Options::default()
     };
     node.standby_rounds.staged().extend(names.iter().cloned());
     let taken = node.instants.take(PURPOSE, &sources, options).await;
+    let rest = taken
+        .as_ref()
+        .map_or(rest_max, |taken| taken.pause * REST_FACTOR);
+    rounds.rest(names, rest.min(rest_max));
     let taken = Arc::new(taken.map_err(|error| Status::unavailable(error.to_string()))?);
     tracing::debug!(?names, pause = ?taken.pause, copy = ?taken.copy, "took an instant for standbys");
     *last = Arc::downgrade(&taken);

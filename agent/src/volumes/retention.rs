@@ -75,7 +75,8 @@ impl Retention {
         Ok(())
     }
 
-    fn rules(&self, name: &str) -> RetainedVolume {
+    /// Returns the leader's rules for a volume.
+    pub(crate) fn rules(&self, name: &str) -> RetainedVolume {
         self.list().volumes.get(name).cloned().unwrap_or_default()
     }
 

@@ -313,6 +313,10 @@ pub struct RetainedVolume {
     pub moves_to: Option<NodeId>,
     /// Nodes that may read instants of the copy.
     pub standby_nodes: Vec<NodeId>,
+    /// Limits of the rounds that these nodes request. Without it, the node refuses them.
+    pub standby_policy: Option<super::StandbyPolicy>,
+    /// The copy counts as replaced if all its files disappear.
+    pub is_guarded: bool,
     /// A move keeps all containers away from the copy.
     pub is_closed: bool,
 }

@@ -512,3 +512,17 @@ fn after_a_move_to_the_standby_the_old_node_is_the_standby() {
     let demotion = work::demotion(&cluster.state.volumes()["data"], NodeId(1));
     assert_eq!(demotion, Some(Action::Demote));
 }
+
+#[test]
+fn the_source_receives_the_limits_and_the_guard_from_the_leader() {
+    let (cluster, _) = database(1);
+    let list = &retained(&cluster.state, [NodeId(1)].into_iter())[&NodeId(1)];
+    let rules = ["data", "log"].map(|name| {
+        let rules = &list.volumes[name];
+        (
+            rules.standby_policy.map(|own| own.every_ms),
+            rules.is_guarded,
+        )
+    });
+    assert_eq!(rules, [(Some(60_000), true), (Some(60_000), false)]);
+}

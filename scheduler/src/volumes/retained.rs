@@ -1,6 +1,6 @@
 //! Lists the volumes and images that each node must keep.
 
-use super::observe;
+use super::{observe, standby};
 use api::model::{
     ClusterVolume, ContainerSpec, CopyState, NodeId, REPORTED_PATHS_MAX, Retained, RetainedVolume,
     Service, StandbyState, VolumeCopy, is_folder,
@@ -61,8 +61,14 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
         common.volumes.insert(name.clone(), kept);
     }
     let mut lists: BTreeMap<NodeId, Retained> = nodes.map(|node| (node, common.clone())).collect();
+    let sets = match standby::is_used(state) {
+        true => standby::sets(state, &observed),
+        false => Vec::new(),
+    };
     for (name, volume) in &observed.volumes {
+        let set = sets.iter().find(|set| set.group.volumes.contains(name));
         for copy in &volume.copies {
+            let set = set.filter(|set| set.home == copy.node);
             let Some(list) = lists.get_mut(&copy.node) else {
                 continue;
             };
@@ -76,6 +82,8 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
                     .filter(|moving| moving.from == copy.node && moving.promotion.is_none())
                     .map(|moving| moving.to),
                 standby_nodes: standby_nodes(volume, copy),
+                standby_policy: set.and_then(|set| set.policy),
+                is_guarded: set.is_some_and(|set| set.guarded.contains(name)),
                 is_closed: volume.is_closed_on(copy.node),
             };
             let is_read = kept.moves_to.is_some() || !kept.standby_nodes.is_empty();

@@ -34,24 +34,25 @@ impl Volumes {
         Ok(())
     }
 
-    /// Checks that `staged`, an instant of a volume, may be sent as one of the copy `id`.
+    /// Checks that `staged`, an instant of a volume, may be sent as one of the copy `id`. `is_guarded` sets or removes
+    /// the mark; `None` leaves it.
     pub(crate) fn check_source(
         &self,
         name: &str,
         id: CopyId,
         staged: &Path,
-        is_guarded: bool,
+        is_guarded: Option<bool>,
     ) -> Result<(), VolumeError> {
         self.locked(name, || {
             let mark = self.dir_of(name).join(HAD_FILES);
-            if !is_guarded {
+            if is_guarded == Some(false) {
                 remove(&mark).map_err(failed(name))?;
             }
             self.note_if_emptied(name, staged)?;
             if !self.has_copy(name, id) {
                 return Err(VolumeError::Replaced(name.to_owned()));
             }
-            if is_guarded && !mark.exists() && !directory_is_empty(name, staged)? {
+            if is_guarded == Some(true) && !mark.exists() && !directory_is_empty(name, staged)? {
                 File::create(&mark).map_err(failed(name))?;
             }
             Ok(())

@@ -183,7 +183,7 @@ fn a_volume_that_has_lost_all_files_gets_another_identity() {
     let Site { volumes, dir: _dir } = Site::new();
     volumes.create("a", &Default::default()).unwrap();
     let (id, files) = (volumes.identity("a").unwrap().id, volumes.mountpoint("a"));
-    let check = |is_guarded| volumes.check_source("a", id, &files, is_guarded);
+    let check = |is_guarded| volumes.check_source("a", id, &files, Some(is_guarded));
     for is_guarded in [false, true] {
         check(is_guarded).unwrap();
         fs::write(files.join("file"), "").unwrap();
@@ -193,4 +193,17 @@ fn a_volume_that_has_lost_all_files_gets_another_identity() {
     }
     fs::write(files.join("file"), "filled anew").unwrap();
     assert!(matches!(check(true), Err(VolumeError::Replaced(_))));
+}
+
+#[test]
+fn a_move_doesnt_send_a_volume_that_has_lost_all_files() {
+    let Site { volumes, dir: _dir } = Site::new();
+    volumes.create("a", &Default::default()).unwrap();
+    let (id, files) = (volumes.identity("a").unwrap().id, volumes.mountpoint("a"));
+    fs::write(files.join("file"), "").unwrap();
+    volumes.check_source("a", id, &files, Some(true)).unwrap();
+    volumes.check_source("a", id, &files, None).unwrap();
+    fs::remove_file(files.join("file")).unwrap();
+    let refused = volumes.check_source("a", id, &files, None);
+    assert!(matches!(refused, Err(VolumeError::Replaced(_))));
 }

@@ -32,7 +32,7 @@ pub struct Set<'a> {
     /// Policies of the volumes, merged. Absent if none has one.
     pub policy: Option<StandbyPolicy>,
     /// Volumes that have a policy of their own.
-    guarded: BTreeSet<String>,
+    pub(super) guarded: BTreeSet<String>,
 }
 
 /// Returns false if no volume has or needs a standby. Cheap.

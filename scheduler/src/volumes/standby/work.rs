@@ -3,15 +3,10 @@
 use super::{Set, is_ready};
 use crate::volumes::Observed;
 use api::convert::id_bytes;
-use api::model::{
-    ClusterVolume, CopyId, CopyState, MoveStep, NodeId, StandbyPolicy, StandbyState, VolumeMove,
-};
+use api::model::{ClusterVolume, CopyId, CopyState, MoveStep, NodeId, StandbyState, VolumeMove};
 use api::proto::standby_change::Action;
 use api::proto::{RoundVolume, StandbyChange, StandbyRound};
 use api::state::State;
-
-/// Milliseconds for which the source keeps its local copy, in addition to three intervals.
-const KEEP_MS: u64 = 60 * 60_000;
 
 /// Returns the nodes that should receive a set's rounds now.
 #[must_use]
@@ -47,11 +42,8 @@ pub fn round(
     set: &Set<'_>,
     to: NodeId,
 ) -> Option<StandbyRound> {
-    let mut round = round_of(state, set.volumes(observed), [set.home, to], set.policy?)?;
-    for volume in &mut round.volumes {
-        volume.is_guarded = set.guarded.contains(&volume.name);
-    }
-    Some(round)
+    set.policy?;
+    round_of(state, set.volumes(observed), [set.home, to])
 }
 
 /// Returns the request for a round of a move to a standby. It has no limit of the bandwidth, like other moves.
@@ -63,7 +55,7 @@ pub fn round_of_move(state: &State, moving: &VolumeMove, is_final: bool) -> Opti
     Some(StandbyRound {
         is_move: true,
         is_final,
-        ..round_of(state, volumes, nodes, StandbyPolicy::default())?
+        ..round_of(state, volumes, nodes)?
     })
 }
 
@@ -71,7 +63,6 @@ fn round_of<'v>(
     state: &State,
     volumes: impl Iterator<Item = &'v ClusterVolume>,
     [from, to]: [NodeId; 2],
-    policy: StandbyPolicy,
 ) -> Option<StandbyRound> {
     let source = state.nodes().get(&from)?;
     let volumes = volumes.map(|volume| {
@@ -81,15 +72,12 @@ fn round_of<'v>(
             name: volume.name.clone(),
             id: id_bytes(id.0),
             replaces: standby.and_then(|own| own.source).map(|id| id_bytes(id.0)),
-            is_guarded: false,
         })
     });
     Some(StandbyRound {
         volumes: volumes.collect::<Option<_>>()?,
         source: id_bytes(from.0),
         addr: format!("{}:{}", source.addr, source.port),
-        bandwidth: policy.bandwidth,
-        keep_ms: policy.every_ms.saturating_mul(3).saturating_add(KEEP_MS),
         is_final: false,
         is_move: false,
     })

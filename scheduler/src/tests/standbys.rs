@@ -482,6 +482,11 @@ fn replicas_with_their_own_copies_and_global_services_get_no_standby() {
     let (mut cluster, _) = database(1);
     cluster.global(2, with(["log"]));
     assert_refused(reason(&cluster), "the global service svc2");
+    let (mut cluster, _) = database(1);
+    cluster.describe(NodeId(1), |node| {
+        node.plugin_volumes.insert("log".into(), "rclone".into());
+    });
+    assert_refused(reason(&cluster), "the plugin rclone");
 }
 
 #[test]

@@ -124,7 +124,14 @@ impl<'a> Set<'a> {
             policy: own.copied().reduce(StandbyPolicy::merge),
             guarded,
         };
+        let known = state.nodes().get(&home).map(|node| &node.description);
         for volume in set.volumes(observed) {
+            let name = &volume.name;
+            if let Some(plugin) = known.and_then(|known| known.plugin_volumes.get(name)) {
+                return Err(format!(
+                    "the plugin {plugin} keeps the files of volume {name}"
+                ));
+            }
             if self::home(volume)? != home {
                 return Err(format!("volume {} is on another node", volume.name));
             }

@@ -9,7 +9,7 @@ use api::model::{
 };
 use api::state::State;
 use scheduler::volumes::standby::{Set, is_used, promote, sets};
-use scheduler::volumes::{Observed, SlotRef, observe, policies, replicas_share};
+use scheduler::volumes::{Observed, SlotRef, observe, plugin_refusal, policies, replicas_share};
 use std::collections::BTreeMap;
 
 /// Maximum number of warnings in the status.
@@ -30,6 +30,12 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
     let others = others.count().saturating_sub(1);
     let mut notes = Vec::new();
     for (name, policy) in policies {
+        if let Some(reason) = plugin_refusal(state, name) {
+            notes.push(format!(
+                "Warning: volume {name} gets no standby copy, so remove its x-standby: {reason}"
+            ));
+            continue;
+        }
         notes.push(format!(
             "volume {name}: a standby copy every {}; a failover loses the changes since the last copy",
             seconds_text(policy.every_ms)
@@ -103,6 +109,7 @@ pub fn of_status(progress: &StandbyProgress, state: &State, now: Timestamp) -> V
             let volume = observed.volumes.get(&name);
             let volume = volume.filter(|volume| !volume.copies.is_empty());
             let refusal = volume.and_then(|volume| Set::of(state, &observed, volume).err());
+            let refusal = plugin_refusal(state, &name).or(refusal);
             warnings.extend(
                 refusal.map(|reason| format!("volume {name} gets no standby copy: {reason}")),
             );

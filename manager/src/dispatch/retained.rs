@@ -42,10 +42,14 @@ impl RetainedLists {
         };
         match event {
             Event::Volume(..) | Event::Service(_, _, None) | Event::Stack(_, _, None) => true,
+            Event::Stack(_, Some(old), Some(new)) => old.policies != new.policies,
             // The services of a removed stack count again when it returns.
-            Event::Stack(_, None, Some(stack)) => state
-                .services_of_stack(&stack.name)
-                .any(|service| adds_to_lists(service)),
+            Event::Stack(_, None, Some(stack)) => {
+                !stack.policies.is_empty()
+                    || state
+                        .services_of_stack(&stack.name)
+                        .any(|service| adds_to_lists(service))
+            }
             // Only the runs of a job have changed.
             Event::Service(_, Some(old), Some(new))
                 if old.runs != new.runs && old.spec == new.spec =>

@@ -170,6 +170,8 @@ pub struct Promotion {
     pub is_forced: bool,
     /// Host name of the source's node, which may be removed later.
     pub from: String,
+    /// Other nodes whose standbys have a later instant, or one of unknown age. These are set aside.
+    pub newer: Vec<NodeId>,
 }
 
 impl Promotion {
@@ -219,6 +221,20 @@ impl ClusterVolume {
     /// Has the standbys set aside instead of overwritten, because they may be all that is left of a replaced copy.
     pub fn supersede_standbys(&mut self) {
         for standby in self.standbys.iter_mut().filter(|own| own.source.is_some()) {
+            standby.state = StandbyState::Superseded;
+        }
+    }
+
+    /// Supersedes the standbys with data that a node's copy lacks, before a restore gives that copy the identity `new`.
+    pub fn supersede_held_standbys(&mut self, node: NodeId, new: CopyId) {
+        let copy = self.copy_on(node);
+        if self.is_stale(node) || copy.is_some_and(|copy| copy.id == Some(new)) {
+            return;
+        }
+        let old = copy
+            .filter(|copy| copy.state != CopyState::Missing)
+            .and_then(|copy| copy.id);
+        for standby in self.standbys.iter_mut().filter(|own| own.is_held(old)) {
             standby.state = StandbyState::Superseded;
         }
     }

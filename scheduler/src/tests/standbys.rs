@@ -210,6 +210,12 @@ fn a_failover_waits_for_the_lease_and_takes_the_latest_whole_instant() {
     report(&mut cluster, 3, &NEW[..1]);
     assert_eq!(last_move(&cluster).step, MoveStep::Finishing);
     activate(&mut cluster, 3);
+    // No round overwrites the later changes on node4.
+    assert_eq!(
+        (targets(&cluster), removals(&cluster)),
+        (vec![2], vec![(4, Action::SetStandbyAside)])
+    );
+    report_standbys(&mut cluster, 4, &[]);
     assert_eq!(
         (cluster.nodes_of(db), targets(&cluster)),
         (vec![3], vec![2, 4])
@@ -226,6 +232,15 @@ fn a_failover_waits_for_the_lease_and_takes_the_latest_whole_instant() {
         (cluster.nodes_of(db), targets(&cluster)),
         (vec![3], vec![1, 2, 4])
     );
+}
+
+#[test]
+fn a_standby_that_doesnt_answer_during_a_promotion_is_set_aside() {
+    let (mut cluster, _) = database(2);
+    lose(&mut cluster, 1, STOPPED_MS);
+    promote(&mut cluster, Request::AUTOMATIC).unwrap();
+    activate(&mut cluster, 2);
+    assert_eq!(removals(&cluster), [(3, Action::SetStandbyAside)]);
 }
 
 #[test]
@@ -295,6 +310,20 @@ fn a_restore_sets_the_standby_of_a_lost_volume_aside_and_lets_another_follow() {
 }
 
 #[test]
+fn a_restore_sets_the_standby_of_an_emptied_or_missing_volume_aside() {
+    let reports: [&[(&str, u128)]; 2] = [&[("data", 9), ("log", 8)], &HOME[1..]];
+    for volumes in reports {
+        let (mut cluster, _) = database(1);
+        report(&mut cluster, 1, volumes);
+        restores::begin(&mut cluster, Some(1), 1);
+        restores::filled(&mut cluster);
+        cluster.settle();
+        restores::switched(&mut cluster, 1);
+        assert_eq!(removals(&cluster), [(2, Action::SetStandbyAside)]);
+    }
+}
+
+#[test]
 fn a_node_of_an_earlier_release_gets_no_rounds() {
     let (mut cluster, _) = database(1);
     cluster.describe(NodeId(1), |node| node.level = LEVEL_VOLUMES);
@@ -338,6 +367,17 @@ fn lost_files_are_a_reason_to_promote_also_after_the_service_is_gone() {
 }
 
 #[test]
+fn the_volumes_of_a_removed_stack_are_promoted_together() {
+    let (mut cluster, db) = database(1);
+    cluster.apply(vec![Op::RemoveService(db), Op::RemoveStack("s".into())]);
+    cluster.settle();
+    lose(&mut cluster, 1, STOPPED_MS);
+    promote(&mut cluster, MANUAL).unwrap();
+    let log = cluster.state.volumes()["log"].last_move.as_ref();
+    assert_eq!(log.map(|own| own.id), Some(last_move(&cluster).id));
+}
+
+#[test]
 fn a_replaced_volume_overwrites_its_standby_only_if_a_user_has_replaced_it() {
     let (mut cluster, _) = database(1);
     report(&mut cluster, 1, &[("data", 9), ("log", 8)]);
@@ -376,6 +416,16 @@ fn standbys_go_with_the_key_or_the_volume_and_other_data_is_set_aside() {
     assert_eq!(removals(&cluster), [(2, Action::Discard)]);
     report_standbys(&mut cluster, 2, &HOME[1..]);
     assert!(!cluster.state.volumes().contains_key("data"));
+}
+
+#[test]
+fn a_removal_on_another_node_deletes_no_standby() {
+    let (mut cluster, db) = database(2);
+    cluster.apply(vec![Op::RemoveService(db), Op::RemoveStack("s".into())]);
+    cluster.settle();
+    cluster.describe(NodeId(2), |node| node.removed_volumes = vec![CopyId(7)]);
+    report(&mut cluster, 2, &HOME[..1]);
+    assert_eq!(removals(&cluster), []);
 }
 
 #[test]
@@ -432,6 +482,11 @@ fn replicas_with_their_own_copies_and_global_services_get_no_standby() {
     let (mut cluster, _) = database(1);
     cluster.global(2, with(["log"]));
     assert_refused(reason(&cluster), "the global service svc2");
+    let (mut cluster, _) = database(1);
+    cluster.describe(NodeId(1), |node| {
+        node.plugin_volumes.insert("log".into(), "rclone".into());
+    });
+    assert_refused(reason(&cluster), "the plugin rclone");
 }
 
 #[test]
@@ -461,4 +516,18 @@ fn after_a_move_to_the_standby_the_old_node_is_the_standby() {
     );
     let demotion = work::demotion(&cluster.state.volumes()["data"], NodeId(1));
     assert_eq!(demotion, Some(Action::Demote));
+}
+
+#[test]
+fn the_source_receives_the_limits_and_the_guard_from_the_leader() {
+    let (cluster, _) = database(1);
+    let list = &retained(&cluster.state, [NodeId(1)].into_iter())[&NodeId(1)];
+    let rules = ["data", "log"].map(|name| {
+        let rules = &list.volumes[name];
+        (
+            rules.standby_policy.map(|own| own.every_ms),
+            rules.is_guarded,
+        )
+    });
+    assert_eq!(rules, [(Some(60_000), true), (Some(60_000), false)]);
 }

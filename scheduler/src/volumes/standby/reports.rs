@@ -15,12 +15,24 @@ pub fn note_reports(state: &State, volume: &mut ClusterVolume) {
         standby.source = report.and_then(|report| report.source);
         report.is_some() || standby.state <= StandbyState::Spare
     });
+    // The node of a standby or of a cloned disk can report the identity of the copy in use too.
+    let is_original = |copy: &&VolumeCopy| {
+        let mut others = volume.copies.iter().filter(|other| other.node != copy.node);
+        !volume.is_stale(copy.node)
+            && !others.any(|other| other.id == copy.id && other.state.holds_data())
+    };
+    let originals: Vec<_> = volume
+        .copies
+        .iter()
+        .filter(is_original)
+        .map(|copy| copy.node)
+        .collect();
     for copy in &mut volume.copies {
         let (Some(id), Some(node)) = (copy.id, state.nodes().get(&copy.node)) else {
             continue;
         };
         // A user has removed the volume, so its standbys go too.
-        if node.description.removed_volumes.contains(&id) {
+        if originals.contains(&copy.node) && node.description.removed_volumes.contains(&id) {
             let own = volume
                 .standbys
                 .iter_mut()
@@ -57,7 +69,10 @@ pub fn note_switch(volume: &mut ClusterVolume, moving: &VolumeMove) {
     let continued = promotion.map(|promotion| promotion.source).or(old);
     let is_forced = promotion.is_some_and(|promotion| promotion.is_forced);
     for standby in &mut volume.standbys {
-        if standby.source == continued || !standby.is_held(old) {
+        let is_newer = promotion.is_some_and(|promotion| promotion.newer.contains(&standby.node));
+        if is_newer && standby.source.is_some() {
+            standby.state = StandbyState::Superseded;
+        } else if standby.source == continued || !standby.is_held(old) {
             standby.is_outdated =
                 standby.source != continued && (is_forced || !standby.has_data_of(old));
             standby.follows = new;

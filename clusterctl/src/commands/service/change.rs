@@ -252,8 +252,9 @@ pub async fn update(client: &Client, args: Update) -> Result<()> {
         };
         let mut service = merge::apply(service, changes)?;
         args.schedule.apply(&mut service.spec)?;
-        service.spec.schedule.take_if(|_| args.schedule_rm);
-        service.spec.template.force += u64::from(args.force);
+        // The last run's completed task would otherwise count as current, and nothing would start.
+        let removed = service.spec.schedule.take_if(|_| args.schedule_rm);
+        service.spec.template.force += u64::from(args.force || removed.is_some());
         args.common.registry_auth.attach([&mut service.spec]);
         keep_build(&mut service, !args.force && args.image.is_none());
         Ok(service)

@@ -292,3 +292,18 @@ fn the_last_task_decides_whether_a_local_plugins_volume_is_shared() {
         assert_eq!(volumes.names_with_data().is_empty(), is_shared);
     }
 }
+
+#[test]
+fn a_record_without_options_gets_those_of_a_later_mount() {
+    let mut node = Node::new();
+    node.start("plugins/fake.sock");
+    node.open("fake", "a").unwrap();
+    let options = MountOptions {
+        driver: "fake".into(),
+        driver_opts: [("remote".into(), "media".into())].into(),
+        ..MountOptions::default()
+    };
+    let (volumes, task) = (node.volumes(), node.container("b"));
+    volumes.open("data", &options, None, &task).unwrap();
+    assert_eq!(volumes.record("data").unwrap().driver_opts, options.driver_opts);
+}

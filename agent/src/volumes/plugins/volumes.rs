@@ -116,6 +116,9 @@ impl Volumes {
             return Err(VolumeError::OtherPluginOptions(name.to_owned()));
         }
         let mut record = known.clone();
+        if record.driver_opts.is_empty() {
+            record.driver_opts.clone_from(&wanted.driver_opts);
+        }
         if has_shared_label(&wanted.labels) {
             record.labels.extend(wanted.labels.clone());
         }

@@ -63,3 +63,13 @@ fn a_global_plugin_holds_no_task_and_its_volume_is_kept_everywhere() {
         assert_eq!(list.volumes["data"].users, ["service svc1"]);
     }
 }
+
+#[test]
+fn a_plugins_volume_on_one_node_leaves_the_plain_one_of_another_alone() {
+    let mut cluster = TestCluster::with_current_nodes(2);
+    report(&mut cluster, 1, &[("data", 7)]);
+    cluster.describe(NodeId(2), |node| {
+        node.plugin_volumes = [("data".into(), "ebs".into())].into();
+    });
+    assert_eq!(crate::volumes::plugin_refusal(&cluster.state, "data"), None);
+}

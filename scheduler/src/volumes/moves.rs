@@ -103,7 +103,8 @@ pub fn begin(
         .filter_map(|name| observed.volumes.get(name))
     {
         let name = &volume.name;
-        if let Some(refusal) = super::plugin_refusal(state, name) {
+        let on = |node| super::plugin_refusal_on(node, name);
+        if let Some(refusal) = on(from).or_else(|| on(to)) {
             return Err(refusal);
         }
         if volume.moving().is_some() {

@@ -4,7 +4,7 @@
 //! `global`, or the user's label, frees them.
 
 use super::{SlotRef, forget_cure};
-use api::model::{Mount, SHARED_LABEL, has_shared_label, plugin_name};
+use api::model::{Mount, Node, SHARED_LABEL, has_shared_label, plugin_name};
 use api::state::State;
 
 /// Returns true if a mount names a plugin that gives each node the same files.
@@ -22,11 +22,22 @@ pub fn is_shared_by_plugin(state: &State, mount: &Mount) -> bool {
         || (plugins.peek().is_some() && plugins.all(|plugin| plugin.is_global))
 }
 
-/// Returns the plugin of a volume, if a node reports one. Before any node has the volume, returns the one that a service names.
+/// Returns the plugin that a node reports for a volume, unless another node has a plain volume of that name.
+#[must_use]
+pub fn reported_plugin<'a>(state: &'a State, name: &str) -> Option<&'a str> {
+    let known = || state.nodes().values().map(|node| &node.description);
+    let plugin = known().find_map(|node| node.plugin_volumes.get(name))?;
+    let has_plain = known().any(|node| {
+        !node.plugin_volumes.contains_key(name) && node.volumes.iter().any(|other| other == name)
+    });
+    (!has_plain).then_some(plugin.as_str())
+}
+
+/// Returns the [`reported_plugin`] of a volume. Before any node has the volume, returns the one that a service names.
 #[must_use]
 pub fn plugin_of<'a>(state: &'a State, name: &str) -> Option<&'a str> {
     let known = || state.nodes().values().map(|node| &node.description);
-    if let Some(plugin) = known().find_map(|node| node.plugin_volumes.get(name)) {
+    if let Some(plugin) = reported_plugin(state, name) {
         return Some(plugin);
     }
     if known().any(|node| node.volumes.iter().any(|other| other == name)) {
@@ -42,11 +53,20 @@ pub fn plugin_of<'a>(state: &'a State, name: &str) -> Option<&'a str> {
 /// Returns the reason why clusterd doesn't move, export or otherwise copy a volume, if it is a plugin's.
 #[must_use]
 pub fn plugin_refusal(state: &State, name: &str) -> Option<String> {
-    let plugin = plugin_of(state, name)?;
-    Some(format!(
+    Some(refusal(plugin_of(state, name)?, name))
+}
+
+/// Returns the reason why clusterd doesn't read or write a node's copy of a volume, if that copy is a plugin's.
+#[must_use]
+pub fn plugin_refusal_on(node: &Node, name: &str) -> Option<String> {
+    Some(refusal(node.description.plugin_volumes.get(name)?, name))
+}
+
+fn refusal(plugin: &str, name: &str) -> String {
+    format!(
         "the plugin {plugin} keeps the files of volume {name}, so clusterd doesn't copy them; use the tools of that storage, \
          or a container that mounts the volume"
-    ))
+    )
 }
 
 /// Returns the message of a task that a plugin's volume holds to a node that can't run it. `clause` is the reason.

@@ -116,8 +116,12 @@ fn merge(
                 });
                 let known = place.known.into_iter();
                 let known = known.filter(|name| names.is_empty() || names.contains(name));
+                let node = state.nodes().get(&place.node);
                 let volume = |name: String| Volume {
-                    driver: plugin_of(state, &name).unwrap_or_default().into(),
+                    driver: node
+                        .and_then(|node| node.description.plugin_volumes.get(&name))
+                        .cloned()
+                        .unwrap_or_default(),
                     name,
                     ..Volume::default()
                 };

@@ -79,6 +79,11 @@ impl Retention {
         self.list().volumes.get(name).cloned().unwrap_or_default()
     }
 
+    /// Returns the plugin that has a service's volume on some node.
+    pub(super) fn plugin(&self, name: &str) -> Option<String> {
+        Some(self.rules(name).plugin).filter(|plugin| !plugin.is_empty())
+    }
+
     /// Returns true if other nodes read instants of a volume.
     pub(crate) fn has_standbys(&self, name: &str) -> bool {
         let rules = self.rules(name);

@@ -315,4 +315,6 @@ pub struct RetainedVolume {
     pub standby_nodes: Vec<NodeId>,
     /// A move keeps all containers away from the copy.
     pub is_closed: bool,
+    /// Plugin that has the volume on some node, so the node must not create a plain one. Empty for a plain volume.
+    pub plugin: String,
 }

@@ -33,6 +33,8 @@ pub(super) struct Needs<'a> {
     level: (u32, &'static str),
     /// Project files that were too large to copy.
     paths: Vec<String>,
+    /// Plugins of the volumes whose mounts name no driver, such as external ones.
+    plugins: Vec<&'a str>,
     /// The service and its companions, as far as they have data.
     family: Vec<&'a Service>,
     /// Nodes on which the current slot can't use its data yet, with the reasons.
@@ -113,6 +115,11 @@ impl<'a> Needs<'a> {
                 .filter(|data| data.mount.project_kind().is_in_place())
                 .map(|data| data.name)
                 .collect(),
+            plugins: SlotRef::new(service, 1)
+                .sources()
+                .filter(|data| !data.mount.has_plugin() && data.mount.options.driver_opts.is_empty())
+                .filter_map(|data| crate::volumes::reported_plugin(view.state, &data.name))
+                .collect(),
             family: placer.volumes.family(service),
             busy: Vec::new(),
             outgoing: None,
@@ -164,7 +171,11 @@ impl<'a> Needs<'a> {
         if let Some(request) = self.service.spec.template.missing_device(known) {
             return Some(Unfit::NoDevice(request.to_string()));
         }
-        if let Some(plugin) = self.service.spec.template.missing_plugin(known) {
+        let mut unnamed = self.plugins.iter().copied();
+        let missing = self.service.spec.template.missing_plugin(known);
+        if let Some(plugin) =
+            missing.or_else(|| unnamed.find(|name| !known.volume_plugins.contains_key(*name)))
+        {
             return Some(Unfit::NoPlugin(plugin.to_owned()));
         }
         let is_missing = |path: &&String| {

@@ -1,6 +1,6 @@
 //! Lists the volumes and images that each node must keep.
 
-use super::observe;
+use super::{observe, reported_plugin};
 use api::model::{
     ClusterVolume, ContainerSpec, CopyState, NodeId, REPORTED_PATHS_MAX, Retained, RetainedVolume,
     Service, StandbyState, VolumeCopy, is_folder,
@@ -31,6 +31,7 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
         let all = state.services().values();
         all.filter(|service| state.removed_stack(service).is_none())
     };
+    let plugin = |name: &str| reported_plugin(state, name).unwrap_or_default().to_owned();
     let mut common = Retained {
         volumes: BTreeMap::new(),
         restores: Default::default(),
@@ -56,8 +57,10 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
     for (name, services) in demand.services.iter().filter(|(name, _)| !is_folder(name)) {
         let kept = RetainedVolume {
             users: names(services),
+            plugin: plugin(name),
             ..RetainedVolume::default()
         };
+        common.needs_plugins |= !kept.plugin.is_empty();
         common.volumes.insert(name.clone(), kept);
     }
     let mut lists: BTreeMap<NodeId, Retained> = nodes.map(|node| (node, common.clone())).collect();
@@ -77,6 +80,7 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
                     .map(|moving| moving.to),
                 standby_nodes: standby_nodes(volume, copy),
                 is_closed: volume.is_closed_on(copy.node),
+                plugin: plugin(name),
             };
             let is_read = kept.moves_to.is_some() || !kept.standby_nodes.is_empty();
             match kept.users.is_empty() && !is_read && !kept.is_closed {

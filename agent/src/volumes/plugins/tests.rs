@@ -307,3 +307,21 @@ fn a_record_without_options_gets_those_of_a_later_mount() {
     volumes.open("data", &options, None, &task).unwrap();
     assert_eq!(volumes.record("data").unwrap().driver_opts, options.driver_opts);
 }
+
+#[test]
+fn no_plain_volume_replaces_one_that_a_plugin_has_on_another_node() {
+    let mut node = Node::new();
+    let rules = RetainedVolume {
+        plugin: "fake".into(),
+        ..RetainedVolume::default()
+    };
+    fs::create_dir(node.dir.path().join("agent")).unwrap();
+    node.volumes().retention().set(Retained {
+        volumes: [("data".to_owned(), rules)].into(),
+        ..Retained::default()
+    });
+    let error = |node: &Node| node.open("", "a").unwrap_err().to_string();
+    assert!(error(&node).contains("is not running"));
+    node.start("plugins/fake.sock");
+    assert!(error(&node).contains("only other nodes have the volume"));
+}

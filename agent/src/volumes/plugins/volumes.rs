@@ -97,6 +97,16 @@ impl Volumes {
                     .flatten()
                     .map(|volume| volume.record.plugin)
                     .unwrap_or_default();
+                if may_exist
+                    && !record.has_plugin()
+                    && let Some(plugin) = self.retention().plugin(name)
+                {
+                    let error = self.plugins().find(&plugin).err();
+                    return Err(failed(name, &plugin)(error.unwrap_or(PluginError::Refused {
+                        call: "VolumeDriver.Get",
+                        message: "only other nodes have the volume; create it on this node with the same driver and options".into(),
+                    })));
+                }
             }
             return Ok(record.has_plugin().then_some(record));
         };

@@ -108,6 +108,11 @@ impl Plugins {
         found.take(PLUGINS_MAX).collect()
     }
 
+    /// Requires a new handshake of a plugin that didn't answer. The socket of a frozen one still accepts connections.
+    pub(super) fn forget(&self, name: &str) {
+        self.activated().remove(name);
+    }
+
     fn activated(&self) -> MutexGuard<'_, Activated> {
         self.activated
             .lock()

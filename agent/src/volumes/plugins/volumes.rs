@@ -67,7 +67,10 @@ impl Volumes {
             match plugin.client.get(name) {
                 Ok(volume) => return Ok(Some(info(&plugin, name.to_owned(), volume.mountpoint))),
                 Err(PluginError::Refused { .. }) => {}
-                Err(error) => return Err(failed(name, &plugin.client.name)(error)),
+                Err(error) => {
+                    self.plugins().forget(&plugin.client.name);
+                    return Err(failed(name, &plugin.client.name)(error));
+                }
             }
         }
         Ok(None)
@@ -162,7 +165,10 @@ impl Volumes {
                     .create(name, &record.driver_opts)
                     .map_err(failed(name, &driver))?;
             }
-            Err(error) => return Err(failed(name, &driver)(error)),
+            Err(error) => {
+                self.plugins().forget(&plugin.client.name);
+                return Err(failed(name, &driver)(error));
+            }
         }
         self.store_record(name, record)?;
         Ok(plugin)

@@ -20,6 +20,7 @@ struct Storage {
     calls: Vec<String>,
     /// Replaces the whole reply to a mount.
     mount_reply: Option<Vec<u8>>,
+    is_busy: bool,
     is_stopping: bool,
 }
 
@@ -59,6 +60,7 @@ fn answer(mut stream: UnixStream, storage: &mut Storage, files: &Path) {
         "Get" if storage.volumes.contains(&text("Name")) => {
             json!({"Volume": {"Name": text("Name")}})
         }
+        "Unmount" if storage.is_busy => json!({"Err": "device is busy"}),
         "Mount" | "Unmount" => json!({}),
         "Path" => json!({"Mountpoint": files}),
         _ => json!({"Err": "not found"}),
@@ -324,4 +326,18 @@ fn no_plain_volume_replaces_one_that_a_plugin_has_on_another_node() {
     assert!(error(&node).contains("is not running"));
     node.start("plugins/fake.sock");
     assert!(error(&node).contains("only other nodes have the volume"));
+}
+
+#[test]
+fn a_refused_unmount_is_repeated_and_fails_no_mount() {
+    let mut node = Node::new();
+    node.start("plugins/fake.sock");
+    node.open("fake", "a").unwrap();
+    node.storage.lock().unwrap().is_busy = true;
+    node.volumes().release(&node.container("a")).unwrap();
+    node.calls();
+    for container in ["b", "c"] {
+        node.open("fake", container).unwrap();
+    }
+    assert_eq!(node.calls(), ["Unmount data a", "Mount data b", "Mount data c"]);
 }

@@ -2,7 +2,7 @@
 //!
 //! The node keeps a record of each, so that no local volume takes its name while the plugin is away. Before a mount, the
 //! volume's name is written to the container's directory, so the unmount follows also after a crash or a reboot. An unmount
-//! that doesn't reach the plugin becomes a file in the volume's directory, and is repeated.
+//! that fails becomes a file in the volume's directory, and is repeated.
 
 use super::client::PluginError;
 use super::discovery::Plugin;
@@ -21,6 +21,8 @@ use std::sync::atomic::Ordering;
 
 /// Folder in a volume's directory with one file for each container whose unmount is outstanding.
 const UNMOUNTS: &str = "unmounts";
+/// Maximum number of repeats of an unmount that the plugin refuses. The unmount's file has one byte for each.
+const REFUSALS_MAX: usize = 10;
 
 fn failed(name: &str, driver: &str) -> impl FnOnce(PluginError) -> VolumeError + use<> {
     let (name, plugin) = (name.to_owned(), plugin_name(driver).to_owned());
@@ -210,7 +212,7 @@ impl Volumes {
         }
         let plugin = self.create_in_plugin(name, &mut record)?;
         // One of them may have this container's id, and must not follow the new mount.
-        self.repeat_unmounts(name, &plugin)
+        self.repeat_unmounts(name, &plugin, true)
             .map_err(failed(name, &record.plugin))?;
         let mut note = |path: Option<PathBuf>| {
             mounted.insert(name.to_owned(), path);
@@ -244,7 +246,7 @@ impl Volumes {
                     return Ok(());
                 };
                 let plugin = self.plugins().find(&record.plugin);
-                let Err(error) = plugin.and_then(|plugin| unmount(&plugin, name, &id)) else {
+                let Err(error) = plugin.and_then(|plugin| plugin.client.unmount(name, &id)) else {
                     return Ok(());
                 };
                 tracing::warn!(volume = name, plugin = record.plugin, %error, "the unmount is repeated later");
@@ -268,10 +270,25 @@ impl Volumes {
     }
 
     /// Sends the outstanding unmounts of a volume. The caller holds its lock.
-    fn repeat_unmounts(&self, name: &str, plugin: &Plugin) -> Result<(), PluginError> {
+    ///
+    /// A refusal is no error: after its own restart or a failed mount, a plugin doesn't know the container. The volume may
+    /// also be busy, so a refused call stays outstanding unless `is_last` is true.
+    fn repeat_unmounts(&self, name: &str, plugin: &Plugin, is_last: bool) -> Result<(), PluginError> {
         let folder = self.dir_of(name).join(UNMOUNTS);
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
-            unmount(plugin, name, &entry.file_name().to_string_lossy())?;
+            match plugin.client.unmount(name, &entry.file_name().to_string_lossy()) {
+                Err(error @ PluginError::Refused { .. }) => {
+                    let refusals = fs::read(entry.path()).unwrap_or_default().len() + 1;
+                    if !is_last
+                        && refusals < REFUSALS_MAX
+                        && fs::write(entry.path(), ".".repeat(refusals)).is_ok()
+                    {
+                        continue;
+                    }
+                    tracing::warn!(volume = name, plugin = plugin.client.name, %error, "the unmount is not repeated; the volume may still be mounted");
+                }
+                unmounted => unmounted?,
+            }
             // A file that stays only repeats the call.
             let _ = fs::remove_file(entry.path());
         }
@@ -289,7 +306,7 @@ impl Volumes {
         let repeat = move || {
             let mut silent = BTreeSet::new();
             for (name, driver) in &volumes {
-                let repeat = || own.repeat_unmounts(name, &own.plugins().find(driver)?);
+                let repeat = || own.repeat_unmounts(name, &own.plugins().find(driver)?, false);
                 if !silent.contains(driver) && own.locked(name, repeat).is_err() {
                     silent.insert(driver);
                 }
@@ -309,7 +326,7 @@ impl Volumes {
     ) -> Result<(), VolumeError> {
         let remove = || {
             let plugin = self.plugins().find(driver)?;
-            self.repeat_unmounts(name, &plugin)?;
+            self.repeat_unmounts(name, &plugin, true)?;
             match plugin.client.remove(name) {
                 Err(PluginError::Refused { .. })
                     if matches!(plugin.client.get(name), Err(PluginError::Refused { .. })) =>
@@ -344,16 +361,5 @@ fn mounted(task: &TaskDir) -> Result<BTreeMap<String, Option<PathBuf>>, VolumeEr
         read => read
             .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))
             .map_err(VolumeError::io("list", "read", &file)),
-    }
-}
-
-/// Unmounts a volume. A refusal is final: after its own restart or a failed mount, a plugin doesn't know the container.
-fn unmount(plugin: &Plugin, name: &str, id: &str) -> Result<(), PluginError> {
-    match plugin.client.unmount(name, id) {
-        Err(error @ PluginError::Refused { .. }) => {
-            tracing::info!(volume = name, plugin = plugin.client.name, %error, "the plugin unmounted nothing");
-            Ok(())
-        }
-        unmounted => unmounted,
     }
 }

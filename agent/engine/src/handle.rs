@@ -203,7 +203,13 @@ impl Engine {
     /// Unmounts the volumes of plugins that a container without a process has. Errors are logged.
     pub(crate) async fn unmount_plugins(&self, id: &str) {
         let (volumes, dir) = (self.volumes().clone(), self.dir(id));
-        if dir.plugin_mounts().exists()
+        // The last copy unmounts them at its end.
+        let is_in_use = self
+            .table()
+            .get(id)
+            .is_some_and(|container| Arc::strong_count(&container.file_users) > 1);
+        if !is_in_use
+            && dir.plugin_mounts().exists()
             && let Ok(Err(error)) =
                 tokio::task::spawn_blocking(move || volumes.unmount_plugins(&dir)).await
         {

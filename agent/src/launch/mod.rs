@@ -60,6 +60,11 @@ pub struct Files {
 impl Launch {
     /// Opens the volumes, binds and devices, and creates the working directory. [`Volumes::release`] undoes it.
     pub fn files(&self, rootfs: PathBuf, volumes: &Volumes) -> Result<Files, LaunchError> {
+        self.reopen_files(rootfs, volumes, false)
+    }
+
+    /// Opens the files like [`Self::files`]. With `is_in_use`, volumes that plugins have mounted for the container stay mounted.
+    pub fn reopen_files(&self, rootfs: PathBuf, volumes: &Volumes, is_in_use: bool) -> Result<Files, LaunchError> {
         let working_dir = container::working_dir(&self.spec, &self.image);
         images::create_dir_in(&rootfs, &working_dir)?;
         let devices = devices::find(&self.spec)?;
@@ -71,6 +76,7 @@ impl Launch {
             task: &self.name,
             slot: self.slot.as_ref(),
             dir: &self.dir,
+            is_in_use,
         };
         let mounts = prepare_mounts(mounts, volumes)?;
         create_in_mount(&mounts.binds, &working_dir)?;

@@ -42,6 +42,8 @@ pub(crate) struct MountsInput<'a> {
     pub dir: &'a TaskDir,
     /// Files of the task's slot. Without them, volumes without a name are removed with the container.
     pub slot: Option<&'a SlotDir>,
+    /// True if a copy uses the mounts of an earlier preparation, so the volumes of plugins stay mounted.
+    pub is_in_use: bool,
 }
 
 /// Returns the mounts of a container. Creates new volumes.
@@ -60,7 +62,9 @@ pub(crate) fn prepare_mounts(
     // Mounts of an earlier preparation. A plugin may have restarted since then.
     let binds = volumes.binds_of(input.dir);
     prepared_binds::remove(&binds).map_err(VolumeError::io("binds", "unmount", &binds))?;
-    volumes.unmount_plugins(input.dir)?;
+    if !input.is_in_use {
+        volumes.unmount_plugins(input.dir)?;
+    }
     volumes.register(input.task.to_owned(), input.dir, names.collect())?;
     let mut preparation = Preparation {
         input,

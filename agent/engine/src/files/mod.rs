@@ -33,10 +33,11 @@ impl Engine {
             container.dir.clone(),
             self.parts.clone(),
         );
+        let is_in_use = Arc::strong_count(&container.file_users) > 1;
         blocking(move || {
             let rootfs =
                 images::mount_rootfs(&parts.images.get(&record.image_id)?, &dir.image_mount())?;
-            Ok(record.launch(&dir).files(rootfs, &parts.volumes)?)
+            Ok(record.launch(&dir).reopen_files(rootfs, &parts.volumes, is_in_use)?)
         })
         .await
     }
@@ -46,7 +47,7 @@ impl Engine {
         let _lock = container.lock().await?;
         let (record, rootfs) = (with_files(container)?, container.dir.rootfs());
         let is_running = record.state.status.has_process();
-        let end = (!is_running).then(|| self.unmount_plugins_later(container));
+        let end = Some(self.unmount_plugins_later(container));
         let mut mounts = match is_running {
             true => binds_of(&self.runtime().config(container.runtime_id())?),
             false => self.mount(container).await?.mounts,
@@ -74,7 +75,7 @@ impl Engine {
         .await
     }
 
-    /// Unmounts a stopped container's volumes of plugins after the result is dropped, unless it has been started meanwhile.
+    /// Unmounts a container's volumes of plugins after the result is dropped, unless the container runs then.
     fn unmount_plugins_later(&self, container: &Container) -> tokio::sync::oneshot::Sender<()> {
         let (end, ended) = tokio::sync::oneshot::channel();
         let (engine, id) = (self.clone(), container.id.clone());

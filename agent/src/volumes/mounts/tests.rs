@@ -26,6 +26,7 @@ impl Node {
     fn prepare(&self, mounts: &[Mount], image_volumes: &[&str]) -> Result<ContainerMounts, String> {
         let image_volumes: Vec<String> = image_volumes.iter().map(|v| (*v).to_owned()).collect();
         let input = MountsInput {
+            is_in_use: false,
             mounts,
             image_volumes: &image_volumes,
             rootfs: &self.dir.path().join("rootfs"),

@@ -270,14 +270,22 @@ pub async fn remove(
     request: RemoveVolumeRequest,
 ) -> Result<RemoveVolumeReply, Status> {
     let name = request.name;
-    let mut places = control
+    let (mut places, chosen, sharing) = control
         .read(|state| {
             let mut places = places(state);
-            if !request.node.is_empty() {
-                let chosen = lookup::node(state, &request.node)?.id;
-                places.retain(|place| place.node == chosen);
+            let nodes = state.nodes().values();
+            let sharing: Vec<NodeId> = nodes
+                .filter(|node| node.description.plugin_volumes.contains_key(&name))
+                .filter(|node| node.description.shares.contains(&name))
+                .map(|node| node.id)
+                .collect();
+            let chosen = (!request.node.is_empty())
+                .then(|| lookup::node(state, &request.node).map(|node| node.id))
+                .transpose()?;
+            if let Some(chosen) = chosen {
+                places.retain(|place| place.node == chosen || sharing.contains(&place.node));
             }
-            Ok::<_, Refusal>(places)
+            Ok::<_, Refusal>((places, chosen, sharing))
         })
         .await??;
     let names = [name.clone()];
@@ -285,12 +293,10 @@ pub async fn remove(
     let answers = join_all(asked).await;
     let state = control.local.handle.read(State::clone);
     let mut listed = merge(&names, places.iter().cloned().zip(answers), &state);
-    if !request.node.is_empty() {
-        listed.volumes.retain(|row| {
-            places
-                .iter()
-                .any(|place| convert::id_bytes(place.node.0) == row.node_id)
-        });
+    check_shared(&name, &listed, &sharing, chosen)?;
+    if let Some(chosen) = chosen {
+        let id = convert::id_bytes(chosen.0);
+        listed.volumes.retain(|row| row.node_id == id);
     }
     let holder = match holder(&name, &listed) {
         Ok(holder) => holder,
@@ -323,6 +329,36 @@ pub async fn remove(
             place.hostname
         ))),
     }
+}
+
+/// Refuses a removal that may delete files of other nodes unnoticed. A plugin gives the nodes in `sharing` the same files.
+fn check_shared(
+    name: &str,
+    listed: &ListVolumesReply,
+    sharing: &[NodeId],
+    chosen: Option<NodeId>,
+) -> Result<(), Refusal> {
+    let shares = |row: &&VolumeRow| sharing.iter().any(|node| convert::id_bytes(node.0) == row.node_id);
+    let rows: Vec<&VolumeRow> = listed.volumes.iter().filter(shares).collect();
+    if rows.len() < 2 || chosen.is_some_and(|node| !sharing.contains(&node)) {
+        return Ok(());
+    }
+    if let Some(row) = rows.iter().find(|row| !row.users.is_empty()) {
+        return Err(Refusal::first(format!(
+            "volume {name} on node {} is in use by {}, and the other nodes have the same files; remove those users first",
+            row.node,
+            row.users.join(", ")
+        )));
+    }
+    if chosen.is_none() {
+        let nodes: Vec<&str> = rows.iter().map(|row| row.node.as_str()).collect();
+        return Err(Refusal::first(format!(
+            "volume {name} has the same files on {}, and its removal on one node may delete them for all; to remove it, \
+             name each node in turn with --node",
+            nodes.join(", ")
+        )));
+    }
+    Ok(())
 }
 
 /// Returns the only node from which the volume can be removed.
@@ -410,6 +446,18 @@ mod tests {
             name: name.into(),
             ..Volume::default()
         }
+    }
+
+    #[test]
+    fn a_user_on_any_node_keeps_a_shared_volume() {
+        let answers = [1, 2].map(|id| (place(id, &[]), Ok(vec![volume("a")])));
+        let mut listed = merge(&[], answers.into_iter(), &State::new());
+        let sharing = [NodeId(1), NodeId(2)];
+        let refusal = check_shared("a", &listed, &sharing, None).unwrap_err();
+        assert!(refusal.text.contains("same files on node1, node2"));
+        assert!(check_shared("a", &listed, &sharing, Some(NodeId(1))).is_ok());
+        listed.volumes[1].users.push("web".into());
+        assert!(check_shared("a", &listed, &sharing, Some(NodeId(1))).is_err());
     }
 
     #[test]

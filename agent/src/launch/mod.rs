@@ -64,7 +64,12 @@ impl Launch {
     }
 
     /// Opens the files like [`Self::files`]. With `is_in_use`, volumes that plugins have mounted for the container stay mounted.
-    pub fn reopen_files(&self, rootfs: PathBuf, volumes: &Volumes, is_in_use: bool) -> Result<Files, LaunchError> {
+    pub fn reopen_files(
+        &self,
+        rootfs: PathBuf,
+        volumes: &Volumes,
+        is_in_use: bool,
+    ) -> Result<Files, LaunchError> {
         let working_dir = container::working_dir(&self.spec, &self.image);
         images::create_dir_in(&rootfs, &working_dir)?;
         let devices = devices::find(&self.spec)?;

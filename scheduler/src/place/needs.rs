@@ -117,7 +117,9 @@ impl<'a> Needs<'a> {
                 .collect(),
             plugins: SlotRef::new(service, 1)
                 .sources()
-                .filter(|data| !data.mount.has_plugin() && data.mount.options.driver_opts.is_empty())
+                .filter(|data| {
+                    !data.mount.has_plugin() && data.mount.options.driver_opts.is_empty()
+                })
                 .filter_map(|data| crate::volumes::reported_plugin(view.state, &data.name))
                 .collect(),
             family: placer.volumes.family(service),

@@ -26,7 +26,10 @@ pub use mounts::{Data, SlotRef, replicas_share};
 pub(crate) use mounts::{has_data, is_data_on, is_held};
 pub use observe::{Observed, observe};
 pub(crate) use observe::{changes, last_users, note_use};
-pub use plugins::{is_shared_by_plugin, plugin_of, plugin_refusal, plugin_refusal_on, reported_plugin, waits_for_plugin};
+pub use plugins::{
+    is_shared_by_plugin, plugin_of, plugin_refusal, plugin_refusal_on, reported_plugin,
+    waits_for_plugin,
+};
 pub use policies::{of_stack as policies_of_stack, policies};
 pub use retained::{image_key, retained};
 

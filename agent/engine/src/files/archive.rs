@@ -20,7 +20,7 @@ pub struct FileView {
     pub(super) mounts: Vec<BindMount>,
     pub(super) _user: Arc<()>,
     /// Its drop, which follows that of `_user`, unmounts the volumes of plugins.
-    pub(super) _end: Option<tokio::sync::oneshot::Sender<()>>,
+    pub(super) _end: tokio::sync::oneshot::Sender<()>,
 }
 
 /// Properties of a file.

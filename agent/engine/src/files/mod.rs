@@ -37,7 +37,9 @@ impl Engine {
         blocking(move || {
             let rootfs =
                 images::mount_rootfs(&parts.images.get(&record.image_id)?, &dir.image_mount())?;
-            Ok(record.launch(&dir).reopen_files(rootfs, &parts.volumes, is_in_use)?)
+            Ok(record
+                .launch(&dir)
+                .reopen_files(rootfs, &parts.volumes, is_in_use)?)
         })
         .await
     }
@@ -47,7 +49,7 @@ impl Engine {
         let _lock = container.lock().await?;
         let (record, rootfs) = (with_files(container)?, container.dir.rootfs());
         let is_running = record.state.status.has_process();
-        let end = Some(self.unmount_plugins_later(container));
+        let end = self.unmount_plugins_later(container);
         let mut mounts = match is_running {
             true => binds_of(&self.runtime().config(container.runtime_id())?),
             false => self.mount(container).await?.mounts,

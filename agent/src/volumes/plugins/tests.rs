@@ -307,7 +307,10 @@ fn a_record_without_options_gets_those_of_a_later_mount() {
     };
     let (volumes, task) = (node.volumes(), node.container("b"));
     volumes.open("data", &options, None, &task).unwrap();
-    assert_eq!(volumes.record("data").unwrap().driver_opts, options.driver_opts);
+    assert_eq!(
+        volumes.record("data").unwrap().driver_opts,
+        options.driver_opts
+    );
 }
 
 #[test]
@@ -339,5 +342,8 @@ fn a_refused_unmount_is_repeated_and_fails_no_mount() {
     for container in ["b", "c"] {
         node.open("fake", container).unwrap();
     }
-    assert_eq!(node.calls(), ["Unmount data a", "Mount data b", "Mount data c"]);
+    assert_eq!(
+        node.calls(),
+        ["Unmount data a", "Mount data b", "Mount data c"]
+    );
 }

@@ -273,10 +273,18 @@ impl Volumes {
     ///
     /// A refusal is no error: after its own restart or a failed mount, a plugin doesn't know the container. The volume may
     /// also be busy, so a refused call stays outstanding unless `is_last` is true.
-    fn repeat_unmounts(&self, name: &str, plugin: &Plugin, is_last: bool) -> Result<(), PluginError> {
+    fn repeat_unmounts(
+        &self,
+        name: &str,
+        plugin: &Plugin,
+        is_last: bool,
+    ) -> Result<(), PluginError> {
         let folder = self.dir_of(name).join(UNMOUNTS);
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
-            match plugin.client.unmount(name, &entry.file_name().to_string_lossy()) {
+            match plugin
+                .client
+                .unmount(name, &entry.file_name().to_string_lossy())
+            {
                 Err(error @ PluginError::Refused { .. }) => {
                     let refusals = fs::read(entry.path()).unwrap_or_default().len() + 1;
                     if !is_last

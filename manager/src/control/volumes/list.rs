@@ -12,7 +12,7 @@ use api::proto::{
 };
 use api::state::State;
 use futures_util::future::join_all;
-use scheduler::volumes::{moves, observe, plugin_of};
+use scheduler::volumes::{moves, observe};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::transport::Channel;
@@ -338,7 +338,11 @@ fn check_shared(
     sharing: &[NodeId],
     chosen: Option<NodeId>,
 ) -> Result<(), Refusal> {
-    let shares = |row: &&VolumeRow| sharing.iter().any(|node| convert::id_bytes(node.0) == row.node_id);
+    let shares = |row: &&VolumeRow| {
+        sharing
+            .iter()
+            .any(|node| convert::id_bytes(node.0) == row.node_id)
+    };
     let rows: Vec<&VolumeRow> = listed.volumes.iter().filter(shares).collect();
     if rows.len() < 2 || chosen.is_some_and(|node| !sharing.contains(&node)) {
         return Ok(());

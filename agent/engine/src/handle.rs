@@ -189,6 +189,12 @@ impl Engine {
 
     /// Removes a container's processes, cgroups, network and mounts of volume plugins, as far as they exist.
     pub(crate) async fn release(&self, id: &str) {
+        self.release_process(id).await;
+        self.unmount_plugins(id).await;
+    }
+
+    /// Removes a container's processes, cgroups and network, as far as they exist.
+    pub(crate) async fn release_process(&self, id: &str) {
         let (deleted, detached) =
             tokio::join!(self.runtime().delete(id), self.networks().detach(id));
         for error in [deleted.map_err(Error::from), detached]
@@ -197,7 +203,6 @@ impl Engine {
         {
             tracing::error!(container = id, %error, "can't clean up after a container");
         }
-        self.unmount_plugins(id).await;
     }
 
     /// Unmounts the volumes of plugins that a container without a process has. Errors are logged.

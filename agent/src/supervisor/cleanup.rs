@@ -34,6 +34,11 @@ pub(super) fn mark_crash_loop(node: &NodeContext, task: TaskId) {
 
 /// Removes everything of a task but its log. Continues after errors and returns all of them.
 pub(super) async fn remove_task(node: &NodeContext, task: TaskId) -> Result<(), String> {
+    remove(node, task, false).await
+}
+
+/// Removes a task like [`remove_task`]. With `defers_unmounts`, doesn't wait for volume plugins.
+async fn remove(node: &NodeContext, task: TaskId, defers_unmounts: bool) -> Result<(), String> {
     let id = task.to_string();
     let mut problems = Vec::new();
     if let Err(error) = node.runtime.delete(&id).await {
@@ -50,7 +55,13 @@ pub(super) async fn remove_task(node: &NodeContext, task: TaskId) -> Result<(), 
         Err(error) => problems.push(error.to_string()),
     }
     let (dir, volumes) = (node.task_dir(task), node.volumes.clone());
-    match tokio::task::spawn_blocking(move || remove_files(&dir, &volumes)).await {
+    let clean = move || {
+        if defers_unmounts {
+            volumes.defer_unmounts(&dir);
+        }
+        remove_files(&dir, &volumes)
+    };
+    match tokio::task::spawn_blocking(clean).await {
         Ok(more) => problems.extend(more),
         Err(error) => problems.push(error.to_string()),
     }
@@ -100,7 +111,7 @@ fn remove_files(dir: &TaskDir, volumes: &Volumes) -> Vec<String> {
 /// Removes a container that belongs to no task of this node. Errors are logged.
 pub(super) async fn remove_container(node: &NodeContext, id: &str) {
     let removed = match Owner::of_folder(id) {
-        Some(Owner::Task(task)) => remove_task(node, task).await,
+        Some(Owner::Task(task)) => remove(node, task, true).await,
         _ => node
             .runtime
             .delete(id)
@@ -132,7 +143,7 @@ pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) ->
             dir.plugin_mounts(),
         ];
         if parts.iter().any(|part| part.exists())
-            && let Err(problems) = remove_task(node, task).await
+            && let Err(problems) = remove(node, task, true).await
         {
             tracing::warn!(%task, %problems, "can't remove what remains of an ended task");
             continue;

@@ -65,7 +65,7 @@ impl Engine {
             Ok(record) => drop(self.table().insert(id, Container::new(record, dir))),
             // The rest of an interrupted creation, removal or build.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                self.release(&id).await;
+                self.release_process(&id).await;
                 let engine = self.clone();
                 tokio::task::spawn_blocking(move || engine.remove_dir(&dir));
             }
@@ -86,6 +86,7 @@ impl Engine {
     /// Continues a container that has no process.
     async fn resume(&self, container: &Arc<Container>, is_reboot: bool) {
         let record = container.record();
+        self.volumes().defer_unmounts(&container.dir);
         if record.state.status.has_process() {
             self.on_exit(container, self.runtime().wait(&container.id).await.ok())
                 .await;

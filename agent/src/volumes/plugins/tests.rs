@@ -347,3 +347,22 @@ fn a_refused_unmount_is_repeated_and_fails_no_mount() {
         ["Unmount data a", "Mount data b", "Mount data c"]
     );
 }
+
+#[test]
+fn a_deferred_unmount_waits_for_no_plugin_and_precedes_the_next_mount() {
+    let mut node = Node::new();
+    node.start("plugins/fake.sock");
+    let (volumes, task) = (node.volumes(), node.container("a"));
+    let options = MountOptions {
+        driver: "fake".into(),
+        ..MountOptions::default()
+    };
+    volumes.open("data", &options, None, &task).unwrap();
+    node.calls();
+    let frozen = node.storage.lock().unwrap();
+    volumes.defer_unmounts(&task);
+    volumes.release(&task).unwrap();
+    drop(frozen);
+    volumes.open("data", &options, None, &task).unwrap();
+    assert_eq!(node.calls(), ["Unmount data a", "Mount data a"]);
+}

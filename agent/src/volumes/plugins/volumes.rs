@@ -269,6 +269,39 @@ impl Volumes {
         }
     }
 
+    /// Leaves the unmounts of a container without a process to a thread, so that a plugin that hangs delays no caller.
+    ///
+    /// After an error of the node's own files, [`Self::unmount_plugins`] still finds the mounts.
+    pub fn defer_unmounts(&self, task: &TaskDir) {
+        let mut volumes = Vec::new();
+        for name in mounted(task).unwrap_or_default().into_keys() {
+            let Some(record) = self.record(&name).filter(VolumeRecord::has_plugin) else {
+                continue;
+            };
+            // Without the volume's lock, which a call that hangs may hold.
+            let folder = self.dir_of(&name).join(UNMOUNTS);
+            let file = folder.join(task.container_id());
+            if fs::create_dir_all(&folder)
+                .and_then(|()| fs::write(file, ""))
+                .is_err()
+            {
+                return;
+            }
+            volumes.push((name, record.plugin));
+        }
+        if volumes.is_empty() || fs::remove_file(task.plugin_mounts()).is_err() {
+            return;
+        }
+        let own = self.clone();
+        // The node's next report repeats what fails here.
+        let _ = std::thread::Builder::new().spawn(move || {
+            for (name, driver) in &volumes {
+                let repeat = || own.repeat_unmounts(name, &own.plugins().find(driver)?, false);
+                let _ = own.locked(name, repeat);
+            }
+        });
+    }
+
     /// Sends the outstanding unmounts of a volume. The caller holds its lock.
     ///
     /// A refusal is no error: after its own restart or a failed mount, a plugin doesn't know the container. The volume may

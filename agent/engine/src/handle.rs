@@ -189,6 +189,12 @@ impl Engine {
 
     /// Removes a container's processes, cgroups, network and mounts of volume plugins, as far as they exist.
     pub(crate) async fn release(&self, id: &str) {
+        self.release_process(id).await;
+        self.unmount_plugins(id).await;
+    }
+
+    /// Removes a container's processes, cgroups and network, as far as they exist.
+    pub(crate) async fn release_process(&self, id: &str) {
         let (deleted, detached) =
             tokio::join!(self.runtime().delete(id), self.networks().detach(id));
         for error in [deleted.map_err(Error::from), detached]
@@ -197,13 +203,18 @@ impl Engine {
         {
             tracing::error!(container = id, %error, "can't clean up after a container");
         }
-        self.unmount_plugins(id).await;
     }
 
     /// Unmounts the volumes of plugins that a container without a process has. Errors are logged.
     pub(crate) async fn unmount_plugins(&self, id: &str) {
         let (volumes, dir) = (self.volumes().clone(), self.dir(id));
-        if dir.plugin_mounts().exists()
+        // The last copy unmounts them at its end.
+        let is_in_use = self
+            .table()
+            .get(id)
+            .is_some_and(|container| Arc::strong_count(&container.file_users) > 1);
+        if !is_in_use
+            && dir.plugin_mounts().exists()
             && let Ok(Err(error)) =
                 tokio::task::spawn_blocking(move || volumes.unmount_plugins(&dir)).await
         {

@@ -20,6 +20,7 @@ struct Storage {
     calls: Vec<String>,
     /// Replaces the whole reply to a mount.
     mount_reply: Option<Vec<u8>>,
+    is_busy: bool,
     is_stopping: bool,
 }
 
@@ -59,6 +60,7 @@ fn answer(mut stream: UnixStream, storage: &mut Storage, files: &Path) {
         "Get" if storage.volumes.contains(&text("Name")) => {
             json!({"Volume": {"Name": text("Name")}})
         }
+        "Unmount" if storage.is_busy => json!({"Err": "device is busy"}),
         "Mount" | "Unmount" => json!({}),
         "Path" => json!({"Mountpoint": files}),
         _ => json!({"Err": "not found"}),
@@ -291,4 +293,76 @@ fn the_last_task_decides_whether_a_local_plugins_volume_is_shared() {
         volumes.open("data", &options, None, &task).unwrap();
         assert_eq!(volumes.names_with_data().is_empty(), is_shared);
     }
+}
+
+#[test]
+fn a_record_without_options_gets_those_of_a_later_mount() {
+    let mut node = Node::new();
+    node.start("plugins/fake.sock");
+    node.open("fake", "a").unwrap();
+    let options = MountOptions {
+        driver: "fake".into(),
+        driver_opts: [("remote".into(), "media".into())].into(),
+        ..MountOptions::default()
+    };
+    let (volumes, task) = (node.volumes(), node.container("b"));
+    volumes.open("data", &options, None, &task).unwrap();
+    assert_eq!(
+        volumes.record("data").unwrap().driver_opts,
+        options.driver_opts
+    );
+}
+
+#[test]
+fn no_plain_volume_replaces_one_that_a_plugin_has_on_another_node() {
+    let mut node = Node::new();
+    let rules = RetainedVolume {
+        plugin: "fake".into(),
+        ..RetainedVolume::default()
+    };
+    fs::create_dir(node.dir.path().join("agent")).unwrap();
+    node.volumes().retention().set(Retained {
+        volumes: [("data".to_owned(), rules)].into(),
+        ..Retained::default()
+    });
+    let error = |node: &Node| node.open("", "a").unwrap_err().to_string();
+    assert!(error(&node).contains("is not running"));
+    node.start("plugins/fake.sock");
+    assert!(error(&node).contains("only other nodes have the volume"));
+}
+
+#[test]
+fn a_refused_unmount_is_repeated_and_fails_no_mount() {
+    let mut node = Node::new();
+    node.start("plugins/fake.sock");
+    node.open("fake", "a").unwrap();
+    node.storage.lock().unwrap().is_busy = true;
+    node.volumes().release(&node.container("a")).unwrap();
+    node.calls();
+    for container in ["b", "c"] {
+        node.open("fake", container).unwrap();
+    }
+    assert_eq!(
+        node.calls(),
+        ["Unmount data a", "Mount data b", "Mount data c"]
+    );
+}
+
+#[test]
+fn a_deferred_unmount_waits_for_no_plugin_and_precedes_the_next_mount() {
+    let mut node = Node::new();
+    node.start("plugins/fake.sock");
+    let (volumes, task) = (node.volumes(), node.container("a"));
+    let options = MountOptions {
+        driver: "fake".into(),
+        ..MountOptions::default()
+    };
+    volumes.open("data", &options, None, &task).unwrap();
+    node.calls();
+    let frozen = node.storage.lock().unwrap();
+    volumes.defer_unmounts(&task);
+    volumes.release(&task).unwrap();
+    drop(frozen);
+    volumes.open("data", &options, None, &task).unwrap();
+    assert_eq!(node.calls(), ["Unmount data a", "Mount data a"]);
 }

@@ -2,7 +2,7 @@
 //!
 //! The node keeps a record of each, so that no local volume takes its name while the plugin is away. Before a mount, the
 //! volume's name is written to the container's directory, so the unmount follows also after a crash or a reboot. An unmount
-//! that doesn't reach the plugin becomes a file in the volume's directory, and is repeated.
+//! that fails becomes a file in the volume's directory, and is repeated.
 
 use super::client::PluginError;
 use super::discovery::Plugin;
@@ -21,6 +21,8 @@ use std::sync::atomic::Ordering;
 
 /// Folder in a volume's directory with one file for each container whose unmount is outstanding.
 const UNMOUNTS: &str = "unmounts";
+/// Maximum number of repeats of an unmount that the plugin refuses. The unmount's file has one byte for each.
+const REFUSALS_MAX: usize = 10;
 
 fn failed(name: &str, driver: &str) -> impl FnOnce(PluginError) -> VolumeError + use<> {
     let (name, plugin) = (name.to_owned(), plugin_name(driver).to_owned());
@@ -67,7 +69,10 @@ impl Volumes {
             match plugin.client.get(name) {
                 Ok(volume) => return Ok(Some(info(&plugin, name.to_owned(), volume.mountpoint))),
                 Err(PluginError::Refused { .. }) => {}
-                Err(error) => return Err(failed(name, &plugin.client.name)(error)),
+                Err(error) => {
+                    self.plugins().forget(&plugin.client.name);
+                    return Err(failed(name, &plugin.client.name)(error));
+                }
             }
         }
         Ok(None)
@@ -97,6 +102,16 @@ impl Volumes {
                     .flatten()
                     .map(|volume| volume.record.plugin)
                     .unwrap_or_default();
+                if may_exist
+                    && !record.has_plugin()
+                    && let Some(plugin) = self.retention().plugin(name)
+                {
+                    let error = self.plugins().find(&plugin).err();
+                    return Err(failed(name, &plugin)(error.unwrap_or(PluginError::Refused {
+                        call: "VolumeDriver.Get",
+                        message: "only other nodes have the volume; create it on this node with the same driver and options".into(),
+                    })));
+                }
             }
             return Ok(record.has_plugin().then_some(record));
         };
@@ -116,6 +131,9 @@ impl Volumes {
             return Err(VolumeError::OtherPluginOptions(name.to_owned()));
         }
         let mut record = known.clone();
+        if record.driver_opts.is_empty() {
+            record.driver_opts.clone_from(&wanted.driver_opts);
+        }
         if has_shared_label(&wanted.labels) {
             record.labels.extend(wanted.labels.clone());
         }
@@ -149,7 +167,10 @@ impl Volumes {
                     .create(name, &record.driver_opts)
                     .map_err(failed(name, &driver))?;
             }
-            Err(error) => return Err(failed(name, &driver)(error)),
+            Err(error) => {
+                self.plugins().forget(&plugin.client.name);
+                return Err(failed(name, &driver)(error));
+            }
         }
         self.store_record(name, record)?;
         Ok(plugin)
@@ -191,7 +212,7 @@ impl Volumes {
         }
         let plugin = self.create_in_plugin(name, &mut record)?;
         // One of them may have this container's id, and must not follow the new mount.
-        self.repeat_unmounts(name, &plugin)
+        self.repeat_unmounts(name, &plugin, true)
             .map_err(failed(name, &record.plugin))?;
         let mut note = |path: Option<PathBuf>| {
             mounted.insert(name.to_owned(), path);
@@ -225,7 +246,7 @@ impl Volumes {
                     return Ok(());
                 };
                 let plugin = self.plugins().find(&record.plugin);
-                let Err(error) = plugin.and_then(|plugin| unmount(&plugin, name, &id)) else {
+                let Err(error) = plugin.and_then(|plugin| plugin.client.unmount(name, &id)) else {
                     return Ok(());
                 };
                 tracing::warn!(volume = name, plugin = record.plugin, %error, "the unmount is repeated later");
@@ -248,11 +269,67 @@ impl Volumes {
         }
     }
 
+    /// Leaves the unmounts of a container without a process to a thread, so that a plugin that hangs delays no caller.
+    ///
+    /// After an error of the node's own files, [`Self::unmount_plugins`] still finds the mounts.
+    pub fn defer_unmounts(&self, task: &TaskDir) {
+        let mut volumes = Vec::new();
+        for name in mounted(task).unwrap_or_default().into_keys() {
+            let Some(record) = self.record(&name).filter(VolumeRecord::has_plugin) else {
+                continue;
+            };
+            // Without the volume's lock, which a call that hangs may hold.
+            let folder = self.dir_of(&name).join(UNMOUNTS);
+            let file = folder.join(task.container_id());
+            if fs::create_dir_all(&folder)
+                .and_then(|()| fs::write(file, ""))
+                .is_err()
+            {
+                return;
+            }
+            volumes.push((name, record.plugin));
+        }
+        if volumes.is_empty() || fs::remove_file(task.plugin_mounts()).is_err() {
+            return;
+        }
+        let own = self.clone();
+        // The node's next report repeats what fails here.
+        let _ = std::thread::Builder::new().spawn(move || {
+            for (name, driver) in &volumes {
+                let repeat = || own.repeat_unmounts(name, &own.plugins().find(driver)?, false);
+                let _ = own.locked(name, repeat);
+            }
+        });
+    }
+
     /// Sends the outstanding unmounts of a volume. The caller holds its lock.
-    fn repeat_unmounts(&self, name: &str, plugin: &Plugin) -> Result<(), PluginError> {
+    ///
+    /// A refusal is no error: after its own restart or a failed mount, a plugin doesn't know the container. The volume may
+    /// also be busy, so a refused call stays outstanding unless `is_last` is true.
+    fn repeat_unmounts(
+        &self,
+        name: &str,
+        plugin: &Plugin,
+        is_last: bool,
+    ) -> Result<(), PluginError> {
         let folder = self.dir_of(name).join(UNMOUNTS);
         for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
-            unmount(plugin, name, &entry.file_name().to_string_lossy())?;
+            match plugin
+                .client
+                .unmount(name, &entry.file_name().to_string_lossy())
+            {
+                Err(error @ PluginError::Refused { .. }) => {
+                    let refusals = fs::read(entry.path()).unwrap_or_default().len() + 1;
+                    if !is_last
+                        && refusals < REFUSALS_MAX
+                        && fs::write(entry.path(), ".".repeat(refusals)).is_ok()
+                    {
+                        continue;
+                    }
+                    tracing::warn!(volume = name, plugin = plugin.client.name, %error, "the unmount is not repeated; the volume may still be mounted");
+                }
+                unmounted => unmounted?,
+            }
             // A file that stays only repeats the call.
             let _ = fs::remove_file(entry.path());
         }
@@ -270,7 +347,7 @@ impl Volumes {
         let repeat = move || {
             let mut silent = BTreeSet::new();
             for (name, driver) in &volumes {
-                let repeat = || own.repeat_unmounts(name, &own.plugins().find(driver)?);
+                let repeat = || own.repeat_unmounts(name, &own.plugins().find(driver)?, false);
                 if !silent.contains(driver) && own.locked(name, repeat).is_err() {
                     silent.insert(driver);
                 }
@@ -290,7 +367,7 @@ impl Volumes {
     ) -> Result<(), VolumeError> {
         let remove = || {
             let plugin = self.plugins().find(driver)?;
-            self.repeat_unmounts(name, &plugin)?;
+            self.repeat_unmounts(name, &plugin, true)?;
             match plugin.client.remove(name) {
                 Err(PluginError::Refused { .. })
                     if matches!(plugin.client.get(name), Err(PluginError::Refused { .. })) =>
@@ -325,16 +402,5 @@ fn mounted(task: &TaskDir) -> Result<BTreeMap<String, Option<PathBuf>>, VolumeEr
         read => read
             .and_then(|bytes| Ok(serde_json::from_slice(&bytes)?))
             .map_err(VolumeError::io("list", "read", &file)),
-    }
-}
-
-/// Unmounts a volume. A refusal is final: after its own restart or a failed mount, a plugin doesn't know the container.
-fn unmount(plugin: &Plugin, name: &str, id: &str) -> Result<(), PluginError> {
-    match plugin.client.unmount(name, id) {
-        Err(error @ PluginError::Refused { .. }) => {
-            tracing::info!(volume = name, plugin = plugin.client.name, %error, "the plugin unmounted nothing");
-            Ok(())
-        }
-        unmounted => unmounted,
     }
 }

@@ -57,6 +57,8 @@ fn instant_options(request: &SaveRequest) -> Result<Options, Status> {
     let options = BackupOptions::try_from(options).map_err(invalid)?;
     let service = request.command_service.as_ref().map(convert::service_id);
     let service = service.transpose().map_err(invalid)?;
+    let is_writer =
+        (request.command_service.as_ref()).is_some_and(|id| request.writers.contains(id));
     let hooks = |command: Vec<String>| {
         let timeout = options
             .timeout_ms
@@ -66,6 +68,8 @@ fn instant_options(request: &SaveRequest) -> Result<Options, Status> {
             service,
             command,
             timeout,
+            is_writer,
+            folders: Vec::new(),
         }))
     };
     let stopped = request.writers.iter().filter(|_| options.stop);

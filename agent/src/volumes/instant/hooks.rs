@@ -6,7 +6,7 @@ use runtime::{ContainerState, RepeatedCommand, Runtime};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -25,21 +25,39 @@ pub(crate) struct Hook {
     /// Program and arguments.
     pub command: Vec<String>,
     pub timeout: Duration,
+    /// True if the service writes to a source. The command then runs only in a replica that does.
+    pub is_writer: bool,
+    /// Folders of the sources, in the order of the request. [`super::Instants::take`] sets them.
+    pub folders: Vec<PathBuf>,
 }
 
 impl Hook {
+    /// Returns the containers in which the command may run. Writers of an earlier folder take precedence.
+    async fn candidates(&self, runtime: &Runtime) -> Result<Vec<ContainerState>, InstantError> {
+        let own = |mut containers: Vec<ContainerState>| {
+            containers
+                .retain(|it| it.pid.is_some() && it.exit.is_none() && is_of(it, self.service));
+            containers
+        };
+        if !self.is_writer {
+            return Ok(own(runtime.list().await?));
+        }
+        for folder in &self.folders {
+            let writers = own(runtime.writers(std::slice::from_ref(folder)).await?);
+            if !writers.is_empty() {
+                return Ok(writers);
+            }
+        }
+        Ok(Vec::new())
+    }
+
     /// Runs the command, after at most `wait` for a container. The processes that it has started end with it.
     pub(super) async fn run(&self, runtime: &Runtime, wait: Duration) -> Result<(), InstantError> {
         // The arguments may contain a password.
         let program = self.command.first().cloned().unwrap_or_default();
         let until = Instant::now() + wait;
         let id = loop {
-            let containers = runtime.list().await?.into_iter();
-            let running = containers.filter(|container| {
-                container.pid.is_some()
-                    && container.exit.is_none()
-                    && is_of(container, self.service)
-            });
+            let running = self.candidates(runtime).await?.into_iter();
             // The oldest, so that the commands before and after a copy run in the same one.
             match running.min_by_key(|container| container.started_at_ms) {
                 Some(container) => break container.id,

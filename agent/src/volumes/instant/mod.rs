@@ -110,25 +110,30 @@ impl Instants {
         &self,
         sources: &[Source],
         mut stagings: Vec<Staging>,
-        options: Options,
+        mut options: Options,
         cancel: CancellationToken,
     ) -> Result<Snapshot, InstantError> {
         let (volumes, keep) = (self.volumes.clone(), options.keep);
-        let (sources, after) = (sources.to_vec(), options.after.clone());
-        let (mut stagings, opened, folders) = tokio::task::spawn_blocking(move || {
+        let sources = sources.to_vec();
+        let (mut stagings, opened, folders, options) = tokio::task::spawn_blocking(move || {
             let mut opened = Vec::new();
             for staging in &mut stagings {
                 opened.push(staging.source.open(&volumes)?);
                 staging.create(keep)?;
             }
             staging::check_space(&stagings, &opened)?;
+            let open_of = |source: &Source| opened.iter().find(|open| open.source == *source);
+            for hook in options.before.iter_mut().chain(&mut options.after) {
+                let requested = sources.iter().filter_map(open_of);
+                hook.folders = requested.map(|open| open.path.clone()).collect();
+            }
             if let Some(first) = stagings.first() {
-                hooks::save_pending(&first.dir, &after)?;
+                hooks::save_pending(&first.dir, &options.after)?;
             }
             let staging_of = |source| stagings.iter().find(|staging| staging.source == source);
             let folders = sources.into_iter().filter_map(staging_of);
             let folders: Vec<Staged> = folders.map(Staging::staged).collect();
-            Ok::<_, InstantError>((stagings, opened, folders))
+            Ok::<_, InstantError>((stagings, opened, folders, options))
         })
         .await??;
         let capture = Capture::new(&self.runtime, &opened, &stagings, &options, &cancel);

@@ -134,6 +134,8 @@ async fn a_command_without_a_container_fails_the_copy_only_before_it() {
         service: ServiceId(1),
         command: vec!["dump".into()],
         timeout: HOUR,
+        is_writer: true,
+        folders: Vec::new(),
     }];
     let (mut before, mut after) = (Options::default(), Options::default());
     (before.before, after.after) = (hooks.clone(), hooks);

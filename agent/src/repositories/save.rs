@@ -4,7 +4,7 @@ use super::invalid;
 use super::link::{Link, Reporter};
 use super::snapshots::{self, DUE, PAUSE_MS, millis};
 use crate::node_context::NodeContext;
-use crate::volumes::instant::{Hook, Options, Source};
+use crate::volumes::instant::{Hook, InstantError, Options, Source};
 use api::convert;
 use api::model::{BackupOptions, is_folder};
 use api::proto::{SaveRequest, SavedSnapshot, SnapshotPart};
@@ -144,7 +144,13 @@ async fn save(
         metadata,
     };
     let start = Instant::now();
-    let snapshot = link.run(backup, reporter).await?.snapshot;
+    let snapshot = tokio::select! {
+        uploaded = link.run(backup, reporter) => uploaded?.snapshot,
+        () = instant.disk_full() => {
+            let full = InstantError::DiskFull(names.join(", "));
+            return Err(Status::failed_precondition(full.to_string()));
+        }
+    };
     (saved.copy_ms, saved.save_ms) = (millis(instant.copy), millis(start.elapsed()));
     saved.warnings.extend(instant.after_error.clone());
     Ok(snapshot)

@@ -32,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Default of [`Options::pause_max`].
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Settings of [`Instants::take`].
 #[derive(Debug, Clone, Default)]
@@ -62,6 +63,21 @@ pub(crate) struct Snapshot {
     /// Failure of a command in [`Options::after`].
     pub after_error: Option<String>,
     _stagings: Vec<Staging>,
+}
+
+impl Snapshot {
+    /// Returns once the disk is almost full. The sources need more space while the copies exist, also with reflinks.
+    pub async fn disk_full(&self) {
+        loop {
+            tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
+            // All copies are on one file system.
+            let path = self.folders.first().map(|staged| staged.path.clone());
+            let spare = tokio::task::spawn_blocking(move || volume_data::spare_bytes(&path?).ok());
+            if matches!(spare.await, Ok(Some(0))) {
+                return;
+            }
+        }
+    }
 }
 
 /// The copy of one source.

@@ -106,14 +106,19 @@ impl ContainerDir {
 
     /// Thaws the container if it has the file [`FROZEN`], and removes the file.
     pub fn thaw_if_marked(&self) {
-        let mark = self.file(FROZEN);
-        if mark.exists()
-            && let Ok(Some(running)) = self.read::<RunningRecord>(RUNNING)
-            // Fails if the container has ended. The mark then goes with the directory.
-            && cgroup::freeze(&running.cgroups, false).is_ok()
-        {
-            let _ = fs::remove_file(mark);
+        // Fails if the container has ended. The mark then goes with the directory.
+        if self.thaw_and_keep_mark() {
+            let _ = fs::remove_file(self.file(FROZEN));
         }
+    }
+
+    /// Thaws the container if it has the file [`FROZEN`]. Returns true on success.
+    pub fn thaw_and_keep_mark(&self) -> bool {
+        self.file(FROZEN).exists()
+            && matches!(
+                self.read::<RunningRecord>(RUNNING),
+                Ok(Some(running)) if cgroup::freeze(&running.cgroups, false).is_ok()
+            )
     }
 
     /// Reads the exit record. Its message is the reason for an interruption, unless it has its own.

@@ -30,10 +30,13 @@ pub(super) fn main(run_dir: &Path, limit: Option<OsString>) -> i32 {
         let mut fds = [PollFd::new(input.as_fd(), PollFlags::POLLIN)];
         let has_daemon_ended = poll(&mut fds, CHECK_INTERVAL_MS).is_ok_and(|ready| ready > 0);
         let now = boot_ms().unwrap_or(u64::MAX);
-        let is_over = has_daemon_ended || now >= start.saturating_add(limit_ms);
+        let is_over = now >= start.saturating_add(limit_ms);
         for dir in ContainerDir::marked_as_frozen(run_dir) {
-            if is_over || has_lost_lease(&dir, now) {
+            if has_daemon_ended {
                 dir.thaw_if_marked();
+            } else if is_over || has_lost_lease(&dir, now) {
+                // The daemon may be between the mark and the freeze, and nothing thaws an unmarked container.
+                dir.thaw_and_keep_mark();
             }
         }
         if has_daemon_ended {

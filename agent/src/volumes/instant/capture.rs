@@ -10,7 +10,7 @@ use runtime::{ContainerState, Runtime};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use volume_data::{Mirror, Round, Writers};
 
@@ -24,6 +24,8 @@ const FEW_BYTES: u64 = 16 << 20;
 const ATTEMPTS_MAX: usize = 3;
 /// Number of attempts that may reach the limit of the pause.
 const LONG_PAUSES_MAX: usize = 2;
+/// Default limit of the rounds while services are stopped.
+const STOPPED_MAX: Duration = Duration::from_secs(600);
 /// Keeps sums of times from overflowing.
 const PAUSE_LIMIT_MAX: Duration = Duration::from_secs(86_400);
 
@@ -130,7 +132,7 @@ impl<'a> Capture<'a> {
 
     /// Pauses the writers for a last round. Also returns the length of the pause.
     async fn attempt(&self) -> Result<(Outcome, Duration), InstantError> {
-        let _hold = self.runtime.hold_starts(&self.folders).await?;
+        let hold = self.runtime.hold_starts(&self.folders).await?;
         if self.cancel.is_cancelled() {
             return Err(InstantError::Cancelled);
         }
@@ -142,16 +144,39 @@ impl<'a> Capture<'a> {
         let to_freeze: Vec<String> = to_freeze.into_iter().map(|writer| writer.id).collect();
         let stopped_at = (!to_stop.is_empty()).then(Instant::now);
         self.stop(&to_stop).await?;
-        let (outcome, frozen_for) = if to_freeze.is_empty() {
-            let at = rpc::now();
-            self.round(Writers::Paused, self.cancel).await?;
-            (Outcome::Consistent(at), Duration::ZERO)
-        } else {
-            if stopped_at.is_some() {
-                self.round(Writers::Running, self.cancel).await?;
+        let cancel = self.cancel.child_token();
+        let rounds = async {
+            if to_freeze.is_empty() {
+                let at = rpc::now();
+                self.round(Writers::Paused, &cancel).await?;
+                return Ok((Outcome::Consistent(at), Duration::ZERO));
             }
-            self.frozen_round(&to_freeze).await?
+            if stopped_at.is_some() {
+                self.round(Writers::Running, &cancel).await?;
+            }
+            self.frozen_round(&to_freeze, &cancel).await
         };
+        tokio::pin!(rounds);
+        let limit = self
+            .options
+            .pause_max
+            .map_or(STOPPED_MAX, |_| self.pause_max);
+        let ended = tokio::select! {
+            ended = &mut rounds => Some(ended),
+            () = sleep(limit), if stopped_at.is_some() => None,
+            () = cancel.cancelled() => None,
+        };
+        let Some(ended) = ended else {
+            // The services start without waiting for a round that hangs on the disk.
+            drop(hold);
+            cancel.cancel();
+            let _ = rounds.await;
+            return Err(match self.cancel.is_cancelled() {
+                true => InstantError::Cancelled,
+                false => InstantError::PauseTooLong(describe(self.sources), limit),
+            });
+        };
+        let (outcome, frozen_for) = ended?;
         let pause = stopped_at.map_or(frozen_for, |at| at.elapsed());
         // A start that began long before the hold may have ended only now.
         let writers = self.runtime.writers(&self.folders).await?;
@@ -175,10 +200,12 @@ impl<'a> Capture<'a> {
         Ok(())
     }
 
-    async fn frozen_round(&self, ids: &[String]) -> Result<(Outcome, Duration), InstantError> {
-        let freeze = self
-            .cancel
-            .run_until_cancelled(self.runtime.freeze(ids, self.pause_max));
+    async fn frozen_round(
+        &self,
+        ids: &[String],
+        outer: &CancellationToken,
+    ) -> Result<(Outcome, Duration), InstantError> {
+        let freeze = outer.run_until_cancelled(self.runtime.freeze(ids, self.pause_max));
         let freeze = freeze.await.ok_or(InstantError::Cancelled)??;
         let at = jiff::Timestamp::try_from(freeze.at).unwrap_or_default();
         let (since, deadline) = (freeze.since, freeze.deadline);
@@ -189,7 +216,7 @@ impl<'a> Capture<'a> {
             };
             return Ok((outcome, since.elapsed()));
         }
-        let cancel = self.cancel.child_token();
+        let cancel = outer.child_token();
         let round = self.round(Writers::Paused, &cancel);
         tokio::pin!(round);
         // The thaw doesn't wait for a round that hangs on the disk.
@@ -208,7 +235,7 @@ impl<'a> Capture<'a> {
             None => round.await,
         };
         let outcome = match result {
-            Err(InstantError::Cancelled) if !self.cancel.is_cancelled() => Outcome::TooLong,
+            Err(InstantError::Cancelled) if !outer.is_cancelled() => Outcome::TooLong,
             Err(error) => return Err(error),
             Ok(_) if is_complete && has_held => Outcome::Consistent(Timestamp(at.as_millisecond())),
             Ok(_) if is_late => Outcome::TooLong,

@@ -37,7 +37,7 @@ const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Settings of [`Instants::take`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Options {
-    /// Longest time for which containers are frozen; 10 s if `None`.
+    /// Longest time for which containers are frozen, or stay stopped; 10 s and 10 min if `None`.
     pub pause_max: Option<Duration>,
     /// Commands before the copy. The first failure fails the copy.
     pub before: Vec<Hook>,

@@ -31,7 +31,8 @@ pub(crate) enum InstantError {
     DiskFull(String),
     #[error(
         "a consistent copy of {0} needs a pause of more than {1:?}; raise the limit of the pause, stop the service for the \
-         copy, or keep the volumes on XFS or Btrfs, where large files are copied at once"
+         copy, or keep the volumes on XFS or Btrfs, where large files are copied at once; on ZFS and others except \
+         ext4, the pause grows with all the data"
     )]
     PauseTooLong(String, Duration),
     #[error(

@@ -18,7 +18,10 @@ pub async fn follow(mut stream: Streaming<RecoverProgress>) -> Result<RecoverDon
             progress.finish();
             return Ok(done);
         }
-        progress.show(&step.message);
+        match step.message.starts_with("Warning: ") {
+            true => progress.print(&step.message),
+            false => progress.show(&step.message),
+        }
     }
     Err(anyhow::anyhow!("see clusterd's log"))
         .context("clusterd ended the call before the recovery was complete")

@@ -56,11 +56,15 @@ impl Source {
         loaded.await.map_err(plain)?;
         say(steps, "checking which workers are left").await;
         let silent = restored.silent_workers().await;
-        Ok(restored.await_data(
+        restored.await_data(
             &self.repository,
             &self.snapshot.volumes,
             &silent,
             rpc::now(),
-        )?)
+        )?;
+        for line in restored.empty_starts() {
+            say(steps, &format!("Warning: {line}")).await;
+        }
+        Ok(())
     }
 }

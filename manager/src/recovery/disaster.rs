@@ -80,6 +80,12 @@ impl Restored {
         self.apply(volumes.into_iter().map(put).collect(), at)
     }
 
+    /// Returns a sentence for each volume with which a global service starts empty. Call it after [`Self::await_data`].
+    #[must_use]
+    pub fn empty_starts(&self) -> Vec<String> {
+        empty_starts(&State::from_tables(self.fresh.tables.clone()))
+    }
+
     fn apply(&mut self, ops: Vec<Op>, at: Timestamp) -> Result<(), RecoverError> {
         let NewStore {
             tables,
@@ -93,6 +99,24 @@ impl Restored {
         }
         Ok(())
     }
+}
+
+/// Describes the volumes of global services that await no data. Pure.
+pub(crate) fn empty_starts(state: &State) -> Vec<String> {
+    let observed = observe(state);
+    let mut lines = Vec::new();
+    for name in observed.demand.names().filter(|name| !is_folder(name)) {
+        let is_awaited = (observed.volumes.get(name)).is_some_and(|it| !it.awaited.is_empty());
+        for service in observed.demand.services(name) {
+            if !is_awaited && service.spec.mode.replicas().is_none() {
+                lines.push(format!(
+                    "volume {name} has no backup from a lost node, so the global service {} starts with an empty one on new machines",
+                    service.spec.name
+                ));
+            }
+        }
+    }
+    lines
 }
 
 /// Returns the state's repository with the location and credentials that work now.

@@ -79,6 +79,11 @@ impl<'a> Demand<'a> {
         }
     }
 
+    /// Returns the volumes that services mount, and the folders that they write.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.services.keys().map(String::as_str)
+    }
+
     /// Returns the services that mount a volume or write a folder.
     #[must_use]
     pub fn services(&self, name: &str) -> &[&'a Service] {

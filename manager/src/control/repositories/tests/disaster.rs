@@ -2,7 +2,7 @@
 
 use super::{NOW, cluster, lose, snapshot};
 use crate::control::repositories::resume;
-use crate::recovery::disaster::{Found, awaiting};
+use crate::recovery::disaster::{Found, awaiting, empty_starts};
 use crate::testing::{self, apply};
 use api::model::*;
 use api::proto::{ResumeRestoreRequest, VolumeSnapshot};
@@ -77,6 +77,29 @@ fn each_replica_gets_its_own_copies_on_a_node_of_its_own() {
     let third = round(&mut state, &snapshots, &[]);
     assert_eq!(third, ["data two to 4", "logs two to 4"]);
     assert!(!is_awaited(&state));
+}
+
+#[test]
+fn a_global_service_without_a_backup_is_named() {
+    let mut state = cluster(&[]);
+    assert_eq!(empty_starts(&state), [""; 0]);
+    let mut service = testing::service(2, "agent");
+    service.spec.mode = ServiceMode::Global;
+    service.spec.template.container.mounts =
+        vec![testing::mount(MountSource::Volume("own".into()))];
+    apply(&mut state, vec![Op::CreateService(Box::new(service))]);
+    lose(&mut state, 2);
+    await_data(&mut state, &[]);
+    let lines = empty_starts(&state);
+    assert!(
+        matches!(&lines[..], [only] if only.contains("volume own") && only.contains("service agent")),
+        "{lines:?}"
+    );
+
+    let mut saved = snapshot("saved", 1, "node2");
+    (saved.hostname, saved.parts[0].name) = ("node2".into(), "own".into());
+    await_data(&mut state, &[saved]);
+    assert_eq!(empty_starts(&state), [""; 0]);
 }
 
 #[test]

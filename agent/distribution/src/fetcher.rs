@@ -93,6 +93,21 @@ impl Fetcher {
             .is_some_and(|image| is_unpublished(&image))
     }
 
+    /// Like [`Self::is_unpublished`], but returns `None` if no node that is up has the image.
+    ///
+    /// # Errors
+    /// If the leader doesn't answer.
+    pub async fn survey_unpublished(
+        &self,
+        name: &Reference,
+    ) -> std::result::Result<Option<bool>, tonic::Status> {
+        let Some(cluster) = self.cluster.load_full() else {
+            return Ok(None);
+        };
+        let location = cluster.locate(query(&name.to_string())).await?;
+        Ok(location.image.as_ref().map(is_unpublished))
+    }
+
     /// Returns an image of this node, or else of another one, or else of its registry.
     pub async fn get(&self, name: &str, auth: &Auth, progress: &ProgressFn) -> Result<Image> {
         let query = LocateImageRequest {

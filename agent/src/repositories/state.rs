@@ -34,6 +34,8 @@ const MANUAL: &str = "cluster/manual";
 
 /// Key of the metadata that names the files and images that a snapshot lacks.
 const LACKS: &str = "lacks";
+/// Key of the metadata with the names of the unpinned images that no registry has, separated by spaces.
+const UNPUBLISHED: &str = "unpublished";
 
 /// Held while a backup uses the staging folder.
 static STAGING: Mutex<()> = Mutex::const_new(());
@@ -94,8 +96,32 @@ pub(super) async fn save(
         let copy = move |mut file| io::copy(&mut archive, &mut file);
         blocking(move || File::create(path).and_then(copy).map_err(unwritable)).await?;
     }
+    let mut earlier = Vec::new();
+    if content.images.iter().any(|it| it.pinned_image.is_none()) {
+        let states = List {
+            cluster: Some(content.cluster.clone()),
+            group: None,
+            path: Some(format!("{ROOT}/{STATE}")),
+        };
+        earlier = link.run(states, reporter).await?;
+    }
+    let before = earlier.last().and_then(|it| it.metadata.get(UNPUBLISHED));
+    let before = before.map_or("", String::as_str);
+    let mut unpublished = Vec::new();
     for image in content.images {
         let image = ContainerSpec::try_from(image).map_err(invalid)?;
+        if image.pinned_image.is_none() {
+            let reference: images::Reference = image.image.parse().map_err(invalid)?;
+            let found = node.images.survey_unpublished(&reference).await;
+            let found = found.map_err(|status| {
+                let (name, reason) = (&image.image, status.message());
+                Status::aborted(format!("can't look for the image {name}: {reason}"))
+            })?;
+            if !is_needed(&image.image, found, before) {
+                continue;
+            }
+            unpublished.push(image.image.clone());
+        }
         let lack = stage_image(&node.images, &image, dir.path().join(IMAGES)).await?;
         (saved.warnings)
             .extend(lack.map(|why| format!("the backup lacks the image {}: {why}", image.image)));
@@ -116,6 +142,7 @@ pub(super) async fn save(
         tags: Vec::new(),
         metadata: (saved.warnings.first().into_iter())
             .map(|first| (LACKS.to_owned(), first.clone()))
+            .chain([(UNPUBLISHED.to_owned(), unpublished.join(" "))])
             .collect(),
     };
     let start = Instant::now();
@@ -144,6 +171,12 @@ pub(super) async fn save(
     Ok(saved)
 }
 
+/// Returns true if an unpinned image belongs into the snapshot. If no node that is up has it, the previous snapshot's
+/// [`UNPUBLISHED`] decides.
+fn is_needed(name: &str, is_unpublished: Option<bool>, before: &str) -> bool {
+    is_unpublished.unwrap_or_else(|| before.split(' ').any(|it| it == name))
+}
+
 /// Writes the archive of an image that no registry has. Returns the reason if no node supplies it.
 async fn stage_image(
     images: &Fetcher,
@@ -152,11 +185,6 @@ async fn stage_image(
 ) -> Result<Option<String>, Status> {
     let pinned = container.pinned_image.as_ref();
     let name = pinned.map_or(&container.image, |pin| &pin.id).clone();
-    if container.pinned_image.is_none()
-        && !(images.is_unpublished(&name.parse().map_err(invalid)?)).await
-    {
-        return Ok(None);
-    }
     let id = match images.in_cluster(&name, &no_progress()).await {
         Ok(Some(image)) => image.id,
         Ok(None) => {
@@ -360,6 +388,14 @@ fn choose<'s>(all: &'s [Snapshot], cluster: &str, id: &str) -> Result<&'s Snapsh
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_image_stays_needed_while_its_node_is_down() {
+        assert!(is_needed("app", Some(true), ""));
+        assert!(is_needed("app", None, "web app"));
+        assert!(!is_needed("app", Some(false), "app"));
+        assert!(!is_needed("app", None, "app2"));
+    }
 
     #[test]
     fn the_latest_state_is_chosen_unless_that_is_a_guess() {

@@ -4,7 +4,7 @@ use super::invalid;
 use super::link::{Link, Reporter};
 use super::snapshots::{self, DUE, PAUSE_MS, millis};
 use crate::node_context::NodeContext;
-use crate::volumes::instant::{Hook, Options, Source};
+use crate::volumes::instant::{Hook, InstantError, Options, Source};
 use api::convert;
 use api::model::{BackupOptions, is_folder};
 use api::proto::{SaveRequest, SavedSnapshot, SnapshotPart};
@@ -57,6 +57,8 @@ fn instant_options(request: &SaveRequest) -> Result<Options, Status> {
     let options = BackupOptions::try_from(options).map_err(invalid)?;
     let service = request.command_service.as_ref().map(convert::service_id);
     let service = service.transpose().map_err(invalid)?;
+    let is_writer =
+        (request.command_service.as_ref()).is_some_and(|id| request.writers.contains(id));
     let hooks = |command: Vec<String>| {
         let timeout = options
             .timeout_ms
@@ -66,6 +68,8 @@ fn instant_options(request: &SaveRequest) -> Result<Options, Status> {
             service,
             command,
             timeout,
+            is_writer,
+            folders: Vec::new(),
         }))
     };
     let stopped = request.writers.iter().filter(|_| options.stop);
@@ -140,7 +144,13 @@ async fn save(
         metadata,
     };
     let start = Instant::now();
-    let snapshot = link.run(backup, reporter).await?.snapshot;
+    let snapshot = tokio::select! {
+        uploaded = link.run(backup, reporter) => uploaded?.snapshot,
+        () = instant.disk_full() => {
+            let full = InstantError::DiskFull(names.join(", "));
+            return Err(Status::failed_precondition(full.to_string()));
+        }
+    };
     (saved.copy_ms, saved.save_ms) = (millis(instant.copy), millis(start.elapsed()));
     saved.warnings.extend(instant.after_error.clone());
     Ok(snapshot)

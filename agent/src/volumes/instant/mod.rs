@@ -32,11 +32,12 @@ use tokio_util::sync::CancellationToken;
 
 /// Default of [`Options::pause_max`].
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Settings of [`Instants::take`].
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Options {
-    /// Longest time for which containers are frozen; 10 s if `None`.
+    /// Longest time for which containers are frozen, or stay stopped; 10 s and 10 min if `None`.
     pub pause_max: Option<Duration>,
     /// Commands before the copy. The first failure fails the copy.
     pub before: Vec<Hook>,
@@ -62,6 +63,21 @@ pub(crate) struct Snapshot {
     /// Failure of a command in [`Options::after`].
     pub after_error: Option<String>,
     _stagings: Vec<Staging>,
+}
+
+impl Snapshot {
+    /// Returns once the disk is almost full. The sources need more space while the copies exist, also with reflinks.
+    pub async fn disk_full(&self) {
+        loop {
+            tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
+            // All copies are on one file system.
+            let path = self.folders.first().map(|staged| staged.path.clone());
+            let spare = tokio::task::spawn_blocking(move || volume_data::spare_bytes(&path?).ok());
+            if matches!(spare.await, Ok(Some(0))) {
+                return;
+            }
+        }
+    }
 }
 
 /// The copy of one source.
@@ -110,25 +126,30 @@ impl Instants {
         &self,
         sources: &[Source],
         mut stagings: Vec<Staging>,
-        options: Options,
+        mut options: Options,
         cancel: CancellationToken,
     ) -> Result<Snapshot, InstantError> {
         let (volumes, keep) = (self.volumes.clone(), options.keep);
-        let (sources, after) = (sources.to_vec(), options.after.clone());
-        let (mut stagings, opened, folders) = tokio::task::spawn_blocking(move || {
+        let sources = sources.to_vec();
+        let (mut stagings, opened, folders, options) = tokio::task::spawn_blocking(move || {
             let mut opened = Vec::new();
             for staging in &mut stagings {
                 opened.push(staging.source.open(&volumes)?);
                 staging.create(keep)?;
             }
             staging::check_space(&stagings, &opened)?;
+            let open_of = |source: &Source| opened.iter().find(|open| open.source == *source);
+            for hook in options.before.iter_mut().chain(&mut options.after) {
+                let requested = sources.iter().filter_map(open_of);
+                hook.folders = requested.map(|open| open.path.clone()).collect();
+            }
             if let Some(first) = stagings.first() {
-                hooks::save_pending(&first.dir, &after)?;
+                hooks::save_pending(&first.dir, &options.after)?;
             }
             let staging_of = |source| stagings.iter().find(|staging| staging.source == source);
             let folders = sources.into_iter().filter_map(staging_of);
             let folders: Vec<Staged> = folders.map(Staging::staged).collect();
-            Ok::<_, InstantError>((stagings, opened, folders))
+            Ok::<_, InstantError>((stagings, opened, folders, options))
         })
         .await??;
         let capture = Capture::new(&self.runtime, &opened, &stagings, &options, &cancel);

@@ -91,7 +91,7 @@ fn expected(path: &str) -> [bool; 5] {
     match (service, method) {
         ("Images", "Find" | "Resolve") => [false, false, true, false, false],
         ("Images", _) | ("Control", "LocateImage") => [false, true, true, false, false],
-        ("Data", "SendVolume") | ("Control", "ReadFiles" | "ListNeeded") => {
+        ("Data", "SendVolume" | "SendStandby") | ("Control", "ReadFiles" | "ListNeeded") => {
             [false, true, true, false, false]
         }
         ("Repositories", "UseFolder") => [false, true, true, false, false],
@@ -152,6 +152,7 @@ fn a_strict_worker_keeps_only_the_calls_that_concern_itself() {
         "Control/LocateImage",
         "Control/Logs",
         "Control/ReadFiles",
+        "Data/SendStandby",
         "Data/SendVolume",
         "Dispatch/Session",
         "Images/Describe",

@@ -164,7 +164,9 @@ pub enum VolumeError {
         users: String,
     },
     /// A move keeps containers away from the volume.
-    #[error("volume {0} is moving between nodes, or being restored; see `clusterctl volume ls`")]
+    #[error(
+        "volume {0} is moving between nodes, is being restored, or has continued on another node; see `clusterctl status`"
+    )]
     Moving(String),
     /// A volume or folder that a service has used is gone.
     #[error(

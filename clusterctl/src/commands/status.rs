@@ -151,7 +151,7 @@ fn print(status: &Report) -> Result<()> {
             status
                 .last_backup
                 .clone()
-                .unwrap_or_else(|| "none; see `clusterctl backup`".into()),
+                .unwrap_or_else(|| "none of the cluster's state; see `clusterctl backup`".into()),
         ),
     ];
     if status.stale {

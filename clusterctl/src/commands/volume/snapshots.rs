@@ -80,7 +80,7 @@ impl From<VolumeSnapshot> for Row {
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = ListSnapshotsRequest {
-        name: args.volume.unwrap_or_default(),
+        name: args.volume.clone().unwrap_or_default(),
         repository: args.from.unwrap_or_default(),
     };
     let reply = client.uploads().list_snapshots(request).await?.into_inner();
@@ -103,6 +103,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     }
     let troubles = reply.troubles.join("; ");
     ensure!(troubles.is_empty(), "the list is incomplete: {troubles}");
+    if let Some(name) = args.volume.filter(|_| rows.is_empty() && !args.quiet) {
+        output::note(format_args!(
+            "{name} has no snapshots. Names begin with that of their stack; `clusterctl volume snapshots` lists all."
+        ));
+    }
     Ok(())
 }
 

@@ -172,9 +172,14 @@ fn of_nodes(
         if let Some(last) = last.filter(|_| is_down || on.state == CopyState::Missing) {
             let at = jiff::Timestamp::from_millisecond(last.at.0).unwrap_or_default();
             let cause = format!("{title} is out of reach on node {}", on.hostname);
-            let cure = format!(
-                "if it is lost for good, `clusterctl volume restore {name}` continues with the backup of {at:.0}"
-            );
+            let restore =
+                format!("`clusterctl volume restore {name}` continues with the backup of {at:.0}");
+            let cure = match volume.standbys.iter().any(|it| it.has_data_of(on.id)) {
+                true => format!(
+                    "`clusterctl volume promote {name}` continues with its standby copy, which is usually newer; otherwise {restore}"
+                ),
+                false => format!("if it is lost for good, {restore}"),
+            };
             return volume.restoring().is_none().then_some((cause, cure));
         }
         let to = policy

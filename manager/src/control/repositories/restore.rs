@@ -114,13 +114,22 @@ pub(super) fn wait(state: &State, volume: &ClusterVolume) -> Option<String> {
 pub async fn cancel(control: &Control, place: VolumePlace) -> Result<RestoreStatus, Status> {
     let undo = |state: &State, _| {
         let last = last_restore(state, &place.name)?;
-        if matches!(last.step, RestoreStep::Switching | RestoreStep::Done) {
+        let observed = observe(state);
+        let holds_tasks = restores::volumes_of(observed.volumes.values(), last.id)
+            .any(|(volume, _)| restores::failed_without_data(volume).is_some());
+        if matches!(last.step, RestoreStep::Done | RestoreStep::Undone) && !holds_tasks {
+            return Err(Refusal::first(format!(
+                "{} is not being restored; its last restore has ended",
+                data_title(&place.name)
+            )));
+        }
+        if last.step == RestoreStep::Switching {
             return Err(Refusal::first(format!(
                 "the restore of {} has reached its switch, and can't be cancelled; the replaced data is kept",
                 data_title(&place.name)
             )));
         }
-        let undone = restores::cancel(&observe(state), last.id);
+        let undone = restores::cancel(&observed, last.id);
         Ok(Change {
             ops: undone.into_iter().map(put).collect(),
             answer: (),

@@ -192,7 +192,10 @@ impl<'a> Planner<'a> {
         };
         let candidates: Vec<&VolumeSnapshot> = snapshots.iter().filter(is_candidate).collect();
         let problem = match candidates.last() {
-            None if copy.is_empty() => "has no snapshot in that repository".to_owned(),
+            None if copy.is_empty() => {
+                "has no snapshot in that repository under this name, which begins with its stack's"
+                    .to_owned()
+            }
             None => format!("has no snapshot of the copy of {copy} in that repository"),
             Some(last) if candidates.iter().any(|it| it.cluster != last.cluster) => {
                 "has snapshots of several other clusters".into()

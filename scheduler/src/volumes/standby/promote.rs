@@ -246,7 +246,7 @@ pub fn check(
     }
     if !request.is_forced && set.loss(state, observed).is_none() {
         return Err(format!(
-            "its node is not lost; `clusterctl volume move {name} NODE` keeps the last changes, and --force sets them aside"
+            "its node is not lost, or not yet marked as down, which takes some seconds; `clusterctl volume move {name} NODE` keeps the last changes, and --force sets them aside"
         ));
     }
     if let Some(reason) = blocker(state, observed, set) {

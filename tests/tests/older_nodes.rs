@@ -38,7 +38,7 @@ fn scenario(lab: &Lab, bin: &Path) -> Result<()> {
         link(bin, &paths::bin_dir()?, name)?;
     }
 
-    // The leader would drop these settings without an error.
+    // The leader, which is the first manager, would drop these settings without an error.
     upgrade(new)?;
     new.prints_soon("docker service ls", "3/3")?;
     new.write(GELF)?;
@@ -77,7 +77,7 @@ mod long {
         for name in ["clusterd", "clusterctl"] {
             link(bin.path(), &earlier, name)?;
         }
-        let builder = Lab::builder().nodes(3).managers(1);
+        let builder = Lab::builder().nodes(3).managers(2);
         let lab = builder.bin_dir(bin.path().to_owned()).up()?;
         lab.passes(scenario(&lab, bin.path()));
         Ok(())

@@ -139,9 +139,8 @@ mod long {
             println!("the failover took {:?}", start.elapsed());
             user.ok("c exec s_db test ! -e /data/large")?;
             home.0.reboot()?;
-            user.prints_soon(&format!("{STANDBYS} | grep -o ready | wc -l"), "2")?;
-            home.ok(&format!("test -e {VOLUMES}/s_data.aside-*/_data/large"))
-                .map(drop)
+            home.prints_soon(&format!("ls {VOLUMES}/s_data.aside-*/_data"), "large")?;
+            user.prints_soon(STANDBYS, &format!("{leader} ready"))
         });
     }
 

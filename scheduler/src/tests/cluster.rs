@@ -327,13 +327,20 @@ impl TestCluster {
         {
             return self.pass();
         }
-        // A slot that the first pass has cleared no longer counts as being updated, so the next successor may start.
+        // A slot that the first pass has cleared no longer counts as being updated, so the next successor may start, or
+        // another old task may end.
+        let is_updated = |task: &Task| {
+            let service = self.state.services().get(&task.service);
+            let update = service.and_then(|service| service.update.as_ref());
+            update.is_some_and(|update| !update.state.has_ended())
+        };
         let is_successor = |op: &Op| match op {
-            Op::CreateTask(task) => {
-                let service = self.state.services().get(&task.service);
-                let update = service.and_then(|service| service.update.as_ref());
-                update.is_some_and(|update| !update.state.has_ended())
-            }
+            Op::CreateTask(task) => is_updated(task),
+            Op::SetTaskDesired { id, .. } => self
+                .state
+                .tasks()
+                .get(id)
+                .is_some_and(|task| is_updated(task)),
             _ => false,
         };
         let mut ops = again.transactions.iter().flat_map(|t| &t.ops).peekable();

@@ -383,9 +383,8 @@ fn home(cluster: &TestCluster, service: ServiceId, slot: u32) -> Option<NodeId> 
             && node.is_some_and(|node| has_started || node.status.state != NodeState::Down)
     };
     let tasks = cluster.state.tasks_of_service(service).filter(has_data);
-    tasks
-        .min_by_key(|task| crate::view::newest_first(task))?
-        .node
+    // Several tasks may be created in the same millisecond, but the ids of this cluster ascend.
+    tasks.max_by_key(|task| task.id)?.node
 }
 
 /// Checks the invariants that hold at all times.

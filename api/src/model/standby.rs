@@ -94,7 +94,7 @@ pub struct Standby {
     pub source: Option<CopyId>,
     /// Identity of another copy that may overwrite it: the successor of `source` after a move, a promotion or a restore.
     pub follows: Option<CopyId>,
-    /// That successor has other data than `source`, as after a restore.
+    /// The copy in `follows` has other data than `source`, as after a restore.
     pub is_outdated: bool,
     /// Time of an instant that the node has had. Most rounds don't store theirs, so the current one may be later.
     pub taken_at: Option<Timestamp>,

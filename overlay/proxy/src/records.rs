@@ -19,9 +19,9 @@ pub struct Record {
     /// Absent if a trusted proxy has named no valid address.
     pub client: Option<IpAddr>,
     pub method: String,
-    /// As the client has sent it.
+    /// Text of the request.
     pub host: String,
-    /// As the client has sent it, with `?` for control characters.
+    /// Text of the request, with `?` for control characters.
     pub path: String,
     /// URL of the route; empty without one.
     pub route: String,

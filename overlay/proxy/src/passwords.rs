@@ -49,7 +49,7 @@ impl Users {
                 hash,
                 accepted: Mutex::default(),
             };
-            // As in Apache, the first line of a user counts.
+            // The first line of a user counts, as in Apache.
             by_name.entry(name.into()).or_insert(Arc::new(user));
         }
         Ok(Self { by_name, decoy })

@@ -16,6 +16,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "repositories",
         "standby",
         "state_backups",
+        "confidential",
+        "certificates",
+        "routes",
+        "users",
+        "alerts",
+        "metrics",
+        "dashboard",
     ]
     .map(|name| format!("proto/clusterd/v1/{name}.proto"));
     let descriptors = protox::compile(files, ["proto"])?;
@@ -23,7 +30,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         .btree_map(".")
         .skip_debug(["clusterd.v1.PayloadData", "clusterd.v1.RegistryAuth"])
-        .skip_debug(["clusterd.v1.RepositorySecrets"])
+        .skip_debug(["clusterd.v1.RepositorySecrets", "clusterd.v1.Confidential"])
         .compile_fds(descriptors)?;
     println!("cargo:rerun-if-changed=proto");
     Ok(())

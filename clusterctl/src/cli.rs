@@ -1,7 +1,7 @@
 //! The command line's definition. Help, man pages and shell completions are generated from it.
 
 use crate::commands::{
-    backup, build, ca, cluster, completions, config, container, context, deploy, dial_stdio,
+    alert, dashboard, route, user, backup, build, ca, cluster, completions, config, container, context, deploy, dial_stdio,
     doctor, events, exec, image, init, join, join_token, leave, login, logout, machine, man,
     network, node, rebalance, repository, restore, secret, service, stack, status, unlock,
     unlock_key, volume,
@@ -62,12 +62,16 @@ pub enum Command {
     Leave(leave::Args),
     Status(status::Args),
     Doctor(doctor::Args),
+    Dashboard(dashboard::Args),
+    Alert(alert::Args),
+    User(user::Args),
     Cluster(cluster::Args),
     Unlock(unlock::Args),
     UnlockKey(unlock_key::Args),
     Node(node::Args),
     Ca(ca::Args),
     Network(network::Args),
+    Route(route::Args),
     Volume(volume::Args),
     Repository(repository::Args),
     Build(build::Args),

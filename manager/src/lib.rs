@@ -9,10 +9,12 @@
 //! Depends on neither the overlay nor the agent.
 
 mod address_announcer;
+mod alerts;
 mod autolock;
 pub mod backup;
 mod bootstrap;
 pub mod ca;
+mod certificates;
 mod control;
 pub mod decisions;
 mod dispatch;

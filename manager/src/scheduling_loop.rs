@@ -137,7 +137,9 @@ pub fn matters(event: &Event) -> bool {
                 && on_its_way(old.status.state)
                 && on_its_way(new.status.state))
         }
-        Event::Service(_, None, Some(new)) => new.spec.mode.replicas() != Some(0),
+        Event::Service(_, None, Some(new)) => {
+            new.spec.mode.replicas() != Some(0) || !new.spec.routes.is_empty()
+        }
         // Its services are removed with its last task, which may have ended before.
         Event::Stack(_, Some(_), None) => true,
         Event::Stack(_, old, Some(new)) => {
@@ -146,7 +148,8 @@ pub fn matters(event: &Event) -> bool {
         }
         // No decision waits for these objects, and they are removed together with their users.
         Event::Template(..) | Event::Network(..) | Event::Payload(..) | Event::Stack(..) => false,
-        Event::Repository(..) => false,
+        Event::Repository(..) | Event::Actor(_) => false,
+        Event::Record(key, ..) => key.kind == api::model::RecordKind::RouteSettings,
         Event::Level(..)
         | Event::Volume(..)
         | Event::Cluster(..)

@@ -82,6 +82,7 @@ pub fn network(id: u128, name: &str, stack: Option<&str>) -> Network {
         },
         vni: 4096 + u32::from(nth),
         containers: Vec::new(),
+        proxies: Vec::new(),
         subnet: format!("10.{nth}.0.0/24").parse().unwrap(),
     }
 }

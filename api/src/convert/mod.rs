@@ -12,6 +12,7 @@ mod ids;
 mod node;
 mod op;
 mod payload;
+mod record;
 mod recovery;
 mod service;
 mod snapshot;

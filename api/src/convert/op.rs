@@ -111,6 +111,13 @@ impl From<&Op> for proto::Op {
             Op::RemovePayload(id) => Wire::RemovePayload(id.to_proto()),
             Op::PutRepository(repository) => Wire::PutRepository(repository.to_proto()),
             Op::RemoveRepository(name) => Wire::RemoveRepository(name.clone()),
+            Op::SetProxies { network, proxies } => Wire::SetProxies(proto::SetProxies {
+                network: network.to_proto(),
+                proxies: proxies.to_proto(),
+            }),
+            Op::PutRecord(record) => Wire::PutRecord(record.into()),
+            Op::RemoveRecord(key) => Wire::RemoveRecord(key.into()),
+            Op::Actor(actor) => Wire::Actor(actor.clone()),
             Op::RaiseLevel(level) => Wire::RaiseLevel(*level),
             Op::PutVolume(volume) => Wire::PutVolume(volume.to_proto()),
         };
@@ -187,6 +194,13 @@ impl TryFrom<proto::Op> for Op {
             },
             Wire::PutRepository(put) => Self::PutRepository(Box::new(put.try_into()?)),
             Wire::RemoveRepository(name) => Self::RemoveRepository(name),
+            Wire::SetProxies(set) => Self::SetProxies {
+                network: read("SetProxies", "network", set.network)?,
+                proxies: read("SetProxies", "proxies", set.proxies)?,
+            },
+            Wire::PutRecord(record) => Self::PutRecord(record.try_into()?),
+            Wire::RemoveRecord(key) => Self::RemoveRecord(key.try_into()?),
+            Wire::Actor(actor) => Self::Actor(actor),
             Wire::RaiseLevel(level) => Self::RaiseLevel(known_level("Op", level)?),
             Wire::PutVolume(volume) => Self::PutVolume(Box::new(volume.try_into()?)),
             Wire::RemovePayload(id) => Self::RemovePayload(read("Op", "remove_payload", id)?),

@@ -94,10 +94,19 @@ samples! {
             cert,
         },
     ),
+    RecordBody: prop_oneof![
+        s().prop_map(Self::RouteSettings),
+        s().prop_map(Self::Certificate),
+        s().prop_map(Self::Issuer),
+        s().prop_map(Self::Account),
+        s().prop_map(Self::Alert),
+    ],
+    Record: (s(), s(), s()).prop_map(|(name, meta, body)| Self { name, meta, body }),
     Op: op(),
     Transaction: (s(), vec(s(), 0..5)).prop_map(|(at, ops)| Self { at, ops }),
-    Tables: (s(), s(), s(), s(), s(), s(), s(), vec((s(), s(), s()), 0..3), s(), (s(), s()), 0..=LEVEL).prop_map(
-        |(revision, cluster, nodes, networks, services, stacks, tasks, templates, payloads, (volumes, repositories), level)| Self {
+    Tables: (s(), s(), s(), s(), s(), s(), s(), vec((s(), s(), s()), 0..3), s(), (s(), s(), s()), 0..=LEVEL).prop_map(
+        |(revision, cluster, nodes, networks, services, stacks, tasks, templates, payloads, (volumes, repositories, records), level)| Self {
+            records,
             repositories,
             volumes,
             level,
@@ -196,6 +205,10 @@ fn op() -> impl Strategy<Value = Op> {
         }),
         s().prop_map(Op::PutRepository),
         s().prop_map(Op::RemoveRepository),
+        (s(), s()).prop_map(|(network, proxies)| Op::SetProxies { network, proxies }),
+        s().prop_map(Op::PutRecord),
+        s().prop_map(Op::RemoveRecord),
+        s().prop_map(Op::Actor),
         s().prop_map(Op::RemovePayload),
         s().prop_map(Op::PutVolume),
         (0..=LEVEL).prop_map(Op::RaiseLevel),

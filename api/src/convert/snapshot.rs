@@ -43,6 +43,7 @@ impl From<&Tables> for proto::StateSnapshot {
             payloads: tables.payloads.to_proto(),
             volumes: tables.volumes.to_proto(),
             repositories: tables.repositories.to_proto(),
+            records: tables.records.to_proto(),
             level: tables.level,
         }
     }
@@ -71,6 +72,7 @@ impl TryFrom<proto::StateSnapshot> for Tables {
             payloads: read("StateSnapshot", "payloads", snapshot.payloads)?,
             volumes: read("StateSnapshot", "volumes", snapshot.volumes)?,
             repositories: read("StateSnapshot", "repositories", snapshot.repositories)?,
+            records: read("StateSnapshot", "records", snapshot.records)?,
             level: super::op::known_level("StateSnapshot", snapshot.level)?,
         })
     }

@@ -214,6 +214,7 @@ fn each_error_names_the_message_and_the_field() {
                 vni: 1,
                 subnet: "10.0.0.0/33".into(),
                 containers: Vec::new(),
+                proxies: Vec::new(),
             }),
             "Network.subnet: \"10.0.0.0/33\" is not an IPv4 subnet such as 10.0.0.0/20".into(),
         ),

@@ -52,9 +52,23 @@ pub struct Subject {
     pub id: String,
     /// Empty for the cluster.
     pub name: String,
+    /// Empty if the object belongs to no stack.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub stack: String,
 }
 
 impl Subject {
+    /// Returns an object that has a name and no id.
+    #[must_use]
+    pub fn named(kind: SubjectKind, name: &str, stack: Option<&str>) -> Self {
+        Self {
+            kind,
+            id: String::new(),
+            name: printable(name),
+            stack: stack.unwrap_or_default().to_owned(),
+        }
+    }
+
     /// Returns the cluster as a whole.
     #[must_use]
     pub fn cluster() -> Self {
@@ -62,6 +76,7 @@ impl Subject {
             kind: SubjectKind::Cluster,
             id: String::new(),
             name: String::new(),
+            stack: String::new(),
         }
     }
 
@@ -72,6 +87,7 @@ impl Subject {
             kind: SubjectKind::Node,
             id: id.to_string(),
             name: printable(hostname),
+            stack: String::new(),
         }
     }
 
@@ -82,6 +98,7 @@ impl Subject {
             kind: SubjectKind::Machine,
             id: String::new(),
             name: printable(name),
+            stack: String::new(),
         }
     }
 
@@ -142,6 +159,11 @@ pub enum SubjectKind {
     Node,
     /// A machine outside a cluster, or whose daemon can't be reached.
     Machine,
+    Service,
+    Volume,
+    /// A route, or the host name of a certificate.
+    Route,
+    Alert,
     /// A type of a later release.
     #[default]
     #[serde(other)]
@@ -191,6 +213,12 @@ pub enum FindingKind {
     UnprotectedData,
     /// A backup has failed or is overdue, or would be lost with its volume.
     Backup,
+    /// A route is not served, or not by all nodes.
+    Route,
+    /// A route has no valid certificate, or its certificate ends soon.
+    Certificate,
+    /// Messages don't reach a receiver of alerts.
+    Alert,
     MixedVersions,
     /// Checks were left out.
     NotChecked,

@@ -58,7 +58,8 @@ impl super::ServiceSpec {
         let is_counted = self.max_concurrent.is_some() || !container.resources.generic.is_empty();
         let counted = is_counted.then_some("generic resources and a limit of concurrent tasks");
         let scheduled = self.schedule.is_some().then_some("scheduled jobs");
-        container.guards_setting().or(counted).or(scheduled)
+        let routes = (!self.routes.is_empty()).then_some("routes");
+        container.guards_setting().or(counted).or(scheduled).or(routes)
     }
 }
 

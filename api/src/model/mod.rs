@@ -5,12 +5,16 @@
 //!
 //! All maps are ordered, so that each manager makes the same decisions from them.
 
+mod account;
+mod alert;
 mod aside;
 mod awaited;
 mod backup;
+mod certificate;
 mod cluster;
 mod cluster_limits;
 mod companion;
+mod confidential;
 mod container;
 mod data_path;
 mod device_request;
@@ -27,9 +31,11 @@ mod node;
 mod payload;
 mod platform;
 mod power;
+mod record;
 mod recovery;
 mod repository;
 mod resources;
+mod route;
 mod schedule;
 mod service;
 mod stack;
@@ -43,11 +49,15 @@ mod volume_backup;
 mod volume_plugin;
 mod volume_policy;
 
+pub use account::*;
+pub use alert::*;
 pub use aside::*;
 pub use awaited::*;
 pub use backup::*;
+pub use certificate::*;
 pub use cluster::*;
 pub use cluster_limits::*;
+pub use confidential::*;
 pub use container::*;
 pub use data_path::*;
 pub use device_request::*;
@@ -63,9 +73,11 @@ pub use network::*;
 pub use node::*;
 pub use payload::*;
 pub use platform::*;
+pub use record::*;
 pub use recovery::*;
 pub use repository::*;
 pub use resources::*;
+pub use route::*;
 pub use schedule::*;
 pub use service::*;
 pub use stack::*;

@@ -23,6 +23,9 @@ pub struct Network {
     /// Containers on the network that are no tasks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub containers: Vec<ContainerEndpoint>,
+    /// Proxies of the nodes that serve routes to tasks on the network.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proxies: Vec<ContainerEndpoint>,
 }
 
 /// Address of a node's own container on an attachable network.
@@ -39,6 +42,11 @@ pub struct ContainerEndpoint {
 }
 
 impl Network {
+    /// Returns the endpoints that belong to no task: containers and proxies.
+    pub fn guests(&self) -> impl Iterator<Item = &ContainerEndpoint> {
+        self.containers.iter().chain(&self.proxies)
+    }
+
     /// Returns the IPv6 subnet, if the network has IPv6: the requested one, or a unique local one (RFC 4193).
     #[must_use]
     pub fn ipv6_subnet(&self) -> Option<Ipv6Net> {

@@ -138,6 +138,9 @@ pub struct NodeDescription {
     /// Warnings about settings of the node that keep packets from containers, each with its cure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub network_problems: Vec<String>,
+    /// Reasons why the node doesn't serve some routes, each with its cure.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub route_problems: Vec<String>,
     /// Public key of the node's encrypted link to the others, in base64; empty if the node can't encrypt.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub encryption_key: String,

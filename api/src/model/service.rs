@@ -1,8 +1,8 @@
 //! Services: a container description, and how many tasks run it.
 
 use super::{
-    ContainerSpec, Disconnect, JobRuns, JobSchedule, Labels, Meta, NetworkId, PayloadRef, Platform,
-    RegistryAuth, ServiceId, TaskAddress, UpdatePolicy, UpdateStatus,
+    ContainerSpec, Disconnect, JobRuns, JobSchedule, Labels, Meta, NetworkId, PayloadId, PayloadRef, Platform,
+    RegistryAuth, Route, ServiceId, TaskAddress, UpdatePolicy, UpdateStatus,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -41,6 +41,15 @@ impl Service {
     }
 }
 
+impl ServiceSpec {
+    /// Returns the secrets and configs of the tasks and of the routes.
+    pub fn payload_ids(&self) -> impl Iterator<Item = PayloadId> {
+        let of_routes = self.routes.iter().flat_map(Route::secrets);
+        let of_tasks = self.template.payloads.iter().map(|file| file.payload);
+        of_tasks.chain(of_routes.filter_map(|secret| secret.payload))
+    }
+}
+
 /// The configuration of a service, as the user deployed it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
 pub struct ServiceSpec {
@@ -59,6 +68,9 @@ pub struct ServiceSpec {
     /// Ports published on every node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ingress_ports: Vec<IngressPort>,
+    /// URLs that lead to the ready tasks. A change replaces no task.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<Route>,
     /// Configuration of each task.
     pub template: TaskTemplate,
     /// Credentials to pull the image. Managers never return them to clients. In a request, `None` keeps the stored ones.

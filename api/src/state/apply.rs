@@ -3,7 +3,9 @@
 mod jobs;
 mod networks;
 mod payloads;
+mod records;
 mod repositories;
+mod routes;
 mod tasks;
 mod volumes;
 
@@ -235,6 +237,13 @@ impl Run<'_> {
             Op::RemoveTask(id) => self.remove_task(id),
             Op::PutRepository(repository) => self.put_repository(*repository),
             Op::RemoveRepository(name) => self.remove_repository(&name),
+            Op::SetProxies { network, proxies } => self.set_proxies(network, proxies),
+            Op::PutRecord(record) => self.put_record(record),
+            Op::RemoveRecord(key) => self.remove_record(key),
+            Op::Actor(actor) => {
+                self.events.push(Event::Actor(actor));
+                Ok(())
+            }
             Op::RaiseLevel(level) => {
                 let old = self.state.level;
                 self.state.level = old.max(level);
@@ -332,6 +341,7 @@ impl Run<'_> {
             });
         }
         self.remove_containers(id)?;
+        self.remove_proxies(id)?;
         let event = self.state.set_node(id, None);
         self.events.push(event);
         Ok(())
@@ -348,6 +358,7 @@ impl Run<'_> {
         self.check_payloads(&service.spec.template)?;
         self.check_vips(service.id, &service.vips)?;
         self.check_ingress_ports(service.id, &service.spec)?;
+        self.check_routes(&service.spec)?;
         service.meta = self.new_meta();
         service.template_revision = self.revision;
         service.runs = JobRuns::after_change(None, &service.spec, self.at);
@@ -401,6 +412,7 @@ impl Run<'_> {
         self.check_payloads(&spec.template)?;
         self.check_vips(id, &vips)?;
         self.check_ingress_ports(id, &spec)?;
+        self.check_routes(&spec)?;
         // A change of the published ports needs new tasks too: a running task can't change them.
         let changed = spec.template != old.spec.template || spec.ports != old.spec.ports;
         let template_revision = if changed {

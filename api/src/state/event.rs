@@ -1,7 +1,7 @@
 //! Changes that a transaction made.
 
 use crate::model::{
-    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Repository,
+    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Record, RecordKey, Repository,
     Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use std::sync::Arc;
@@ -31,6 +31,10 @@ pub enum Event {
     ),
     /// A repository, by name.
     Repository(String, Option<Arc<Repository>>, Option<Arc<Repository>>),
+    /// A record.
+    Record(RecordKey, Option<Arc<Record>>, Option<Arc<Record>>),
+    /// The user who has requested the other changes of the transaction.
+    Actor(String),
     /// A task.
     Task(TaskId, Option<Arc<Task>>, Option<Arc<Task>>),
     /// A revision of a service's template.

@@ -3,7 +3,7 @@
 use super::{Event, State, Table, replace};
 use crate::model::{
     ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, PayloadKey, Protocol,
-    Repository, Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
+    Record, RecordKey, Repository, Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use imbl::OrdSet;
 use std::borrow::Borrow;
@@ -48,6 +48,9 @@ pub(super) struct Indexes {
     pub ports: Table<(NodeId, Protocol, u16), TaskId>,
     /// Ports that every node accepts.
     pub ingress_ports: Table<(Protocol, u16), ServiceId>,
+    /// Services by the URLs of their routes.
+    pub routes: Table<Arc<str>, ServiceId>,
+    pub routed_services: OrdSet<ServiceId>,
     pub tasks_by_service: Table<ServiceId, OrdSet<TaskId>>,
     pub tasks_by_node: Table<NodeId, OrdSet<TaskId>>,
     /// Number of tasks that run each revision of a template.
@@ -153,7 +156,7 @@ impl State {
         if let Some(old) = &old {
             self.indexes.network_names.remove(old.spec.name.as_str());
             self.indexes.vnis.remove(&old.vni);
-            for container in &old.containers {
+            for container in old.guests() {
                 self.indexes.free(id, container.addr);
             }
         }
@@ -162,7 +165,7 @@ impl State {
                 .network_names
                 .insert(new.spec.name.as_str().into(), id);
             self.indexes.vnis.insert(new.vni, id);
-            for container in &new.containers {
+            for container in new.guests() {
                 self.indexes
                     .hold(id, container.addr, Holder::Container(container.id));
             }
@@ -185,6 +188,10 @@ impl State {
                 let key = (port.protocol, port.published);
                 self.indexes.ingress_ports.remove(&key);
             }
+            for route in &old.spec.routes {
+                self.indexes.routes.remove(route.url().as_str());
+                self.indexes.routed_services.remove(&id);
+            }
         }
         if let Some(new) = &new {
             self.indexes
@@ -204,6 +211,10 @@ impl State {
                 let key = (port.protocol, port.published);
                 self.indexes.ingress_ports.insert(key, id);
             }
+            for route in &new.spec.routes {
+                self.indexes.routes.insert(route.url().into(), id);
+                self.indexes.routed_services.insert(id);
+            }
         }
         Event::Service(id, old, new)
     }
@@ -221,6 +232,11 @@ impl State {
     pub(super) fn set_repository(&mut self, name: &str, new: Option<Arc<Repository>>) -> Event {
         let old = replace(&mut self.repositories, name.into(), new.clone());
         Event::Repository(name.to_owned(), old, new)
+    }
+
+    pub(super) fn set_record(&mut self, key: RecordKey, new: Option<Arc<Record>>) -> Event {
+        let old = replace(&mut self.records, key.clone(), new.clone());
+        Event::Record(key, old, new)
     }
 
     pub(super) fn set_payload(&mut self, id: PayloadId, new: Option<Arc<Payload>>) -> Event {
@@ -263,6 +279,8 @@ impl State {
             Event::Level(old, _) => self.level = old,
             Event::Volume(name, old, _) => drop(self.set_volume(&name, old)),
             Event::Repository(name, old, _) => drop(self.set_repository(&name, old)),
+            Event::Record(key, old, _) => drop(self.set_record(key, old)),
+            Event::Actor(_) => {}
             Event::Node(id, old, _) => drop(self.set_node(id, old)),
             Event::Network(id, old, _) => drop(self.set_network(id, old)),
             Event::Service(id, old, _) => drop(self.set_service(id, old)),

@@ -15,6 +15,8 @@ mod event;
 mod index;
 mod lease;
 mod query;
+mod records;
+mod routes;
 mod transaction;
 
 #[cfg(test)]
@@ -24,10 +26,11 @@ pub use error::{ApplyError, ErrorKind};
 pub use event::Event;
 pub use index::Holder;
 pub use query::Lookup;
+pub use records::Stored;
 pub use transaction::{Op, Transaction};
 
 use crate::model::{
-    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Repository,
+    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Record, RecordKey, Repository,
     Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use index::Indexes;
@@ -52,6 +55,7 @@ pub struct State {
     templates: Table<(ServiceId, u64), Arc<TaskTemplate>>,
     volumes: Table<Arc<str>, Arc<ClusterVolume>>,
     repositories: Table<Arc<str>, Arc<Repository>>,
+    records: Table<RecordKey, Arc<Record>>,
     level: u32,
     indexes: Indexes,
 }
@@ -81,6 +85,8 @@ pub struct Tables {
     pub volumes: Vec<Arc<ClusterVolume>>,
     /// Repositories.
     pub repositories: Vec<Arc<Repository>>,
+    /// Records.
+    pub records: Vec<Arc<Record>>,
     /// Feature level.
     pub level: u32,
 }
@@ -111,6 +117,7 @@ impl State {
             payloads: self.payloads.values().cloned().collect(),
             volumes: self.volumes.values().cloned().collect(),
             repositories: self.repositories.values().cloned().collect(),
+            records: self.records.values().cloned().collect(),
             level: self.level,
         }
     }
@@ -147,6 +154,9 @@ impl State {
         }
         for repository in tables.repositories {
             state.set_repository(&repository.name.clone(), Some(repository));
+        }
+        for record in tables.records {
+            state.set_record(record.key(), Some(record));
         }
         for task in tables.tasks {
             state.set_task(task.id, Some(task));

@@ -139,7 +139,7 @@ impl State {
 
     /// Returns the services that use a secret or a config.
     pub fn payload_services(&self, id: PayloadId) -> impl Iterator<Item = &Arc<Service>> {
-        let uses = move |service: &&Arc<Service>| uses(&service.spec.template, id);
+        let uses = move |service: &&Arc<Service>| service.spec.payload_ids().any(|used| used == id);
         self.services.values().filter(uses)
     }
 

@@ -2,7 +2,7 @@
 
 use crate::model::{
     Cluster, ClusterVolume, ContainerEndpoint, JobRuns, Labels, Network, NetworkId, Node, NodeCert,
-    NodeDescription, NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Repository,
+    NodeDescription, NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Record, RecordKey, Repository,
     Service, ServiceId, ServiceSpec, Stack, Task, TaskAddress, TaskId, TaskState, TaskStatus,
     Timestamp, UpdateStatus,
 };
@@ -151,6 +151,19 @@ pub enum Op {
     PutRepository(Box<Repository>),
     /// Removes a repository. Fails while it is in use.
     RemoveRepository(String),
+    /// Replaces the addresses of all proxies on a network.
+    SetProxies {
+        /// The network.
+        network: NetworkId,
+        /// At most one for each node.
+        proxies: Vec<ContainerEndpoint>,
+    },
+    /// Creates or replaces a record. Its `meta` is the one that the caller has read.
+    PutRecord(Record),
+    /// Removes a record.
+    RemoveRecord(RecordKey),
+    /// Names the user who has requested the transaction. Changes nothing.
+    Actor(String),
     /// Raises the feature level. Has no effect if the cluster has a higher one.
     RaiseLevel(u32),
     /// Creates or replaces a volume, or removes an empty one. Its `meta` is the one that the caller has read.

@@ -1,5 +1,6 @@
 //! The commands. Each file holds a command's arguments, help text and code.
 
+pub mod alert;
 pub mod backup;
 pub mod build;
 pub mod ca;
@@ -8,6 +9,7 @@ pub mod completions;
 pub mod config;
 pub mod container;
 pub mod context;
+pub mod dashboard;
 pub mod deploy;
 pub mod dial_stdio;
 pub mod doctor;
@@ -33,6 +35,7 @@ pub mod recovery;
 pub mod repository;
 pub mod restore;
 pub mod role;
+pub mod route;
 pub mod rows;
 pub mod secret;
 pub mod service;
@@ -41,6 +44,7 @@ pub mod status;
 pub mod tasks;
 pub mod unlock;
 pub mod unlock_key;
+pub mod user;
 pub mod volume;
 pub mod wait;
 
@@ -110,13 +114,17 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Join(args) => join::run(&client, args).await?,
         Command::JoinToken(args) => join_token::run(&client, args).await?,
         Command::Leave(args) => leave::run(&client, args).await?,
-        Command::Status(args) => status::run(&client, args).await?,
+        Command::Status(args) => return status::run(&client, args).await,
         Command::Cluster(args) => cluster::run(&client, args).await?,
         Command::Ca(args) => ca::run(&client, args).await?,
         Command::Node(args) => node::run(&client, args).await?,
         Command::Network(args) => network::run(&client, args).await?,
         Command::Volume(args) => volume::run(&client, args).await?,
         Command::Repository(args) => repository::run(&client, args).await?,
+        Command::Route(args) => route::run(&client, args).await?,
+        Command::Dashboard(args) => dashboard::run(&client, args).await?,
+        Command::Alert(args) => alert::run(&client, args).await?,
+        Command::User(args) => user::run(&client, args).await?,
         Command::Build(args) => build::run(&client, args).await?,
         Command::Deploy(args) => deploy::run(&client, args).await?,
         Command::Stack(args) => stack::run(&client, args).await?,

@@ -122,6 +122,7 @@ pub fn allocated(
         spec,
         vni,
         containers: Vec::new(),
+        proxies: Vec::new(),
         subnet,
     })
 }

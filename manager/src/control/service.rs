@@ -1,7 +1,7 @@
 //! Table of the control API's calls and the functions that implement them.
 
 use super::{
-    Control, address, backup_stream, backups, ca, claims, cluster, doctor, events, exec, images,
+    Control, address, alerts, certificates, findings, history, logins, restart, routes, users, backup_stream, backups, ca, claims, cluster, doctor, events, exec, images,
     jobs, logs, networks, nodes, payloads, rebalance, repositories, roles, services, stacks,
     status, tasks, tunnel, volumes, worker_view,
 };
@@ -24,6 +24,7 @@ macro_rules! delegate {
             type CheckRepositoryStream = ReplyStream<RepositoryReport>;
             type BackUpVolumeStream = ReplyStream<RepositoryReport>;
             type BackUpStateStream = ReplyStream<RepositoryReport>;
+            type RouteLogsStream = ReplyStream<RouteRequests>;
             type ReadFilesStream = ReplyStream<DataChunk>;
 
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
@@ -160,4 +161,21 @@ delegate! {
     find_files(Digests) -> Digests = volumes::files::find,
     put_files(Streaming<DataChunk>) -> Done = volumes::files::put,
     list_needed(ListNeededRequest) -> Needed = volumes::files::list_needed,
+    list_routes(ListRoutesRequest) -> ListRoutesReply = routes::list,
+    route_logs(RouteLogsRequest) -> ReplyStream<RouteRequests> = routes::logs,
+    get_route_ca(GetRouteCaRequest) -> RouteCa = certificates::ca,
+    retry_certificate(RetryCertificateRequest) -> CertificateRow = certificates::retry,
+    restart_service(RestartServiceRequest) -> Service = restart::restart,
+    list_findings(ListFindingsRequest) -> Findings = findings::list,
+    add_user(AddUserRequest) -> UserRow = users::add,
+    list_users(ListUsersRequest) -> ListUsersReply = users::list,
+    remove_user(RemoveUserRequest) -> Done = users::remove,
+    log_in(LogInRequest) -> LoginSession = logins::log_in,
+    check_login(LoginSession) -> LoginSession = logins::check,
+    log_out(LoginSession) -> Done = logins::log_out,
+    add_alert(AddAlertRequest) -> AlertRow = alerts::add,
+    list_alerts(ListAlertsRequest) -> ListAlertsReply = alerts::list,
+    test_alert(AlertName) -> AlertRow = alerts::test,
+    remove_alert(AlertName) -> Done = alerts::remove,
+    get_history(HistoryRequest) -> History = history::get,
 }

@@ -1,7 +1,7 @@
 //! Allocates addresses for a node's own containers on attachable networks.
 
 use super::{Refusal, addresses::bounds};
-use api::model::{ContainerEndpoint, Network, NetworkId, NodeId, TaskId};
+use api::model::{ContainerEndpoint, Network, NetworkId, NodeId, TaskId, proxy_endpoint};
 use api::state::{Op, State};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -85,6 +85,7 @@ fn address(
     let current = network.containers.iter().find(|held| held.id == id);
     if current.is_some_and(|held| held.node != node)
         || state.tasks().contains_key(&id)
+        || state.nodes().keys().any(|node| proxy_endpoint(*node) == id)
         || granted.iter().any(|other| other.id == id)
     {
         return Err(format!("another container has the id {id}"));

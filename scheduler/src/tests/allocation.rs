@@ -225,6 +225,7 @@ fn vnis_start_at_4096_and_are_reused() {
             spec: NetworkSpec { name, ..spec(None) },
             vni,
             containers: Vec::new(),
+            proxies: Vec::new(),
             subnet,
         };
         cluster.apply(vec![Op::CreateNetwork(Box::new(network))]);

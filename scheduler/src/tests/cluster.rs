@@ -195,6 +195,7 @@ impl TestCluster {
             spec,
             vni: 5000 + u32::try_from(n).unwrap(),
             containers: Vec::new(),
+            proxies: Vec::new(),
             subnet: subnet.parse().unwrap(),
         };
         self.apply(vec![Op::CreateNetwork(Box::new(network))]);

@@ -56,7 +56,7 @@ impl Run<'_> {
         let own = network.containers.iter().filter(|held| held.node == node);
         let released: BTreeSet<_> = own.map(|held| held.addr).collect();
         network.containers.retain(|held| held.node != node);
-        let mut ids: BTreeSet<_> = network.containers.iter().map(|held| held.id).collect();
+        let mut ids: BTreeSet<_> = network.guests().map(|held| held.id).collect();
         let mut addrs = BTreeSet::new();
         for new in containers {
             if new.node != node || !ids.insert(new.id) || !addrs.insert(new.addr) {
@@ -112,13 +112,15 @@ impl Run<'_> {
                 ),
             );
         }
-        if let Some(held) = self.state.addresses(id) {
+        // Proxies leave with the network.
+        let held = self.state.addresses(id).map_or(0, |held| held.len());
+        let ending = held.saturating_sub(network.proxies.len());
+        if ending > 0 {
             return refuse(
                 ErrorKind::InUse,
                 format!(
-                    "network {} is still in use by {} ending task(s); try again in a moment",
-                    network.spec.name,
-                    held.len()
+                    "network {} is still in use by {ending} ending task(s); try again in a moment",
+                    network.spec.name
                 ),
             );
         }

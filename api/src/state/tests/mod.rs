@@ -73,6 +73,7 @@ pub(super) fn network(id: u128, name: &str, vni: u32, subnet: u8) -> Network {
         },
         vni,
         containers: Vec::new(),
+        proxies: Vec::new(),
         subnet: ipnet::Ipv4Net::new_assert([10, 0, subnet, 0].into(), 24),
     }
 }

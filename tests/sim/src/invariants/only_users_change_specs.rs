@@ -49,9 +49,11 @@ impl Invariant for State {
                 Event::Node(_, old, new) => {
                     old.as_ref().map(|n| &n.spec) != new.as_ref().map(|n| &n.spec)
                 }
-                Event::Network(_, _, new) => new.is_some(),
+                Event::Network(_, old, new) => new
+                    .as_ref()
+                    .is_some_and(|new| old.as_ref().is_none_or(|old| old.spec != new.spec)),
                 Event::Payload(_, _, new) => new.is_some(),
-                Event::Level(..) | Event::Volume(..) => false,
+                Event::Level(..) | Event::Volume(..) | Event::Record(..) | Event::Actor(_) => false,
                 Event::Cluster(..) | Event::Stack(..) | Event::Repository(..) => true,
                 Event::Task(..) | Event::Template(..) => false,
             };

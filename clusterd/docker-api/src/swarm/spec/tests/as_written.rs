@@ -22,6 +22,7 @@ fn networks() -> Networks {
         vni: 1,
         subnet: "10.0.0.0/24".parse().unwrap(),
         containers: Vec::new(),
+        proxies: Vec::new(),
     };
     let all = [(1, "front"), (2, "back")].map(network);
     all.map(|network| (network.id, network)).into()

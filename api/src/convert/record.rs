@@ -1,0 +1,44 @@
+//! Records.
+
+use crate::model::{Record, RecordBody};
+use crate::proto::{self, record::Body};
+use crate::wire::{ConvertError, Problem, ProtoField, message_fields, read};
+
+message_fields!(Record);
+
+impl From<&Record> for proto::Record {
+    fn from(record: &Record) -> Self {
+        let body = match &record.body {
+            RecordBody::RouteSettings(body) => Body::RouteSettings((&**body).into()),
+            RecordBody::Certificate(body) => Body::Certificate((&**body).into()),
+            RecordBody::Issuer(body) => Body::Issuer((&**body).into()),
+            RecordBody::Account(body) => Body::Account((&**body).into()),
+            RecordBody::Alert(body) => Body::Alert((&**body).into()),
+        };
+        Self {
+            name: record.name.clone(),
+            meta: record.meta.to_proto(),
+            body: Some(body),
+        }
+    }
+}
+
+impl TryFrom<proto::Record> for Record {
+    type Error = ConvertError;
+
+    fn try_from(record: proto::Record) -> Result<Self, ConvertError> {
+        let body = match record.body {
+            Some(Body::RouteSettings(body)) => RecordBody::RouteSettings(Box::new(body.try_into()?)),
+            Some(Body::Certificate(body)) => RecordBody::Certificate(Box::new(body.try_into()?)),
+            Some(Body::Issuer(body)) => RecordBody::Issuer(Box::new(body.try_into()?)),
+            Some(Body::Account(body)) => RecordBody::Account(Box::new(body.try_into()?)),
+            Some(Body::Alert(body)) => RecordBody::Alert(Box::new(body.try_into()?)),
+            None => return Err(ConvertError::new("Record", "body", Problem::Absent)),
+        };
+        Ok(Self {
+            name: record.name,
+            meta: read("Record", "meta", record.meta)?,
+            body,
+        })
+    }
+}

@@ -1,0 +1,197 @@
+//! Routes: URLs at which the nodes' proxies accept requests for a service.
+
+use super::{Constraint, NodeId, PayloadId, PayloadKey, PayloadKind, TaskId};
+use crate::wire::Proto;
+use serde::{Deserialize, Serialize};
+use std::ops::Not;
+
+/// Maximum number of routes in a cluster.
+pub const ROUTES_MAX: usize = 5_000;
+/// Directory of Let's Encrypt, the default of [`RouteSettings::acme_directory`].
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+/// Port of plain HTTP. Any route needs it, for redirects and for the challenges of ACME.
+pub const HTTP_PORT: u16 = 80;
+/// Port of HTTPS.
+pub const HTTPS_PORT: u16 = 443;
+/// Domains for which no public CA issues certificates (RFC 2606, 6761, 6762, 8375, and ICANN's reservations).
+const PRIVATE_DOMAINS: [&str; 10] = [
+    "internal",
+    "test",
+    "localhost",
+    "local",
+    "example",
+    "invalid",
+    "home.arpa",
+    "lan",
+    "home",
+    "corp",
+];
+
+/// A URL, and the handling of its requests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+#[serde(default)]
+pub struct Route {
+    /// False for `http://`.
+    pub https: bool,
+    /// Name in lower-case ASCII without a trailing dot, or an IP address. A leading `*.` stands for one label.
+    pub host: String,
+    /// Prefix of whole segments without a trailing slash; empty for all paths.
+    pub path: String,
+    /// Port in the container; 0 for a redirect.
+    pub port: u16,
+    /// Removes `path` from the requests to tasks.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub strip_path: bool,
+    /// Answers with a redirect, and uses no task.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub redirect: Option<RouteRedirect>,
+    /// Name of a cookie that keeps a client with one task.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sticky_cookie: Option<String>,
+    /// Subnets of the allowed clients, IPv4 or IPv6, each with a prefix length. Empty for all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub allow: Vec<String>,
+    /// Users of basic authentication, in the format of `htpasswd`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub basic_auth: Option<RouteSecret>,
+    /// Largest body of a request; absent for no limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub body_bytes_max: Option<u64>,
+    /// Longest wait for a ready task; absent for the proxy's default, like the next two.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait_ms: Option<u32>,
+    /// Longest time from the end of a request to the head of its response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub response_ms: Option<u32>,
+    /// Longest silence in a response or a WebSocket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub silence_ms: Option<u32>,
+    /// The user's own chain of certificates in PEM. It applies to all routes of the host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<RouteSecret>,
+    /// Key of `certificate`; absent if that secret contains it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<RouteSecret>,
+}
+
+impl Route {
+    /// Returns the URL that identifies the route, such as `https://shop.example.com/api`.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let scheme = if self.https { "https" } else { "http" };
+        format!("{scheme}://{}{}", self.host, self.path)
+    }
+
+    /// Returns the ports that the route needs on the nodes.
+    #[must_use]
+    pub fn node_ports(&self) -> &'static [u16] {
+        match self.https {
+            true => &[HTTP_PORT, HTTPS_PORT],
+            false => &[HTTP_PORT],
+        }
+    }
+
+    /// Returns the secrets that the route uses.
+    pub fn secrets(&self) -> impl Iterator<Item = &RouteSecret> {
+        let all = [&self.basic_auth, &self.certificate, &self.key];
+        all.into_iter().flatten()
+    }
+
+    /// Like [`Self::secrets`], for changes.
+    pub fn secrets_mut(&mut self) -> impl Iterator<Item = &mut RouteSecret> {
+        let all = [&mut self.basic_auth, &mut self.certificate, &mut self.key];
+        all.into_iter().flatten()
+    }
+}
+
+/// Returns true for a host whose certificate comes from the cluster's own CA: a reserved domain, a name without a dot, or
+/// an IP address.
+#[must_use]
+pub fn is_private_host(host: &str) -> bool {
+    let is_below = |domain: &&str| {
+        let rest = host.strip_suffix(*domain);
+        rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    !host.contains('.')
+        || host.parse::<std::net::Ipv4Addr>().is_ok()
+        || PRIVATE_DOMAINS.iter().any(is_below)
+}
+
+/// Returns the id of the endpoints of a node's proxy.
+#[must_use]
+pub fn proxy_endpoint(node: NodeId) -> TaskId {
+    TaskId(!node.0)
+}
+
+/// Target of a route that redirects.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct RouteRedirect {
+    /// Absolute URL. The request's path behind the route's, and its query, are appended.
+    pub to: String,
+    /// Selects the status 308, which browsers store, in place of 307.
+    pub permanent: bool,
+}
+
+/// A secret that a route uses. Only the proxies receive it, not the service's tasks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct RouteSecret {
+    /// Full name of the secret.
+    pub name: String,
+    /// Version that the name had at the last change of the service. Set by the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payload: Option<PayloadId>,
+}
+
+impl RouteSecret {
+    /// Returns the kind and the name.
+    #[must_use]
+    pub fn key(&self) -> PayloadKey {
+        PayloadKey {
+            kind: PayloadKind::Secret,
+            name: self.name.clone(),
+        }
+    }
+}
+
+/// Settings of all routes.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct RouteSettings {
+    /// Contact of the account at the CA. While it is empty, the cluster orders no certificate.
+    pub acme_email: String,
+    /// URL of the CA's directory; empty for [`LETS_ENCRYPT`].
+    pub acme_directory: String,
+    /// Certificates in PEM that replace the system's roots for the directory; empty for none.
+    pub acme_ca_pem: String,
+    /// Constraints that the nodes meet which serve routes and hold their keys.
+    pub constraints: Vec<Constraint>,
+    /// Subnets whose `X-Forwarded-*` headers count, each with a prefix length.
+    pub trusted_proxies: Vec<String>,
+    /// Route of the dashboard. Only managers serve it.
+    pub dashboard: Option<Route>,
+}
+
+impl RouteSettings {
+    /// Returns the URL of the CA's directory.
+    #[must_use]
+    pub fn directory(&self) -> &str {
+        match self.acme_directory.as_str() {
+            "" => LETS_ENCRYPT,
+            own => own,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_names_that_no_public_ca_serves_are_private() {
+        for host in ["shop.test", "*.a.internal", "nas", "10.0.0.1", "x.home.arpa"] {
+            assert!(is_private_host(host), "{host}");
+        }
+        for host in ["shop.example.com", "a.latest", "test.io", "a.in-addr.arpa"] {
+            assert!(!is_private_host(host), "{host}");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Queries on records, and the operations that change them.
+
+use super::{Op, State};
+use crate::model::{Meta, Record, RecordContent, RecordKey};
+
+/// A record whose content has a known type.
+#[derive(Debug)]
+pub struct Stored<'a, T> {
+    /// Name of the record.
+    pub name: &'a str,
+    /// Revision and times of the last changes.
+    pub meta: Meta,
+    /// The content.
+    pub content: &'a T,
+}
+
+fn key<T: RecordContent>(name: &str) -> RecordKey {
+    RecordKey {
+        kind: T::KIND,
+        name: name.to_owned(),
+    }
+}
+
+fn stored<T: RecordContent>(record: &Record) -> Option<Stored<'_, T>> {
+    Some(Stored {
+        name: &record.name,
+        meta: record.meta,
+        content: T::of(&record.body)?,
+    })
+}
+
+impl State {
+    /// Returns a record.
+    #[must_use]
+    pub fn record<T: RecordContent>(&self, name: &str) -> Option<Stored<'_, T>> {
+        stored(self.records.get(&key::<T>(name))?)
+    }
+
+    /// Returns the records of one kind, by name.
+    pub fn records<'a, T: RecordContent + 'a>(&'a self) -> impl Iterator<Item = Stored<'a, T>> {
+        let from_first = self.records.range(key::<T>("")..);
+        from_first.map_while(|(_, record)| stored(record))
+    }
+
+    /// Returns the operation that creates or replaces a record. It fails if the record changes before.
+    #[must_use]
+    pub fn put_record<T: RecordContent>(&self, name: &str, content: T) -> Op {
+        let old = self.record::<T>(name);
+        Op::PutRecord(Record {
+            name: name.to_owned(),
+            meta: old.map(|old| old.meta).unwrap_or_default(),
+            body: content.into_body(),
+        })
+    }
+}
+
+impl Op {
+    /// Returns the operation that removes a record.
+    #[must_use]
+    pub fn remove_record<T: RecordContent>(name: &str) -> Self {
+        Self::RemoveRecord(key::<T>(name))
+    }
+}

@@ -7,7 +7,8 @@ use crate::members::Members;
 use crate::payloads::PayloadMap;
 use api::convert;
 use api::proto::{
-    AssignedTask, Assignments, Endpoint, Ingress, NetworkView, NodeKeys, ServiceView,
+    AssignedTask, Assignments, Endpoint, Ingress, NetworkView, NodeKeys, RouteKeys, RouteTable,
+    ServiceView,
 };
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -35,6 +36,10 @@ pub struct Desired {
     pub members: Members,
     /// Content of the secrets and configs that the tasks use. Never saved to disk.
     pub payloads: PayloadMap,
+    /// Routes that this node serves.
+    pub routes: RouteTable,
+    /// Secrets of the routes; absent until a manager has sent them. Never saved to disk.
+    pub route_keys: Option<RouteKeys>,
 }
 
 /// Parts of the desired state that a message has changed.
@@ -42,7 +47,7 @@ pub struct Desired {
 pub struct Changes {
     /// Tasks were added, removed or changed.
     pub tasks: bool,
-    /// Networks, endpoints, services, published ports or nodes were.
+    /// Networks, endpoints, services, published ports, routes or nodes were.
     pub networks: bool,
     /// Contents of secrets or configs were.
     pub payloads: bool,
@@ -107,6 +112,14 @@ impl Desired {
             self.keys = keys;
             changes.networks = true;
         }
+        if let Some(routes) = message.routes {
+            self.routes = routes;
+            changes.networks = true;
+        }
+        if let Some(keys) = message.route_keys {
+            self.route_keys = Some(keys);
+            changes.networks = true;
+        }
         if let Some(members) = &message.members {
             changes.networks |= self.members.apply(members);
         }
@@ -137,6 +150,7 @@ impl Desired {
             ingress: Some(self.ingress.clone()),
             keys: Some(self.keys.clone()),
             members: Some(self.members.to_message()),
+            routes: Some(self.routes.clone()).filter(|routes| !routes.endpoint.is_empty()),
             ..Assignments::default()
         }
     }

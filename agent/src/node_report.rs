@@ -138,6 +138,9 @@ impl NodeReport {
         });
         description.taken_ports = taken.collect();
         description.network_problems.clone_from(&network.problems);
+        description
+            .route_problems
+            .clone_from(&network.route_problems);
         description.mtu = network.uplink_mtu;
         self.data_path.add_to(description);
         description

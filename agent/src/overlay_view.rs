@@ -2,6 +2,7 @@
 
 use crate::assignments::Desired;
 use crate::container::hostname;
+use crate::route_view;
 use api::convert;
 use api::model::{IngressPort, NetworkMode, Protocol, Task, TaskTemplate};
 use api::proto;
@@ -25,6 +26,9 @@ pub enum ViewError {
     /// A node's public key is invalid.
     #[error("the public key of node {0} is invalid")]
     Key(Ipv4Addr),
+    /// A subnet in the settings of routes is invalid.
+    #[error("routes: {0:?} is not a subnet")]
+    RouteSubnet(String),
     /// A network's subnet is invalid.
     #[error("network {network}: {subnet:?} is not a subnet")]
     Subnet {
@@ -81,7 +85,13 @@ pub fn from_assignments(desired: &Desired) -> (overlay::View, Vec<ViewError>) {
         .map(|(id, network)| (id, Arc::new(network)))
         .collect();
     let ingress = Arc::new(ingress(&desired.ingress, &mut problems));
+    let routes = route_view::routes(&desired.routes).unwrap_or_else(|problem| {
+        problems.push(problem);
+        None
+    });
     let view = overlay::View {
+        routes,
+        route_keys: desired.route_keys.as_ref().map(route_view::keys),
         revision: desired.revision,
         networks,
         ingress,
@@ -94,7 +104,7 @@ pub fn from_assignments(desired: &Desired) -> (overlay::View, Vec<ViewError>) {
     (view, problems)
 }
 
-/// Returns the view after a message that changes only endpoints and published ports, as most do. Returns `None` for other
+/// Returns the view after a message that changes only endpoints, published ports and routes, as most do. Returns `None` for other
 /// messages and invalid ones, which need [`from_assignments`]. `view` belongs to `before`.
 #[must_use]
 pub fn updated(
@@ -125,6 +135,12 @@ pub fn updated(
     }
     if let Some(ports) = &message.ingress {
         update_ingress(Arc::make_mut(&mut view.ingress), &before.ingress, ports)?;
+    }
+    if let Some(table) = &message.routes {
+        view.routes = route_view::routes(table).ok()?;
+    }
+    if let Some(keys) = &message.route_keys {
+        view.route_keys = Some(route_view::keys(keys));
     }
     Some(view)
 }
@@ -269,7 +285,7 @@ fn network_id(bytes: &Bytes) -> Result<overlay::NetworkId, ViewError> {
     )?)
 }
 
-fn task_id(bytes: &Bytes) -> Result<overlay::TaskId, ViewError> {
+pub(crate) fn task_id(bytes: &Bytes) -> Result<overlay::TaskId, ViewError> {
     Ok(overlay::TaskId::new(convert::task_id(bytes)?.to_string())?)
 }
 

@@ -1,6 +1,6 @@
 //! Garbage collection: finds objects of the replicated state that nothing needs any more. Pure.
 
-use api::model::{Former, NetworkId, PayloadId, Timestamp};
+use api::model::{Former, Network, NetworkId, PayloadId, Timestamp};
 use api::state::{Op, State};
 use std::collections::BTreeSet;
 
@@ -67,7 +67,12 @@ pub fn networks(state: &State) -> Vec<Op> {
         .flat_map(|service| service.templates())
         .flat_map(|template| template.networks.iter().map(|on| on.network))
         .collect();
-    own.filter(|network| !used.contains(&network.id) && state.addresses(network.id).is_none())
+    let is_empty = |network: &Network| {
+        state
+            .addresses(network.id)
+            .is_none_or(|held| held.len() == network.proxies.len())
+    };
+    own.filter(|network| !used.contains(&network.id) && is_empty(network))
         .map(|network| Op::RemoveNetwork(network.id))
         .collect()
 }
@@ -87,8 +92,8 @@ pub fn payloads(state: &State) -> Vec<Op> {
     let used: BTreeSet<PayloadId> = state
         .services()
         .values()
-        .flat_map(|service| service.templates())
-        .flat_map(|template| template.payloads.iter().map(|on| on.payload))
+        .flat_map(|service| std::iter::once(&service.spec).chain(service.previous.as_deref()))
+        .flat_map(|spec| spec.payload_ids())
         .collect();
     own.filter(|payload| {
         !used.contains(&payload.id) && state.payload_tasks(payload.id).next().is_none()

@@ -7,6 +7,7 @@
 //! - `ipv6_ports`: published ports on the node's IPv6 addresses.
 //! - [`companion`]: starts, feeds and replaces a process that outlives the daemon.
 //! - `network_companion`: the one that serves the IPv6 ports, and the names while the daemon is down.
+//! - `proxy_companion`: the one that serves the routes, with the crate [`proxy`].
 //! - [`LocalNetworks`]: bridges, ports and names of the node's own containers, also outside a cluster.
 //! - [`Overlay`]: the public handle. One actor behind it owns all state and reconciles.
 //!
@@ -32,6 +33,7 @@ mod ipv6_ports;
 mod local;
 mod mac_addr;
 mod network_companion;
+mod proxy_companion;
 mod reconciler;
 mod report;
 mod task;
@@ -50,6 +52,10 @@ pub use linux::uplink_mtu;
 pub use local::LocalNetworks;
 pub use mac_addr::MacAddr;
 pub use network_companion::NetworkService;
+pub use proxy;
+pub use proxy_companion::{
+    DashboardSocket, ProxyClient, ProxyService, ProxyStatus, RouteKeys, Routes, dismiss_proxy,
+};
 pub use reconciler::Overlay;
 pub use report::{Report, TakenPort};
 pub use task::{Attached, Attachment, Protocol, PublishedPort, TaskNet};

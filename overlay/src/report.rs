@@ -10,6 +10,8 @@ pub struct Report {
     pub taken_ports: Vec<TakenPort>,
     /// Warnings about settings of the node that keep packets from containers, each with its cure.
     pub problems: Vec<String>,
+    /// Reasons why the node doesn't serve some routes, each with its cure.
+    pub route_problems: Vec<String>,
     /// Public key of the node's encrypted link, in base64; empty if it can't encrypt.
     pub encryption_key: String,
     /// Reason why it can't.

@@ -3,6 +3,7 @@
 //! Networks and endpoints are shared by pointer, so that a new view copies only those that changed.
 
 use crate::ids::{NetworkId, ServiceId, TaskId};
+use crate::proxy_companion::{RouteKeys, Routes};
 use crate::task::Protocol;
 use ipnet::{Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,12 @@ pub struct View {
     /// Settings of the path between the nodes.
     #[serde(default)]
     pub data_path: DataPath,
+    /// Absent if this node serves no route.
+    #[serde(skip)]
+    pub routes: Option<Arc<Routes>>,
+    /// Absent until the managers have sent them. A proxy that runs keeps its own then.
+    #[serde(skip)]
+    pub route_keys: Option<Arc<RouteKeys>>,
 }
 
 /// Settings of the path between the nodes. Managers of earlier releases send none of them.

@@ -24,6 +24,7 @@ pub mod forecast;
 mod orchestrate;
 mod place;
 pub mod rebalance;
+pub mod routes;
 mod view;
 pub mod volumes;
 

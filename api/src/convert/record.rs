@@ -28,7 +28,9 @@ impl TryFrom<proto::Record> for Record {
 
     fn try_from(record: proto::Record) -> Result<Self, ConvertError> {
         let body = match record.body {
-            Some(Body::RouteSettings(body)) => RecordBody::RouteSettings(Box::new(body.try_into()?)),
+            Some(Body::RouteSettings(body)) => {
+                RecordBody::RouteSettings(Box::new(body.try_into()?))
+            }
             Some(Body::Certificate(body)) => RecordBody::Certificate(Box::new(body.try_into()?)),
             Some(Body::Issuer(body)) => RecordBody::Issuer(Box::new(body.try_into()?)),
             Some(Body::Account(body)) => RecordBody::Account(Box::new(body.try_into()?)),

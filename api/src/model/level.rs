@@ -59,7 +59,11 @@ impl super::ServiceSpec {
         let counted = is_counted.then_some("generic resources and a limit of concurrent tasks");
         let scheduled = self.schedule.is_some().then_some("scheduled jobs");
         let routes = (!self.routes.is_empty()).then_some("routes");
-        container.guards_setting().or(counted).or(scheduled).or(routes)
+        container
+            .guards_setting()
+            .or(counted)
+            .or(scheduled)
+            .or(routes)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Services: a container description, and how many tasks run it.
 
 use super::{
-    ContainerSpec, Disconnect, JobRuns, JobSchedule, Labels, Meta, NetworkId, PayloadId, PayloadRef, Platform,
-    RegistryAuth, Route, ServiceId, TaskAddress, UpdatePolicy, UpdateStatus,
+    ContainerSpec, Disconnect, JobRuns, JobSchedule, Labels, Meta, NetworkId, PayloadId,
+    PayloadRef, Platform, RegistryAuth, Route, ServiceId, TaskAddress, UpdatePolicy, UpdateStatus,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};

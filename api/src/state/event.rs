@@ -1,8 +1,8 @@
 //! Changes that a transaction made.
 
 use crate::model::{
-    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Record, RecordKey, Repository,
-    Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
+    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Record,
+    RecordKey, Repository, Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use std::sync::Arc;
 

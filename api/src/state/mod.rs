@@ -30,8 +30,8 @@ pub use records::Stored;
 pub use transaction::{Op, Transaction};
 
 use crate::model::{
-    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Record, RecordKey, Repository,
-    Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
+    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Record,
+    RecordKey, Repository, Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use index::Indexes;
 use std::sync::Arc;

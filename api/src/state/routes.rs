@@ -89,7 +89,10 @@ impl State {
         for route in &spec.routes {
             let url = route.url();
             if let Some(other) = self.route_holder(&url).filter(is_other) {
-                return Some(format!("route {url} belongs to service {}", other.spec.name));
+                return Some(format!(
+                    "route {url} belongs to service {}",
+                    other.spec.name
+                ));
             }
             // Pages of the same host could act with the rights of a user who is logged in.
             if dashboard.is_some_and(|dashboard| dashboard.host == route.host) {

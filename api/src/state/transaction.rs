@@ -2,9 +2,9 @@
 
 use crate::model::{
     Cluster, ClusterVolume, ContainerEndpoint, JobRuns, Labels, Network, NetworkId, Node, NodeCert,
-    NodeDescription, NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Record, RecordKey, Repository,
-    Service, ServiceId, ServiceSpec, Stack, Task, TaskAddress, TaskId, TaskState, TaskStatus,
-    Timestamp, UpdateStatus,
+    NodeDescription, NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Record,
+    RecordKey, Repository, Service, ServiceId, ServiceSpec, Stack, Task, TaskAddress, TaskId,
+    TaskState, TaskStatus, Timestamp, UpdateStatus,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

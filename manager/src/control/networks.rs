@@ -212,10 +212,10 @@ pub async fn remove(
             if let Some(container) = network.containers.first() {
                 return Err(used_by_container(state, name, container));
             }
-            if let Some(held) = state.addresses(id) {
+            let held = ending(state, id);
+            if held > 0 {
                 return Err(Refusal::first(format!(
-                    "network {name} is still held by {} task(s) that are ending: {}; see `clusterctl node ls` for a node that is down, or try again",
-                    held.len(),
+                    "network {name} is still held by {held} task(s) that are ending: {}; see `clusterctl node ls` for a node that is down, or try again",
                     holders(state, id).join(", ")
                 )));
             }
@@ -230,7 +230,18 @@ fn is_only_ending(state: &State, id: NetworkId) -> bool {
         .networks()
         .get(&id)
         .is_some_and(|network| !network.containers.is_empty());
-    !has_containers && users(state, id).next().is_none() && state.addresses(id).is_some()
+    !has_containers && users(state, id).next().is_none() && ending(state, id) > 0
+}
+
+/// Returns the number of a network's addresses, except those of proxies, which leave with it.
+fn ending(state: &State, id: NetworkId) -> usize {
+    let proxies = state
+        .networks()
+        .get(&id)
+        .map_or(0, |network| network.proxies.len());
+    state
+        .addresses(id)
+        .map_or(0, |held| held.len().saturating_sub(proxies))
 }
 
 fn used_by_container(state: &State, network: &str, container: &ContainerEndpoint) -> Refusal {

@@ -18,7 +18,7 @@ pub struct Batch {
     pub services: BTreeMap<NetworkId, BTreeSet<ServiceId>>,
     /// Networks themselves.
     pub networks: BTreeSet<NetworkId>,
-    /// Nodes whose own containers may have joined or left a network.
+    /// Nodes whose own containers or proxy may have joined or left a network.
     pub container_nodes: BTreeSet<NodeId>,
 }
 
@@ -59,11 +59,7 @@ impl Batch {
             }
             Event::Network(id, old, new) => {
                 self.networks.insert(*id);
-                for container in old
-                    .iter()
-                    .chain(new)
-                    .flat_map(|network| &network.containers)
-                {
+                for container in old.iter().chain(new).flat_map(|network| network.guests()) {
                     self.endpoints.entry(*id).or_default().insert(container.id);
                     self.container_nodes.insert(container.node);
                 }
@@ -90,6 +86,7 @@ impl Batch {
                 }
             }
             Event::Level(..) | Event::Volume(..) | Event::Repository(..) => {}
+            Event::Record(..) | Event::Actor(_) => {}
             // A payload never changes, and is sent and removed together with its tasks.
             Event::Cluster(..) | Event::Stack(..) | Event::Template(..) | Event::Payload(..) => {}
         }
@@ -149,7 +146,7 @@ impl Batch {
 
     fn containers_of(&mut self, node: NodeId, state: &State) {
         for network in state.networks().values() {
-            for container in network.containers.iter().filter(|held| held.node == node) {
+            for container in network.guests().filter(|held| held.node == node) {
                 self.endpoints
                     .entry(network.id)
                     .or_default()

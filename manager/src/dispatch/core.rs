@@ -14,6 +14,7 @@
 use super::batch::Batch;
 use super::members::MemberList;
 use super::retained::RetainedLists;
+use super::routes::RouteTables;
 use super::view::{self, NetworkTable};
 use super::{encryption, ingress};
 use api::convert;
@@ -61,6 +62,7 @@ pub struct Core {
     keys: NodeKeys,
     members: MemberList,
     retained: RetainedLists,
+    routes: RouteTables,
 }
 
 impl Core {
@@ -88,12 +90,14 @@ impl Core {
         message.keys = Some(keys);
         message.members = Some(members);
         message.retained = self.retained.open(state, node);
+        self.routes.open(state, node).add_to(&mut message);
         message
     }
 
     /// Removes a closed session.
     pub fn close(&mut self, node: NodeId) {
         self.retained.close(node);
+        self.routes.close(node);
         if let Some(session) = self.sessions.remove(&node) {
             for network in session.networks.keys() {
                 self.leave(*network);
@@ -115,7 +119,9 @@ impl Core {
         let mut batch = Batch::default();
         let (mut concerns_ingress, mut concerns_keys) = (false, false);
         let (mut concerns_retained, mut concerns_members) = (false, false);
+        let mut concerns_routes = false;
         for event in events {
+            concerns_routes = concerns_routes || RouteTables::concerns(event, state);
             concerns_retained = concerns_retained || self.retained.concerns(event, state);
             batch.add(event, state);
             concerns_ingress |= ingress::concerns(event, state);
@@ -136,7 +142,11 @@ impl Core {
             true => self.retained.advance(state),
             false => BTreeMap::new(),
         };
-        if batch.is_empty() && !concerns_all && retained.is_empty() {
+        let mut routes = match concerns_routes {
+            true => self.routes.advance(state),
+            false => BTreeMap::new(),
+        };
+        if batch.is_empty() && !concerns_all && retained.is_empty() && routes.is_empty() {
             return Vec::new();
         }
         if let Some(table) = &keys {
@@ -153,6 +163,7 @@ impl Core {
             .filter(|(node, session)| {
                 concerns_all
                     || retained.contains_key(node)
+                    || routes.contains_key(node)
                     || batch.tasks.contains_key(node)
                     || batch.container_nodes.contains(node)
                     || session
@@ -175,6 +186,10 @@ impl Core {
                 message.keys.clone_from(&keys);
                 message.members.clone_from(&members);
                 message.retained = retained.remove(&node);
+                routes
+                    .remove(&node)
+                    .unwrap_or_default()
+                    .add_to(&mut message);
                 let deleted = batch.deleted.get(&node).into_iter().flatten();
                 message.tasks_deleted =
                     deleted.map(|task| api::convert::id_bytes(task.0)).collect();
@@ -447,6 +462,8 @@ fn is_empty(message: &Assignments) -> bool {
         && message.keys.is_none()
         && message.members.is_none()
         && message.retained.is_none()
+        && message.routes.is_none()
+        && message.route_keys.is_none()
 }
 
 #[cfg(test)]

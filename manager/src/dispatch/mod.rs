@@ -20,6 +20,7 @@ mod node_health;
 mod overview;
 mod parts;
 mod retained;
+mod routes;
 mod session;
 mod skew;
 mod standing;

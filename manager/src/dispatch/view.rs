@@ -117,10 +117,10 @@ pub fn endpoint(state: &State, network: NetworkId, task: &Task) -> Option<Endpoi
     })
 }
 
-/// Returns the endpoint of a container that is no task, if it is on the network.
+/// Returns the endpoint of a proxy or of a container that is no task, if it is on the network.
 pub fn container_endpoint(state: &State, network: NetworkId, id: TaskId) -> Option<Endpoint> {
-    let containers = &state.networks().get(&network)?.containers;
-    let container = containers.iter().find(|container| container.id == id)?;
+    let mut guests = state.networks().get(&network)?.guests();
+    let container = guests.find(|container| container.id == id)?;
     let node = state.nodes().get(&container.node)?;
     Some(Endpoint {
         network: convert::id_bytes(network.0),
@@ -138,11 +138,11 @@ pub fn container_endpoint(state: &State, network: NetworkId, id: TaskId) -> Opti
     })
 }
 
-/// Returns the networks on which a node has containers that are no tasks.
+/// Returns the networks on which a node has its proxy, or containers that are no tasks.
 pub fn container_networks(state: &State, node: NodeId) -> BTreeSet<NetworkId> {
     let networks = state.networks().values();
     networks
-        .filter(|network| network.containers.iter().any(|held| held.node == node))
+        .filter(|network| network.guests().any(|held| held.node == node))
         .map(|network| network.id)
         .collect()
 }

@@ -1,19 +1,22 @@
 //! The state that all connections share.
 
 use crate::{
-    Connector, Limits, Problem, Table, active::Active, lock, metrics::Counters,
+    Connector, Limits, Problem, Table, active::Active, backend::Pool, lock, metrics::Counters,
     passwords::Passwords, peers::Peers, records::Records,
 };
 use arc_swap::ArcSwap;
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex, Weak},
+    time::{Duration, Instant},
+};
 use tokio::sync::{Notify, Semaphore};
 
 pub(crate) struct Shared {
     pub limits: Limits,
     pub connector: Box<dyn Connector>,
     pub active: ArcSwap<Active>,
-    /// Held while a table is replaced.
-    replacing: Mutex<()>,
+    /// Back ends that have left the table, with the time. Locked while a table is replaced.
+    retired: Mutex<Vec<(Weak<Pool>, Instant)>>,
     replaced: Notify,
     /// One permit for each connection that may still be accepted.
     pub vacancies: Arc<Semaphore>,
@@ -29,7 +32,7 @@ impl Shared {
         Self {
             connector,
             active: ArcSwap::default(),
-            replacing: Mutex::default(),
+            retired: Mutex::default(),
             replaced: Notify::new(),
             vacancies: Arc::new(Semaphore::new(connections)),
             peers: Arc::default(),
@@ -41,7 +44,8 @@ impl Shared {
     }
 
     pub fn replace(&self, table: &Table) -> Vec<Problem> {
-        let _replacing = lock(&self.replacing);
+        let mut retired = lock(&self.retired);
+        retired.retain(|(pool, _)| pool.strong_count() > 0);
         let previous = self.active.load_full();
         let (next, problems) = previous.successor(table);
         let next = Arc::new(next);
@@ -50,9 +54,17 @@ impl Shared {
         for (backend, pool) in &previous.pools {
             if !next.pools.contains_key(backend) {
                 pool.retire();
+                retired.push((Arc::downgrade(pool), Instant::now()));
             }
         }
         problems
+    }
+
+    /// Returns true if a back end that has left the table less than `limit` ago has requests in progress.
+    pub fn has_busy_retired(&self, limit: Duration) -> bool {
+        lock(&self.retired).iter().any(|(pool, since)| {
+            since.elapsed() < limit && pool.upgrade().is_some_and(|pool| pool.is_busy())
+        })
     }
 
     /// Waits until the table has another version.

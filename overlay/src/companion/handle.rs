@@ -97,6 +97,32 @@ impl Companion {
         });
     }
 
+    /// Returns all entries, which may be those of an earlier daemon.
+    #[must_use]
+    pub fn entries(&self) -> BTreeMap<String, Arc<Entry>> {
+        let desired = self.desired.borrow();
+        let entries = desired.entries.iter();
+        entries
+            .map(|(key, (entry, _))| (key.clone(), entry.clone()))
+            .collect()
+    }
+
+    /// Replaces all entries in one step. The daemon serves none of them itself. Returns true if they have changed.
+    pub fn set(&self, new: BTreeMap<String, Arc<Entry>>) -> bool {
+        let mut is_changed = false;
+        self.change(|entries| {
+            let mut pairs = entries.values().zip(new.values());
+            is_changed =
+                entries.keys().ne(new.keys()) || pairs.any(|(old, new)| !Arc::ptr_eq(&old.0, new));
+            *entries = new
+                .into_iter()
+                .map(|(key, entry)| (key, (entry, false)))
+                .collect();
+            is_changed
+        });
+        is_changed
+    }
+
     /// Removes the entries whose keys fail `keep`.
     pub fn retain(&self, keep: impl Fn(&str) -> bool) {
         self.change(|entries| {

@@ -1,6 +1,9 @@
 //! Starts a companion from the daemon's own program.
 
-use super::process::{Service, serve};
+use super::{
+    confine::confine,
+    process::{Facts, Service, serve},
+};
 use crate::{Error, Result, linux::Ns};
 use nix::unistd::{ForkResult, fork, setsid};
 use std::{
@@ -43,7 +46,7 @@ pub(super) fn launch<S: Service>(host: &Ns, run_dir: &Path, listener: OwnedFd) -
     host.run(|| {
         if !USE_PROCESSES.load(Ordering::Relaxed) {
             let thread = thread::Builder::new().name(S::NAME.into());
-            let spawned = thread.spawn(move || serve::<S>(&run_dir, listener));
+            let spawned = thread.spawn(move || serve::<S>(&run_dir, listener, &Facts::read()));
             return spawned.map(drop).map_err(failed());
         }
         // The running program, even if its file has been replaced.
@@ -79,16 +82,21 @@ pub fn main<S: Service>(mut args: impl Iterator<Item = OsString>) -> ExitCode {
 }
 
 /// Serves in a child of a session of its own, so that signals for the daemon's process group don't reach it.
-fn detach<S: Service>(run_dir: &Path) -> io::Result<()> {
+fn detach<S: Service>(mut run_dir: &Path) -> io::Result<()> {
     // SAFETY: this process has opened nothing yet. The descriptors are inherited, such as those from systemd.
     unsafe { libc::syscall(libc::SYS_close_range, 3, libc::c_int::MAX, 0) };
     let listener = io::stdin().as_fd().try_clone_to_owned()?;
     nix::unistd::dup2_stdin(fs::File::open("/dev/null")?)?;
     nix::sys::prctl::set_name(&CString::new(S::NAME)?)?;
+    let facts = Facts::read();
+    if S::IS_CONFINED {
+        confine(run_dir)?;
+        run_dir = Path::new("/");
+    }
     // SAFETY: the process has one thread.
     if let ForkResult::Parent { .. } = unsafe { fork() }? {
         return Ok(());
     }
     setsid()?;
-    serve::<S>(run_dir, listener)
+    serve::<S>(run_dir, listener, &facts)
 }

@@ -16,6 +16,7 @@
 //! A companion that retires accepts nothing new, and ends once its work in progress is done.
 
 mod channel;
+mod confine;
 mod handle;
 mod launch;
 mod process;

@@ -27,6 +27,11 @@ pub trait Service: 'static {
     /// Name of the process, of at most 15 bytes, and of its socket in the run folder.
     const NAME: &'static str;
 
+    /// True if the process gives up root, and sees only its run folder.
+    const IS_CONFINED: bool = false;
+    /// Largest number of threads for the service's tasks.
+    const THREADS_MAX: usize = 1;
+
     /// Returns a service without entries.
     fn new(run_dir: &Path) -> Self;
 
@@ -74,14 +79,37 @@ impl Table {
     }
 }
 
+/// Properties of the process that it can't read once it is confined.
+pub(super) struct Facts {
+    build: String,
+    processors: usize,
+}
+
+impl Facts {
+    pub fn read() -> Self {
+        Self {
+            build: build(),
+            processors: std::thread::available_parallelism().map_or(1, usize::from),
+        }
+    }
+}
+
 /// Runs a companion on the calling thread until it has retired.
-pub(super) fn serve<S: Service>(run_dir: &Path, listener: OwnedFd) -> io::Result<()> {
-    let rt = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+pub(super) fn serve<S: Service>(
+    run_dir: &Path,
+    listener: OwnedFd,
+    facts: &Facts,
+) -> io::Result<()> {
+    let mut builder = match S::THREADS_MAX {
+        1 => tokio::runtime::Builder::new_current_thread(),
+        _ => tokio::runtime::Builder::new_multi_thread(),
+    };
+    builder.worker_threads(facts.processors.min(S::THREADS_MAX));
+    let rt = builder.thread_name(S::NAME).enable_all().build()?;
     rt.block_on(async {
         let mut service = S::new(run_dir);
-        let followed = follow(&mut service, &socket_path::<S>(run_dir), listener).await;
+        let path = socket_path::<S>(run_dir);
+        let followed = follow(&mut service, &path, listener, &facts.build).await;
         // The remaining work ends with the runtime.
         let _ = timeout(RETIREMENT_MAX, service.retire()).await;
         followed
@@ -89,15 +117,19 @@ pub(super) fn serve<S: Service>(run_dir: &Path, listener: OwnedFd) -> io::Result
 }
 
 /// Follows one daemon after another, until it is time to retire. All branches of the `select!` are cancel-safe.
-async fn follow(service: &mut impl Service, path: &Path, listener: OwnedFd) -> io::Result<()> {
-    let build = build();
+async fn follow(
+    service: &mut impl Service,
+    path: &Path,
+    listener: OwnedFd,
+    build: &str,
+) -> io::Result<()> {
     let socket_file =
         || fs::metadata(path).map(|file| (file.ino(), file.mtime(), file.mtime_nsec()));
     let (listener, own_file) = (register(listener)?, socket_file()?);
     let mut table = Table::default();
     // The daemon that has started this process connects next.
     let first = timeout(START_MAX, Channel::accept(&listener)).await??;
-    greet(&first, &table, &build).await?;
+    greet(&first, &table, build).await?;
     let mut daemon = Some(first);
     let mut ticks = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -127,7 +159,7 @@ async fn follow(service: &mut impl Service, path: &Path, listener: OwnedFd) -> i
             }
             Ok(channel) = Channel::accept(&listener) => {
                 table.forget_daemon();
-                let greeted = timeout(SILENCE_MAX, greet(&channel, &table, &build)).await;
+                let greeted = timeout(SILENCE_MAX, greet(&channel, &table, build)).await;
                 daemon = matches!(greeted, Ok(Ok(()))).then_some(channel);
             }
             _ = ticks.tick() => {

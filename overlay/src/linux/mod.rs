@@ -14,6 +14,7 @@ mod netns;
 mod nftables;
 mod port_reservation;
 mod probe;
+mod proxy_sockets;
 mod read;
 mod receive_offload;
 mod resolver_sockets;
@@ -44,6 +45,7 @@ pub use nftables::{
 };
 pub use port_reservation::{PortReservation, UNKNOWN_HOLDER, port_user};
 pub use probe::{has_vxlan, probe};
+pub(crate) use proxy_sockets::{listen_tcp, proxy_netns, stop_listening};
 pub use read::{
     address_of, default_route_mtu, host_routes, read_host_links, read_network, read_task,
 };

@@ -347,6 +347,32 @@ fn network_link(params: &NodeParams, network: &Network, id: &TaskId, addr: Ipv4A
     }
 }
 
+/// Adds the networks on which the view has an address for the node's proxy to `node`, and returns the proxy's namespace.
+pub fn add_proxy(
+    node: &mut NodeState,
+    params: &NodeParams,
+    view: &View,
+    id: &TaskId,
+) -> TaskNetState {
+    let mut state = TaskNetState::default();
+    for network in view.networks.values() {
+        let Some(endpoint) = network.endpoints.get(id) else {
+            continue;
+        };
+        let link = LinkState {
+            addr6: None,
+            ..network_link(params, network, id, endpoint.addr)
+        };
+        node.networks
+            .entry(network.vni)
+            .or_insert_with(|| network_state(params, network))
+            .ports
+            .insert(link.peer.clone(), true);
+        state.links.insert(format!("net{}", network.vni), link);
+    }
+    state
+}
+
 /// Adds the overlay networks of a node's own container to `node`, and returns their part of the container's namespace.
 /// Leaves out links whose address the view doesn't confirm.
 pub fn add_guest(

@@ -22,7 +22,9 @@ mod validate;
 mod vips;
 
 pub use apply::apply;
-pub use desired::{LocalTask, NodeParams, add_guest, desired, is_internal, keep_inherited};
+pub use desired::{
+    LocalTask, NodeParams, add_guest, add_proxy, desired, is_internal, keep_inherited,
+};
 pub use diff::{NetworkOp, Op, TaskOp, diff, diff_network, diff_task};
 pub use firewall::{
     FIREWALL_CHAINS, Filter, ForeignChain, dropping_chain, dropping_filter, examine_filter,

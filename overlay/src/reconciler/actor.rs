@@ -6,7 +6,7 @@ use super::{
     state::{JobResult, PendingReply, State},
 };
 use crate::{
-    Config, Error, LocalNetworks, Report, Result, View,
+    Config, DashboardSocket, Error, LocalNetworks, Report, Result, View,
     linux::{Deletions, blocking, delete_link, restore_firewalls},
     plan::{GATEWAY_BRIDGE, NodeState, successor},
 };
@@ -70,6 +70,11 @@ impl Actor {
                 Some(done) = state.jobs.join_next(), if !state.jobs.is_empty() => {
                     state.on_job_result(done);
                 }
+                Some(Ok(status)) = state.routes.finishing.join_next() => {
+                    state.on_proxy_status(status);
+                    self.confirm();
+                    continue;
+                }
                 changed = self.views.changed() => {
                     if changed.is_err() {
                         break;
@@ -108,6 +113,15 @@ impl Actor {
                 self.state.on_job_result(done);
             }
             self.state.reconcile().await;
+            self.confirm();
+        }
+        self.state.saved_names.finish().await;
+        self.state.stop_tasks().await;
+    }
+
+    /// Publishes the view's revision, unless tasks that have left the routes still answer requests.
+    fn confirm(&self) {
+        if self.state.routes.finishing.is_empty() {
             let revision = self.state.view.revision;
             self.applied.send_if_modified(|applied| {
                 let is_new = *applied != revision;
@@ -115,8 +129,11 @@ impl Actor {
                 is_new
             });
         }
-        self.state.saved_names.finish().await;
-        self.state.stop_tasks().await;
+    }
+
+    /// Subscribes to the socket of the dashboard's route.
+    pub fn watch_dashboard(&self) -> watch::Receiver<Option<DashboardSocket>> {
+        self.state.routes.dashboard.subscribe()
     }
 
     async fn on_command(&mut self, command: Command) {
@@ -140,6 +157,9 @@ impl Actor {
             Command::Resync(reply) => {
                 state.resync().await;
                 state.pending.push(PendingReply::Done(reply));
+            }
+            Command::TakenPorts(ports, reply) => {
+                let _ = reply.send(Ok(state.taken_route_ports(ports).await));
             }
             Command::Purge(_) | Command::Shutdown => {}
         }
@@ -200,6 +220,7 @@ impl State {
         desired.networks.clear();
         desired.host.veths.clear();
         let mut errors = self.apply_diff(&desired).await;
+        errors.extend(self.remove_proxy().await.err());
         if let Err(e) = delete_link(&self.context.rtnl, GATEWAY_BRIDGE).await {
             errors.push(e);
         }

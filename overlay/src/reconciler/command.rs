@@ -18,6 +18,7 @@ pub(super) enum Command {
     Detach(TaskId, Reply<()>),
     FinishAdoption(Reply<()>),
     Resync(Reply<()>),
+    TakenPorts(Vec<u16>, Reply<Vec<crate::TakenPort>>),
     Purge(Reply<()>),
     Shutdown,
 }

@@ -40,6 +40,10 @@ impl Context {
         self.netns_dir.join("encrypted")
     }
 
+    pub fn proxy_path(&self) -> PathBuf {
+        self.netns_dir.join("proxy")
+    }
+
     pub fn task_path(&self, task: &TaskId) -> PathBuf {
         self.netns_dir.join(format!("{TASK_PREFIX}{task}"))
     }

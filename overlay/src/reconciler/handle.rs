@@ -4,7 +4,10 @@ use super::{
     actor::Actor,
     command::{Command, Reply},
 };
-use crate::{Attached, Config, Error, LocalNetworks, Report, Result, TaskId, TaskNet, View};
+use crate::{
+    Attached, Config, DashboardSocket, Error, LocalNetworks, ProxyClient, Report, Result,
+    TakenPort, TaskId, TaskNet, View,
+};
 use futures_util::future::BoxFuture;
 use std::{os::fd::OwnedFd, sync::Arc};
 use tokio::{
@@ -25,6 +28,8 @@ pub struct Overlay {
     view: watch::Sender<Arc<View>>,
     applied: watch::Receiver<u64>,
     report: watch::Receiver<Report>,
+    dashboard: watch::Receiver<Option<DashboardSocket>>,
+    proxy: ProxyClient,
     actor: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -55,12 +60,15 @@ impl Overlay {
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (applied_tx, applied) = watch::channel(0);
         let (report_tx, report) = watch::channel(Report::default());
+        let proxy = ProxyClient::new(&config.run_dir);
         let actor = Actor::start(config, local, queue, views, applied_tx, report_tx).await?;
         Ok(Self {
             commands,
             view,
             applied,
             report,
+            dashboard: actor.watch_dashboard(),
+            proxy,
             actor: Mutex::new(Some(tokio::spawn(actor.run()))),
         })
     }
@@ -71,8 +79,8 @@ impl Overlay {
         self.view.send_replace(Arc::new(view));
     }
 
-    /// Subscribes to the revision of the last view that is in effect: names, virtual addresses and published ports lead
-    /// where it says. Changes that have failed are tried again, and don't delay it.
+    /// Subscribes to the revision of the last view that is in effect: names, virtual addresses, published ports and routes
+    /// lead where it says. Changes that have failed are tried again, and don't delay it.
     #[must_use]
     pub fn watch_applied(&self) -> watch::Receiver<u64> {
         self.applied.clone()
@@ -82,6 +90,26 @@ impl Overlay {
     #[must_use]
     pub fn watch_report(&self) -> watch::Receiver<Report> {
         self.report.clone()
+    }
+
+    /// Subscribes to the socket of the dashboard's route.
+    #[must_use]
+    pub fn watch_dashboard(&self) -> watch::Receiver<Option<DashboardSocket>> {
+        self.dashboard.clone()
+    }
+
+    /// Returns the access to the node's proxy.
+    #[must_use]
+    pub fn proxy(&self) -> ProxyClient {
+        self.proxy.clone()
+    }
+
+    /// Returns those of these TCP ports that the proxy couldn't have, with their holders.
+    ///
+    /// # Errors
+    /// If the overlay has stopped.
+    pub async fn taken_route_ports(&self, ports: Vec<u16>) -> Result<Vec<TakenPort>> {
+        self.call(|reply| Command::TakenPorts(ports, reply)).await
     }
 
     /// Attaches a task to its networks and publishes its ports, or changes nothing. Attaching a task again with the

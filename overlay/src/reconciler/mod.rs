@@ -19,6 +19,7 @@
 //! | `attach`, `detach` | a task's way in and out |
 //! | `guests` | links of the node's own containers to overlay networks |
 //! | `companion` | resolvers, names and IPv6 ports in the process that outlives the daemon |
+//! | `routes`, `route_ports` | the proxy, and the host's ports that it serves |
 //! | `ingress` | published ports that every node accepts |
 //! | `mtu` | the MTUs of this node and of the cluster |
 //! | `encryption` | the encrypted link to the other nodes |
@@ -43,6 +44,8 @@ mod network_netns;
 mod problems;
 mod reconcile;
 mod resync;
+mod route_ports;
+mod routes;
 mod start;
 mod state;
 mod task_netns;

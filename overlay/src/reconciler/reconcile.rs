@@ -14,6 +14,7 @@ impl State {
         let followed = self.follow_mtu().await;
         let mut desired = plan::desired(&self.context.params, &self.view, self.locals());
         let guests = self.plan_guests(&mut desired);
+        let proxy = self.plan_proxy(&mut desired);
         plan::keep_inherited(&mut desired, &self.inherited);
         let tunnel = self.reconcile_tunnel(&desired).await;
         let mut errors = self.apply_diff(&desired).await;
@@ -25,8 +26,10 @@ impl State {
                 .values()
                 .filter_map(|(_, result)| result.clone().err().map(Error::CantJoin)),
         );
+        errors.extend(self.withdraw_routes().await.err());
         errors.extend(self.reconcile_ingress().await.err());
         self.reconcile_companion().await;
+        errors.extend(self.reconcile_routes(proxy).await.err());
         for error in &errors {
             tracing::warn!(%error, "can't bring the network to its desired state; retrying");
         }

@@ -65,6 +65,8 @@ impl State {
             ),
             Step::Leftovers => {
                 self.renew_key();
+                self.routes.resync();
+                self.recheck_proxy();
                 // Tries ports again that another program had.
                 self.ipv6_ports.retain(|_, is_open| *is_open);
                 self.guests.retain(|_, guest| guest.nft.is_unchanged());

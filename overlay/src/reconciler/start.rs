@@ -95,6 +95,7 @@ impl State {
             zones_view: Arc::new(View::default()),
             dns,
             ingress: IngressState::new(IngressTable::new(host)),
+            routes: Default::default(),
             encryption,
             ipv6_ports: BTreeMap::new(),
             jobs: JoinSet::new(),

@@ -2,7 +2,8 @@
 
 use super::{
     command::Reply, context::Context, encryption::EncryptionState, ingress::IngressState,
-    network_netns::NetworkNamespaces, problems::Problems, task_netns::TaskNetns,
+    network_netns::NetworkNamespaces, problems::Problems, routes::RouteState,
+    task_netns::TaskNetns,
 };
 use crate::{
     Attached, ContainerNet, Error, LocalNetworks, Protocol, PublishedPort, Report, Result, TaskId,
@@ -117,6 +118,7 @@ pub(super) struct State {
     pub zones_view: Arc<View>,
     pub dns: Arc<Shared>,
     pub ingress: IngressState,
+    pub routes: RouteState,
     pub encryption: EncryptionState,
     pub companion: Arc<NetworkCompanion>,
     pub saved_names: saved_names::Writer,

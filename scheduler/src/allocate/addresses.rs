@@ -48,7 +48,7 @@ struct Pool<'a> {
 }
 
 /// Returns the first and the last address that tasks and services may have. The first is greater if there are none.
-pub(super) fn bounds(network: &Network) -> (u32, u32) {
+pub(crate) fn bounds(network: &Network) -> (u32, u32) {
     let ends = |net: Ipv4Net| (u32::from(net.network()), u32::from(net.broadcast()));
     let (base, end) = ends(network.subnet);
     let (first, last) = (base.saturating_add(2), end.saturating_sub(1));

@@ -15,7 +15,7 @@ pub use containers::{Claim, containers};
 pub use subnets::network;
 pub use vips::vips;
 
-pub(crate) use addresses::Addresses;
+pub(crate) use addresses::{Addresses, bounds};
 pub(crate) use ports::Ports;
 
 /// Error when nothing suitable is free. Names the object, the reason and, where there is one, the cure.

@@ -39,6 +39,18 @@ pub fn rollback(state: &State, service: &Service, update: UpdateStatus) -> Resul
             ));
         }
     }
+    let mut secrets = previous.routes.iter().flat_map(|route| route.secrets());
+    if let Some(gone) = secrets.find(|secret| state.route_secret(secret).is_none()) {
+        return Err(format!(
+            "a previous route of service {name} uses a version of {} that was removed",
+            gone.key()
+        ));
+    }
+    if let Some(conflict) = state.route_conflict(previous) {
+        return Err(format!(
+            "the previous configuration of service {name} conflicts: {conflict}"
+        ));
+    }
     let vips =
         allocate::vips(state, previous, &service.vips).map_err(|refusal| refusal.to_string())?;
     Ok(Op::UpdateService {

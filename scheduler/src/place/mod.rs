@@ -374,7 +374,6 @@ fn new_task(
 }
 
 /// Returns true if a constraint holds for a node.
-#[cfg(test)]
 pub(crate) fn matches(node: &api::model::Node, constraint: &api::model::Constraint) -> bool {
     ConstraintFilter::new(constraint).matches(node)
 }

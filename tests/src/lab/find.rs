@@ -68,20 +68,24 @@ pub fn processes(marks: &[Marks], recorded: &[ProcessId]) -> Result<Vec<Process>
     let mut known: BTreeMap<String, bool> = BTreeMap::new();
     let mut found: BTreeSet<ProcessId> = recorded.iter().copied().collect();
     let mut networks = BTreeSet::new();
-    for process in &all {
-        let Some(namespace) = procfs::namespace(process.id.pid, "mnt") else {
-            continue;
-        };
-        if Some(&namespace) == own_namespaces[0].as_ref() {
+    let namespaces = all.iter().filter_map(|process| {
+        let namespace = procfs::namespace(process.id.pid, "mnt")?;
+        (Some(&namespace) != own_namespaces[0].as_ref()).then_some((process, namespace))
+    });
+    let namespaces: Vec<_> = namespaces.collect();
+    for (process, namespace) in &namespaces {
+        if known.contains_key(namespace) {
             continue;
         }
-        // Cached per namespace. An ended process shows no mounts.
-        let marked = *known.entry(namespace).or_insert_with(|| {
-            procfs::mounts(process.id.pid)
-                .iter()
-                .any(|mount| marks.iter().any(|m| m.matches(mount)))
-        });
-        if marked {
+        // An ended process shows no mounts, nor does the proxy in its changed root.
+        let mounts = procfs::mounts(process.id.pid);
+        if !mounts.is_empty() {
+            let is_marked = |mount| marks.iter().any(|m| m.matches(mount));
+            known.insert(namespace.clone(), mounts.iter().any(is_marked));
+        }
+    }
+    for (process, namespace) in &namespaces {
+        if known.get(namespace) == Some(&true) {
             found.insert(process.id);
             networks.extend(procfs::namespace(process.id.pid, "net"));
         }

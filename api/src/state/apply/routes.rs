@@ -19,7 +19,11 @@ impl Run<'_> {
         }
     }
 
-    pub(super) fn set_proxies(&mut self, id: NetworkId, proxies: Vec<ContainerEndpoint>) -> Outcome {
+    pub(super) fn set_proxies(
+        &mut self,
+        id: NetworkId,
+        proxies: Vec<ContainerEndpoint>,
+    ) -> Outcome {
         let old = self.state.networks.get(&id);
         let mut network = Network::clone(old.ok_or_else(|| missing("network", id))?);
         let (mut nodes, mut addrs) = (BTreeSet::new(), BTreeSet::new());

@@ -1,8 +1,8 @@
 //! Order of a task's end: first all nodes stop sending it new connections, then it is stopped.
 //!
 //! A message that stops a ready task is held back until the nodes that were told at the same time have confirmed that
-//! their names, virtual addresses and published ports don't lead to the task any more. It isn't held back if no other task
-//! could take over, and never for longer than [`WAIT_MAX`].
+//! their names, virtual addresses, published ports and routes don't lead to the task any more. It isn't held back if neither
+//! another task nor a proxy could take the connections, and never for longer than [`WAIT_MAX`] or [`ROUTED_WAIT_MAX`].
 
 use api::convert;
 use api::model::{NodeId, Task, TaskId, TaskState};
@@ -13,6 +13,9 @@ use std::time::{Duration, Instant};
 
 /// Longest time for which a stop is held back: a node may be overloaded, or run an earlier release, which confirms nothing.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The same for a task with routes. A proxy confirms when the task has answered its requests, or after 5 s.
+const ROUTED_WAIT_MAX: Duration = Duration::from_secs(6);
 
 /// Stops that are held back.
 #[derive(Debug, Default)]
@@ -26,7 +29,7 @@ struct Held {
     revision: u64,
     /// Nodes that haven't confirmed it.
     waits_for: BTreeSet<NodeId>,
-    since: Instant,
+    deadline: Instant,
 }
 
 impl Withdrawals {
@@ -55,16 +58,17 @@ impl Withdrawals {
                     return true;
                 }
                 let task = state.tasks().get(&id);
-                if concerned.is_empty() || !task.is_some_and(|task| is_replaceable(state, task)) {
+                let wait = task.and_then(|task| wait_max(state, task));
+                let Some(wait) = wait.filter(|_| !concerned.is_empty()) else {
                     return false;
-                }
+                };
                 is_waiting = true;
                 let held = Held {
                     node: *node,
                     task: assigned.clone(),
                     revision,
                     waits_for: concerned.clone(),
-                    since: now,
+                    deadline: now + wait,
                 };
                 self.0.insert(id, held);
                 true
@@ -97,7 +101,7 @@ impl Withdrawals {
 
     /// Returns the stops that have waited for too long.
     pub fn overdue(&mut self, now: Instant) -> Vec<(NodeId, AssignedTask)> {
-        self.release(|held| now.duration_since(held.since) >= WAIT_MAX)
+        self.release(|held| now >= held.deadline)
     }
 
     fn release(&mut self, is_due: impl Fn(&Held) -> bool) -> Vec<(NodeId, AssignedTask)> {
@@ -108,7 +112,7 @@ impl Withdrawals {
 
 /// Returns whether a message changes where connections lead.
 fn has_routes(message: &Assignments) -> bool {
-    !message.endpoints.is_empty() || message.ingress.is_some()
+    !message.endpoints.is_empty() || message.ingress.is_some() || message.routes.is_some()
 }
 
 /// Returns the task's id if the node has to stop it.
@@ -119,17 +123,20 @@ fn stopped(assigned: &AssignedTask) -> Option<TaskId> {
     (desired > TaskState::Running).then_some(id)
 }
 
-/// Returns whether a running task receives connections that another task of its service can take over.
-fn is_replaceable(state: &State, task: &Task) -> bool {
-    let Some(service) = state.services().get(&task.service) else {
-        return false;
-    };
+/// Returns the longest wait for a running task whose connections can go elsewhere: to another task of its service, or into
+/// the queues of the proxies.
+fn wait_max(state: &State, task: &Task) -> Option<Duration> {
+    let service = state.services().get(&task.service)?;
+    if task.status.state != TaskState::Running {
+        return None;
+    }
+    if !service.spec.routes.is_empty() {
+        return Some(ROUTED_WAIT_MAX);
+    }
     let receives = !task.addresses.is_empty() || !service.spec.ingress_ports.is_empty();
-    task.status.state == TaskState::Running
-        && receives
-        && state
-            .tasks_of_service(task.service)
-            .any(|other| other.id != task.id && state.is_ready(other))
+    let mut others = state.tasks_of_service(task.service);
+    (receives && others.any(|other| other.id != task.id && state.is_ready(other)))
+        .then_some(WAIT_MAX)
 }
 
 #[cfg(test)]

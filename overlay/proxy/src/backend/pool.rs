@@ -17,7 +17,7 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     task::{Context, Poll},
     time::{Duration, Instant},
@@ -43,6 +43,8 @@ pub(crate) struct Pool {
     /// True if the last connection failed. Spares requests the lock of `suspect_until`.
     has_failed: AtomicBool,
     suspect_until: Mutex<Instant>,
+    /// Requests in progress, except endless ones.
+    busy: AtomicUsize,
 }
 
 #[derive(Debug, Default)]
@@ -78,7 +80,13 @@ impl Pool {
             opening: tokio::sync::Mutex::default(),
             has_failed: AtomicBool::new(false),
             suspect_until: Mutex::new(Instant::now()),
+            busy: AtomicUsize::new(0),
         }
+    }
+
+    /// Returns true while a request is in progress that can be expected to end.
+    pub fn is_busy(&self) -> bool {
+        self.busy.load(Relaxed) > 0
     }
 
     pub fn is_suspect(&self) -> bool {
@@ -97,18 +105,23 @@ impl Pool {
         connector: &dyn Connector,
         limit: Duration,
     ) -> io::Result<Link> {
-        let mut channel = match self.reuse(need) {
+        self.busy.fetch_add(1, Relaxed);
+        let mut link = Link {
+            pool: self.clone(),
+            channel: Channel::Taken,
+            is_counted: true,
+        };
+        link.channel = match self.reuse(need) {
             Some(channel) => channel,
             None => Box::pin(timeout(limit, self.open(need, connector)))
                 .await
                 .unwrap_or_else(|elapsed| Err(elapsed.into()))
                 .inspect_err(|_| self.suspect())?,
         };
-        if let Channel::Http1(connection) = &mut channel {
+        if let Channel::Http1(connection) = &mut link.channel {
             connection.prepare(need.is_stream);
         }
-        let pool = self.clone();
-        Ok(Link { pool, channel })
+        Ok(link)
     }
 
     fn reuse(&self, need: Need) -> Option<Channel> {
@@ -204,9 +217,18 @@ enum Channel {
 pub(crate) struct Link {
     pool: Arc<Pool>,
     channel: Channel,
+    /// True while the request keeps its pool busy.
+    is_counted: bool,
 }
 
 impl Link {
+    /// Declares that the response may never end, so that nothing waits for it.
+    pub fn stop_counting(&mut self) {
+        if std::mem::take(&mut self.is_counted) {
+            self.pool.busy.fetch_sub(1, Relaxed);
+        }
+    }
+
     /// Sends a request, and waits for the head of the response.
     pub async fn send(
         &mut self,
@@ -230,6 +252,7 @@ impl Link {
 
 impl Drop for Link {
     fn drop(&mut self) {
+        self.stop_counting();
         if let Channel::Http1(connection) = std::mem::replace(&mut self.channel, Channel::Taken)
             && connection.is_reusable()
         {

@@ -23,7 +23,7 @@ use crate::{
 };
 use http::{
     HeaderValue, Request, Response, StatusCode, Uri, Version,
-    header::{CONTENT_LENGTH, HOST, SET_COOKIE},
+    header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, SET_COOKIE},
     request::Parts,
     uri::PathAndQuery,
 };
@@ -337,7 +337,7 @@ async fn within<F: Future>(
 /// Turns a back end's response into the one for the client.
 fn accept(
     response: Response<Incoming>,
-    link: Link,
+    mut link: Link,
     asked_upgrade: bool,
     exchange: &Exchange,
 ) -> Result<Response<Source>, Failure> {
@@ -360,6 +360,10 @@ fn accept(
         return Ok(Response::from_parts(parts, Source::Tunnel(wire, early)));
     }
     headers::remove_hop_by_hop(&mut parts.headers);
+    let kind = parts.headers.get(CONTENT_TYPE);
+    if kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream")) {
+        link.stop_counting();
+    }
     // Clients of HTTP/2 wait for a body of this length.
     if parts.status == StatusCode::NO_CONTENT && body.is_end_stream() {
         parts.headers.remove(CONTENT_LENGTH);

@@ -27,6 +27,8 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
+/// Interval of the checks for requests at former back ends. A notification would cost each request more.
+const RETIRED_POLL: Duration = Duration::from_millis(5);
 /// Pause after the process has run out of descriptors or memory.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -107,6 +109,14 @@ impl Proxy {
             () = self.sweep() => {}
         }
         Ok(())
+    }
+
+    /// Waits until the back ends that have left the table have answered their requests, for each at most `limit` from
+    /// then. WebSockets and server-sent events don't count.
+    pub async fn finish_retired(&self, limit: Duration) {
+        while self.shared.has_busy_retired(limit) {
+            sleep(RETIRED_POLL).await;
+        }
     }
 
     async fn sweep(&self) {

@@ -1,0 +1,139 @@
+//! State and requests of this node's proxy.
+
+use crate::node_context::NodeContext;
+use api::proto::{
+    InspectProxyRequest, Protocol, ProxyLog, ProxyLogRequest, ProxyState, RouteError, RouteRequest,
+    TakenPort,
+};
+use overlay::proxy::Record;
+use std::io;
+use std::time::UNIX_EPOCH;
+use tonic::Status;
+
+pub async fn inspect(
+    node: &NodeContext,
+    request: InspectProxyRequest,
+) -> Result<ProxyState, Status> {
+    let mut state = ProxyState::default();
+    let ports: Vec<u16> = request.ports.into_iter().flat_map(u16::try_from).collect();
+    if !ports.is_empty() {
+        let taken = node.overlay.taken_route_ports(ports).await;
+        let taken = taken.map_err(|error| Status::unavailable(error.to_string()))?;
+        state
+            .taken_ports
+            .extend(taken.into_iter().map(|taken| TakenPort {
+                protocol: Protocol::Tcp.into(),
+                port: taken.port.into(),
+                holder: taken.holder,
+            }));
+    }
+    let proxy = node.overlay.proxy();
+    if let (Ok(status), Ok(metrics)) = tokio::join!(proxy.status(), proxy.metrics()) {
+        state.is_running = true;
+        state.challenges = status.challenges;
+        state
+            .last_errors
+            .extend(metrics.routes.into_iter().filter_map(|route| {
+                let error = route.last_error?;
+                Some(RouteError {
+                    url: route.url,
+                    at: error
+                        .time
+                        .duration_since(UNIX_EPOCH)
+                        .ok()?
+                        .as_millis()
+                        .try_into()
+                        .ok()?,
+                    text: error.message,
+                })
+            }));
+    }
+    Ok(state)
+}
+
+pub async fn log(node: &NodeContext, request: ProxyLogRequest) -> Result<ProxyLog, Status> {
+    let records = match node
+        .overlay
+        .proxy()
+        .records(request.after.unwrap_or(0))
+        .await
+    {
+        Ok(records) => records,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ProxyLog::default()),
+        Err(error) => {
+            return Err(Status::unavailable(format!(
+                "its proxy doesn't answer: {error}"
+            )));
+        }
+    };
+    Ok(select(records, &request))
+}
+
+fn select(mut records: Vec<Record>, request: &ProxyLogRequest) -> ProxyLog {
+    let position = records.last().map(|last| last.number).or(request.after);
+    let gap = records.first().zip(request.after);
+    let lost = gap.map_or(0, |(first, after)| {
+        first.number.saturating_sub(after.saturating_add(1))
+    });
+    records.retain(|record| matches(record, &request.target));
+    let tail = request.tail.map_or(usize::MAX, |tail| tail as usize);
+    let skipped = records.len().saturating_sub(tail);
+    ProxyLog {
+        requests: records.into_iter().skip(skipped).map(request_of).collect(),
+        position: position.unwrap_or(0),
+        lost,
+    }
+}
+
+fn matches(record: &Record, target: &str) -> bool {
+    let host = record.route.split('/').nth(2).unwrap_or_default();
+    target.is_empty() || [record.route.as_str(), host, &record.service].contains(&target)
+}
+
+fn request_of(record: Record) -> RouteRequest {
+    RouteRequest {
+        at: record.time_ms.try_into().unwrap_or_default(),
+        duration_us: record.duration_us,
+        node: String::new(),
+        client: record
+            .client
+            .map(|addr| addr.to_string())
+            .unwrap_or_default(),
+        method: record.method,
+        host: record.host,
+        path: record.path,
+        route: record.route,
+        service: record.service,
+        task: record.backend,
+        status: record.status.into(),
+        error: record
+            .failure
+            .map(|failure| failure.to_string())
+            .unwrap_or_default(),
+        request_bytes: record.request_bytes,
+        response_bytes: record.response_bytes,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tail_counts_matching_requests_and_a_gap_is_reported() {
+        let record = |number: u64| Record {
+            number,
+            route: ["https://a.test/x", "https://b.test"][number as usize % 2].into(),
+            path: format!("/{number}"),
+            ..Record::default()
+        };
+        let request = ProxyLogRequest {
+            target: "a.test".into(),
+            after: Some(2),
+            tail: Some(2),
+        };
+        let log = select((6..=11).map(record).collect(), &request);
+        let paths: Vec<_> = log.requests.iter().map(|request| &*request.path).collect();
+        assert_eq!((paths, log.position, log.lost), (vec!["/8", "/10"], 11, 3));
+    }
+}

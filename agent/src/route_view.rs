@@ -1,0 +1,119 @@
+//! Converts the routes in assignments to the types of the crate `overlay`. Pure.
+
+use crate::overlay_view::{ViewError, task_id};
+use api::convert;
+use api::model::Route;
+use api::proto::{self, RouteBackend, RouteTable};
+use overlay::proxy::{self, Backend, Certificate, Challenge, Redirect, Scheme, Secret, Timeouts};
+use overlay::{RouteKeys, Routes};
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+/// Returns the node's routes, or `None` if it serves none.
+pub fn routes(table: &RouteTable) -> Result<Option<Arc<Routes>>, ViewError> {
+    if table.endpoint.is_empty() {
+        return Ok(None);
+    }
+    let mut ports = BTreeSet::new();
+    let mut read = |service: &str, route: &proto::Route, backends: &[RouteBackend]| {
+        let route = Route::try_from(route.clone())?;
+        ports.extend(route.node_ports());
+        Ok::<_, ViewError>(proxy::Route {
+            service: service.to_owned(),
+            backends: backends.iter().filter_map(backend).collect(),
+            ..options(route)?
+        })
+    };
+    let mut routes = Vec::new();
+    for served in &table.routes {
+        if let Some(route) = &served.route {
+            routes.push(read(&served.service, route, &served.backends)?);
+        }
+    }
+    let dashboard = table
+        .dashboard
+        .as_ref()
+        .map(|route| read("", route, &[]))
+        .transpose()?;
+    let challenges = table.challenges.iter().map(|challenge| Challenge {
+        host: challenge.host.clone(),
+        token: challenge.token.clone(),
+        key_authorization: challenge.key_authorization.clone(),
+    });
+    Ok(Some(Arc::new(Routes {
+        endpoint: task_id(&table.endpoint)?,
+        ports,
+        table: proxy::Table {
+            routes,
+            challenges: challenges.collect(),
+            trusted_proxies: subnets(&table.trusted_proxies)?,
+            ..proxy::Table::default()
+        },
+        dashboard,
+    })))
+}
+
+fn options(route: Route) -> Result<proxy::Route, ViewError> {
+    let file = |id: Option<_>| Secret(id.as_ref().map(ToString::to_string).unwrap_or_default());
+    Ok(proxy::Route {
+        scheme: match route.https {
+            true => Scheme::Https,
+            false => Scheme::Http,
+        },
+        host: route.host,
+        path: route.path,
+        strip_path: route.strip_path,
+        redirect: route.redirect.map(|redirect| Redirect {
+            to: redirect.to,
+            permanent: redirect.permanent,
+        }),
+        sticky_cookie: route.sticky_cookie,
+        allowed: subnets(&route.allow)?,
+        htpasswd: route.basic_auth.map(|secret| file(secret.payload)),
+        body_bytes_max: route.body_bytes_max,
+        timeouts: Timeouts {
+            wait_ms: route.wait_ms,
+            response_ms: route.response_ms,
+            silence_ms: route.silence_ms,
+        },
+        ..proxy::Route::default()
+    })
+}
+
+fn backend(backend: &RouteBackend) -> Option<Backend> {
+    Some(Backend {
+        id: convert::task_id(&backend.task).ok()?.to_string(),
+        address: (
+            Ipv4Addr::from(backend.addr),
+            u16::try_from(backend.port).ok()?,
+        )
+            .into(),
+        network: String::new(),
+    })
+}
+
+/// Fails for an invalid subnet: without it, a route could be open to all.
+fn subnets(texts: &[String]) -> Result<Vec<ipnet::IpNet>, ViewError> {
+    let read = |text: &String| {
+        text.parse()
+            .map_err(|_| ViewError::RouteSubnet(text.clone()))
+    };
+    texts.iter().map(read).collect()
+}
+
+/// Returns the secrets of the node's routes.
+pub fn keys(keys: &proto::RouteKeys) -> Arc<RouteKeys> {
+    let certificates = keys.certificates.iter().map(|certificate| Certificate {
+        names: vec![certificate.host.clone()],
+        chain_pem: certificate.chain_pem.clone(),
+        key_pem: Secret(certificate.key_pem.clone().unwrap_or_default().text),
+    });
+    let passwords = keys.passwords.iter();
+    Arc::new(RouteKeys {
+        certificates: certificates.collect(),
+        passwords: passwords
+            .map(|(id, file)| (id.clone(), Secret(file.text.clone())))
+            .collect(),
+    })
+}

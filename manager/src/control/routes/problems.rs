@@ -1,0 +1,71 @@
+//! Findings about routes. Pure.
+
+use super::serving_nodes;
+use api::model::{Finding, FindingKind, LEVEL_GUARDS, Node, NodeState, Severity, Subject};
+use api::state::State;
+use scheduler::routes::{is_manager, networks};
+use std::sync::Arc;
+
+/// Returns at most one finding for the cluster, and one for each node.
+pub(crate) fn findings(state: &State) -> Vec<Finding> {
+    if state.routes().next().is_none() {
+        return Vec::new();
+    }
+    let serving = serving_nodes(state);
+    let routed = networks(state);
+    let of_nodes = serving.iter().filter(|node| is_ready(node)).filter_map(|node| {
+        let name = &node.description.hostname;
+        let subject = Subject::node(node.id, name);
+        let fault = |cause: String, cure: &str| subject.finding(Severity::Fault, FindingKind::Route, cause, cure);
+        if let Some(problem) = node.description.route_problems.first() {
+            let (cause, cure) = problem.rsplit_once("; ").unwrap_or((problem, "correct the route, and deploy again"));
+            return Some(fault(format!("node {name} doesn't serve all routes: {cause}"), cure));
+        }
+        let mut routed = routed.iter().filter_map(|id| state.networks().get(id));
+        let lacking = routed.find(|network| network.proxies.iter().all(|proxy| proxy.node != node.id))?;
+        Some(fault(
+            format!("node {name} doesn't serve all routes: its proxy has no address on network {}", lacking.spec.name),
+            "if that lasts, the subnet is full: use a larger one, or fewer nodes (`clusterctl cluster update --route-constraint`)",
+        ))
+    });
+    let old = state.nodes().values().filter(|node| {
+        is_ready(node)
+            && node.description.feature_level() < LEVEL_GUARDS
+            && state.route_settings().constraints.is_empty()
+    });
+    let old = old.map(|node| {
+        let name = &node.description.hostname;
+        Subject::node(node.id, name).finding(
+            Severity::Warning,
+            FindingKind::Route,
+            format!("node {name} serves no routes, because it runs an earlier release"),
+            "upgrade clusterd there",
+        )
+    });
+    of_cluster(state, &serving)
+        .into_iter()
+        .chain(of_nodes)
+        .chain(old)
+        .collect()
+}
+
+fn is_ready(node: &Node) -> bool {
+    node.status.state != NodeState::Down
+}
+
+fn of_cluster(state: &State, serving: &[Arc<Node>]) -> Option<Finding> {
+    let mut ready = serving.iter().filter(|node| is_ready(node)).peekable();
+    let cause = match ready.peek() {
+        None => "no ready node serves the routes",
+        Some(_)
+            if state.route_settings().dashboard.is_some()
+                && !ready.any(|node| is_manager(node)) =>
+        {
+            "no ready manager serves the dashboard's route"
+        }
+        Some(_) => return None,
+    };
+    let cure = "start a node that meets the constraints of `clusterctl cluster inspect`, or change them with `clusterctl \
+                cluster update --route-constraint`";
+    Some(Subject::cluster().finding(Severity::Fault, FindingKind::Route, cause, cure))
+}

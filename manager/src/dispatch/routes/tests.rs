@@ -1,0 +1,120 @@
+use crate::dispatch::core::Core;
+use crate::testing::{self, apply, cluster_state, running_on};
+use api::model::{
+    Certificate, LEVEL, NetworkAttachment, NetworkId, NodeId, Role, Route, RouteSettings, ServiceId,
+};
+use api::proto::Assignments;
+use api::state::{Op, State};
+
+fn route(host: &str, port: u16) -> Route {
+    Route {
+        https: true,
+        host: host.into(),
+        port,
+        ..Route::default()
+    }
+}
+
+/// Returns a manager and a worker, and a routed service with one task on the worker.
+fn shop() -> State {
+    let mut state = cluster_state();
+    let mut ops = vec![Op::CreateNetwork(Box::new(testing::network(
+        1, "shop", None,
+    )))];
+    for (id, role) in [(1, Role::Manager), (2, Role::Worker)] {
+        let mut node = testing::node(id, &format!("node{id}"));
+        (node.description.level, node.spec.role, node.cert.role) = (LEVEL, role, role);
+        ops.push(Op::CreateNode(Box::new(node)));
+    }
+    let mut service = testing::service(1, "web");
+    service.spec.routes = vec![route("shop.test", 5000)];
+    service.spec.template.networks = vec![NetworkAttachment {
+        network: NetworkId(1),
+        aliases: vec![],
+    }];
+    ops.push(Op::CreateService(Box::new(service)));
+    for host in ["shop.test", "admin.test"] {
+        let certificate = Certificate {
+            chain_pem: "chain".into(),
+            ..Certificate::default()
+        };
+        ops.push(state.put_record(host, certificate));
+    }
+    apply(&mut state, ops);
+    running_on(&mut state, 1, 1, 2, 1, &[(1, 5)]);
+    let ops = scheduler::routes::addresses(&state);
+    apply(&mut state, ops);
+    state
+}
+
+fn hosts_with_keys(message: &Assignments) -> Vec<&str> {
+    let certificates = message
+        .route_keys
+        .iter()
+        .flat_map(|keys| &keys.certificates);
+    certificates.map(|certificate| &*certificate.host).collect()
+}
+
+#[test]
+fn only_managers_get_the_dashboard_and_its_key() {
+    let mut state = shop();
+    let settings = RouteSettings {
+        dashboard: Some(route("admin.test", 0)),
+        ..RouteSettings::default()
+    };
+    let op = state.put_record("", settings);
+    apply(&mut state, vec![op]);
+    let mut core = Core::default();
+    let [manager, worker] = [1, 2].map(|id| core.open(&state, NodeId(id)));
+    assert_eq!(hosts_with_keys(&manager), ["admin.test", "shop.test"]);
+    assert_eq!(hosts_with_keys(&worker), ["shop.test"]);
+    assert!(worker.routes.unwrap().dashboard.is_none());
+    // The manager runs no task on the network.
+    assert_eq!((manager.networks.len(), manager.endpoints.len()), (1, 3));
+}
+
+#[test]
+fn a_node_that_a_constraint_excludes_loses_routes_keys_and_address() {
+    let (mut state, mut core) = (shop(), Core::default());
+    for id in [1, 2] {
+        core.open(&state, NodeId(id));
+    }
+    let settings = RouteSettings {
+        constraints: vec!["node.role==manager".parse().unwrap()],
+        ..RouteSettings::default()
+    };
+    let op = state.put_record("", settings);
+    let events = apply(&mut state, vec![op]);
+    let messages = core.advance(&state, events.iter());
+    let [(NodeId(2), message)] = &messages[..] else {
+        panic!("{messages:?}");
+    };
+    assert_eq!(message.routes, Some(Default::default()));
+    assert_eq!(message.route_keys, Some(Default::default()));
+
+    let kept = state.networks()[&NetworkId(1)].proxies[0].clone();
+    let ops = scheduler::routes::addresses(&state);
+    apply(&mut state, ops);
+    assert_eq!(state.networks()[&NetworkId(1)].proxies, [kept]);
+    assert_eq!(scheduler::routes::addresses(&state), []);
+}
+
+#[test]
+fn a_task_that_an_update_replaces_keeps_its_port() {
+    let mut state = shop();
+    let service = state.services()[&ServiceId(1)].clone();
+    let mut spec = service.spec.clone();
+    (spec.template.force, spec.routes[0].port) = (1, 8000);
+    let update = Op::UpdateService {
+        id: service.id,
+        spec: Box::new(spec),
+        vips: service.vips.clone(),
+        at_revision: service.meta.revision,
+        update: None,
+    };
+    apply(&mut state, vec![update]);
+    running_on(&mut state, 2, 1, 2, 1, &[(1, 6)]);
+    let table = Core::default().open(&state, NodeId(1)).routes.unwrap();
+    let ports = table.routes[0].backends.iter().map(|backend| backend.port);
+    assert_eq!(Vec::from_iter(ports), [5000, 8000]);
+}

@@ -1,0 +1,150 @@
+//! The daemon's questions to the proxy: one JSON query and its answer per connection.
+
+use proxy::{Metrics, Problem, Proxy, Record};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{UnixListener, UnixStream},
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+/// Time that a task gets to answer its requests, between leaving the routes and its stop signal.
+const FINISH_MAX: Duration = Duration::from_secs(5);
+/// Longest wait for an answer, besides [`FINISH_MAX`].
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const MESSAGE_BYTES_MAX: u64 = 32 << 20;
+/// Pause after the process has run out of descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Query {
+    Status,
+    Metrics,
+    Records {
+        after: u64,
+    },
+    /// Like `Status`, once the tasks that have left the routes have answered their requests.
+    Finish,
+}
+
+/// Properties of the table that the proxy serves.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ProxyStatus {
+    /// Entries that it can't serve.
+    pub problems: Vec<Problem>,
+    /// Tokens of the challenges that it answers.
+    pub challenges: Vec<String>,
+}
+
+/// Asks the node's proxy. Each call fails if none runs.
+#[derive(Debug, Clone)]
+pub struct ProxyClient {
+    path: PathBuf,
+}
+
+impl ProxyClient {
+    pub(crate) fn new(run_dir: &Path) -> Self {
+        let path = super::folder(run_dir).join("queries.sock");
+        Self { path }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the properties of the current table.
+    ///
+    /// # Errors
+    /// If no proxy answers.
+    pub async fn status(&self) -> io::Result<ProxyStatus> {
+        self.ask(Query::Status, ANSWER_TIMEOUT).await
+    }
+
+    /// Returns the counters.
+    ///
+    /// # Errors
+    /// If no proxy answers.
+    pub async fn metrics(&self) -> io::Result<Metrics> {
+        self.ask(Query::Metrics, ANSWER_TIMEOUT).await
+    }
+
+    /// Returns the kept records above a number; all of them if the number is that of an earlier process.
+    ///
+    /// # Errors
+    /// If no proxy answers.
+    pub async fn records(&self, after: u64) -> io::Result<Vec<Record>> {
+        self.ask(Query::Records { after }, ANSWER_TIMEOUT).await
+    }
+
+    /// Like [`Self::status`], once the tasks that have left the routes have answered their requests.
+    pub(crate) async fn finish(&self) -> io::Result<ProxyStatus> {
+        self.ask(Query::Finish, FINISH_MAX + ANSWER_TIMEOUT).await
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, query: Query, limit: Duration) -> io::Result<T> {
+        let asked = async {
+            let mut stream = UnixStream::connect(&self.path).await?;
+            send(&mut stream, &query).await?;
+            receive(&mut stream).await
+        };
+        timeout(limit, asked).await?
+    }
+}
+
+/// Answers queries until it is dropped.
+pub(super) async fn serve(
+    listener: UnixListener,
+    proxy: Proxy,
+    status: watch::Receiver<ProxyStatus>,
+) {
+    loop {
+        match listener.accept().await {
+            // The daemon notices a failure by the missing answer.
+            Ok((stream, _)) => drop(tokio::spawn(answer(stream, proxy.clone(), status.clone()))),
+            Err(_) => sleep(ACCEPT_PAUSE).await,
+        }
+    }
+}
+
+async fn answer(
+    mut stream: UnixStream,
+    proxy: Proxy,
+    status: watch::Receiver<ProxyStatus>,
+) -> io::Result<()> {
+    match receive(&mut stream).await? {
+        Query::Metrics => return send(&mut stream, &proxy.metrics()).await,
+        Query::Records { after } => {
+            let mut records = proxy.records(after.saturating_sub(1));
+            match records.is_empty() {
+                true => records = proxy.records(0),
+                false => records.retain(|record| record.number > after),
+            }
+            return send(&mut stream, &records).await;
+        }
+        Query::Finish => proxy.finish_retired(FINISH_MAX).await,
+        Query::Status => {}
+    }
+    let status = status.borrow().clone();
+    send(&mut stream, &status).await
+}
+
+async fn send(stream: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
+    stream.write_all(&serde_json::to_vec(message)?).await?;
+    stream.shutdown().await
+}
+
+async fn receive<T: DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
+    let mut bytes = Vec::new();
+    stream
+        .take(MESSAGE_BYTES_MAX)
+        .read_to_end(&mut bytes)
+        .await?;
+    Ok(serde_json::from_slice(&bytes)?)
+}

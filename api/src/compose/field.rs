@@ -90,6 +90,11 @@ impl<'a> Report<'a> {
         });
     }
 
+    /// Returns the number of errors so far.
+    pub fn error_count(&self) -> usize {
+        self.errors.len() + self.more
+    }
+
     /// Records the unset variables that the value at a position uses.
     pub fn unset(&mut self, at: Position, names: Vec<String>) {
         self.unset.insert(at, names);

@@ -53,6 +53,11 @@ fn is_volume_policy(path: &str, key: &str) -> bool {
     path.starts_with("volumes") && super::keys::VOLUME_POLICIES.contains(&key)
 }
 
+/// Returns true for an extension that this product reads, in the mapping at `path`.
+fn is_read(path: &str, key: &str) -> bool {
+    is_volume_policy(path, key) || (path.starts_with("services.") && key == "x-routes")
+}
+
 struct Run<'a, 'r> {
     env: Env<'a>,
     report: &'a mut Report<'r>,
@@ -91,7 +96,7 @@ impl Run<'_, '_> {
                 let named = NAMED.contains(&key);
                 for entry in entries
                     .iter_mut()
-                    .filter(|e| named || !e.key.starts_with("x-") || is_volume_policy(path, &e.key))
+                    .filter(|e| named || !e.key.starts_with("x-") || is_read(path, &e.key))
                 {
                     self.node(
                         &mut entry.node,

@@ -85,6 +85,24 @@ pub(super) const DEPLOY: Keys = Keys::new(&[
 pub(super) const JOB_SCHEDULE: Keys =
     Keys::new(&["cron", "time_zone", "overlap", "timeout", "catch_up"]);
 
+pub(super) const ROUTE: Keys = Keys::new(&[
+    "url",
+    "port",
+    "strip_path",
+    "redirect",
+    "sticky_cookie",
+    "allow",
+    "basic_auth",
+    "max_body_size",
+    "wait_timeout",
+    "response_timeout",
+    "idle_timeout",
+    "certificate",
+    "key",
+]);
+
+pub(super) const REDIRECT: Keys = Keys::new(&["to", "permanent"]);
+
 pub(super) const PLACEMENT: Keys = Keys::new(&[
     "constraints",
     "preferences",
@@ -298,6 +316,19 @@ pub(super) const EXTERNAL: Keys = Keys::new(&["name"]);
 pub(super) fn refuse(report: &mut Report<'_>, field: &Field<'_>, keys: &Keys) {
     let key = field.key;
     if key.starts_with("x-") {
+        // Ignoring these, like other extensions, would leave the service without its routes.
+        if ["x-route", "x-routes"].contains(&key.to_ascii_lowercase().as_str()) {
+            match keys.place {
+                Place::Top => {}
+                Place::Service => {
+                    report.refuse_with(field, "unknown key", "did you mean x-routes?")
+                }
+                Place::Other => {
+                    let cure = "write x-routes in the service itself, beside image";
+                    report.refuse_with(field, "unknown key", cure);
+                }
+            }
+        }
         // At the top level, such a key holds an anchor.
         if keys.place != Place::Top && VOLUME_POLICIES.contains(&key) {
             let notice = "ignored here; write it below the volume, in the section volumes:";

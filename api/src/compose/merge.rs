@@ -49,6 +49,7 @@ fn rule(path: &[&str]) -> Rule {
             ["depends_on"] => Names(started),
             ["networks" | "models"] => Names(|_| Value::Null),
             ["ports"] => Items(key::port),
+            ["x-routes"] => Items(key::route),
             ["volumes" | "devices"] => Items(key::target),
             ["secrets" | "configs"] => Items(key::payload),
             ["env_file" | "label_file"] => Items(key::file),

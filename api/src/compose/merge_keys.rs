@@ -82,3 +82,10 @@ pub(super) fn file(item: &Node) -> Option<String> {
 pub(super) fn subnet(item: &Node) -> Option<String> {
     field(item, "subnet")
 }
+
+/// URL of a route, in its normal form.
+pub(super) fn route(item: &Node) -> Option<String> {
+    let text = item.scalar().or_else(|| field(item, "url"))?;
+    let route = crate::syntax::route::url(text.split("->").next()?);
+    Some(route.ok()?.url())
+}

@@ -137,6 +137,7 @@ fn read_services<'n>(
     // DNS ignores case.
     let mut seen = BTreeSet::new();
     let mut uses_default = false;
+    let mut urls = BTreeMap::new();
     let mut depends_on = BTreeMap::new();
     for field in services {
         if !seen.insert(field.key.to_lowercase()) {
@@ -148,6 +149,16 @@ fn read_services<'n>(
         }
         let full = scope.full_name(field.key);
         let read = service::read(scope, &field, &full, report);
+        for route in &read.service.spec.routes {
+            let url = route.url();
+            if let Some((other, key)) = urls
+                .insert(url.clone(), field.key)
+                .zip(read.routes.as_ref())
+            {
+                let problem = format!("service {other} also has the route {url}");
+                report.refuse_with(key, problem, "use another host name or path");
+            }
+        }
         builds.extend(read.build);
         uses_default |= read.default_network;
         depends_on.insert(field.key, read.depends_on);

@@ -1,5 +1,9 @@
 //! Routes: URLs at which the nodes' proxies accept requests for a service.
 
+mod check;
+
+pub use check::{ROUTE_SUBNETS_MAX, RouteProblem};
+
 use super::{Constraint, NodeId, PayloadId, PayloadKey, PayloadKind, TaskId};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -13,8 +17,12 @@ pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 pub const HTTP_PORT: u16 = 80;
 /// Port of HTTPS.
 pub const HTTPS_PORT: u16 = 443;
+/// Remark about routes whose certificates come from the cluster's own CA.
+pub const ROUTE_CA_NOTE: &str = "Private names get certificates from the cluster's own CA; to trust it: `clusterctl route ca > ca.crt`, then `curl --cacert ca.crt URL`, or import the file into your browser";
+/// Remark about routes in a cluster where no node can serve them.
+pub const NO_ROUTE_NODE_NOTE: &str = "Warning: no node serves routes now; compare the route constraints in `clusterctl cluster inspect` with `clusterctl node ls`";
 /// Domains for which no public CA issues certificates (RFC 2606, 6761, 6762, 8375, and ICANN's reservations).
-const PRIVATE_DOMAINS: [&str; 10] = [
+pub const PRIVATE_DOMAINS: [&str; 10] = [
     "internal",
     "test",
     "localhost",
@@ -187,7 +195,13 @@ mod tests {
 
     #[test]
     fn only_names_that_no_public_ca_serves_are_private() {
-        for host in ["shop.test", "*.a.internal", "nas", "10.0.0.1", "x.home.arpa"] {
+        for host in [
+            "shop.test",
+            "*.a.internal",
+            "nas",
+            "10.0.0.1",
+            "x.home.arpa",
+        ] {
             assert!(is_private_host(host), "{host}");
         }
         for host in ["shop.example.com", "a.latest", "test.io", "a.in-addr.arpa"] {

@@ -4,4 +4,5 @@ pub mod detach_keys;
 pub mod duration;
 pub mod mount;
 pub mod port;
+pub mod route;
 pub mod size;

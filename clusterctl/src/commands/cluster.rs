@@ -1,9 +1,13 @@
 //! `clusterctl cluster ...`
 
+mod routes;
+
+use super::deploy::check_setting;
+use super::route::remark;
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
 use anyhow::{Context, Result, bail};
-use api::model::{ClusterSpec, Meta};
+use api::model::{ClusterSpec, Meta, RouteSettings};
 use api::proto::{ClusterInfo, InspectClusterRequest, UpdateClusterRequest};
 use serde::Serialize;
 
@@ -33,6 +37,8 @@ Examples:
   clusterctl cluster update --replace-after 1m --auto-rebalance=true
   clusterctl cluster update --task-history 5
   clusterctl cluster update --workers strict
+  clusterctl cluster update --acme-email you@example.com
+  clusterctl cluster update --route-constraint node.labels.edge==true
   clusterctl cluster update --autolock=true   # prints the unlock key")]
     Update {
         #[command(flatten)]
@@ -46,6 +52,8 @@ Examples:
         /// Lock managers at each start until `clusterctl unlock` gets the unlock key
         #[arg(long, value_name = "true|false")]
         autolock: Option<bool>,
+        #[command(flatten)]
+        routes: Box<routes::RouteArgs>,
     },
 }
 
@@ -85,6 +93,9 @@ struct ClusterSettings {
     meta: Meta,
     spec: ClusterSpec,
     autolock: bool,
+    /// Absent if the leader's release has no routes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    routes: Option<routes::Shown>,
 }
 
 impl TryFrom<ClusterInfo> for ClusterSettings {
@@ -97,6 +108,11 @@ impl TryFrom<ClusterInfo> for ClusterSettings {
             meta: info.meta.context(missing)?.try_into()?,
             spec: info.spec.context(missing)?.try_into()?,
             autolock: info.autolock,
+            routes: info
+                .routes
+                .map(RouteSettings::try_from)
+                .transpose()?
+                .map(Into::into),
         })
     }
 }
@@ -120,6 +136,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             workers,
             worker_exec,
             autolock,
+            routes,
         } => {
             let request = UpdateClusterRequest {
                 heartbeat_ms: timing.heartbeat,
@@ -132,13 +149,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 strict_workers: workers.map(|workers| workers == Workers::Strict),
                 cert_expiry_ms: None,
                 docker_tuning: None,
+                routes: routes.change()?,
             };
             if request == UpdateClusterRequest::default() {
                 bail!(
                     "nothing to change: give --heartbeat, --dead-after, --replace-after, --auto-rebalance, \
-                     --task-history, --workers, --worker-exec or --autolock"
+                     --task-history, --workers, --worker-exec, --autolock or an option for routes"
                 );
             }
+            check_setting(client, request.routes.as_ref().map(|_| "routes")).await?;
             let was_locked = match autolock {
                 Some(false) => {
                     let mut control = client.control();
@@ -147,9 +166,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 }
                 _ => false,
             };
-            let reply = client.control().update_cluster(request).await?;
+            let reply = client.control().update_cluster(request).await?.into_inner();
             output::line("Cluster updated.")?;
-            match reply.into_inner().unlock_key.as_str() {
+            reply.notes.iter().for_each(remark);
+            match reply.unlock_key.as_str() {
                 "" if was_locked => output::line(super::unlock_key::KEEP_OLD),
                 "" => Ok(()),
                 key => output::line(format!("\n{}", super::unlock_key::advice(key))),
@@ -160,7 +180,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 
 fn print(shown: &ClusterSettings) -> Result<()> {
     let spec = &shown.spec;
-    for (name, value) in [
+    let routes = shown.routes.iter();
+    let routes = routes.flat_map(|routes| routes.lines(spec.strict_workers));
+    let general = [
         ("Cluster", shown.id.clone()),
         ("Heartbeat", format!("every {} ms", spec.heartbeat_ms)),
         (
@@ -201,7 +223,8 @@ fn print(shown: &ClusterSettings) -> Result<()> {
         ),
         ("Worker exec", spec.worker_exec.to_string()),
         ("Autolock", shown.autolock.to_string()),
-    ] {
+    ];
+    for (name, value) in general.into_iter().chain(routes) {
         output::line(format!("{:<14}{value}", format!("{name}:")))?;
     }
     Ok(())

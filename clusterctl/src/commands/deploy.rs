@@ -110,6 +110,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         let request = DeployStackRequest {
             spec: None,
             dry_run: Some((&spec).into()),
+            level: api::model::LEVEL,
             pull,
         };
         let planned = client.control().deploy_stack(request).await?.into_inner();
@@ -133,6 +134,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = DeployStackRequest {
         spec: Some((&spec).into()),
         dry_run: None,
+        level: api::model::LEVEL,
         pull,
     };
     let done = client.control().deploy_stack(request).await?.into_inner();
@@ -146,6 +148,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         for object in names {
             progress.print(&format!("{what} {object}"));
         }
+    }
+    for url in &done.urls {
+        progress.print(&format!("Route: {url}"));
     }
     for note in project.notes.iter().chain(&done.notes) {
         progress.print(note);

@@ -4,6 +4,7 @@ mod change;
 mod compose;
 mod merge;
 mod pretty;
+mod routes;
 pub(super) mod schedule;
 mod settings;
 

@@ -1,9 +1,11 @@
 //! Cluster settings.
 
+mod routes;
+
 use super::{Change, Control, validate};
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{Cluster, LEVEL_GUARDS};
+use api::model::{Cluster, LEVEL_GUARDS, RouteSettings};
 use api::proto::{
     ClusterInfo, ClusterSpec, GetUnlockKeyReply, GetUnlockKeyRequest, InspectClusterRequest, Meta,
     UpdateClusterRequest,
@@ -22,24 +24,31 @@ fn there(state: &State) -> Result<&Cluster, Refusal> {
         .ok_or_else(|| Refusal::not_found("there is no cluster yet"))
 }
 
-fn info(cluster: &Cluster) -> ClusterInfo {
+fn info(cluster: &Cluster, routes: &RouteSettings) -> ClusterInfo {
     ClusterInfo {
         id: convert::id_bytes(cluster.id.0),
         meta: Some(Meta::from(&cluster.meta)),
         spec: Some(ClusterSpec::from(&cluster.spec)),
         autolock: cluster.lock.key.is_some(),
         unlock_key: String::new(),
+        routes: Some(routes.into()),
+        notes: Vec::new(),
     }
 }
 
 pub async fn inspect(control: &Control, _: InspectClusterRequest) -> Result<ClusterInfo, Status> {
-    Ok(control.read(|state| there(state).map(info)).await??)
+    let look = |state: &State| there(state).map(|cluster| info(cluster, state.route_settings()));
+    Ok(control.read(look).await??)
 }
 
 pub async fn update(
     control: &Control,
     request: UpdateClusterRequest,
 ) -> Result<ClusterInfo, Status> {
+    let probed = match &request.routes {
+        Some(change) => routes::probe(control, change).await?,
+        None => Vec::new(),
+    };
     control
         .change(|state, _| {
             let old = there(state)?;
@@ -79,15 +88,22 @@ pub async fn update(
             {
                 cluster.lock = old.lock.next(locks);
             }
-            let ops = if cluster == *old {
-                Vec::new()
-            } else {
-                vec![Op::UpdateCluster {
+            let mut ops = Vec::new();
+            if cluster != *old {
+                ops.push(Op::UpdateCluster {
                     at_revision: old.meta.revision,
                     cluster: Box::new(cluster.clone()),
-                }]
+                });
+            }
+            let settings = match &request.routes {
+                Some(change) => routes::changed(state, change)?,
+                None => state.route_settings().clone(),
             };
-            let mut answer = info(&cluster);
+            let mut answer = info(&cluster, &settings);
+            if settings != *state.route_settings() {
+                ops.push(state.put_record("", settings));
+            }
+            answer.notes = [probed.clone(), routes::review(state, &ops)?].concat();
             if cluster.lock != old.lock
                 && let Some(key) = &cluster.lock.key
             {

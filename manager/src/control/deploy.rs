@@ -10,8 +10,13 @@ mod dependents;
 mod payloads;
 mod policies;
 mod ports;
+mod route_ports;
+mod routes;
 mod stack_networks;
 mod warnings;
+
+pub(super) use route_ports::{check_ports_free, check_route_ports, unchecked as unchecked_ports};
+pub(super) use routes::{host_port_conflict, notes as route_notes};
 
 use super::cluster::OLD_MANAGER;
 use super::{jobs, lookup, networks, room, validate, volumes};
@@ -34,6 +39,8 @@ struct Plan {
     reply: DeployStackReply,
     /// The stack doesn't exist yet.
     is_new: bool,
+    /// Services that an operation of the plan has taken routes or ports from.
+    released: BTreeSet<ServiceId>,
 }
 
 /// Returns the transaction that makes the stack match the file. It is empty if nothing has changed.
@@ -100,10 +107,7 @@ pub fn single(
     }
     let spec = StackSpec {
         external_networks: service.networks.keys().cloned().collect(),
-        external_payloads: {
-            let keys = service.payloads.iter().map(|file| file.source.clone());
-            keys.collect::<BTreeSet<_>>().into_iter().collect()
-        },
+        external_payloads: payloads::used_by(service).into_iter().collect(),
         ..StackSpec::default()
     };
     let ids = Ids {
@@ -111,6 +115,7 @@ pub fn single(
         payloads: plan.payloads(&spec, &mut new_id),
     };
     plan.service(name, service, &ids, &mut new_id);
+    plan.finish_routes(state, [name].into_iter());
     if let Some(service) = plan.state.service_by_name(name) {
         plan.problems
             .extend(jobs::dependency_problems(&plan.state, service));
@@ -162,6 +167,7 @@ fn build(
         networks: plan.networks(spec, &mut new_id),
         payloads: plan.payloads(spec, &mut new_id),
     };
+    plan.release_routes(spec);
     // A service with a chosen address comes first, so that no other one gets it.
     let mut services: Vec<_> = spec.services.iter().collect();
     services.sort_by_key(|(_, service)| service.addresses.is_empty());
@@ -170,6 +176,7 @@ fn build(
     }
     plan.restart_dependents(state, spec);
     plan.policies(state, spec);
+    plan.finish_routes(state, spec.services.keys());
     plan.reply
         .notes
         .extend(volumes::notes::of_deploy(state, &plan.state, spec));
@@ -191,6 +198,7 @@ impl Plan {
             problems: Vec::new(),
             reply: DeployStackReply::default(),
             is_new,
+            released: BTreeSet::new(),
         }
     }
 
@@ -203,7 +211,7 @@ impl Plan {
     }
 
     /// Tries an operation and adds it to the transaction, or records its problem.
-    fn push(&mut self, op: Op) -> bool {
+    fn push(&mut self, mut op: Op) -> bool {
         let revision = self.state.revision() + 1;
         match self.state.apply(
             revision,
@@ -213,6 +221,14 @@ impl Plan {
             },
         ) {
             Ok(_) => {
+                // The revision of the earlier update only exists in the plan's copy.
+                if let Op::UpdateService {
+                    id, at_revision, ..
+                } = &mut op
+                    && self.released.contains(id)
+                {
+                    *at_revision = Op::SAME_TRANSACTION;
+                }
                 self.ops.push(op);
                 true
             }
@@ -303,6 +319,9 @@ impl Plan {
         {
             self.problems
                 .push(format!("service {name}: SCTP ports: {old}"));
+            return;
+        }
+        if !self.prepare_routes(&mut spec, ids, new_id) {
             return;
         }
         match self.state.service_by_name(name).cloned() {
@@ -425,7 +444,11 @@ impl Plan {
         let is_same = spec == there.spec;
         spec.docker_form = docker_form.or(spec.docker_form);
         if spec == there.spec && !self.is_new && !is_paused {
-            self.reply.unchanged.push(format!("service {name}"));
+            let list = match self.released.contains(&there.id) {
+                true => &mut self.reply.updated,
+                false => &mut self.reply.unchanged,
+            };
+            list.push(format!("service {name}"));
             return;
         }
         // Deploying the same again resumes an update that has failed.

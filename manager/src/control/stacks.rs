@@ -4,7 +4,7 @@ use super::deploy_images::Resolved;
 use super::services::task_ids;
 use super::{Change, Control, deploy, lookup};
 use crate::refusal::Refusal;
-use api::model::{ServiceMode, StackSpec};
+use api::model::{LEVEL_GUARDS, ServiceMode, StackSpec};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
     RemoveStackRequest, StackRow,
@@ -38,8 +38,10 @@ pub async fn deploy(
 ) -> Result<DeployStackReply, Status> {
     if let Some(spec) = request.dry_run {
         let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
+        check_ports(control, &spec).await?;
         let images = Resolved::new(control, &spec, &request.pull).await;
         let plan = |state: &State| {
+            check_client_level(state, &spec, request.level)?;
             let pinned = images.pinned(state);
             let mut reply = deploy::dry_run(state, &pinned, now(), rand::random)?;
             images.annotate(state, &pinned, &mut reply);
@@ -55,9 +57,11 @@ pub async fn deploy(
         .spec
         .ok_or_else(|| Status::invalid_argument("the request has no stack"))?;
     let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
+    check_ports(control, &spec).await?;
     let images = Resolved::new(control, &spec, &request.pull).await;
     control
         .change_stack(&spec.name, |state, at| {
+            check_client_level(state, &spec, request.level)?;
             let pinned = images.pinned(state);
             let plan = || deploy::plan(state, &pinned, at, rand::random);
             let (ops, mut answer) = match spec.services.len() {
@@ -68,6 +72,35 @@ pub async fn deploy(
             Ok(Change { ops, answer })
         })
         .await
+}
+
+/// Refuses the deploy of a client that has ignored `x-routes`, if that would remove routes.
+pub(super) fn check_client_level(
+    state: &State,
+    stack: &StackSpec,
+    level: u32,
+) -> Result<(), Refusal> {
+    let mut wanted = stack.services.values();
+    if level >= LEVEL_GUARDS || wanted.any(|service| !service.spec.routes.is_empty()) {
+        return Ok(());
+    }
+    let mut services = state.services_of_stack(&stack.name);
+    match services.find(|service| !service.spec.routes.is_empty()) {
+        Some(service) => Err(Refusal::first(format!(
+            "service {} has routes, which this client's release would remove; upgrade it",
+            service.spec.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+async fn check_ports(control: &Control, stack: &StackSpec) -> Result<(), Refusal> {
+    let specs: Vec<_> = stack
+        .services
+        .values()
+        .map(|service| &service.spec)
+        .collect();
+    deploy::check_route_ports(control, &specs, Some(&stack.name)).await
 }
 
 /// Removes the stack at once. Its services stay hidden until their last task has ended, so that the containers still
@@ -109,6 +142,7 @@ pub fn removal(state: &State, name: &str) -> Result<(Vec<Op>, RemoveStackReply),
             spec.mode = ServiceMode::Replicated { replicas: 0 };
             // Free for the next deploy.
             spec.ingress_ports.clear();
+            spec.routes.clear();
             ops.push(Op::UpdateService {
                 id: service.id,
                 spec: Box::new(spec),

@@ -58,7 +58,7 @@ fn shown(text: &str) -> String {
 }
 
 /// Checks the name of a stack, which becomes part of its services' names.
-fn stack_name(text: &str, problems: &mut Problems) {
+pub(super) fn stack_name(text: &str, problems: &mut Problems) {
     let ends = |text: &str| !text.starts_with('_') && !text.ends_with('_');
     if !is_label(text) || !ends(text) {
         problems.push(format!(
@@ -256,12 +256,33 @@ pub fn service(spec: &ServiceSpec, problems: &mut Problems) {
             ));
         }
     }
+    routes(&what, spec, problems);
     template::template(&what, &spec.template, problems);
     let publishes = !(spec.ports.is_empty() && spec.ingress_ports.is_empty());
     if spec.template.network_mode != NetworkMode::Networks && publishes {
         problems.push(format!(
             "{what}: it has no network interfaces of its own, so it can't publish ports; remove its ports or its network mode"
         ));
+    }
+}
+
+fn routes(what: &str, spec: &ServiceSpec, problems: &mut Problems) {
+    bounded(what, "routes", spec.routes.len(), problems);
+    problems.extend(
+        spec.routes_problem()
+            .map(|problem| format!("{what}: {problem}")),
+    );
+    let mut urls = BTreeSet::new();
+    for route in &spec.routes {
+        let what = format!("{what}: route {}", shown(&route.url()).escape_debug());
+        let found = route.problems().into_iter();
+        problems.extend(found.map(|problem| format!("{what}: {problem}")));
+        for secret in route.secrets() {
+            object("secret", &secret.name, problems);
+        }
+        if !urls.insert(route.url()) {
+            problems.push(format!("{what} is listed twice"));
+        }
     }
 }
 
@@ -411,7 +432,9 @@ pub fn stack(spec: &StackSpec, problems: &mut Problems) {
         if *key != part.spec.name || part.spec.stack.as_deref() != owner {
             problems.push(format!("{what}: it doesn't belong to stack {}", spec.name));
         }
-        let sources = part.payloads.iter().map(|file| &file.source);
+        let of_routes = part.spec.routes.iter().flat_map(|route| route.secrets());
+        let sources = part.payloads.iter().map(|file| file.source.clone());
+        let sources = sources.chain(of_routes.map(|secret| secret.key()));
         for source in sources.filter(|source| !payloads::has(spec, source)) {
             problems.push(format!("{what}: {source} doesn't belong to the stack"));
         }

@@ -76,6 +76,7 @@ pub(in crate::compose) const SERVICE: Keys = Keys {
         "uts",
         "volumes_from",
         "working_dir",
+        "x-routes",
     ],
     ignored: &[
         // Services on the same network reach all of each other's ports.

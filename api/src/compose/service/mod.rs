@@ -20,6 +20,7 @@ mod peers;
 mod ports;
 mod process;
 mod resources;
+mod routes;
 mod schedule;
 mod security;
 mod update;
@@ -61,6 +62,8 @@ pub(super) struct Read<'n> {
     /// True if the service joins the stack's default network.
     pub default_network: bool,
     pub depends_on: Dependencies<'n>,
+    /// The key `x-routes`.
+    pub routes: Option<Field<'n>>,
     pub build: Option<build::Build>,
 }
 
@@ -129,6 +132,7 @@ pub(super) fn read<'n>(
             "x-schedule" => {
                 report.refuse_with(key, "unknown key", "did you mean deploy.x-schedule?")
             }
+            "x-routes" => spec.routes = routes::read(scope.secrets, key, report),
             "depends_on" => {
                 (depends_on, terms) =
                     depends_on::read(&scope.services.keys, field.key, key, report);
@@ -194,6 +198,10 @@ pub(super) fn read<'n>(
     if let Some(ports) = ports {
         check_ports(report, ports, &mut spec);
     }
+    let routes = fields.iter().find(|key| key.key == "x-routes");
+    if let Some((key, problem)) = routes.zip(spec.routes_problem()) {
+        routes::refuse(report, key, problem);
+    }
     for (name, item) in links.into_iter().chain(joined.shares) {
         if name != field.key && !depends_on.iter().any(|(other, _)| *other == name) {
             depends_on.push((name, item));
@@ -219,6 +227,7 @@ pub(super) fn read<'n>(
         },
         default_network: joined.default_network,
         depends_on,
+        routes: routes.cloned(),
         build,
     }
 }

@@ -5,7 +5,7 @@ use crate::compose::field::{Field, Report};
 use crate::compose::keys::{self, SERVICE_PAYLOAD};
 use crate::compose::payloads::Payloads;
 use crate::compose::yaml::{Value, shorten};
-use crate::model::{FILE_MODE, PayloadFile, PayloadKind};
+use crate::model::{FILE_MODE, PayloadFile, PayloadKey, PayloadKind};
 
 /// Reads `secrets:` or `configs:` of a service.
 pub(super) fn read(
@@ -37,14 +37,14 @@ pub(super) fn read(
     files
 }
 
-/// Returns the file of a declared secret or config at its default path.
-fn source(
+/// Returns a declared secret or config by its key in the file.
+pub(super) fn declared(
     payloads: &Payloads,
     field: &Field<'_>,
     key: &str,
     kind: PayloadKind,
     report: &mut Report<'_>,
-) -> Option<PayloadFile> {
+) -> Option<PayloadKey> {
     let shown = shorten(key);
     let Some(source) = payloads.find(key) else {
         let cure = match keys::nearest(key, payloads.keys()) {
@@ -54,6 +54,18 @@ fn source(
         report.refuse_with(field, format!("the {kind} {shown:?} is not declared"), cure);
         return None;
     };
+    Some(source)
+}
+
+/// Returns the file of a declared secret or config at its default path.
+fn source(
+    payloads: &Payloads,
+    field: &Field<'_>,
+    key: &str,
+    kind: PayloadKind,
+    report: &mut Report<'_>,
+) -> Option<PayloadFile> {
+    let source = declared(payloads, field, key, kind, report)?;
     let target = check_target(field, &kind.target(key), report)?;
     Some(PayloadFile {
         source,

@@ -16,6 +16,7 @@ mod payloads;
 mod plugins;
 mod properties;
 mod published;
+mod routes;
 mod samples;
 mod schedules;
 mod standby;

@@ -7,7 +7,7 @@ use super::settings::{Lists, Removals, Settings, name_for_update};
 use crate::client::Client;
 use crate::commands::deploy::check::warn;
 use crate::commands::deploy::check_setting;
-use crate::commands::wait;
+use crate::commands::{route, wait};
 use crate::credentials::RegistryAuthArg;
 use crate::output;
 use anyhow::{Context, Result, ensure};
@@ -33,6 +33,7 @@ A service without --network joins the network \"default\", which is created when
 
 Examples:
   clusterctl service create --name web --replicas 2 -p 8080:80 nginx
+  clusterctl service create --name shop --route 'https://shop.test -> 80' nginx
   clusterctl service create --name db --network shop --mount source=data,target=/var/lib/mysql \\
       -e MYSQL_ROOT_PASSWORD=secret mysql:5.7
   clusterctl service create --name migrate --mode replicated-job --network shop shop/app ./migrate
@@ -72,6 +73,7 @@ pub struct Create {
 Examples:
   clusterctl service update --image nginx:1.27 shop_web
   clusterctl service update --env-add DEBUG=1 --env-rm TRACE --limit-memory 512m shop_web
+  clusterctl service update --route-add 'https://shop.example.com -> 80' --route-rm https://shop.test shop_web
   clusterctl service update --force shop_web"
 )]
 pub struct Update {
@@ -181,6 +183,9 @@ pub async fn create(client: &Client, args: Create) -> Result<()> {
     };
     let made = client.control().put_service(request).await?.into_inner();
     output::line(Service::try_from(made)?.id)?;
+    if !service.spec.routes.is_empty() {
+        route::announce(client, &name).await;
+    }
     args.common
         .wait(
             client,
@@ -261,6 +266,9 @@ pub async fn update(client: &Client, args: Update) -> Result<()> {
     })
     .await?;
     output::line(&name)?;
+    if !args.lists.route.is_empty() {
+        route::announce(client, &name).await;
+    }
     let undo = format!("`clusterctl service rollback {name}` undoes the change");
     args.common.wait(client, vec![name], &undo).await
 }

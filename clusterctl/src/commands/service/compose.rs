@@ -1,5 +1,6 @@
 //! Translates options into a service of a Compose file, whose reader checks the values.
 
+use super::routes;
 use super::settings::{Lists, Settings};
 use crate::commands::payload;
 use anyhow::{Context, Result, bail};
@@ -119,6 +120,9 @@ fn build(options: Options<'_>) -> Result<Value> {
         each(&lists.placement_pref, preference)?,
     );
     list("ports", each(&lists.publish, port)?);
+    let route_items = each(&lists.route, routes::item)?;
+    let route_secrets = external(routes::secrets(&route_items));
+    list("x-routes", route_items);
     list("volumes", each(&lists.mount, mount)?);
     list("secrets", each(&lists.secret, payload_file)?);
     list("configs", each(&lists.config, payload_file)?);
@@ -174,6 +178,7 @@ fn build(options: Options<'_>) -> Result<Value> {
         "secrets": named("secrets", "source"),
         "configs": named("configs", "source"),
     });
+    set(&mut file, "secrets", route_secrets);
     for text in &lists.mount {
         declare_driver(&mut file["volumes"], text.parse()?)?;
     }

@@ -142,7 +142,7 @@ pub struct Changes<'a> {
 ///
 /// # Errors
 /// If an option doesn't suit the service.
-pub fn apply(service: StackService, changes: Changes<'_>) -> Result<StackService> {
+pub fn apply(service: StackService, mut changes: Changes<'_>) -> Result<StackService> {
     if changes.settings.replicas.is_some() && service.spec.mode == ServiceMode::Global {
         bail!(
             "service {} is global: it runs one task on each suitable node, and has no number of replicas",
@@ -150,6 +150,8 @@ pub fn apply(service: StackService, changes: Changes<'_>) -> Result<StackService
         );
     }
     let mut service = set_values(&service, &changes)?;
+    let routes = std::mem::take(&mut changes.options.spec.routes);
+    super::routes::merge(&mut service.spec, routes, &changes.removals.route)?;
     merge_lists(&mut service, changes.options, changes.removals);
     Ok(service)
 }

@@ -73,6 +73,11 @@ pub fn text(row: &ServiceRow) -> String {
     text.section("Rollbacks", |text| policy(text, &spec.rollback));
     text.line("Networks", output::join(&row.networks));
     text.line("Ports", row.ports());
+    text.section("Routes", |text| {
+        for route in &spec.routes {
+            text.0 += &format!("{}\n", api::syntax::route::describe(route));
+        }
+    });
     text.0.truncate(text.0.trim_end().len());
     text.0 + "\n"
 }

@@ -189,6 +189,9 @@ pub struct Lists {
     /// Publish a port on all nodes: PORT:CONTAINER_PORT, or published=PORT,target=PORT[,mode=host]
     #[arg(short, long, value_name = "PORT")]
     pub publish: Vec<String>,
+    /// Serve a URL on all nodes: 'https://NAME[/PATH] -> CONTAINER_PORT', or url=URL,port=PORT[,KEY=VALUE] with the keys of x-routes
+    #[arg(long, value_name = "ROUTE")]
+    pub route: Vec<String>,
     /// Attach the containers to a network: NAME, or name=NAME,alias=ALIAS
     #[arg(long, value_name = "NETWORK")]
     pub network: Vec<String>,
@@ -279,6 +282,14 @@ pub struct Removals {
         help_heading = "Removals"
     )]
     pub publish: Vec<String>,
+    /// Remove a route
+    #[arg(
+        id = "route-rm",
+        long = "route-rm",
+        value_name = "URL",
+        help_heading = "Removals"
+    )]
+    pub route: Vec<String>,
     /// Detach the containers from a network
     #[arg(
         id = "network-rm",
@@ -378,12 +389,13 @@ pub struct Removals {
 }
 
 /// Names that repeatable options have in `service update`, as in docker.
-const NAMES_FOR_UPDATE: [(&str, &str); 17] = [
+const NAMES_FOR_UPDATE: [(&str, &str); 18] = [
     ("env", "env-add"),
     ("label", "label-add"),
     ("container-label", "container-label-add"),
     ("mount", "mount-add"),
     ("publish", "publish-add"),
+    ("route", "route-add"),
     ("network", "network-add"),
     ("secret", "secret-add"),
     ("config", "config-add"),

@@ -64,9 +64,12 @@ fn change(before: &State, after: &State, action: Action, text: &str) -> StackCha
     if kind == "service" {
         let (old, new) = (before.service_by_name(name), after.service_by_name(name));
         count_tasks(before, old.map(|s| &**s), new.map(|s| &**s), &mut change);
-        if let (Some(old), Some(new), Action::Changed) = (old, new, action) {
-            change.settings = difference(&service(before, old), &service(after, new));
-        }
+        let [old, new] = [(before, old), (after, new)].map(|(state, it)| match (it, action) {
+            (Some(it), Action::Changed) => service(state, it),
+            (Some(it), Action::Created | Action::Removed) => routes(state, it),
+            _ => Settings::new(),
+        });
+        change.settings = difference(&old, &new);
     } else if action == Action::Changed {
         change.settings = difference(&payload(before, text), &payload(after, text));
     }
@@ -145,10 +148,27 @@ fn policy(state: &State, stack: &str, volume: &str) -> Settings {
     settings
 }
 
+/// Returns the routes of a service, with the versions of their secrets.
+fn routes(state: &State, service: &Service) -> Settings {
+    let mut settings = Settings::new();
+    for mut route in service.spec.routes.iter().cloned() {
+        for secret in route.secrets_mut() {
+            let payload = secret.payload.and_then(|id| state.payloads().get(&id));
+            if let Some(payload) = payload.filter(|payload| payload.version > 0) {
+                secret.name = format!("{} (version {})", secret.name, payload.version);
+            }
+        }
+        let text = api::syntax::route::describe(&route);
+        settings.insert(("x-routes".into(), route.url()), text);
+    }
+    settings
+}
+
 /// Returns the settings of a service by their Compose keys.
 fn service(state: &State, service: &Service) -> Settings {
     let mut spec = service.spec.clone();
-    let mut settings = Settings::new();
+    let mut settings = routes(state, service);
+    spec.routes.clear();
     if let Some(image) = spec.template.container.pinned_image.take() {
         settings.insert(("image.id".into(), String::new()), image.id);
     }

@@ -53,7 +53,7 @@ impl Plan {
         if !self.push(op) {
             return false;
         }
-        let earlier = self.ops[..before].iter_mut().find_map(|op| match op {
+        let earlier = self.ops[..before].iter_mut().rev().find_map(|op| match op {
             Op::UpdateService { id: of, spec, .. } if *of == id => Some(spec),
             _ => None,
         });

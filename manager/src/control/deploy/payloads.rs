@@ -3,11 +3,18 @@
 use super::{OLD_MANAGER, Plan, lookup};
 use api::content_template::reads_labels;
 use api::model::{
-    LEVEL_GUARDS, Meta, Payload, PayloadId, PayloadKey, PayloadSpec, ServiceSpec, StackSpec,
-    Templating,
+    LEVEL_GUARDS, Meta, Payload, PayloadId, PayloadKey, PayloadSpec, Route, RouteSecret,
+    ServiceSpec, StackService, StackSpec, Templating,
 };
 use api::state::Op;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Returns the secrets and configs of a service's tasks and routes.
+pub(super) fn used_by(service: &StackService) -> BTreeSet<PayloadKey> {
+    let of_routes = service.spec.routes.iter().flat_map(Route::secrets);
+    let of_tasks = service.payloads.iter().map(|file| file.source.clone());
+    of_tasks.chain(of_routes.map(RouteSecret::key)).collect()
+}
 
 impl Plan {
     /// Creates the missing payloads and returns the ids of all that services may refer to.
@@ -28,11 +35,7 @@ impl Plan {
                 None => self.no_external(key),
             }
         }
-        let used: BTreeSet<PayloadKey> = spec
-            .services
-            .values()
-            .flat_map(|service| service.payloads.iter().map(|file| file.source.clone()))
-            .collect();
+        let used: BTreeSet<PayloadKey> = spec.services.values().flat_map(used_by).collect();
         for wanted in spec
             .payloads
             .iter()

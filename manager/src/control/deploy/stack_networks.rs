@@ -72,7 +72,7 @@ impl Plan {
         Some(there.id)
     }
 
-    fn new_network(&mut self, wanted: &NetworkSpec, id: NetworkId) -> Option<NetworkId> {
+    pub(super) fn new_network(&mut self, wanted: &NetworkSpec, id: NetworkId) -> Option<NetworkId> {
         match networks::allocated(&self.state, id, wanted) {
             Ok(network) => {
                 let made = self.push(Op::CreateNetwork(Box::new(network)));

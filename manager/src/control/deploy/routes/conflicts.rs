@@ -1,0 +1,113 @@
+//! Conflicts of routes with each other and with published ports. Pure.
+
+use api::model::{Protocol, ROUTES_MAX, Route, ServiceSpec, is_private_host};
+use api::state::State;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Returns the reason why the state would refuse a service, with its cure.
+pub(super) fn with_others(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let conflict = state.route_conflict(spec)?;
+    let dashboard = state.route_settings().dashboard.as_ref();
+    let mut holders = spec
+        .routes
+        .iter()
+        .filter_map(|route| state.route_holder(&route.url()));
+    let is_of_dashboard = |route: &Route| dashboard.is_some_and(|own| own.host == route.host);
+    let cure = if holders.any(|holder| holder.spec.name != spec.name) {
+        "use another host name or path, or remove the route from that service first"
+    } else if spec.routes.iter().any(is_of_dashboard) {
+        "use another host name, or move the dashboard with `clusterctl cluster update --dashboard`"
+    } else {
+        "routes need the ports 80 and 443 on the nodes, so replace the published port by a route, or publish another one"
+    };
+    Some(format!("service {}: {conflict}; {cure}", spec.name))
+}
+
+/// Returns the problems that only show after all changes of a deploy. `specs` are the deployed services.
+pub(super) fn of_result(before: &State, after: &State, specs: &[&ServiceSpec]) -> Vec<String> {
+    let mut problems = Vec::new();
+    let has_routes = specs.iter().any(|spec| !spec.routes.is_empty());
+    let ports_before = before.route_ports();
+    let is_deployed = |name: &str| specs.iter().any(|spec| spec.name == name);
+    problems.extend(host_port_conflict(after, |spec, port| {
+        is_deployed(&spec.name) || !ports_before.contains(&port)
+    }));
+    if !has_routes {
+        return problems;
+    }
+    let count = after.routes().count();
+    if count > ROUTES_MAX {
+        problems.push(format!(
+            "the cluster would have {count} routes, and the limit is {ROUTES_MAX}; remove some, or use a name such as *.example.com"
+        ));
+    }
+    let hosts = after.https_hosts();
+    for spec in specs {
+        for route in spec.routes.iter().filter(|route| route.https) {
+            let host = route.host.as_str();
+            if host.starts_with("*.")
+                && !is_private_host(host)
+                && matches!(hosts.get(host), Some(None))
+            {
+                problems.push(format!(
+                    "service {}: route {}: a CA can't check a wildcard over HTTP; add certificate: with a secret that has your own, or list each name",
+                    spec.name,
+                    route.url()
+                ));
+            }
+        }
+    }
+    problems.extend(other_spelling(after));
+    problems
+}
+
+/// Finds a service that publishes a port of the routes on the nodes of its tasks. With constraints, those may be nodes that
+/// serve no routes. `counts` selects the services and ports to check.
+pub(in crate::control) fn host_port_conflict(
+    state: &State,
+    counts: impl Fn(&ServiceSpec, u16) -> bool,
+) -> Option<String> {
+    let needed: BTreeSet<u16> = state.route_ports();
+    if needed.is_empty() || !state.route_settings().constraints.is_empty() {
+        return None;
+    }
+    crate::control::lookup::services(state).find_map(|service| {
+        let spec = &service.spec;
+        let ports = spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp);
+        let mut ports = ports.map(|port| port.published);
+        let port = ports.find(|port| needed.contains(port) && counts(spec, *port))?;
+        let mut routes = state.routes().map(|(route, _)| route);
+        let route = routes.find(|route| route.node_ports().contains(&port))?;
+        Some(format!(
+            "route {} needs port {port}/tcp, which service {} publishes with mode: host; publish another port, or keep routes off its nodes with `clusterctl cluster update --route-constraint`",
+            route.url(),
+            spec.name
+        ))
+    })
+}
+
+/// Finds two routes of a host whose paths begin with the same segments in another case. Some servers ignore case, so the
+/// options of one route could be avoided through the other.
+fn other_spelling(state: &State) -> Option<String> {
+    let mut seen = BTreeMap::new();
+    for (route, service) in state.routes() {
+        let name = service.map_or("", |service| service.spec.name.as_str());
+        let path = route.path.as_str();
+        let ends = path
+            .match_indices('/')
+            .map(|(at, _)| at)
+            .chain([path.len()]);
+        for prefix in ends.map(|end| &path[..end]) {
+            let key = (route.host.as_str(), prefix.to_ascii_lowercase());
+            let (spelled, other, holder) = *seen.entry(key).or_insert((prefix, route, name));
+            if spelled != prefix {
+                return Some(format!(
+                    "route {} of service {name} has {prefix}, and route {} of service {holder} has {spelled}; use one spelling",
+                    route.url(),
+                    other.url()
+                ));
+            }
+        }
+    }
+    None
+}

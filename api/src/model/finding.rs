@@ -43,8 +43,34 @@ pub struct Finding {
     pub cure: String,
 }
 
+/// Kind, object and port of a finding.
+pub type FindingKey = (FindingKind, Subject, String);
+
+impl Finding {
+    /// Returns the identity, which stays the same while the problem lasts.
+    #[must_use]
+    pub fn key(&self) -> FindingKey {
+        (self.kind, self.object.clone(), self.port.clone())
+    }
+
+    /// Returns true for faults and warnings.
+    #[must_use]
+    pub fn needs_attention(&self) -> bool {
+        self.severity != Severity::Note
+    }
+
+    /// Returns cause and cure as one line.
+    #[must_use]
+    pub fn text(&self) -> String {
+        match self.cure.as_str() {
+            "" => self.cause.clone(),
+            cure => format!("{}; {cure}", self.cause),
+        }
+    }
+}
+
 /// Object of a finding.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Proto)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Proto)]
 pub struct Subject {
     #[proto(with = lenient)]
     pub kind: SubjectKind,
@@ -89,6 +115,22 @@ impl Subject {
             name: printable(hostname),
             stack: String::new(),
         }
+    }
+
+    /// Returns a service.
+    #[must_use]
+    pub fn service(service: &super::Service) -> Self {
+        let spec = &service.spec;
+        Self {
+            id: service.id.to_string(),
+            ..Self::named(SubjectKind::Service, &spec.name, spec.stack.as_deref())
+        }
+    }
+
+    /// Returns the object's stack, if it belongs to one.
+    #[must_use]
+    pub fn stack(&self) -> Option<&str> {
+        Some(self.stack.as_str()).filter(|stack| !stack.is_empty())
     }
 
     /// Returns a machine that isn't known as a node.
@@ -151,8 +193,22 @@ pub enum Severity {
     Note,
 }
 
+impl Severity {
+    /// Returns the name, as in JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Fault => "fault",
+            Self::Warning => "warning",
+            Self::Note => "note",
+        }
+    }
+}
+
 /// Type of a finding's object.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Proto,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum SubjectKind {
     Cluster,
@@ -168,6 +224,23 @@ pub enum SubjectKind {
     #[default]
     #[serde(other)]
     Other,
+}
+
+impl SubjectKind {
+    /// Returns the name, as in JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Node => "node",
+            Self::Machine => "machine",
+            Self::Service => "service",
+            Self::Volume => "volume",
+            Self::Route => "route",
+            Self::Alert => "alert",
+            Self::Other => "other",
+        }
+    }
 }
 
 /// Type of a problem. Scripts depend on the names.
@@ -219,13 +292,89 @@ pub enum FindingKind {
     Certificate,
     /// Messages don't reach a receiver of alerts.
     Alert,
+    /// A manager doesn't answer the leader.
+    ManagerUnreachable,
+    /// A warning of the daemon that `clusterctl status` has asked.
+    Daemon,
+    /// A service runs fewer tasks than configured, or its tasks keep ending and restarting.
+    TasksMissing,
+    /// Tasks of a service are starting, and none has failed.
+    Starting,
+    /// An update of a service is stuck or paused, or was rolled back.
+    Update,
+    /// The last run of a scheduled job has failed.
+    JobFailed,
+    /// A scheduled job has skipped its last due time, or waits because of a wrong clock.
+    JobSkipped,
+    /// The data of a volume has disappeared, or is out of reach.
+    VolumeLost,
+    /// A copy of a volume takes disk space, and no task uses it.
+    UnusedCopy,
+    /// Standby copies of a volume are missing, out of date or can't take over.
+    Standby,
+    /// A volume has failed over during the last day.
+    Failover,
+    /// The restore of a volume waits or has failed.
+    Restore,
     MixedVersions,
+    /// Further findings were left out, to limit their number.
+    Omitted,
     /// Checks were left out.
     NotChecked,
     /// A type of a later release.
     #[default]
     #[serde(other)]
     Other,
+}
+
+impl FindingKind {
+    /// Returns the name, as in JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::DaemonUnreachable => "daemon_unreachable",
+            Self::Locked => "locked",
+            Self::NoAddress => "no_address",
+            Self::Quorum => "quorum",
+            Self::NodeDown => "node_down",
+            Self::NoSession => "no_session",
+            Self::DuplicateIdentity => "duplicate_identity",
+            Self::Kernel => "kernel",
+            Self::MissingProgram => "missing_program",
+            Self::Cgroups => "cgroups",
+            Self::Firewall => "firewall",
+            Self::PortInUse => "port_in_use",
+            Self::PortClosed => "port_closed",
+            Self::PathMtu => "path_mtu",
+            Self::UnequalMtu => "unequal_mtu",
+            Self::Clock => "clock",
+            Self::DiskFull => "disk_full",
+            Self::DiskReadOnly => "disk_read_only",
+            Self::DiskSlow => "disk_slow",
+            Self::RouteOverlap => "route_overlap",
+            Self::UnprotectedData => "unprotected_data",
+            Self::Backup => "backup",
+            Self::Route => "route",
+            Self::Certificate => "certificate",
+            Self::Alert => "alert",
+            Self::ManagerUnreachable => "manager_unreachable",
+            Self::Daemon => "daemon",
+            Self::TasksMissing => "tasks_missing",
+            Self::Starting => "starting",
+            Self::Update => "update",
+            Self::JobFailed => "job_failed",
+            Self::JobSkipped => "job_skipped",
+            Self::VolumeLost => "volume_lost",
+            Self::UnusedCopy => "unused_copy",
+            Self::Standby => "standby",
+            Self::Failover => "failover",
+            Self::Restore => "restore",
+            Self::MixedVersions => "mixed_versions",
+            Self::Omitted => "omitted",
+            Self::NotChecked => "not_checked",
+            Self::Other => "other",
+        }
+    }
 }
 
 #[cfg(test)]

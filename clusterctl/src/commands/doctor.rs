@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Checks each node's kernel, cgroups, firewall, clock, disk, routes and version, and all ports and the MTU between each pair \
-of nodes. On a worker, on a locked manager, outside a cluster and while clusterd is stopped, it checks this machine only. \
+of nodes. It adds the findings of `clusterctl status` about services, volumes, routes and alerts. On a worker, on a locked manager, outside a cluster and while clusterd is stopped, it checks this machine only. \
 Notes name the checks that were left out.
 
 The exit code is 1 if there is a fault, and 0 if there are only warnings and notes.
@@ -141,11 +141,15 @@ pub fn render(diagnosis: &Diagnosis) -> String {
             Severity::Note => "Note:",
         };
         let object = match found.object.kind {
-            SubjectKind::Cluster => "cluster",
-            _ => &found.object.name,
+            SubjectKind::Cluster => "cluster: ".to_owned(),
+            SubjectKind::Node | SubjectKind::Machine | SubjectKind::Other => {
+                format!("{}: ", found.object.name)
+            }
+            // The cause names the object.
+            _ => String::new(),
         };
         let (cause, cure) = (&found.cause, &found.cure);
-        text += &format!("{label:<9}{object}: {cause}\n  Cure:  {cure}\n\n");
+        text += &format!("{label:<9}{object}{cause}\n  Cure:  {cure}\n\n");
     }
     let counted = |count: usize, one, many| match count {
         0 => format!("no {many}"),

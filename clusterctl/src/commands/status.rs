@@ -1,14 +1,15 @@
 //! `clusterctl status`
 
-pub mod node_warnings;
+pub mod findings;
+pub mod lines;
 mod report;
-mod service_warnings;
-mod stuck_updates;
+mod troubles;
 
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg, short_id};
 use crate::time::ago;
 use anyhow::Result;
+use api::model::Finding;
 use api::proto::{ClusterStatus, DaemonInfo, GetInfoRequest, GetStatusRequest};
 use report::{Manager, Report};
 use tonic::Code;
@@ -18,63 +19,76 @@ use tonic::Code;
 #[command(after_help = "\
 Without a leader, this command displays what the local manager knows and how to recover, and its exit code is 1.
 
+With --check, the exit code is also 1 if there is a warning. Notes, such as of a service that is starting, don't count.
+
 Examples:
   clusterctl status
+  clusterctl status --check >/dev/null || echo 'needs attention'
   clusterctl status --stale   # what this manager knows, without a leader
-  clusterctl status --format json | jq .quorum")]
+  clusterctl status --format json | jq .findings")]
 pub struct Args {
+    /// Exit with 1 if something needs attention
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     format: FormatArg,
 }
 
-pub async fn run(client: &Client, args: Args) -> Result<()> {
+/// Runs the command and returns its exit code.
+pub async fn run(client: &Client, args: Args) -> Result<u8> {
     let info = client
         .daemon()
         .get_info(GetInfoRequest {})
         .await?
         .into_inner();
     if info.cluster_id.is_empty() {
+        // Here and below, a closed output must not hide the failure.
         for warning in &info.warnings {
-            output::line(format!("Warning: {warning}"))?;
+            let _ = output::line(format!("Warning: {warning}"));
         }
         anyhow::bail!(
             "this machine belongs to no cluster; create one with `clusterctl init` or join one with `clusterctl join`"
         );
     }
     if info.locked {
-        print_this_node(&info, ", locked")?;
+        let _ = print_this_node(&info, ", locked");
         anyhow::bail!(
             "this manager is locked: run `clusterctl unlock` on it; its containers keep running, but it accepts no new tasks until then"
         );
     }
-    let answered = client.control().get_status(GetStatusRequest {}).await;
-    match answered {
+    let format = args.format.format;
+    let refusal = match client.control().get_status(GetStatusRequest {}).await {
         Ok(status) => {
-            // The status stands without these warnings, as on a strict worker.
-            let updates = stuck_updates::warnings(client).await.unwrap_or_default();
-            show(info, status.into_inner(), updates, args.format.format)
-        }
-        Err(status) => {
-            // A worker has no state of its own to fall back to.
-            let has_no_leader = status.code() == Code::Unavailable && info.role == "manager";
-            let known = match has_no_leader && !client.has_stale_reads() {
-                true => {
-                    let mut control = client.with_stale_reads().control();
-                    control.get_status(GetStatusRequest {}).await.ok()
-                }
-                false => None,
+            let report = report(client, info, status.into_inner()).await?;
+            let printed = show(&report, format);
+            return match args.check && report.findings.iter().any(Finding::needs_attention) {
+                true => Ok(1),
+                false => printed.map(|()| 0),
             };
-            match known {
-                Some(known) => {
-                    show(info, known.into_inner(), Vec::new(), args.format.format)?;
-                    output::line("")?;
-                }
-                None if matches!(args.format.format, Format::Table) => print_this_node(&info, "")?,
-                None => {}
-            }
-            Err(status.into())
         }
-    }
+        Err(refusal) => refusal,
+    };
+    // A worker has no state of its own to fall back to.
+    let has_no_leader = refusal.code() == Code::Unavailable && info.role == "manager";
+    let stale = client.with_stale_reads();
+    let known = match has_no_leader && !client.has_stale_reads() {
+        true => stale.control().get_status(GetStatusRequest {}).await.ok(),
+        false => None,
+    };
+    let _ = match known {
+        Some(known) => {
+            let report = report(&stale, info, known.into_inner()).await?;
+            show(&report, format).and_then(|()| output::line(""))
+        }
+        None if matches!(format, Format::Table) => print_this_node(&info, ""),
+        None => Ok(()),
+    };
+    Err(refusal.into())
+}
+
+async fn report(client: &Client, info: DaemonInfo, status: ClusterStatus) -> Result<Report> {
+    let found = findings::all(client, &info, &status).await?;
+    Report::new(info, status, found)
 }
 
 /// Prints the node's identity and role, which are available without a manager.
@@ -89,17 +103,10 @@ fn print_this_node(info: &DaemonInfo, state: &str) -> Result<()> {
     ))
 }
 
-fn show(
-    info: DaemonInfo,
-    cluster: ClusterStatus,
-    more_warnings: Vec<String>,
-    format: Format,
-) -> Result<()> {
-    let mut shown = Report::new(info, cluster)?;
-    shown.warnings.extend(more_warnings);
+fn show(report: &Report, format: Format) -> Result<()> {
     match format {
-        Format::Json => output::json(&shown),
-        Format::Table => print(&shown),
+        Format::Json => output::json(report),
+        Format::Table => print(report),
     }
 }
 
@@ -178,6 +185,9 @@ fn print(status: &Report) -> Result<()> {
     output::list(Format::Table, &status.managers, &header, |m| row(m, now))?;
     for warning in &status.warnings {
         output::line(format!("\nWarning: {warning}"))?;
+    }
+    for note in lines::lines(&status.findings, |found| !found.needs_attention()) {
+        output::line(format!("\nNote: {note}"))?;
     }
     Ok(())
 }

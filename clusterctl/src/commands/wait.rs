@@ -1,18 +1,18 @@
 //! Waits until services run or tasks are removed, and shows the progress.
 
+mod findings;
 mod monitor;
 mod slots;
 mod stall;
 
 use super::rows::{ServiceRow, convert_rows};
-use super::status::node_warnings::NodeProblem;
 use super::tasks::fetch;
 use crate::client::Client;
 use crate::exit::Interrupted;
 use crate::progress::Progress;
 use anyhow::{Result, bail};
 use api::model::TaskId;
-use api::proto::{GetStatusRequest, ListServicesRequest, ListStacksRequest, ListTasksRequest};
+use api::proto::{ListServicesRequest, ListStacksRequest, ListTasksRequest};
 use monitor::Monitor;
 use stall::StallDetector;
 use std::collections::BTreeSet;
@@ -24,6 +24,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RUNNING_TIMEOUT: Duration = Duration::from_secs(300);
 /// Longest time to wait until removed tasks have stopped.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Longest time to wait for the findings after a wait, which may have failed for lack of a leader.
+const FINDINGS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Factor for the time that tasks must run without interruption if some have failed in the meantime.
 const AFTER_FAILURE_FACTOR: u32 = 5;
 
@@ -75,41 +77,21 @@ pub async fn services_running(
 ) -> Result<()> {
     let mut monitor = Monitor::new(client, wait);
     let waited = until_running(client, filter, wait, &mut monitor).await;
-    if waited
-        .as_ref()
-        .is_err_and(|error| !error.is::<Interrupted>())
-    {
+    let has_failed = match &waited {
+        Err(error) if error.is::<Interrupted>() => return waited,
+        outcome => outcome.is_err(),
+    };
+    if has_failed {
         monitor.show_log().await;
     }
-    waited?;
+    // Ends the spinner.
+    drop(monitor);
     if !wait.is_quiet {
-        // The services run. Without an answer, there is only no warning.
-        let _ = warn_about_nodes(client, filter).await;
+        // The outcome stands without these warnings.
+        let shown = findings::show(client, filter, has_failed);
+        let _ = tokio::time::timeout(FINDINGS_TIMEOUT, shown).await;
     }
-    Ok(())
-}
-
-/// Prints the reasons for which some nodes don't accept the services' ports, or don't forward packets of containers.
-async fn warn_about_nodes(client: &Client, filter: &ListServicesRequest) -> Result<()> {
-    let status = client.control().get_status(GetStatusRequest {}).await?;
-    let troubles = status.into_inner().troubles;
-    if troubles.is_empty() {
-        return Ok(());
-    }
-    let reply = client.control().list_services(filter.clone()).await?;
-    let services: Vec<ServiceRow> = convert_rows(reply.into_inner().services)?;
-    let ports = services
-        .iter()
-        .flat_map(|row| &row.service.spec.ingress_ports);
-    let ports: BTreeSet<_> = ports.map(|port| (port.protocol, port.published)).collect();
-    for node in troubles {
-        let node = NodeProblem::try_from(node)?;
-        let taken = node.ports(|taken| ports.contains(&(taken.protocol, taken.port)));
-        for warning in taken.into_iter().chain(node.network()) {
-            eprintln!("warning: {warning}");
-        }
-    }
-    Ok(())
+    waited
 }
 
 async fn until_running(
@@ -126,8 +108,8 @@ async fn until_running(
         let reply = client.control().list_services(filter.clone()).await?;
         let mut services: Vec<ServiceRow> = convert_rows(reply.into_inner().services)?;
         services.retain(|row| row.service.spec.schedule.is_none());
-        let findings = monitor.poll(&services).await?;
-        if findings.waiting.is_empty() {
+        let poll = monitor.poll(&services).await?;
+        if poll.waiting.is_empty() {
             // A task that fails shortly after each start also runs for a moment: wait longer after a failure.
             let stable_time = match monitor.has_failed() {
                 true => wait.stable_time * AFTER_FAILURE_FACTOR,
@@ -148,10 +130,10 @@ async fn until_running(
         } else {
             settled = None;
         }
-        let has_stalled = stall.observe(findings.slots(), Instant::now()) >= stall::TIMEOUT;
-        let is_pointless = has_stalled && findings.stopping.is_empty() && timeout.is_none();
+        let has_stalled = stall.observe(poll.slots(), Instant::now()) >= stall::TIMEOUT;
+        let is_pointless = has_stalled && poll.stopping.is_empty() && timeout.is_none();
         if is_pointless || begin.elapsed() >= timeout.unwrap_or(RUNNING_TIMEOUT) {
-            return monitor.give_up(findings, begin.elapsed(), wait.undo);
+            return monitor.give_up(poll, begin.elapsed(), wait.undo);
         }
         pause("the change").await?;
     }

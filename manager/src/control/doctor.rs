@@ -80,9 +80,10 @@ pub async fn diagnose(control: &Control, _: DiagnoseRequest) -> Result<Diagnosis
         seen.sync_p99_us = health.map_or(0, |health| health.sync_p99_us);
         (id, seen)
     };
+    let state = control.local.handle.read(State::clone);
     let survey = Survey {
-        state: control.local.handle.read(State::clone),
-        at: rpc::now(),
+        known: super::findings::for_doctor(control, &state),
+        state,
         examiner: control.local.id,
         stale: control.stale,
         mtu,

@@ -1,14 +1,11 @@
-//! Scheduled jobs: runs that users start, the remarks of deploys, and the warnings of the status.
+//! Scheduled jobs: runs that users start, and the remarks of deploys.
 
 use super::{Change, Control, lookup};
 use crate::refusal::Refusal;
-use api::model::{CLOCK_ERROR_MS, JobRunState, Service, Timestamp};
+use api::model::Service;
 use api::proto::{self, RunJobRequest};
 use api::state::State;
 use tonic::Status;
-
-/// Maximum number of warnings in the status.
-const WARNINGS_MAX: usize = 20;
 
 pub async fn run(control: &Control, request: RunJobRequest) -> Result<proto::JobRun, Status> {
     control
@@ -53,53 +50,12 @@ pub fn dependency_problems(state: &State, service: &Service) -> Vec<String> {
     problems
 }
 
-/// Returns the warnings about failed runs and about due times without a run.
-pub fn warnings(state: &State, now: Timestamp) -> Vec<String> {
-    let mut warnings = Vec::new();
-    for service in lookup::services(state).filter(|service| service.spec.due_times().is_some()) {
-        let (name, Some(runs)) = (&service.spec.name, &service.runs) else {
-            continue;
-        };
-        if let Some(run) = runs
-            .last_ended()
-            .filter(|run| run.state == JobRunState::Failed)
-        {
-            warnings.push(format!(
-                "run {} of job {name} failed: {}; see `clusterctl service logs {name}`, and repeat it with \
-                 `clusterctl service run {name}`",
-                run.number, run.message
-            ));
-        }
-        if !runs.skipped.is_empty() {
-            warnings.push(format!(
-                "job {name} skipped its last due time: {}; see `clusterctl service ps {name}`",
-                runs.skipped
-            ));
-        }
-        if runs.handled.since_ms(now) > CLOCK_ERROR_MS {
-            warnings.push(format!(
-                "job {name} waits, because the leader's clock was {} minutes later at its last due time than it is now; \
-                 correct the clock, or if it is right now, change the job's schedule",
-                runs.handled.since_ms(now) / 60_000
-            ));
-        }
-    }
-    warnings.sort();
-    if warnings.len() > WARNINGS_MAX {
-        let more = warnings.split_off(WARNINGS_MAX - 1).len();
-        warnings.push(format!(
-            "{more} more warnings about jobs; see `clusterctl service ls`"
-        ));
-    }
-    warnings
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::control::deploy;
     use crate::testing::{apply, service, state_of};
-    use api::model::{Dependency, JobSchedule, LEVEL, Schedule, StackService};
+    use api::model::{Dependency, JobSchedule, LEVEL, Schedule, StackService, Timestamp};
     use api::state::Op;
 
     /// Returns the error of giving the service `job` a schedule.

@@ -1,9 +1,12 @@
 //! Services that run fewer tasks than desired, with the reasons.
 
-use api::model::{NodeState, Service, ServiceId, Task, TaskState, Timestamp};
+use crate::findings::slots::{slots, trouble};
+use api::model::{Service, ServiceId, Timestamp};
 use api::proto::ServiceTrouble;
 use api::state::State;
 use std::collections::BTreeMap;
+
+pub(super) use crate::findings::slots::held;
 
 /// Returns the number of running tasks of each service that has any.
 pub fn running(state: &State) -> BTreeMap<ServiceId, u32> {
@@ -72,16 +75,6 @@ pub fn completed(state: &State, service: &Service, now: Timestamp) -> u32 {
     u32::try_from(completed).unwrap_or(u32::MAX)
 }
 
-/// Returns a service's tasks by slot.
-fn slots<'a>(state: &'a State, service: &Service) -> BTreeMap<u32, Vec<&'a Task>> {
-    let mut slots: BTreeMap<u32, Vec<&Task>> = BTreeMap::new();
-    let tasks = state.tasks_of_service(service.id);
-    for task in tasks.filter(|task| !service.is_of_past_run(task)) {
-        slots.entry(task.slot).or_default().push(task);
-    }
-    slots
-}
-
 /// Returns the main reason for the slots without a running task: first a missing node, then a failure, then the state
 /// of a starting task. Empty if there is none.
 fn reason(state: &State, service: &Service) -> String {
@@ -99,51 +92,13 @@ fn reason(state: &State, service: &Service) -> String {
         .unwrap_or_default()
 }
 
-/// Returns the message about the last task of a slot, with its rank. The lowest rank is shown.
-fn trouble(state: &State, task: &Task) -> Option<(u8, String)> {
-    let node = task.node.and_then(|id| state.nodes().get(&id));
-    let down = node.filter(|node| node.status.state == NodeState::Down);
-    if let Some(node) = down {
-        // The task hasn't been replaced: it must not run twice, or no other node is suitable.
-        let name = &node.description.hostname;
-        let reason = held(state, task).unwrap_or_else(|| format!("node {name} is down"));
-        return Some((0, reason));
-    }
-    let status = &task.status;
-    let rank = match status.state {
-        TaskState::Pending => 1,
-        TaskState::Failed | TaskState::Rejected => 2,
-        now if now < TaskState::Running => 3,
-        _ => return None,
-    };
-    let text = match status.exit_code {
-        Some(code) if status.message.is_empty() => format!("exit code {code}"),
-        _ => status.message.clone(),
-    };
-    (!text.is_empty()).then_some((rank, text))
-}
-
-/// Returns why a task stays on its node, which is down, if that node has the data of its volume.
-pub fn held(state: &State, task: &Task) -> Option<String> {
-    let node = task.node.and_then(|id| state.nodes().get(&id))?;
-    let stays = task.desired <= TaskState::Running && !task.status.state.is_ended();
-    if !stays || node.status.state != NodeState::Down {
-        return None;
-    }
-    let volume = scheduler::bound_volume(state, task)?;
-    let name = &node.description.hostname;
-    scheduler::volumes::waits_for_plugin(state, name, "is down", &volume).or_else(|| {
-        Some(scheduler::volumes::waits_for(
-            state, name, "is down", &volume,
-        ))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{apply, node, running, service, state_of};
-    use api::model::{NodeId, NodeStatus, RestartCondition, TaskId, TaskStatus};
+    use api::model::{
+        NodeId, NodeState, NodeStatus, RestartCondition, TaskId, TaskState, TaskStatus,
+    };
     use api::state::Op;
 
     /// Returns services `a` to `c` with two desired tasks each.

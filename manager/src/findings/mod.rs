@@ -1,20 +1,30 @@
 //! Turns facts about the cluster and its machines into findings. Pure.
 //!
-//! Invariant: a check that couldn't be made gives a note, never a fault and never silence.
+//! - From the replicated state, at any time: `services` (with `slots`), `jobs`, `data_path` and `troubles`. `volumes`
+//!   serves the rules in `control::{volumes, repositories}`. `control::findings` calls them all.
+//! - From the survey of `clusterctl doctor`, which asks each node: `clocks`, `machine`, `nodes`, `paths` and `routes`.
+//!
+//! Invariants: a check of a survey that couldn't be made gives a note, never a fault and never silence. Kind, object
+//! and port of a finding stay the same while its problem lasts.
 
 mod clocks;
+pub(crate) mod data_path;
+pub(crate) mod jobs;
 mod machine;
 mod nodes;
 mod paths;
 mod routes;
+pub(crate) mod services;
+pub(crate) mod slots;
 #[cfg(test)]
 mod tests;
+pub(crate) mod troubles;
+pub(crate) mod volumes;
 
 pub use clocks::of_clock;
 pub use machine::of_machine;
 
-use crate::control::repositories::health;
-use api::model::{DataPath, Diagnosis, Finding, Node, NodeId, Subject};
+use api::model::{DataPath, Diagnosis, Finding, Node, NodeId, NodeState, Subject};
 use api::proto::{MachineFacts, PeerResult};
 use api::state::State;
 use std::collections::BTreeMap;
@@ -26,8 +36,8 @@ const NAMED: usize = 3;
 /// All facts of one diagnosis.
 pub(crate) struct Survey {
     pub state: State,
-    /// Time of the diagnosis.
-    pub at: api::model::Timestamp,
+    /// Findings that need no survey, and that none repeats.
+    pub known: Vec<Finding>,
     /// Manager that has gathered the facts.
     pub examiner: NodeId,
     /// True if no quorum has confirmed the state.
@@ -129,7 +139,7 @@ pub(crate) fn judge(survey: &Survey) -> Diagnosis {
     }
     findings.extend(clocks::of_cluster(survey));
     findings.extend(paths::of_cluster(survey));
-    findings.extend(health::findings(&survey.state, survey.at));
+    findings.extend(survey.known.iter().cloned());
     let checked = survey.each().filter(|(_, seen)| seen.facts().is_some());
     let names = checked.map(|(node, _)| subject(node).name).collect();
     diagnosis(names, paths::pairs(survey), findings)
@@ -139,7 +149,7 @@ pub(crate) fn judge(survey: &Survey) -> Diagnosis {
 #[must_use]
 pub fn diagnosis(mut nodes: Vec<String>, pairs: u32, mut findings: Vec<Finding>) -> Diagnosis {
     nodes.sort();
-    findings.sort_by_cached_key(|found| (found.severity, found.kind, found.object.name.clone()));
+    api::findings::sort(&mut findings);
     Diagnosis {
         nodes,
         pairs,
@@ -149,6 +159,12 @@ pub fn diagnosis(mut nodes: Vec<String>, pairs: u32, mut findings: Vec<Finding>)
 
 fn subject(node: &Node) -> Subject {
     Subject::node(node.id, &node.description.hostname)
+}
+
+/// Returns the name of a node if it is down, for the peers of a finding.
+pub(crate) fn down_node(state: &State, id: NodeId) -> Option<String> {
+    let node = state.nodes().get(&id)?;
+    (node.status.state == NodeState::Down).then(|| subject(node).name)
 }
 
 /// Returns the sorted names of nodes.

@@ -40,7 +40,7 @@ fn survey_with(more: Vec<Op>, change: impl Fn(&mut Node)) -> Survey {
         (NodeId(id), seen)
     };
     Survey {
-        at: api::model::Timestamp(0),
+        known: Vec::new(),
         state: state_of((1..=3).map(create).chain(more).collect()),
         examiner: NodeId(1),
         stale: false,

@@ -1,16 +1,14 @@
 //! The report of `clusterctl status`, built from clusterd's replies.
 
-use super::node_warnings::{self, Counts, NodeProblem};
-use super::service_warnings::{self, ServiceShortage};
+use super::lines::lines;
+use super::troubles::{NodeProblem, ServiceShortage};
 use crate::commands::backup::ls;
 use anyhow::Result;
 use api::convert;
+use api::model::Finding;
 use api::proto::{ClusterStatus, DaemonInfo, ManagerStatus};
 use serde::Serialize;
 use std::fmt;
-
-/// Duration of a disk sync above which a warning appears, in microseconds. Every change waits for a sync.
-const SLOW_US: u64 = 100_000;
 
 /// The report as `--format json` prints it.
 #[derive(Serialize)]
@@ -46,7 +44,10 @@ pub struct Report {
     pub stale: bool,
     /// Hostname of the manager that answered.
     pub answered_by: String,
+    /// The faults and warnings among the findings, as printed.
     pub warnings: Vec<String>,
+    /// Faults first, then warnings and notes.
+    pub findings: Vec<Finding>,
 }
 
 /// The managers that vote, as the manager that answered can reach them.
@@ -157,7 +158,7 @@ impl Report {
     ///
     /// # Errors
     /// If a reply contains an invalid id.
-    pub fn new(info: DaemonInfo, cluster: ClusterStatus) -> Result<Self> {
+    pub fn new(info: DaemonInfo, cluster: ClusterStatus, findings: Vec<Finding>) -> Result<Self> {
         let managers = cluster
             .managers
             .iter()
@@ -177,21 +178,8 @@ impl Report {
             .into_iter()
             .map(NodeProblem::try_from)
             .collect::<Result<Vec<_>>>()?;
-        let count = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
-        let counts = Counts {
-            ready: count(cluster.nodes_ready),
-            not_ready: count(cluster.nodes.saturating_sub(cluster.nodes_ready)),
-            wrong_clocks: count(cluster.wrong_clocks),
-        };
         let leader = managers.iter().find(|m| m.leader && m.reachable);
         let leader = leader.map(|m| m.hostname.clone());
-        let named = leader.as_deref().unwrap_or("the leader");
-        let of_nodes = node_warnings::warnings(&troubles, counts, named, jiff::Timestamp::now());
-        let disks = node_warnings::disks(&troubles, count(cluster.low_disks));
-        let networks: Vec<String> = troubles
-            .iter()
-            .flat_map(|node| node.ports(|_| true).into_iter().chain(node.network()))
-            .collect();
         let services_short: Vec<ServiceShortage> = cluster
             .services_short
             .into_iter()
@@ -210,20 +198,8 @@ impl Report {
             revision: cluster.revision,
             level: cluster.level,
             last_backup: ls::summary(&backups),
-            warnings: warnings(info.warnings, &managers, quorum)
-                .into_iter()
-                .chain(of_nodes)
-                .chain(disks)
-                .chain(networks)
-                .chain(cluster.data_path_warnings)
-                .chain(service_warnings::warnings(
-                    &services_short,
-                    cluster.services_short_count,
-                ))
-                .chain(cluster.data_warnings)
-                .chain(cluster.job_warnings)
-                .chain(ls::failure(&backups))
-                .collect(),
+            warnings: lines(&findings, Finding::needs_attention),
+            findings,
             managers,
             nodes: cluster.nodes,
             nodes_ready: cluster.nodes_ready,
@@ -238,44 +214,6 @@ impl Report {
             answered_by,
         })
     }
-}
-
-/// Returns the warnings about managers.
-fn warnings(mut warnings: Vec<String>, managers: &[Manager], quorum: Quorum) -> Vec<String> {
-    if quorum.voters == 2 {
-        warnings.push(
-            "the cluster has two managers: if either fails, no changes are possible; add a third with `clusterctl join-token manager`"
-                .into(),
-        );
-    }
-    for manager in managers.iter().filter(|m| !m.reachable) {
-        let Manager { hostname, addr, .. } = manager;
-        let unreachable = format!("{addr} can't be reached");
-        let why = manager.trouble.as_ref().unwrap_or(&unreachable);
-        // The reason begins with the address if the manager doesn't respond. Otherwise the manager has sent the reason.
-        warnings.push(match why.strip_prefix(addr) {
-            Some(why) => format!(
-                "manager {hostname} ({addr}){why}; check that clusterd runs there and is unlocked"
-            ),
-            None => format!("manager {hostname} ({addr}) is not part of the quorum: {why}"),
-        });
-    }
-    for (manager, health) in managers
-        .iter()
-        .filter_map(|m| Some((m, m.health.as_ref()?)))
-    {
-        if health.sync_p99_us > SLOW_US {
-            warnings.push(format!(
-                "the disk of manager {} is slow: a sync takes up to {} ms",
-                manager.hostname,
-                health.sync_p99_us / 1_000
-            ));
-        }
-    }
-    if quorum.voters > 2 && quorum.spare == Some(0) {
-        warnings.push("if one more manager fails, no changes are possible".into());
-    }
-    warnings
 }
 
 #[cfg(test)]
@@ -311,42 +249,6 @@ mod tests {
         assert_eq!(
             text(&[true, false, false]),
             "1 of 3 managers reachable, 2 needed; quorum lost: no changes are possible"
-        );
-    }
-
-    #[test]
-    fn missing_managers_cause_warnings() {
-        let text = |reachable: &[bool]| {
-            let managers = managers(reachable);
-            warnings(vec![], &managers, Quorum::of(&managers)).join("\n")
-        };
-        assert_eq!(text(&[true, true, true]), "");
-        assert!(text(&[true, true]).contains("if either fails"));
-        let one_missing = text(&[true, true, false]);
-        assert!(
-            one_missing.contains("can't be reached: no answer"),
-            "{one_missing}"
-        );
-        assert!(
-            one_missing.contains("if one more manager fails"),
-            "{one_missing}"
-        );
-    }
-
-    #[test]
-    fn only_an_unreachable_manager_causes_the_advice_to_check_clusterd() {
-        let text = |why: Option<&str>| {
-            let mut managers = managers(&[false]);
-            managers[0].trouble = why.map(Into::into);
-            warnings(vec![], &managers, Quorum::of(&managers)).remove(0)
-        };
-        assert_eq!(
-            text(None),
-            "manager node (10.0.0.1:2377) can't be reached; check that clusterd runs there and is unlocked"
-        );
-        assert_eq!(
-            text(Some("it was removed")),
-            "manager node (10.0.0.1:2377) is not part of the quorum: it was removed"
         );
     }
 }

@@ -22,7 +22,7 @@ const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Result of one poll.
 #[derive(Default)]
-pub struct Findings {
+pub struct Poll {
     /// Services that don't match their configuration yet.
     pub waiting: Vec<String>,
     /// Descriptions of surplus tasks that have not stopped yet.
@@ -31,7 +31,7 @@ pub struct Findings {
     slots: Vec<(String, TaskState, String)>,
 }
 
-impl Findings {
+impl Poll {
     /// Returns the input of [`super::StallDetector::observe`].
     pub fn slots(&self) -> impl Iterator<Item = (&str, TaskState, &str)> {
         let slots = self.slots.iter();
@@ -115,22 +115,22 @@ impl<'c> Monitor<'c> {
     ///
     /// # Errors
     /// If a task has failed and will not be restarted, or no manager responds.
-    pub async fn poll(&mut self, services: &[ServiceRow]) -> Result<Findings> {
-        let (mut findings, mut counts) = (Findings::default(), Vec::new());
+    pub async fn poll(&mut self, services: &[ServiceRow]) -> Result<Poll> {
+        let (mut poll, mut counts) = (Poll::default(), Vec::new());
         let (mut running, mut wanted) = (0, 0);
         for row in services {
             let name = &row.service.spec.name;
             self.check_update(row)?;
-            let stopping = findings.stopping.len();
+            let stopping = poll.stopping.len();
             // After an update, the running tasks may still be those of the earlier version: check them, too.
             let was_updated = row.service.meta.created_at != row.service.meta.updated_at;
             let is_done = match service_needs_tasks(row) {
                 true if self.await_jobs && row.service.spec.job => {
-                    self.is_done(row, &mut findings).await? && row.completed >= row.wanted
+                    self.is_done(row, &mut poll).await? && row.completed >= row.wanted
                 }
                 false => self.has_reason(row).await?,
                 true if self.await_surplus || row.running < row.wanted || was_updated => {
-                    self.is_done(row, &mut findings).await?
+                    self.is_done(row, &mut poll).await?
                 }
                 true => true,
             };
@@ -138,16 +138,16 @@ impl<'c> Monitor<'c> {
                 self.check_job(row).await?;
             }
             if !is_done {
-                findings.waiting.push(name.clone());
+                poll.waiting.push(name.clone());
             }
             if row.service.spec.job && row.running > 0 {
                 // Others may wait for the job to complete, however long that takes.
                 let slot = (name.clone(), TaskState::Starting, String::new());
-                findings.slots.push(slot);
+                poll.slots.push(slot);
             }
             running += row.running;
             wanted += row.wanted;
-            let stopping = match findings.stopping.len() - stopping {
+            let stopping = match poll.stopping.len() - stopping {
                 0 => String::new(),
                 count => format!(", {count} stopping"),
             };
@@ -155,13 +155,13 @@ impl<'c> Monitor<'c> {
         }
         self.progress.show(&match counts.len() {
             ..=SHOWN_MAX => counts.join("   "),
-            _ if findings.waiting.is_empty() => format!("{running}/{wanted} tasks run"),
+            _ if poll.waiting.is_empty() => format!("{running}/{wanted} tasks run"),
             _ => {
-                let waiting = findings.waiting.iter().map(String::as_str);
+                let waiting = poll.waiting.iter().map(String::as_str);
                 format!("{running}/{wanted} tasks run, waiting for {}", few(waiting))
             }
         });
-        Ok(findings)
+        Ok(poll)
     }
 
     /// Fails if the update of a service is stuck or was undone since the start of the wait.
@@ -290,7 +290,7 @@ impl<'c> Monitor<'c> {
     }
 
     /// Returns whether a service matches its configuration.
-    async fn is_done(&mut self, row: &ServiceRow, findings: &mut Findings) -> Result<bool> {
+    async fn is_done(&mut self, row: &ServiceRow, poll: &mut Poll) -> Result<bool> {
         let service = &row.service;
         let request = ListTasksRequest {
             service: Some(service.id.to_string()),
@@ -302,7 +302,7 @@ impl<'c> Monitor<'c> {
             false => Vec::new(),
         };
         let has_stopped = stopping.is_empty();
-        findings.stopping.extend(stopping);
+        poll.stopping.extend(stopping);
         // Errors of earlier versions of the service don't matter.
         let (tasks, earlier): (Vec<TaskRow>, Vec<TaskRow>) =
             all.into_iter().partition(|t| match t.outdated {
@@ -332,7 +332,7 @@ impl<'c> Monitor<'c> {
         if let Some(task) = failed {
             bail!("{}", failed_for_good(task));
         }
-        findings.slots.extend(newest.into_iter().map(|row| {
+        poll.slots.extend(newest.into_iter().map(|row| {
             let state = row.task.status.state;
             (row.name.clone(), state, error_text(&row.task))
         }));
@@ -383,8 +383,8 @@ impl<'c> Monitor<'c> {
     ///
     /// # Errors
     /// If services don't match their configuration, or tasks have failed recently.
-    pub fn give_up(&self, findings: Findings, after: Duration, undo: &str) -> Result<()> {
-        let mut waiting = findings.waiting;
+    pub fn give_up(&self, poll: Poll, after: Duration, undo: &str) -> Result<()> {
+        let mut waiting = poll.waiting;
         if waiting.is_empty() {
             if !self.has_failed {
                 return Ok(());
@@ -396,7 +396,7 @@ impl<'c> Monitor<'c> {
             waiting.dedup();
         }
         let mut reasons = by_reason(&self.errors);
-        reasons.extend(findings.stopping);
+        reasons.extend(poll.stopping);
         if !self.outdated.is_empty() {
             let names = few(self.outdated.iter().map(String::as_str));
             reasons.push(format!(

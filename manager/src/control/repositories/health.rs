@@ -1,6 +1,8 @@
 //! State of the backups for `volume ls`, `status`, `doctor` and `deploy`. Pure.
 
 use super::restore;
+use crate::findings::down_node;
+use crate::findings::volumes::Volumes;
 use api::convert;
 use api::model::{
     BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_GUARDS, NodeId, NodeState,
@@ -12,9 +14,9 @@ use scheduler::volumes::backups::{self, Parts, Scheduled, current_copies};
 use scheduler::volumes::{
     Observed, observe, plugin_of, plugin_refusal, policies, policies_of_stack, restores,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of warnings in the status, and of volumes that one finding names.
+/// Maximum number of volumes that one finding names.
 const NAMED_MAX: usize = 20;
 
 /// A problem with backups, and its cure.
@@ -49,41 +51,42 @@ pub(in crate::control) fn add_to_rows(state: &State, now: Timestamp, rows: &mut 
     }
 }
 
-/// Returns the warnings of the status.
-pub(in crate::control) fn warnings(state: &State, now: Timestamp) -> Vec<String> {
+/// Returns the findings about backups and restores.
+pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
+    let (state, observed) = (volumes.state, &volumes.observed);
     if state.repositories().is_empty() {
         return Vec::new();
     }
-    let all = problems(state, &observe(state), now);
-    let shown = all.iter().take(NAMED_MAX);
-    let mut lines: Vec<String> = shown
-        .map(|(cause, cure)| format!("{cause}; {cure}"))
-        .collect();
-    if let more @ 1.. = all.len().saturating_sub(NAMED_MAX) {
-        lines.push(format!(
-            "{more} more warnings about backups; see `clusterctl doctor`"
-        ));
-    }
-    lines
-}
-
-fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Problem> {
+    let warning = |name: &str, kind, (cause, cure): Problem| {
+        let object = volumes.subject(name);
+        object.finding(Severity::Warning, kind, cause, cure)
+    };
     let scheduled = backups::scheduled(state, observed, now);
-    let late = scheduled
-        .iter()
-        .filter_map(|it| late(state, observed, it, now));
+    let by_name = scheduled.iter().rev();
+    let by_name: BTreeMap<&str, &BackupPolicy> = by_name
+        .map(|it| (it.volume.name.as_str(), it.policy))
+        .collect();
+    let late = scheduled.iter().filter_map(|it| {
+        let problem = late(state, observed, it, now)?;
+        Some(Finding {
+            peers: Vec::from_iter(down_node(state, it.node)),
+            ..warning(&it.volume.name, FindingKind::Backup, problem)
+        })
+    });
     let waiting = observed.volumes.values().filter_map(|volume| {
+        let cure = restore::wait(state, volume)?;
         let cause = format!("the restore of {} waits", data_title(&volume.name));
-        Some((cause, restore::wait(state, volume)?))
+        Some(warning(&volume.name, FindingKind::Restore, (cause, cure)))
     });
-    let near = observed.volumes.values().flat_map(|volume| {
-        let own = scheduled.iter().find(|it| it.volume.name == volume.name);
-        of_nodes(state, observed, volume, own.map(|it| it.policy))
-    });
+    let near = observed
+        .volumes
+        .values()
+        .flat_map(|volume| of_nodes(volumes, volume, by_name.get(volume.name.as_str()).copied()));
     let awaited = observed.volumes.values().filter_map(|volume| {
         (volume.awaited_copies().next()).filter(|_| volume.restoring().is_none())?;
         let cause = format!("{} is not restored yet", data_title(&volume.name));
-        Some((cause, "run `clusterctl restore --resume`".into()))
+        let cure = "run `clusterctl restore --resume`".into();
+        Some(warning(&volume.name, FindingKind::Restore, (cause, cure)))
     });
     let failed = observed.volumes.values().filter_map(|volume| {
         let is_awaited = volume.awaited_copies().next().is_some();
@@ -93,7 +96,7 @@ fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Probl
         let cure = format!(
             "repeat it, or let tasks start without that data with `clusterctl volume restore --cancel {name}`"
         );
-        Some((cause, cure))
+        Some(warning(name, FindingKind::Restore, (cause, cure)))
     });
     let waiting = waiting.chain(awaited).chain(failed);
     let unreachable = policies(state).into_iter().filter_map(|(name, policy)| {
@@ -102,21 +105,19 @@ fn problems(state: &State, observed: &Observed<'_>, now: Timestamp) -> Vec<Probl
             .as_ref()
             .and_then(|_| plugin_refusal(state, &name))
         {
-            return Some((
-                format!("x-backup can't reach {}", data_title(&name)),
-                reason,
-            ));
+            let cause = format!("x-backup can't reach {}", data_title(&name));
+            return Some(warning(&name, FindingKind::Backup, (cause, reason)));
         }
         let mut nodes = state.nodes().values();
         let is_share = nodes.any(|node| node.description.shares.contains(&name));
         let mut services = observed.demand.services(&name).iter();
         let runs = services.any(|it| state.tasks_of_service(it.id).any(|task| task.is_running()));
-        let has_copy = scheduled.iter().any(|it| it.volume.name == name);
+        let has_copy = by_name.contains_key(name.as_str());
         let is_untracked = is_share || (runs && is_folder(&name));
         (policy.backup.is_some() && is_untracked && !has_copy).then(|| {
             let cause = format!("x-backup can't reach {}", data_title(&name));
             let cure = "it needs a plain volume, or a local folder of a replicated service";
-            (cause, cure.into())
+            warning(&name, FindingKind::Backup, (cause, cure.into()))
         })
     });
     late.chain(waiting).chain(unreachable).chain(near).collect()
@@ -159,11 +160,11 @@ fn late(
 
 /// Returns the problems with the nodes of a volume that has backups: one is lost, or also has the repository.
 fn of_nodes(
-    state: &State,
-    observed: &Observed<'_>,
+    volumes: &Volumes<'_>,
     volume: &ClusterVolume,
     policy: Option<&BackupPolicy>,
-) -> Vec<Problem> {
+) -> Vec<Finding> {
+    let (state, observed) = (volumes.state, &volumes.observed);
     let (name, title) = (&volume.name, data_title(&volume.name));
     let problem = |(copy, on): (String, &VolumeCopy)| {
         let last = volume.backups_of(&copy).and_then(|it| it.last.as_ref());
@@ -180,7 +181,11 @@ fn of_nodes(
                 ),
                 false => format!("if it is lost for good, {restore}"),
             };
-            return volume.restoring().is_none().then_some((cause, cure));
+            let object = volumes.subject(name);
+            return volume.restoring().is_none().then(|| Finding {
+                peers: Vec::from_iter(down_node(state, on.node)),
+                ..object.finding(Severity::Fault, FindingKind::VolumeLost, cause, cure)
+            });
         }
         let to = policy
             .map(|it| &it.repository)
@@ -190,36 +195,32 @@ fn of_nodes(
                 "{title} and its repository {to} are both on node {}, and would be lost together",
                 on.hostname
             );
-            (cause, "use a bucket, or a folder of another node".into())
+            let cure = "use a bucket, or a folder of another node";
+            let object = volumes.subject(name);
+            object.finding(Severity::Warning, FindingKind::Backup, cause, cure)
         })
     };
     let copies = current_copies(observed, volume).into_iter();
     copies.filter_map(problem).collect()
 }
 
-/// Returns the findings of `doctor`.
-pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
-    let (observed, cluster) = (observe(state), Subject::cluster());
-    let finding =
-        |(cause, cure)| cluster.finding(Severity::Warning, FindingKind::Backup, cause, cure);
-    let mut findings: Vec<Finding> = problems(state, &observed, now)
-        .into_iter()
-        .map(finding)
-        .collect();
+/// Returns the note of `doctor` about volumes without any copy.
+pub(crate) fn unprotected_data(state: &State, now: Timestamp) -> Option<Finding> {
+    let observed = observe(state);
     let names = unprotected(state, &observed, now);
-    if !names.is_empty() {
-        let mut list = names[..names.len().min(NAMED_MAX)].join(", ");
-        if names.len() > NAMED_MAX {
-            list += &format!(" and {} more", names.len() - NAMED_MAX);
-        }
-        findings.push(cluster.finding(
-            Severity::Note,
-            FindingKind::UnprotectedData,
-            format!("these volumes have neither a scheduled backup nor a standby copy, and are lost with their disk: {list}"),
-            "add x-backup or x-standby to each in its Compose file, or x-backup: false if it needs neither",
-        ));
+    if names.is_empty() {
+        return None;
     }
-    findings
+    let mut list = names[..names.len().min(NAMED_MAX)].join(", ");
+    if names.len() > NAMED_MAX {
+        list += &format!(" and {} more", names.len() - NAMED_MAX);
+    }
+    Some(Subject::cluster().finding(
+        Severity::Note,
+        FindingKind::UnprotectedData,
+        format!("these volumes have neither a scheduled backup nor a standby copy, and are lost with their disk: {list}"),
+        "add x-backup or x-standby to each in its Compose file, or x-backup: false if it needs neither",
+    ))
 }
 
 /// Returns the named volumes that services write, and that no policy covers.

@@ -3,6 +3,7 @@ mod disaster;
 use super::backup::Backup;
 use super::{health, restore_plan};
 use crate::control::deploy;
+use crate::findings::volumes::Volumes;
 use crate::refusal::Refusal;
 use crate::testing::{self, apply, running, state_of};
 use api::model::*;
@@ -188,9 +189,9 @@ fn copies_and_clusters_are_never_mixed_unasked() {
 #[test]
 fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     let mut state = cluster(&[1]);
-    let unprotected = health::findings(&state, NOW);
+    let unprotected = health::unprotected_data(&state, NOW).unwrap();
     assert!(
-        unprotected[0].cause.ends_with(": data, logs"),
+        unprotected.cause.ends_with(": data, logs"),
         "{unprotected:?}"
     );
     let unknown = deploy::plan(&state, &file(hourly("far")), NOW, || 2).unwrap_err();
@@ -201,10 +202,13 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     assert_eq!(reply.created, ["volume-policy data"]);
     apply(&mut state, ops);
     assert_eq!(state.repository_users("near"), ["volume data"]);
-    let findings = health::findings(&state, NOW);
+    assert_eq!(health::unprotected_data(&state, NOW), None);
+    let findings = health::findings(&Volumes::of(&state), NOW);
     assert!(findings.len() == 1 && findings[0].cause.contains("would be lost together"));
-    let warnings = health::warnings(&state, NOW.plus_ms(4 * 3_600_000));
-    assert!(warnings[0].contains("overdue by 3 h"), "{warnings:?}");
+    let warnings = health::findings(&Volumes::of(&state), NOW.plus_ms(4 * 3_600_000));
+    assert_eq!(warnings[0].object.name, "data");
+    assert!(warnings[0].object.stack().is_some());
+    assert!(warnings[0].cause.contains("overdue by 3 h"), "{warnings:?}");
 
     let mut node = Node::clone(&state.nodes()[&NodeId(1)]);
     node.description.level = LEVEL_VOLUMES;
@@ -215,7 +219,8 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
         addr: None,
     };
     apply(&mut state, vec![downgrade]);
-    assert!(health::warnings(&state, NOW)[0].contains("runs an earlier release"));
+    let findings = health::findings(&Volumes::of(&state), NOW);
+    assert!(findings[0].text().contains("runs an earlier release"));
 
     let (ops, reply) = deploy::plan(&state, &file(None), NOW, || 2).unwrap();
     assert_eq!(reply.removed, ["volume-policy data"]);
@@ -270,5 +275,10 @@ fn the_volume_of_a_plugin_is_refused_or_left_out() {
     for text in refusals {
         assert!(text.contains("the plugin nas keeps the files"), "{text}");
     }
-    assert!(health::findings(&state, NOW)[0].cause.ends_with(": logs"));
+    assert!(
+        health::unprotected_data(&state, NOW)
+            .unwrap()
+            .cause
+            .ends_with(": logs")
+    );
 }

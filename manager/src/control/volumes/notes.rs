@@ -1,18 +1,16 @@
 //! Remarks about the data of services, for deploys, for the removal of a node, and for the status. Pure.
 
 use crate::control::lookup;
+use crate::findings::volumes::Volumes;
 use api::model::{
-    CopyState, MountSource, NodeId, PathKind, Service, StackSpec, UpdateOrder, data_title,
-    is_folder, slot_data_note,
+    CopyState, Finding, FindingKind, MountSource, NodeId, PathKind, Service, Severity, StackSpec,
+    UpdateOrder, data_title, is_folder, slot_data_note,
 };
 use api::state::State;
 use scheduler::volumes::standby::Set;
 use scheduler::volumes::{
     Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, observe, replicas_share,
 };
-
-/// Maximum number of warnings in the status.
-const WARNINGS_MAX: usize = 20;
 
 /// Returns the remarks of a deploy that changes the state from `before` to `after`.
 pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String> {
@@ -242,10 +240,10 @@ pub fn of_removal(state: &State, node: NodeId) -> Vec<String> {
     notes.collect()
 }
 
-/// Returns the warnings about missing and unused copies.
-pub fn of_status(state: &State) -> Vec<String> {
-    let observed = observe(state);
-    let mut warnings = Vec::new();
+/// Returns the findings about missing and unused copies.
+pub fn findings(volumes: &Volumes<'_>) -> Vec<Finding> {
+    let (state, observed) = (volumes.state, &volumes.observed);
+    let mut found = Vec::new();
     for volume in observed.volumes.values() {
         let (name, title) = (&volume.name, data_title(&volume.name));
         for copy in &volume.copies {
@@ -259,7 +257,7 @@ pub fn of_status(state: &State) -> Vec<String> {
             };
             // The warnings about standbys name such a loss.
             let has_standby =
-                || !volume.standbys.is_empty() && Set::of(state, &observed, volume).is_ok();
+                || !volume.standbys.is_empty() && Set::of(state, observed, volume).is_ok();
             if copy.state == CopyState::Missing && !has_standby() {
                 let place = if state.nodes().contains_key(&copy.node) {
                     "has disappeared from"
@@ -277,23 +275,23 @@ pub fn of_status(state: &State) -> Vec<String> {
                     ),
                     None => loss_cure(state, name),
                 };
-                warnings.insert(
-                    0,
-                    format!("{title} {place} node {node}; bring it back, or {cure}"),
-                );
+                found.push(volumes.subject(name).finding(
+                    Severity::Fault,
+                    FindingKind::VolumeLost,
+                    format!("{title} {place} node {node}"),
+                    format!("bring it back, or {cure}"),
+                ));
             } else if is_unused() {
-                warnings.push(format!(
-                    "{title} has another copy on node {node}, which no task uses; read it with `clusterctl volume export`, or \
-                     remove it with `clusterctl volume rm --node {node} {name}`"
+                found.push(volumes.subject(name).finding(
+                    Severity::Warning,
+                    FindingKind::UnusedCopy,
+                    format!("{title} has another copy on node {node}, which no task uses"),
+                    format!(
+                        "read it with `clusterctl volume export`, or remove it with `clusterctl volume rm --node {node} {name}`"
+                    ),
                 ));
             }
         }
     }
-    if warnings.len() > WARNINGS_MAX {
-        let more = warnings.split_off(WARNINGS_MAX - 1).len();
-        warnings.push(format!(
-            "{more} more copies of volumes are missing or unused; see `clusterctl volume ls`"
-        ));
-    }
-    warnings
+    found
 }

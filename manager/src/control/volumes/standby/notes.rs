@@ -2,23 +2,22 @@
 
 use super::{StandbyProgress, rows};
 use crate::control::lookup;
+use crate::findings::down_node;
+use crate::findings::volumes::Volumes;
+use api::findings::{event_severity, of_text};
 use api::model::{
-    Availability, ClusterVolume, CopyState, Failover, MountSource, MoveStep, NodeState, Role,
-    StackSpec, StandbyPolicy, StandbyState, Timestamp, aside_origin, instant_text, is_folder,
-    seconds_text,
+    Availability, ClusterVolume, CopyState, Failover, Finding, FindingKind as Kind, MountSource,
+    MoveStep, NodeState, Role, Severity, StackSpec, StandbyPolicy, StandbyState, Timestamp,
+    aside_origin, instant_text, is_folder, seconds_text,
 };
 use api::state::State;
 use scheduler::volumes::standby::{Set, is_used, promote, sets};
 use scheduler::volumes::{Observed, SlotRef, observe, plugin_refusal, policies, replicas_share};
 use std::collections::BTreeMap;
 
-/// Maximum number of warnings in the status.
-const WARNINGS_MAX: usize = 20;
 /// A standby is overdue after this number of intervals and [`OVERDUE_MS`].
 const OVERDUE_INTERVALS: u64 = 3;
 const OVERDUE_MS: u64 = 30_000;
-/// Milliseconds for which the status names a promotion.
-const PROMOTION_SHOWN_MS: u64 = 24 * 3_600_000;
 
 /// Returns the remarks about a stack's standbys. `state` has the stack.
 pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
@@ -87,81 +86,94 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
     notes
 }
 
-/// Returns the warnings of the status, the most urgent first.
-pub fn of_status(progress: &StandbyProgress, state: &State, now: Timestamp) -> Vec<String> {
-    let mut warnings = Vec::new();
+/// Returns the findings about standbys, failovers and copies that were set aside.
+pub fn findings(progress: &StandbyProgress, volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
+    let (state, observed) = (volumes.state, &volumes.observed);
+    let mut found = Vec::new();
     if is_used(state) {
-        let observed = observe(state);
-        let mut sets = sets(state, &observed);
-        sets.sort_by_cached_key(|set| set.loss(state, &observed).is_none());
-        for set in &sets {
+        for set in &sets(state, observed) {
             let notes = SetNotes {
                 progress,
                 state,
-                observed: &observed,
+                observed,
                 set,
                 now,
             };
-            warnings.extend(notes.warnings());
+            found.extend(notes.findings(volumes));
         }
         let wanted = policies(state).into_iter();
         for (name, _) in wanted.filter(|(_, policy)| policy.standby.is_some()) {
             let volume = observed.volumes.get(&name);
             let volume = volume.filter(|volume| !volume.copies.is_empty());
-            let refusal = volume.and_then(|volume| Set::of(state, &observed, volume).err());
+            let refusal = volume.and_then(|volume| Set::of(state, observed, volume).err());
             let refusal = plugin_refusal(state, &name).or(refusal);
-            warnings.extend(
-                refusal.map(|reason| format!("volume {name} gets no standby copy: {reason}")),
-            );
+            found.extend(refusal.map(|reason| {
+                let text = format!("volume {name} gets no standby copy: {reason}");
+                of_standby(volumes, &name, &text)
+            }));
         }
     }
     for volume in state.volumes().values() {
-        warnings.extend(promoted(volume, now));
-        warnings.extend(superseded(state, volume));
+        found.extend(promoted(volumes, volume, now));
+        found.extend(superseded(volumes, volume));
     }
-    warnings.extend(set_aside(state));
-    if warnings.len() > WARNINGS_MAX {
-        let more = warnings.split_off(WARNINGS_MAX - 1).len();
-        warnings.push(format!(
-            "{more} more warnings concern standby copies; see `clusterctl volume ls`"
-        ));
-    }
-    warnings
+    found.extend(set_aside(volumes));
+    found
 }
 
-fn promoted(volume: &ClusterVolume, now: Timestamp) -> Option<String> {
-    let last = volume.last_move.as_ref()?;
+/// Returns the warning for a text of the form `CAUSE; CURE`, or `CAUSE` alone.
+fn of_standby(volumes: &Volumes<'_>, name: &str, text: &str) -> Finding {
+    let mut found = of_text(
+        &volumes.subject(name),
+        Severity::Warning,
+        Kind::Standby,
+        text,
+    );
+    if found.cure.is_empty() {
+        found.cure = "correct the cause; `clusterctl volume ls` shows the standby copies".into();
+    }
+    found
+}
+
+fn promoted(volumes: &Volumes<'_>, volume: &ClusterVolume, now: Timestamp) -> Option<Finding> {
+    let last = volume.last_move.as_ref();
+    let last = last.filter(|last| last.step == MoveStep::Done)?;
     let promotion = last.promotion.as_ref()?;
-    let is_recent = now.since_ms(promotion.at) < PROMOTION_SHOWN_MS;
-    let to = volume.copy_on(last.to)?;
-    (last.step == MoveStep::Done && is_recent).then(|| {
-        format!(
-            "volume {} has failed over from node {} to node {}, with the copy from {}; later changes are not in it",
-            volume.name,
-            promotion.from,
-            to.hostname,
-            promotion.instant()
-        )
-    })
+    let severity = event_severity(promotion.at, now)?;
+    let cause = format!(
+        "volume {} has failed over from node {} to node {}, with the copy from {}; later changes are not in it",
+        volume.name,
+        promotion.from,
+        volume.copy_on(last.to)?.hostname,
+        promotion.instant()
+    );
+    let cure = "if you need them, export the copy that the former node sets aside when it is back";
+    let object = volumes.subject(&volume.name);
+    Some(object.finding(severity, Kind::Failover, cause, cure))
 }
 
 /// Names a superseded copy that its node could have set aside.
-fn superseded(state: &State, volume: &ClusterVolume) -> Option<String> {
+fn superseded(volumes: &Volumes<'_>, volume: &ClusterVolume) -> Option<Finding> {
     let copy = volume.copies.iter().find(|copy| {
-        let node = state.nodes().get(&copy.node);
+        let node = volumes.state.nodes().get(&copy.node);
         copy.state == CopyState::Superseded
             && node.is_some_and(|node| node.status.state == NodeState::Ready)
     })?;
-    Some(format!(
-        "the former copy of volume {} on node {} is not set aside yet; remove the containers of `docker run` that use it there",
-        volume.name, copy.hostname
+    Some(volumes.subject(&volume.name).finding(
+        Severity::Warning,
+        Kind::UnusedCopy,
+        format!(
+            "the former copy of volume {} on node {} is not set aside yet",
+            volume.name, copy.hostname
+        ),
+        "remove the containers of `docker run` that use it there",
     ))
 }
 
-/// Returns one line for each volume with copies that were set aside.
-fn set_aside(state: &State) -> impl Iterator<Item = String> {
+/// Returns one finding for each volume with copies that were set aside.
+fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
     let mut found: BTreeMap<&str, Vec<(&str, String)>> = BTreeMap::new();
-    for node in state.nodes().values() {
+    for node in volumes.state.nodes().values() {
         for name in &node.description.volumes {
             if let Some(origin) = aside_origin(name) {
                 let copies = found.entry(origin).or_default();
@@ -169,7 +181,7 @@ fn set_aside(state: &State) -> impl Iterator<Item = String> {
             }
         }
     }
-    found.into_iter().filter_map(|(origin, copies)| {
+    let found = found.into_iter().filter_map(|(origin, copies)| {
         let (name, node) = copies.iter().min()?;
         let subject = match copies.len() {
             1 => format!("a copy of volume {origin} is set aside as"),
@@ -177,10 +189,14 @@ fn set_aside(state: &State) -> impl Iterator<Item = String> {
                 "{count} copies of volume {origin} are set aside, each with its own disk space; the oldest is"
             ),
         };
-        Some(format!(
-            "{subject} {name} on node {node}; read it with `clusterctl volume export`, or remove it with `clusterctl volume rm {name}`"
+        Some(volumes.subject(origin).finding(
+            Severity::Warning,
+            Kind::UnusedCopy,
+            format!("{subject} {name} on node {node}"),
+            format!("read it with `clusterctl volume export`, or remove it with `clusterctl volume rm {name}`"),
         ))
-    })
+    });
+    found.collect()
 }
 
 /// Returns why no standby of a set receives rounds, as the rest of a sentence about its volume.
@@ -209,7 +225,7 @@ struct SetNotes<'n, 'a> {
 }
 
 impl SetNotes<'_, '_> {
-    fn warnings(&self) -> Vec<String> {
+    fn findings(&self, volumes: &Volumes<'_>) -> Vec<Finding> {
         let Self {
             state,
             observed,
@@ -223,8 +239,24 @@ impl SetNotes<'_, '_> {
             return Vec::new();
         }
         if let Some(loss) = set.loss(state, observed) {
-            return vec![self.lost(volume, &loss)];
+            return vec![Finding {
+                severity: Severity::Fault,
+                kind: Kind::VolumeLost,
+                peers: Vec::from_iter(down_node(state, set.home)),
+                ..of_standby(volumes, &volume.name, &self.lost(volume, &loss))
+            }];
         }
+        let standbys = volume.standbys.iter();
+        let peers = Vec::from_iter(standbys.filter_map(|standby| down_node(state, standby.node)));
+        let finding = |text: String| Finding {
+            peers: peers.clone(),
+            ..of_standby(volumes, &volume.name, &text)
+        };
+        self.warnings(volume).into_iter().map(finding).collect()
+    }
+
+    fn warnings(&self, volume: &ClusterVolume) -> Vec<String> {
+        let (state, observed, set) = (self.state, self.observed, self.set);
         if set.policy.is_some() && set.is_on_earlier_release(state) {
             return vec![format!(
                 "volume {} gets no standby copy: its node runs an earlier release; upgrade clusterd there",

@@ -1,27 +1,21 @@
-//! Warnings about the network between the nodes: lost probes and small MTUs. Pure.
+//! Findings about the network between the nodes, from their continuous probes: lost packets and small MTUs.
 
-use super::TROUBLES;
+use super::{NAMED, subject};
 use crate::dispatch::smallest_mtu;
-use api::model::{DATA_PATH_PORT, Node, NodeId, probe_round};
+use api::model::Severity::{Fault, Warning};
+use api::model::{
+    DATA_PATH_PORT, Finding, FindingKind as Kind, Node, NodeId, Subject, probe_round,
+};
 use api::state::State;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-/// Maximum number of nodes that one warning names.
-const NAMED: usize = 3;
-
-/// Returns all warnings. `sessions` has the age of each healthy session.
-pub fn warnings(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<String> {
-    let mut lines = lost_probes(state, sessions);
-    lines.extend(unequal_mtus(state));
-    if lines.len() > TROUBLES {
-        let more = lines.split_off(TROUBLES).len();
-        lines.push(format!(
-            "further warnings about the network between the nodes: {more}"
-        ));
-    }
-    lines
+/// Returns all findings. `sessions` has the age of each healthy session.
+pub fn findings(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<Finding> {
+    let mut found = lost_probes(state, sessions);
+    found.extend(unequal_mtus(state));
+    found
 }
 
 /// Returns the names of the first nodes, or `None` if there are none.
@@ -41,7 +35,7 @@ fn name(node: &Node) -> String {
     format!("{} ({})", node.description.hostname, node.addr)
 }
 
-fn lost_probes(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<String> {
+fn lost_probes(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<Finding> {
     // A daemon that was stopped has sent no probes. Its peers need a round to receive one and to correct their reports.
     let settled = probe_round(state.nodes().len()) * 2;
     let nodes = state.nodes().values().map(|node| &**node);
@@ -55,36 +49,52 @@ fn lost_probes(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<Stri
         .cluster()
         .map_or(DATA_PATH_PORT, |cluster| cluster.spec.data_path_port);
     let mtu = smallest_mtu(state).unwrap_or_default();
-    let mut lines = Vec::new();
+    let mut found = Vec::new();
     for node in nodes.values() {
+        let mut add = |kind, cause: String, cure: &str| {
+            let finding = subject(node).finding(Fault, kind, cause, cure);
+            let port = format!("{port}/udp");
+            found.push(Finding { port, ..finding });
+        };
         if let Some(from) = senders(&node.description.packets_lost_from) {
-            lines.push(format!(
-                "packets from {from} don't reach {} on {port}/udp, so networks and published ports fail between \
-                 them; open that port in the firewalls on the way, and check both addresses",
-                name(node)
-            ));
+            add(
+                Kind::PortClosed,
+                format!(
+                    "packets from {from} don't reach {} on {port}/udp, so networks and published ports fail between them",
+                    name(node)
+                ),
+                "open that port in the firewalls on the way, and check both addresses",
+            );
         }
         if let Some(from) = senders(&node.description.large_packets_lost_from) {
-            lines.push(format!(
-                "packets of {mtu} bytes from {from} don't reach {} on {port}/udp, though small ones do, so \
-                 connections between their containers hang; lower the MTU of a node's interface to that of the way \
-                 between them",
-                name(node)
-            ));
+            add(
+                Kind::PathMtu,
+                format!(
+                    "packets of {mtu} bytes from {from} don't reach {} on {port}/udp, though small ones do, so \
+                     connections between their containers hang",
+                    name(node)
+                ),
+                "lower the MTU of a node's interface to that of the way between them",
+            );
         }
     }
-    lines
+    found
 }
 
-fn unequal_mtus(state: &State) -> Option<String> {
+fn unequal_mtus(state: &State) -> Option<Finding> {
     let mtu = smallest_mtu(state)?;
     let nodes = || state.nodes().values().map(|node| &**node);
     let largest = nodes().map(|node| node.description.mtu).max();
     let largest = largest.filter(|largest| *largest > mtu)?;
     let smallest = named(nodes().filter(|node| node.description.mtu == mtu))?;
-    Some(format!(
-        "the MTU of {smallest} is {mtu} bytes, that of other nodes up to {largest}: networks use the smallest on all \
-         nodes, which is slower; give the nodes' interfaces the same MTU"
+    Some(Subject::cluster().finding(
+        Warning,
+        Kind::UnequalMtu,
+        format!(
+            "the MTU of {smallest} is {mtu} bytes, that of other nodes up to {largest}: networks use the smallest on all \
+             nodes, which is slower"
+        ),
+        "give the nodes' interfaces the same MTU",
     ))
 }
 
@@ -94,6 +104,13 @@ mod tests {
     use crate::testing::{node, state_of};
     use api::model::LEVEL;
     use api::state::Op;
+
+    fn warnings(state: &State, sessions: &BTreeMap<NodeId, Duration>) -> Vec<String> {
+        findings(state, sessions)
+            .iter()
+            .map(Finding::text)
+            .collect()
+    }
 
     fn nodes(count: u128) -> Vec<Node> {
         let one = |id| {
@@ -140,18 +157,6 @@ mod tests {
         sessions.insert(NodeId(3), Duration::from_secs(1));
         (nodes[3].description.level, nodes[3].description.mtu) = (3, 0);
         assert_eq!(warnings(&state_of(ops(&nodes)), &sessions), [""; 0]);
-    }
-
-    #[test]
-    fn the_number_of_warnings_is_limited() {
-        let mut nodes = nodes(50);
-        let first = nodes[0].addr;
-        for node in &mut nodes[1..] {
-            node.description.packets_lost_from = vec![first];
-        }
-        let lines = warnings(&state_of(ops(&nodes)), &old_sessions(&nodes));
-        assert_eq!(lines.len(), TROUBLES + 1);
-        assert!(lines[TROUBLES].ends_with(": 29"), "{lines:#?}");
     }
 
     #[test]

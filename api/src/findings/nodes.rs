@@ -1,0 +1,145 @@
+//! Findings about nodes: not ready, a wrong clock, a full disk, settings that keep packets from containers.
+
+use super::{node_subject, of_text};
+use crate::model::Severity::{Fault, Note, Warning};
+use crate::model::{
+    Finding, FindingKind as Kind, NodeState, NodeStatus, Subject, TakenPort, Timestamp,
+};
+use crate::proto::{ClusterStatus, NodeTrouble};
+use crate::text::{ago, bytes, clock_offset};
+
+/// Milliseconds that a new node gets for its first connection.
+const CONNECT_MS: u64 = 30_000;
+const CLOCK_CURE: &str =
+    "certificates may be refused: correct the clock, for example with `timedatectl set-ntp true`";
+
+pub(super) fn findings(status: &ClusterStatus, now: Timestamp) -> Vec<Finding> {
+    let mut found = clocks(status);
+    for node in &status.troubles {
+        found.extend(not_ready(node, now));
+        found.extend(disk(node));
+        found.extend(network(node));
+    }
+    found
+}
+
+fn subject(node: &NodeTrouble) -> Subject {
+    node_subject(&node.node_id, &node.hostname)
+}
+
+fn title(node: &NodeTrouble) -> String {
+    format!("node {} ({})", node.hostname, node.addr)
+}
+
+fn not_ready(node: &NodeTrouble, now: Timestamp) -> Option<Finding> {
+    let status = NodeStatus::try_from(node.status.clone()?).ok()?;
+    let (object, title) = (subject(node), title(node));
+    if status.state != NodeState::Down {
+        let is_new = now.since_ms(status.since) < CONNECT_MS;
+        return Some(object.finding(
+            if is_new { Note } else { Warning },
+            Kind::NoSession,
+            format!("{title} has joined but not connected yet"),
+            "if this persists, check clusterd there",
+        ));
+    }
+    let now = jiff::Timestamp::from_millisecond(now.0).unwrap_or_default();
+    Some(object.finding(
+        Fault,
+        Kind::NodeDown,
+        format!(
+            "{title} went down {}: {}; its tasks move to other nodes if their services allow it",
+            ago(status.since.0, now),
+            status.message
+        ),
+        format!(
+            "check clusterd there, or, if the node is lost for good, run `clusterctl node rm {}`",
+            node.hostname
+        ),
+    ))
+}
+
+/// Formats a clock's offset from the clock of `whose`, such as "1 hour 30 minutes ahead of the leader's".
+fn clock_against(ahead_ms: i64, whose: &str) -> String {
+    let of = if ahead_ms < 0 { "" } else { " of" };
+    format!("{}{of} {whose}", clock_offset(ahead_ms))
+}
+
+fn clocks(status: &ClusterStatus) -> Vec<Finding> {
+    let wrong = || {
+        status
+            .troubles
+            .iter()
+            .filter(|node| node.clock_ahead_ms != 0)
+    };
+    let (count, ready) = (status.wrong_clocks, status.nodes_ready);
+    // The leader is one of the ready nodes, and its clock is the reference.
+    if let Some(first) = wrong().next()
+        && count > 1
+        && count.saturating_mul(2) > ready.saturating_sub(1)
+    {
+        let leader = status.managers.iter().find(|manager| manager.leader);
+        let leader = leader.map(|manager| format!(" {}", manager.hostname));
+        let cause = format!(
+            "the clocks of {count} of {ready} nodes differ from that of the leader{}, which may itself be wrong; {} is {}",
+            leader.unwrap_or_default(),
+            title(first),
+            clock_against(first.clock_ahead_ms, "it"),
+        );
+        return vec![Subject::cluster().finding(Warning, Kind::Clock, cause, CLOCK_CURE)];
+    }
+    let finding = |node: &NodeTrouble| {
+        let offset = clock_against(node.clock_ahead_ms, "the leader's");
+        let cause = format!("the clock of {} is {offset}", title(node));
+        subject(node).finding(Warning, Kind::Clock, cause, CLOCK_CURE)
+    };
+    wrong().map(finding).collect()
+}
+
+fn disk(node: &NodeTrouble) -> Option<Finding> {
+    let (severity, free) = match node.low_disk_bytes? {
+        0 => (Fault, "less than 100 MB".to_owned()),
+        free => (Warning, bytes(free)),
+    };
+    Some(subject(node).finding(
+        severity,
+        Kind::DiskFull,
+        format!("the disk of {} is almost full: {free} free", title(node)),
+        "remove what is not needed there, for example with `clusterctl image rm` and `clusterctl volume prune --all`",
+    ))
+}
+
+fn network(node: &NodeTrouble) -> Vec<Finding> {
+    let (object, title) = (subject(node), title(node));
+    let mut found = Vec::new();
+    for taken in node
+        .taken_ports
+        .iter()
+        .cloned()
+        .flat_map(TakenPort::try_from)
+    {
+        let port = format!("{}/{}", taken.port, taken.protocol.as_str());
+        let cause = format!(
+            "the published port {port} doesn't answer on {title}, where {} uses it",
+            taken.holder
+        );
+        let cure = "stop that program, or publish another port";
+        let finding = object.finding(Warning, Kind::PortInUse, cause, cure);
+        found.push(Finding { port, ..finding });
+    }
+    for problem in &node.network_problems {
+        let text = format!("{title}: {problem}");
+        found.push(of_text(&object, Warning, Kind::Firewall, &text));
+    }
+    for clash in &node.route_clashes {
+        found.push(object.finding(
+            Warning,
+            Kind::RouteOverlap,
+            format!(
+                "on {title}, {clash} overlap: containers of this network can't reach the addresses of that route"
+            ),
+            "remove the network and create it with another --subnet",
+        ));
+    }
+    found
+}

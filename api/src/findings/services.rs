@@ -1,0 +1,113 @@
+//! Findings about missing tasks and about updates.
+
+use super::event_severity;
+use crate::model::{
+    Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState, Timestamp,
+    UpdateState, WAITS_FOR_PATHS,
+};
+use crate::text::plural;
+
+/// Message of a rollback that no failure has caused.
+pub const ROLLBACK_REQUESTED: &str = "a user asked for it";
+/// Milliseconds after which a start that hasn't failed is a problem all the same.
+const START_MAX_MS: u64 = 10 * 60_000;
+
+/// Returns the finding about a service that runs fewer tasks than it should. `reason` may be empty.
+pub fn tasks_missing(
+    service: &Subject,
+    severity: Severity,
+    (running, wanted): (u32, u32),
+    reason: &str,
+) -> Finding {
+    let (name, tasks) = (&service.name, plural(wanted, "task", "tasks"));
+    let colon = if reason.is_empty() { "" } else { ": " };
+    service.finding(
+        severity,
+        Kind::TasksMissing,
+        format!("service {name} runs {running} of {wanted} {tasks}{colon}{reason}"),
+        format!("see `clusterctl service ps {name}`"),
+    )
+}
+
+/// Returns true if no node accepts a task. False for a task that only waits for its turn in a normal start.
+pub fn has_no_node(task: &Task) -> bool {
+    let why = task.status.message.as_str();
+    task.status.state == TaskState::Pending
+        && !why.is_empty()
+        && !why.starts_with(WAITS_FOR_PATHS)
+        && !why.starts_with("waits for service ")
+}
+
+/// Returns true if a start that began at `since` takes too long.
+pub fn is_slow_start(since: Timestamp, now: Timestamp) -> bool {
+    now.since_ms(since) >= START_MAX_MS
+}
+
+/// Returns the finding about an update that is stuck, is paused or was rolled back. `tasks` are the service's tasks, and
+/// `is_outdated` is true for those with an earlier configuration.
+pub fn of_update(
+    service: &Service,
+    tasks: &[&Task],
+    is_outdated: impl Fn(&Task) -> bool,
+    now: Timestamp,
+) -> Option<Finding> {
+    let (name, update) = (&service.spec.name, service.update.as_ref()?);
+    if update.state == UpdateState::Completed || service.spec.mode.replicas() == Some(0) {
+        return None;
+    }
+    let is_live =
+        |task: &&Task| task.desired <= TaskState::Running && !task.status.state.is_ended();
+    let live = tasks.iter().copied().filter(is_live);
+    let (earlier, current): (Vec<&Task>, Vec<&Task>) = live.partition(|task| is_outdated(task));
+    let is_paused = matches!(
+        update.state,
+        UpdateState::Paused | UpdateState::RollbackPaused
+    );
+    let obstacle = match is_paused {
+        true => Some(update.message.clone()),
+        false if earlier.is_empty() || update.state.has_ended() => None,
+        false => current.iter().find_map(|task| obstacle(task, now)),
+    };
+    let object = Subject::service(service);
+    let deploy_again =
+        format!("see `clusterctl service logs {name}`, correct the service and deploy again");
+    if let Some(reason) = obstacle {
+        let (change, cure) = match update.state.is_rollback() {
+            true => ("rollback", deploy_again),
+            false => (
+                "update",
+                format!("correct the cause, or run `clusterctl service rollback {name}`"),
+            ),
+        };
+        let effect = match earlier.is_empty() {
+            true => "is paused",
+            false => "waits, and its earlier tasks are not restarted if they end",
+        };
+        let cause = format!("the {change} of service {name} {effect}: {reason}");
+        return Some(object.finding(Severity::Warning, Kind::Update, cause, cure));
+    }
+    let (severity, tense) = match update.state {
+        _ if update.message == ROLLBACK_REQUESTED => return None,
+        UpdateState::RollingBack => (Severity::Warning, "is being"),
+        UpdateState::RolledBack => (event_severity(update.ended_at, now)?, "was"),
+        _ => return None,
+    };
+    let cause = format!(
+        "the update of service {name} has failed and {tense} rolled back: {}",
+        update.message
+    );
+    Some(object.finding(severity, Kind::Update, cause, deploy_again))
+}
+
+/// Returns the reason for which a new task holds up its update.
+fn obstacle(task: &Task, now: Timestamp) -> Option<String> {
+    let status = &task.status;
+    // A prefetch that has its image waits for other tasks.
+    let is_slow = !task.is_ready()
+        && status.state != TaskState::Ready
+        && is_slow_start(task.meta.created_at, now);
+    (has_no_node(task) || is_slow).then(|| match status.message.as_str() {
+        "" => format!("task {} is still {}", task.name(), status.state.as_str()),
+        message => message.to_owned(),
+    })
+}

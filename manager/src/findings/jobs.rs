@@ -1,0 +1,45 @@
+//! Findings about scheduled jobs: failed runs, and due times without a run.
+
+use api::model::Severity::{Fault, Warning};
+use api::model::{
+    CLOCK_ERROR_MS, Finding, FindingKind as Kind, JobRunState, Service, Subject, Timestamp,
+};
+
+pub fn findings(service: &Service, now: Timestamp) -> Vec<Finding> {
+    let runs = service.runs.as_ref();
+    let Some(runs) = runs.filter(|_| service.spec.due_times().is_some()) else {
+        return Vec::new();
+    };
+    let (object, name) = (Subject::service(service), &service.spec.name);
+    let mut found = Vec::new();
+    let last = runs.last_ended();
+    if let Some(run) = last.filter(|run| run.state == JobRunState::Failed) {
+        found.push(object.finding(
+            Fault,
+            Kind::JobFailed,
+            format!("run {} of job {name} failed: {}", run.number, run.message),
+            format!("see `clusterctl service logs {name}`, and repeat it with `clusterctl service run {name}`"),
+        ));
+    }
+    if !runs.skipped.is_empty() {
+        found.push(object.finding(
+            Warning,
+            Kind::JobSkipped,
+            format!("job {name} skipped its last due time: {}", runs.skipped),
+            format!("see `clusterctl service ps {name}`"),
+        ));
+    }
+    let ahead_ms = runs.handled.since_ms(now);
+    if ahead_ms > CLOCK_ERROR_MS {
+        found.push(object.finding(
+            Warning,
+            Kind::JobSkipped,
+            format!(
+                "job {name} waits, because the leader's clock was {} minutes later at its last due time than it is now",
+                ahead_ms / 60_000
+            ),
+            "correct the clock, or if it is right now, change the job's schedule",
+        ));
+    }
+    found
+}

@@ -1,0 +1,201 @@
+//! Findings about the tasks and the update of a service.
+//!
+//! A slot whose task keeps ending passes through three states, and each gives the kind `TasksMissing`:
+//!
+//! ```text
+//! task has ended → successor starts → successor runs ─ for CRASH_LOOP_MS → healthy
+//!       ↑                                   │
+//!       └───────────────────────────────────┘
+//! ```
+
+#[cfg(test)]
+mod tests;
+
+use super::down_node;
+use super::slots::{slots, trouble};
+use api::findings::{has_no_node, is_slow_start, of_update, tasks_missing};
+use api::model::{
+    CRASH_LOOP_MS, Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState,
+    Timestamp,
+};
+use api::state::State;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// Condition of a slot.
+enum Slot<'a> {
+    /// Its task runs, or has completed for good.
+    Healthy,
+    /// Its task runs, after this predecessor has ended soon after its start.
+    Restarted(&'a Task),
+    /// Its task starts, and nothing has failed.
+    Starting(&'a Task),
+    /// This task gets no node, or its node is down.
+    Blocked(&'a Task),
+    /// This task has failed, and no successor runs.
+    Failed(&'a Task),
+}
+
+/// Returns the findings about one service.
+pub fn findings(state: &State, service: &Service, now: Timestamp) -> Vec<Finding> {
+    let mut found = Vec::from_iter(of_tasks(state, service, now));
+    if service.update.is_some() {
+        let tasks = state.tasks_of_service(service.id);
+        let tasks: Vec<&Task> = tasks.map(|task| &**task).collect();
+        let is_outdated = |task: &Task| !state.is_current(service, task);
+        found.extend(of_update(service, &tasks, is_outdated, now));
+    }
+    found
+}
+
+fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding> {
+    let wanted = state.desired_tasks(service);
+    if wanted == 0 {
+        return None;
+    }
+    let (mut running, mut completed) = (0_u32, 0_u32);
+    let (mut restarted, mut starting, mut broken) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut has_failed, mut peers) = (false, BTreeSet::new());
+    for mut tasks in slots(state, service).into_values() {
+        tasks.retain(|task| task.desired != TaskState::Remove);
+        tasks.sort_unstable_by_key(|task| Reverse((task.meta.created_at, task.id)));
+        let ready = tasks.iter().filter(|task| state.is_ready(task)).count();
+        running = running.saturating_add(u32::try_from(ready).unwrap_or(u32::MAX));
+        match judge(state, service, &tasks, now) {
+            None => {}
+            Some(Slot::Healthy) => completed += u32::from(ready == 0),
+            Some(Slot::Restarted(ended)) => restarted.push(ended),
+            Some(Slot::Starting(task)) => starting.push(task),
+            Some(Slot::Blocked(task)) => {
+                peers.extend(tasks.iter().filter_map(|task| down_node(state, task.node?)));
+                broken.push(task);
+            }
+            Some(Slot::Failed(task)) => {
+                has_failed = true;
+                broken.push(task);
+            }
+        }
+    }
+    let is_short = running.saturating_add(completed) < wanted;
+    if !is_short || broken.is_empty() {
+        if let Some(ended) = restarted.iter().max_by_key(|task| task.restarts) {
+            return Some(crash_loop(service, ended));
+        }
+        if !is_short {
+            return None;
+        }
+    }
+    let since = starting.iter().map(|task| task.meta.created_at).min();
+    let since = since.unwrap_or(service.meta.updated_at);
+    // The slots of a job may wait for their turn for any time.
+    let is_slow = !service.spec.job && is_slow_start(since, now);
+    let named = if broken.is_empty() {
+        &starting
+    } else {
+        &broken
+    };
+    let reason = named.iter().filter_map(|task| reason(state, task)).min();
+    let reason = reason.map(|(_, text)| text).unwrap_or_default();
+    let (severity, kind) = if broken.is_empty() && !is_slow {
+        (Severity::Note, Kind::Starting)
+    } else if running == 0 || has_failed {
+        (Severity::Fault, Kind::TasksMissing)
+    } else {
+        (Severity::Warning, Kind::TasksMissing)
+    };
+    let object = Subject::service(service);
+    Some(Finding {
+        kind,
+        peers: peers.into_iter().collect(),
+        ..tasks_missing(&object, severity, (running, wanted), &reason)
+    })
+}
+
+/// Returns the condition of a slot, or `None` if it needs no task. `tasks` are its tasks, the newest first.
+fn judge<'a>(
+    state: &State,
+    service: &Service,
+    tasks: &[&'a Task],
+    now: Timestamp,
+) -> Option<Slot<'a>> {
+    if let Some(at) = tasks.iter().position(|task| state.is_ready(task)) {
+        let ended = crashed_before(tasks[at], &tasks[at + 1..], now);
+        return Some(ended.map_or(Slot::Healthy, Slot::Restarted));
+    }
+    let last = *tasks.first()?;
+    if scheduler::has_completed(state, service, tasks.to_vec(), now) {
+        return Some(Slot::Healthy);
+    }
+    let is_on_down_node = last.node.and_then(|id| down_node(state, id)).is_some();
+    if is_on_down_node {
+        // A global service needs no task there.
+        return service.spec.mode.replicas().map(|_| Slot::Blocked(last));
+    }
+    if has_no_node(last) {
+        return Some(Slot::Blocked(last));
+    }
+    let has_successor = !last.status.state.is_ended();
+    let is_over = |task: &&Task| task.status.state.is_ended() || task.status.unhealthy;
+    let is_failure = |task: &&Task| match task.status.state {
+        // The successor has another configuration, which may be the cure.
+        _ if has_successor && task.id != last.id && !state.is_current(service, task) => false,
+        TaskState::Complete if service.spec.job => false,
+        TaskState::Rejected => true,
+        _ => task.has_exited() || task.status.unhealthy,
+    };
+    let failed = tasks.iter().copied().find(is_over).filter(is_failure);
+    Some(failed.map_or(Slot::Starting(last), Slot::Failed))
+}
+
+/// Returns the predecessor of a task that hasn't run for long, if that ended by itself before it had run for long.
+fn crashed_before<'a>(task: &Task, earlier: &[&'a Task], now: Timestamp) -> Option<&'a Task> {
+    // The node's clock may be wrong, and the task's record may have changed since its start.
+    let meta = &task.meta;
+    let ready_at = task.status.at.max(meta.created_at).min(meta.updated_at);
+    if task.restarts == 0 || now.since_ms(ready_at) >= CRASH_LOOP_MS {
+        return None;
+    }
+    let mut earlier = earlier.iter().copied();
+    let ended = earlier.find(|task| task.status.state != TaskState::Rejected)?;
+    let lived_ms = ended.meta.updated_at.since_ms(ended.meta.created_at);
+    let is_quick = ended.status.ready_ms.unwrap_or(lived_ms) < CRASH_LOOP_MS;
+    (ended.has_exited() && is_quick).then_some(ended)
+}
+
+/// Returns the finding about a slot that runs again after the task `ended`.
+fn crash_loop(service: &Service, ended: &Task) -> Finding {
+    let (name, task, why) = (&service.spec.name, ended.name(), end_text(ended));
+    let (severity, cause) = match ended.restarts {
+        0 => (
+            Severity::Warning,
+            format!(
+                "service {name} has restarted task {task}, which ended soon after its start: {why}"
+            ),
+        ),
+        restarts => (
+            Severity::Fault,
+            format!(
+                "service {name} keeps restarting task {task} ({} restarts): {why}",
+                restarts.saturating_add(1)
+            ),
+        ),
+    };
+    let cure = format!("see `clusterctl service logs {name}`");
+    Subject::service(service).finding(severity, Kind::TasksMissing, cause, cure)
+}
+
+/// Returns the reason for which a task doesn't run, with its rank. The lowest rank is shown.
+fn reason(state: &State, task: &Task) -> Option<(u8, String)> {
+    let is_over = task.has_exited() || task.status.unhealthy;
+    trouble(state, task).or_else(|| is_over.then(|| (2, end_text(task))))
+}
+
+fn end_text(task: &Task) -> String {
+    let status = &task.status;
+    match (status.message.as_str(), status.exit_code) {
+        ("", Some(code)) => format!("exit code {code}"),
+        ("", None) if status.unhealthy => "unhealthy".to_owned(),
+        ("", None) => status.state.as_str().to_owned(),
+        (message, _) => message.to_owned(),
+    }
+}

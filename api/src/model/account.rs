@@ -1,6 +1,6 @@
 //! Users of the dashboard.
 
-use super::Confidential;
+use super::{Confidential, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 
@@ -9,10 +9,44 @@ use serde::{Deserialize, Serialize};
 pub struct Account {
     /// Operations that the user may request.
     pub role: AccountRole,
-    /// Stacks that the user is limited to; empty for all.
+    /// Stacks that the user is limited to, sorted; empty for all.
     pub stacks: Vec<String>,
     /// Hash of the password.
-    pub password_hash: Confidential,
+    pub password: PasswordHash,
+    /// Sessions, the oldest first.
+    pub logins: Vec<AccountLogin>,
+    /// Addresses of the last successful logins, the oldest first.
+    pub known_clients: Vec<String>,
+}
+
+impl Account {
+    /// Returns true if role, stacks and password are equal. Logins and logouts change none of them.
+    #[must_use]
+    pub fn has_same_access(&self, other: &Self) -> bool {
+        self.role == other.role && self.stacks == other.stacks && self.password == other.password
+    }
+}
+
+/// Argon2id hash of a password, with its parameters.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct PasswordHash {
+    /// Random text, which is new for each password.
+    pub salt: Confidential,
+    /// Memory cost.
+    pub memory_kib: u32,
+    /// Time cost.
+    pub passes: u32,
+    /// The hash in lower-case hex.
+    pub digest: Confidential,
+}
+
+/// Session of an [`Account`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct AccountLogin {
+    /// SHA-256 of the session's token in lower-case hex.
+    pub digest: String,
+    /// End of the session.
+    pub expires_at: Timestamp,
 }
 
 /// Role of an [`Account`].
@@ -28,4 +62,16 @@ pub enum AccountRole {
     Operator,
     /// Has all rights.
     Admin,
+}
+
+impl AccountRole {
+    /// Returns the name, as on the command line.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Viewer => "viewer",
+            Self::Operator => "operator",
+            Self::Admin => "admin",
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Reads and changes of the replicated state, on which all calls are built.
 
-use super::{Control, room};
+use super::{Control, actor, room};
 use crate::quorum::Quorum;
 use crate::refusal::{Refusal, propose_status};
 use api::model::Timestamp;
@@ -56,7 +56,7 @@ impl Control {
 
     /// Reads the state, computes a change and proposes it, and repeats this while the state keeps changing. Changes run
     /// concurrently, since most don't affect each other and each waits for disks and networks. Those that allocate
-    /// addresses wait for each other.
+    /// addresses wait for each other. A user's transaction ends with the operation that names the user.
     ///
     /// A leader with a current state proposes without asking a quorum first: the write itself needs the quorum. Answers
     /// without a write (refusals, and requests that change nothing) are computed again after a quorum has answered.
@@ -77,8 +77,9 @@ impl Control {
             let state = self.local.handle.read(State::clone);
             let built = build(&state, at);
             let built = built.and_then(|change| room::check(&state, &change.ops).map(|()| change));
+            let actor = actor::op(&state, &self.principal);
             drop(state);
-            let Change { ops, answer } = match built {
+            let Change { mut ops, answer } = match built {
                 Ok(change) if !change.ops.is_empty() => change,
                 told if term.take().is_none() => return Ok(told?.answer),
                 _ => {
@@ -90,6 +91,7 @@ impl Control {
                 turn = Some(self.turn.lock().await);
                 continue;
             }
+            ops.extend(actor);
             let transaction = Transaction { at, ops };
             let written = match &term {
                 Some(term) => self.local.handle.propose_in(term, &transaction).await,

@@ -1,4 +1,4 @@
-//! Ends a worker's open streams when a change of the settings or of a service takes its permission away.
+//! Ends the open streams of a worker or an account when a change of the state takes its permission away.
 
 use super::Control;
 use crate::ReplyStream;
@@ -29,7 +29,12 @@ impl Permission {
     ) -> Self {
         let (sender, receiver) = watch::channel(None);
         let (handle, stop) = (control.local.handle.clone(), control.stop.clone());
-        let matters = |event: &Event| matches!(event, Event::Cluster(..) | Event::Service(..));
+        let matters = |event: &Event| {
+            matches!(
+                event,
+                Event::Cluster(..) | Event::Service(..) | Event::Record(..)
+            )
+        };
         control.tasks.spawn(async move {
             let mut watcher = handle.watch();
             loop {

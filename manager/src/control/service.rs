@@ -1,17 +1,19 @@
 //! Table of the control API's calls and the functions that implement them.
 
 use super::{
-    Control, address, alerts, certificates, findings, history, logins, restart, routes, users, backup_stream, backups, ca, claims, cluster, doctor, events, exec, images,
-    jobs, logs, networks, nodes, payloads, rebalance, repositories, roles, services, stacks,
-    status, tasks, tunnel, volumes, worker_view,
+    Control, alerts, backup_stream, backups, ca, caller::while_admitted, certificates, claims,
+    cluster, doctor, events, exec, findings, history, images, jobs, logins, logs, networks,
+    node_work, nodes, payloads, rebalance, redact, repositories, restart, roles, routes, services,
+    stack_view, stacks, status, tasks, tunnel, users, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
 use api::proto::*;
 use tonic::{Request, Response, Status, Streaming};
 
+/// Admits the caller of each call. The function after `=>` cuts the reply down to the caller's rights.
 macro_rules! delegate {
-    ($($method:ident($request:ty) -> $reply:ty = $to:path),+ $(,)?) => {
+    ($($method:ident($request:ty) -> $reply:ty = $to:path $(=> $limit:path)?),+ $(,)?) => {
         #[tonic::async_trait]
         impl control_server::Control for Control {
             type LogsStream = ReplyStream<LogRecord>;
@@ -28,121 +30,103 @@ macro_rules! delegate {
             type ReadFilesStream = ReplyStream<DataChunk>;
 
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
-                let control = self.for_caller(&request);
-                $to(&control, request.into_inner()).await.map(Response::new)
+                let control = self.admit(&request).await?;
+                let reply = $to(&control, request.into_inner()).await?;
+                Ok(Response::new(reply)$(.map(|reply| $limit(&control, reply)))?)
             })+
 
             async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
-                let control = self.for_caller(&request);
-                logs::logs(&control, request.into_inner()).await.map(Response::new)
-            }
-
-            async fn events(
-                &self,
-                request: Request<EventsRequest>,
-            ) -> Result<Response<Self::EventsStream>, Status> {
-                let control = self.for_caller(&request);
-                events::events(&control, request.into_inner()).await.map(Response::new)
+                let control = self.admit(&request).await?;
+                let records = logs::logs(&control, request.into_inner()).await?;
+                Ok(logs::response(while_admitted(&control, records)))
             }
 
             async fn locate_image(
                 &self,
                 request: Request<LocateImageRequest>,
             ) -> Result<Response<Self::LocateImageStream>, Status> {
-                Ok(Response::new(images::locate(&self.for_caller(&request), request)))
+                let control = self.admit(&request).await?;
+                Ok(Response::new(images::locate(&control, request)))
             }
 
             async fn claim_addresses(
                 &self,
                 request: Request<ClaimAddressesRequest>,
             ) -> Result<Response<ClaimAddressesReply>, Status> {
+                self.admit(&request).await?;
+                // The node's own work, which names no user.
                 claims::claim(self, request).await.map(Response::new)
             }
 
             async fn create_volume(&self, request: Request<CreateVolumeRequest>) -> Result<Response<VolumePlace>, Status> {
-                volumes::content::create(self, request).await.map(Response::new)
+                let control = self.admit(&request).await?;
+                node_work::create_volume(&control, request).await.map(Response::new)
             }
 
             async fn create_repository(&self, request: Request<RepositorySettings>) -> Result<Response<RepositoryRow>, Status> {
-                repositories::objects::create(self, request).await.map(Response::new)
+                let control = self.admit(&request).await?;
+                repositories::objects::create(&control, request).await.map(Response::new)
             }
 
             async fn import_volume(&self, request: Request<Streaming<DataChunk>>) -> Result<Response<VolumePlace>, Status> {
-                volumes::content::import(self, request).await.map(Response::new)
+                let control = self.admit(&request).await?;
+                node_work::import_volume(&control, request).await.map(Response::new)
             }
 
             async fn read_files(&self, request: Request<FilesRequest>) -> Result<Response<Self::ReadFilesStream>, Status> {
-                volumes::files::read(self, request).await.map(Response::new)
-            }
-
-            async fn backup(
-                &self,
-                request: Request<BackupRequest>,
-            ) -> Result<Response<Self::BackupStream>, Status> {
-                backup_stream::backup(self, request.into_inner()).await.map(Response::new)
-            }
-
-            async fn tunnel(
-                &self,
-                request: Request<Streaming<TunnelData>>,
-            ) -> Result<Response<Self::TunnelStream>, Status> {
-                let control = self.for_caller(&request);
-                tunnel::open(&control, request.into_inner()).await.map(Response::new)
-            }
-
-            async fn exec(
-                &self,
-                request: Request<Streaming<ExecInput>>,
-            ) -> Result<Response<Self::ExecStream>, Status> {
-                let control = self.for_caller(&request);
-                exec::exec(&control, request.into_inner()).await.map(Response::new)
+                let control = self.admit(&request).await?;
+                volumes::files::read(&control, request).await.map(Response::new)
             }
         }
     };
 }
 
 delegate! {
-    get_status(GetStatusRequest) -> ClusterStatus = status::get,
+    get_status(GetStatusRequest) -> ClusterStatus = status::get => stack_view::status,
     diagnose(DiagnoseRequest) -> Diagnosis = doctor::diagnose,
     get_join_tokens(GetJoinTokensRequest) -> JoinTokens = status::join_tokens,
     update_cluster(UpdateClusterRequest) -> ClusterInfo = cluster::update,
     inspect_cluster(InspectClusterRequest) -> ClusterInfo = cluster::inspect,
     get_unlock_key(GetUnlockKeyRequest) -> GetUnlockKeyReply = cluster::unlock_key,
-    list_nodes(ListNodesRequest) -> ListNodesReply = worker_view::list_nodes,
+    list_nodes(ListNodesRequest) -> ListNodesReply = worker_view::list_nodes => stack_view::nodes,
     update_node(UpdateNodeRequest) -> Node = nodes::update,
     remove_node(RemoveNodeRequest) -> RemoveNodeReply = nodes::remove,
-    set_node_address(SetNodeAddressRequest) -> SetNodeAddressReply = address::set,
+    set_node_address(SetNodeAddressRequest) -> SetNodeAddressReply = node_work::set_address,
     set_node_role(SetNodeRoleRequest) -> SetNodeRoleReply = roles::set,
     get_ca(GetCaRequest) -> CaStatus = ca::get,
     rotate_ca(RotateCaRequest) -> CaStatus = ca::rotate,
     list_networks(ListNetworksRequest) -> ListNetworksReply = worker_view::list_networks,
     create_network(CreateNetworkRequest) -> Network = networks::create,
     remove_network(RemoveNetworkRequest) -> RemoveNetworkReply = networks::remove,
-    list_stacks(ListStacksRequest) -> ListStacksReply = stacks::list,
+    list_stacks(ListStacksRequest) -> ListStacksReply = stacks::list => stack_view::stacks,
     deploy_stack(DeployStackRequest) -> DeployStackReply = images::review::deploy_stack,
     remove_stack(RemoveStackRequest) -> RemoveStackReply = stacks::remove,
-    list_services(ListServicesRequest) -> ListServicesReply = services::list,
-    scale_service(ScaleServiceRequest) -> Service = services::scale,
+    list_services(ListServicesRequest) -> ListServicesReply = services::list => redact::services,
+    scale_service(ScaleServiceRequest) -> Service = services::scale => redact::service,
     remove_service(RemoveServiceRequest) -> RemoveServiceReply = services::remove,
     put_service(PutServiceRequest) -> Service = images::review::put_service,
-    rollback_service(RollbackServiceRequest) -> Service = services::rollback,
+    rollback_service(RollbackServiceRequest) -> Service = services::rollback => redact::service,
     run_job(RunJobRequest) -> JobRun = jobs::run,
     rebalance(RebalanceRequest) -> RebalanceReply = rebalance::rebalance,
     list_tasks(ListTasksRequest) -> ListTasksReply = tasks::list,
+    events(EventsRequest) -> ReplyStream<ClusterEvent> = events::events => while_admitted,
+    exec(Streaming<ExecInput>) -> ReplyStream<ExecOutput> = exec::exec => while_admitted,
+    tunnel(Streaming<TunnelData>) -> ReplyStream<TunnelData> = tunnel::open => while_admitted,
+    backup(BackupRequest) -> ReplyStream<BackupOutput> = backup_stream::backup => while_admitted,
     note_backup(NoteBackupRequest) -> NoteBackupReply = backups::note,
     list_backups(ListBackupsRequest) -> Backups = backups::list,
     set_backup_schedule(SetBackupScheduleRequest) -> Backups = backups::set_schedule,
-    back_up_state(BackUpStateRequest) -> ReplyStream<RepositoryReport> = repositories::state::start,
+    back_up_state(BackUpStateRequest) -> ReplyStream<RepositoryReport> = repositories::state::start => while_admitted,
     resume_restore(ResumeRestoreRequest) -> RemainingRestores = repositories::resume::resume,
     list_blobs(ListPayloadsRequest) -> ListPayloadsReply = payloads::list,
     read_config(ReadConfigRequest) -> PayloadData = payloads::read_config,
     create_blob(CreatePayloadRequest) -> PayloadRow = payloads::create,
     update_blob(UpdatePayloadRequest) -> PayloadRow = payloads::update,
     remove_blob(RemovePayloadRequest) -> RemovePayloadReply = payloads::remove,
-    list_volumes(ListVolumesRequest) -> ListVolumesReply = volumes::list,
-    remove_volume(RemoveVolumeRequest) -> RemoveVolumeReply = volumes::remove,
+    list_volumes(ListVolumesRequest) -> ListVolumesReply = volumes::list => stack_view::volumes,
+    remove_volume(RemoveVolumeRequest) -> RemoveVolumeReply = node_work::remove_volume,
     forget_volume(VolumePlace) -> VolumePlace = volumes::content::forget,
-    export_volume(VolumePlace) -> ReplyStream<DataChunk> = volumes::content::export,
+    export_volume(VolumePlace) -> ReplyStream<DataChunk> = volumes::content::export => while_admitted,
     move_volume(VolumePlace) -> MoveStatus = volumes::moves::start,
     get_move(VolumePlace) -> MoveStatus = volumes::moves::get,
     cancel_move(VolumePlace) -> MoveStatus = volumes::moves::cancel,
@@ -151,9 +135,9 @@ delegate! {
     plan_drain(PlanDrainRequest) -> DrainPlan = volumes::moves::plan_drain,
     update_repository(RepositorySettings) -> RepositoryRow = repositories::objects::update,
     list_repositories(ListRepositoriesRequest) -> ListRepositoriesReply = repositories::objects::list,
-    check_repository(CheckRepositoryRequest) -> ReplyStream<RepositoryReport> = repositories::objects::check,
+    check_repository(CheckRepositoryRequest) -> ReplyStream<RepositoryReport> = repositories::objects::check => while_admitted,
     remove_repository(RemoveRepositoryRequest) -> Done = repositories::objects::remove,
-    back_up_volume(BackUpVolumeRequest) -> ReplyStream<RepositoryReport> = repositories::backup::start,
+    back_up_volume(BackUpVolumeRequest) -> ReplyStream<RepositoryReport> = repositories::backup::start => while_admitted,
     list_snapshots(ListSnapshotsRequest) -> Snapshots = repositories::snapshots::list,
     restore_volume(RestoreVolumeRequest) -> RestoreStatus = repositories::restore::start,
     get_restore(VolumePlace) -> RestoreStatus = repositories::restore::get,
@@ -162,12 +146,13 @@ delegate! {
     put_files(Streaming<DataChunk>) -> Done = volumes::files::put,
     list_needed(ListNeededRequest) -> Needed = volumes::files::list_needed,
     list_routes(ListRoutesRequest) -> ListRoutesReply = routes::list,
-    route_logs(RouteLogsRequest) -> ReplyStream<RouteRequests> = routes::logs,
+    route_logs(RouteLogsRequest) -> ReplyStream<RouteRequests> = routes::logs => while_admitted,
     get_route_ca(GetRouteCaRequest) -> RouteCa = certificates::ca,
     retry_certificate(RetryCertificateRequest) -> CertificateRow = certificates::retry,
-    restart_service(RestartServiceRequest) -> Service = restart::restart,
+    restart_service(RestartServiceRequest) -> Service = restart::restart => redact::service,
     list_findings(ListFindingsRequest) -> Findings = findings::list,
     add_user(AddUserRequest) -> UserRow = users::add,
+    update_user(UpdateUserRequest) -> UserRow = users::update,
     list_users(ListUsersRequest) -> ListUsersReply = users::list,
     remove_user(RemoveUserRequest) -> Done = users::remove,
     log_in(LogInRequest) -> LoginSession = logins::log_in,

@@ -3,12 +3,14 @@
 use super::{Change, Control, deploy, images, lookup, shortage, validate};
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{LEVEL_GUARDS, Service, ServiceId, StackService, UpdateState, UpdateStatus};
+use api::model::{
+    LEVEL_GUARDS, Service, ServiceId, StackService, Timestamp, UpdateState, UpdateStatus,
+};
 use api::proto::{
     self, ListServicesReply, ListServicesRequest, PutServiceRequest, RemoveServiceReply,
     RemoveServiceRequest, RollbackServiceRequest, ScaleServiceRequest, ServiceRow,
 };
-use api::state::{Op, State};
+use api::state::{Op, State, Transaction};
 use bytes::Bytes;
 use rpc::now;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ pub async fn list(
     request: ListServicesRequest,
 ) -> Result<ListServicesReply, Status> {
     let rows = control
-        .read(|state| {
+        .read_visible(|state| {
             let mut chosen = Vec::new();
             if request.services.is_empty() {
                 chosen.extend(lookup::services(state).cloned());
@@ -74,7 +76,8 @@ pub async fn scale(
 ) -> Result<proto::Service, Status> {
     let id = control
         .change(|state, _| {
-            let (ops, answer) = scaling(state, &request.service, request.replicas)?;
+            let (ops, answer) =
+                scaling(&control.visible(state), &request.service, request.replicas)?;
             Ok(Change { ops, answer })
         })
         .await?;
@@ -120,6 +123,7 @@ pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto:
         .ok_or_else(|| Status::invalid_argument("the request has no service"))?;
     let service = StackService::try_from(service).map_err(Refusal::from)?;
     let name = service.spec.name.clone();
+    deploy::check_route_ports(control, &[&service.spec], None).await?;
     let pins = images::resolve(control, vec![&service.spec]).await;
     control
         .change(|state, at| {
@@ -133,15 +137,18 @@ pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto:
     get(control, |state| state.service_by_name(&name).cloned())
 }
 
-/// Refuses the update of a client that has read a service without its schedule or its volume plugins.
+/// Refuses the update of a client that has read a service without its routes, its schedule or its volume plugins.
 fn check_client_level(state: &State, name: &str, level: u32) -> Result<(), Refusal> {
     let Some(service) = state.service_by_name(name).filter(|_| level < LEVEL_GUARDS) else {
         return Ok(());
     };
     let spec = &service.spec;
-    if spec.schedule.is_some() || spec.template.plugin_mounts().next().is_some() {
+    if !spec.routes.is_empty()
+        || spec.schedule.is_some()
+        || spec.template.plugin_mounts().next().is_some()
+    {
         return Err(Refusal::first(format!(
-            "service {name} has a schedule or a volume plugin, which this client's release would remove; upgrade it"
+            "service {name} has routes, a schedule or a volume plugin, which this client's release would remove; upgrade it"
         )));
     }
     Ok(())
@@ -153,14 +160,18 @@ pub async fn rollback(
 ) -> Result<proto::Service, Status> {
     let id = control
         .change(|state, at| {
-            let service = lookup::service(state, &request.service)?;
+            let service = lookup::service(&control.visible(state), &request.service)?;
             let update = UpdateStatus {
                 state: UpdateState::RollingBack,
                 started_at: at,
-                message: "a user asked for it".into(),
+                message: api::findings::ROLLBACK_REQUESTED.into(),
                 ..UpdateStatus::default()
             };
-            let op = scheduler::rollback(state, &service, update).map_err(Refusal::first)?;
+            let op = scheduler::rollback(state, &service, update).map_err(Refusal::first);
+            let op = match control.is_limited() && service.previous.is_some() {
+                true => without_cause(state, at, &service, op)?,
+                false => op?,
+            };
             Ok(Change {
                 ops: vec![op],
                 answer: service.id,
@@ -170,8 +181,31 @@ pub async fn rollback(
     get(control, |state| state.services().get(&id).cloned())
 }
 
+/// Tries a rollback, and replaces the cause of a refusal: it may name a service of another stack.
+fn without_cause(
+    state: &State,
+    at: Timestamp,
+    service: &Service,
+    op: Result<Op, Refusal>,
+) -> Result<Op, Refusal> {
+    let applies = |op: &Op| {
+        let ops = vec![op.clone()];
+        let mut trial = state.clone();
+        trial
+            .apply(state.revision() + 1, Transaction { at, ops })
+            .is_ok()
+    };
+    op.ok().filter(applies).ok_or_else(|| {
+        Refusal::first(format!(
+            "the previous configuration of service {} needs something that was removed or is in use now; ask an \
+             administrator of the cluster",
+            service.spec.name
+        ))
+    })
+}
+
 /// Returns a service after its change.
-fn get(
+pub(super) fn get(
     control: &Control,
     find: impl FnOnce(&State) -> Option<Arc<Service>>,
 ) -> Result<proto::Service, Status> {

@@ -9,10 +9,9 @@ use api::convert;
 use api::model::{Network, NodeId};
 use api::proto::{ListNetworksReply, ListNetworksRequest, ListNodesReply, ListNodesRequest};
 use api::state::{State, Tables};
-use rpc::auth::{Origin, OriginKind, Principal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tonic::{Request, Status};
+use tonic::Status;
 
 /// Returns whether each worker is limited to its own tasks.
 pub(crate) fn are_workers_strict(state: &State) -> bool {
@@ -21,17 +20,6 @@ pub(crate) fn are_workers_strict(state: &State) -> bool {
 }
 
 impl Control {
-    /// Returns a copy that knows the request's caller, and honours its `stale` header.
-    pub(super) fn for_caller<T>(&self, request: &Request<T>) -> Self {
-        let origin = request.extensions().get::<Origin>();
-        let worker = origin.filter(|origin| origin.kind == OriginKind::Worker);
-        Self {
-            worker: worker.and_then(|origin| origin.node),
-            principal: Principal::of_call(request),
-            ..self.as_asked(request)
-        }
-    }
-
     /// Returns the caller if it is a strict worker.
     pub(super) fn strict_worker(&self, state: &State) -> Option<NodeId> {
         self.worker.filter(|_| are_workers_strict(state))
@@ -41,18 +29,6 @@ impl Control {
     pub(super) fn may_see(&self, node: NodeId) -> bool {
         let strict = self.local.handle.read(|state| self.strict_worker(state));
         strict.is_none_or(|own| own == node)
-    }
-
-    /// Does the same as [`Self::read`] with the part of the state that the caller may see.
-    pub(super) async fn read_visible<T>(
-        &self,
-        look: impl FnOnce(&State) -> T,
-    ) -> Result<T, Status> {
-        self.read(|state| match self.strict_worker(state) {
-            Some(worker) => look(&view(state, worker)),
-            None => look(state),
-        })
-        .await
     }
 
     /// Returns the caller's part of the state if it is a strict worker.
@@ -127,7 +103,11 @@ pub async fn list_networks(
     control: &Control,
     request: ListNetworksRequest,
 ) -> Result<ListNetworksReply, Status> {
-    let Some(view) = control.strict_view().await? else {
+    let view = match control.is_limited() {
+        true => Some(control.read_visible(State::clone).await?),
+        false => control.strict_view().await?,
+    };
+    let Some(view) = view else {
         return networks::list(control, request).await;
     };
     let mut chosen = Vec::new();

@@ -4,15 +4,20 @@
 //! the file permissions of the local socket. The first caller named in a forwarded call is trusted only if a manager
 //! forwards it. A call passes two checks: [`decide`] by the node that it comes from, and [`authorize`] by its user.
 
+mod effects;
 mod layer;
 mod origin;
+mod passwd;
 mod principal;
+mod rights;
 mod table;
 
+pub use effects::effect;
 pub use layer::{Calls, guard};
 pub use origin::{CALLER_HEADER, Origin, OriginKind};
-pub use principal::{Effect, Forbidden, PRINCIPAL_HEADER, Principal, Rights, User, authorize};
-pub use table::{Access, TABLE, access, effect};
+pub use principal::{PRINCIPAL_HEADER, Principal, User, Via};
+pub use rights::{Effect, Forbidden, HIDDEN, Rights, authorize};
+pub use table::{Access, TABLE, access};
 
 use crate::identity::Identity;
 use crate::removed_node;
@@ -127,7 +132,7 @@ pub enum Denied {
 /// Returns the principal of a call that [`decide`] has allowed, if its rights include the call. `uid` is the peer of the
 /// local socket, and `claim` the header [`PRINCIPAL_HEADER`].
 ///
-/// Root on this node and managers may name any principal. A worker may name only users of its own.
+/// Root on this node and managers may name any principal. A worker may name only users of its own, and no account.
 ///
 /// # Errors
 /// The reason for the refusal.
@@ -149,12 +154,20 @@ pub fn identify(
                 Some(0) => claimed()?.unwrap_or(own),
                 _ => own,
             };
+            if let (User::Uid(uid), None) = (&principal.user, principal.node)
+                && matches!(effect(path), Effect::Maintain | Effect::Change)
+            {
+                principal.login = passwd::login(*uid);
+            }
             principal.node = principal.node.or_else(|| Some(policy.me()?.node));
             principal
         }
         Caller::Peer(peer, _) | Caller::Ended(peer, _) => {
             let mut principal = claimed()?.unwrap_or(Principal::of_node(Some(peer.node)));
             if role(peer, policy) == Role::Worker {
+                if matches!(principal.user, User::Account(_)) {
+                    return Err(Denied::Worker(policy.managers()));
+                }
                 principal.node = Some(peer.node);
             }
             principal
@@ -284,5 +297,7 @@ fn role(peer: &Identity, policy: &dyn Policy) -> Role {
     }
 }
 
+#[cfg(test)]
+mod role_tests;
 #[cfg(test)]
 mod tests;

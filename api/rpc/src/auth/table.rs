@@ -1,7 +1,5 @@
 //! Access table of all RPCs.
 
-use super::Effect;
-
 /// Callers that may make a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
@@ -137,6 +135,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/RestartService", Access::Operate),
     ("/clusterd.v1.Control/ListFindings", Access::Read),
     ("/clusterd.v1.Control/AddUser", Access::Operate),
+    ("/clusterd.v1.Control/UpdateUser", Access::Operate),
     ("/clusterd.v1.Control/ListUsers", Access::Inspect),
     ("/clusterd.v1.Control/RemoveUser", Access::Operate),
     ("/clusterd.v1.Control/LogIn", Access::Operate),
@@ -203,15 +202,4 @@ pub fn access(path: &str) -> Option<Access> {
         .iter()
         .find(|(known, _)| *known == path)
         .map(|(_, access)| *access)
-}
-
-/// Returns the consequence of a call. An unknown call counts as a change.
-#[must_use]
-pub fn effect(path: &str) -> Effect {
-    match (access(path), path.rsplit('/').next()) {
-        (Some(Access::Read | Access::ReadOwn), _)
-        | (Some(Access::Local), Some("GetInfo" | "ListImages" | "Diagnose")) => Effect::Read,
-        (Some(Access::Inspect), _) => Effect::Reveal,
-        _ => Effect::Change,
-    }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 const CLUSTER: ClusterId = ClusterId(1);
 
-struct Facts {
+pub(super) struct Facts {
     role: Role,
     worker_exec: bool,
     strict_workers: bool,
@@ -37,7 +37,7 @@ impl Policy for Facts {
     }
 }
 
-const MANAGER: Facts = Facts {
+pub(super) const MANAGER: Facts = Facts {
     role: Role::Manager,
     worker_exec: true,
     strict_workers: false,
@@ -45,7 +45,7 @@ const MANAGER: Facts = Facts {
     gone: None,
 };
 
-fn peer(role: Role) -> Caller {
+pub(super) fn peer(role: Role) -> Caller {
     Caller::Peer(
         Identity {
             cluster: CLUSTER,
@@ -57,7 +57,7 @@ fn peer(role: Role) -> Caller {
 }
 
 /// Returns each `rpc` of each service in the protobuf files.
-fn all_methods() -> BTreeSet<String> {
+pub(super) fn all_methods() -> BTreeSet<String> {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/clusterd/v1");
     let mut methods = BTreeSet::new();
     for entry in std::fs::read_dir(dir).unwrap() {
@@ -97,7 +97,9 @@ fn expected(path: &str) -> [bool; 5] {
         ("Repositories", "UseFolder") => [false, true, true, false, false],
         ("Repositories", _) => [false, false, true, false, false],
         ("Control", "GetRestore") => [false, true, true, true, true],
-        ("Control", "ListSnapshots") => [false, false, true, true, true],
+        ("Control", "ListSnapshots" | "ListUsers" | "ListAlerts") => {
+            [false, false, true, true, true]
+        }
         ("Ca", "Renew") => [false, true, true, false, false],
         ("Ca", _) => [true, true, true, false, false],
         ("Dispatch", _) => [false, true, true, false, false],
@@ -106,7 +108,7 @@ fn expected(path: &str) -> [bool; 5] {
         ("Control", "GetStatus" | "InspectCluster" | "GetCa" | "Events" | "Logs" | "Exec") => {
             [false, true, true, true, true]
         }
-        ("Control", "ClaimAddresses" | "GetMove") => [false, true, true, true, true],
+        ("Control", "ClaimAddresses" | "GetMove" | "GetHistory") => [false, true, true, true, true],
         ("Control", method) if method.starts_with("List") => [false, true, true, true, true],
         ("Control", _) => [false, false, true, true, true],
         _ => panic!("{path} has no rule"),
@@ -279,9 +281,9 @@ fn strangers_and_removed_nodes_are_denied() {
 
 fn reader() -> Principal {
     Principal {
-        user: User::Uid(1000),
         node: Some(NodeId(7)),
         rights: Rights::ReadOnly,
+        ..Principal::of_uid(1000)
     }
 }
 
@@ -293,7 +295,14 @@ fn a_read_only_principal_only_reads_by_any_way_in() {
             |path: &&str| identify(path, &caller, Some(0), Some(&claim), &MANAGER).is_ok();
         let paths = TABLE.iter().map(|(path, _)| *path).filter(is_allowed);
         let verbs = [
-            "Get", "List", "Inspect", "Events", "Logs", "Diagnose", "Issue",
+            "Get",
+            "List",
+            "Inspect",
+            "Events",
+            "Logs",
+            "RouteLogs",
+            "Diagnose",
+            "Issue",
         ];
         let allowed: Vec<_> = paths.filter_map(|path| path.rsplit('/').next()).collect();
         for name in &allowed {
@@ -324,7 +333,7 @@ fn an_older_node_keeps_its_rights_and_unknown_rights_are_refused() {
     let (path, caller) = ("/clusterd.v1.Control/Tunnel", peer(Role::Manager));
     let older = identify(path, &caller, None, None, &MANAGER);
     assert_eq!(older, Ok(Principal::of_node(Some(NodeId(2)))));
-    let later = HeaderValue::from_static("viewer;;uid=0");
+    let later = HeaderValue::from_static("auditor;;uid=0");
     let refused = identify(path, &caller, None, Some(&later), &MANAGER);
     assert_eq!(refused, Err(Denied::UnknownPrincipal));
 }

@@ -361,6 +361,8 @@ fn rebuilt(parts: &Parts, body: Body) -> Request<Body> {
     if let Some(principal) = parts.extensions.get::<Principal>() {
         request.extensions_mut().insert(principal.clone());
     }
+    // A manager checks the rights of an account again, and tonic passes no path to a method.
+    request.extensions_mut().insert(parts.uri.clone());
     request
 }
 

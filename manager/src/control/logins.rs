@@ -1,0 +1,128 @@
+//! Logins to the dashboard. A session is part of its account, so it outlives a leader and ends with the account.
+
+mod attempts;
+mod password;
+mod sessions;
+mod throttle;
+
+pub(crate) use throttle::Throttle;
+
+use super::{Change, Control, users};
+use crate::refusal::Refusal;
+use api::model::{Account, Timestamp};
+use api::proto::{Confidential, Done, LogInRequest, LoginSession};
+use api::state::State;
+use attempts::Attempt;
+use rpc::auth::Principal;
+use rpc::now;
+use sessions::Token;
+use tonic::{Code, Status};
+use zeroize::Zeroizing;
+
+/// The same for unknown names, so that a refusal reveals no user.
+const WRONG: &str = "wrong name or password";
+
+fn unauthenticated(text: &str) -> Refusal {
+    Refusal {
+        code: Code::Unauthenticated,
+        text: text.to_owned(),
+    }
+}
+
+/// Returns a copy whose changes name no user: the caller is the dashboard's server.
+fn unnamed(control: &Control) -> Control {
+    Control {
+        principal: Principal::of_node(None),
+        ..control.clone()
+    }
+}
+
+pub async fn log_in(control: &Control, request: LogInRequest) -> Result<LoginSession, Status> {
+    let password = Zeroizing::new(request.password.unwrap_or_default().text);
+    // Phones capitalise the first letter. A name that is too long stays so.
+    let name = request.name.trim().chars().take(users::NAME_MAX + 1);
+    let name: String = name.map(|c| c.to_ascii_lowercase()).collect();
+    let client = attempts::client(&request.client);
+    let find = |state: &State| Some(state.record::<Account>(&name)?.content.clone());
+    let account = control.read(find).await?;
+    let known = account.as_ref().map(|account| &account.known_clients);
+    let attempt = Attempt {
+        name: &name,
+        client: client.as_deref().unwrap_or_default(),
+        is_known: known
+            .zip(client.as_ref())
+            .is_some_and(|(known, client)| known.contains(client)),
+    };
+    let hash = account.map(|account| account.password);
+    if !control
+        .logins
+        .verify(&attempt, password, hash.clone())
+        .await?
+    {
+        tracing::info!(client = attempt.client, "a login to the dashboard failed");
+        return Err(unauthenticated(WRONG).into());
+    }
+    let token = Token::random(&name);
+    unnamed(control)
+        .change(|state, at| {
+            // The password may have changed during its check.
+            let stored = state.record::<Account>(&name);
+            let stored = stored.filter(|stored| Some(&stored.content.password) == hash.as_ref());
+            let stored = stored.ok_or_else(|| unauthenticated(WRONG))?;
+            let mut account = stored.content.clone();
+            let expires_at = sessions::open(&mut account, &token, client.as_deref(), at);
+            let answer = LoginSession {
+                token: Some(Confidential {
+                    text: token.text().to_owned(),
+                }),
+                expires_at: expires_at.0,
+                user: Some(users::row(&name, &account, stored.meta.created_at, at)),
+            };
+            let ops = vec![state.put_record(&name, account)];
+            Ok(Change { ops, answer })
+        })
+        .await
+}
+
+pub async fn check(control: &Control, session: LoginSession) -> Result<LoginSession, Status> {
+    let found = control
+        .read(|state| completed(state, session, now()))
+        .await?;
+    Ok(found.ok_or_else(|| unauthenticated("the session has ended; log in again"))?)
+}
+
+/// Adds the end and the user to a session, unless it has ended.
+fn completed(state: &State, session: LoginSession, now: Timestamp) -> Option<LoginSession> {
+    let token = Token::from(session.token.as_ref()?.text.clone());
+    let user = state.record::<Account>(token.user())?;
+    Some(LoginSession {
+        expires_at: sessions::end(user.content, &token, now)?.0,
+        user: Some(users::row(
+            user.name,
+            user.content,
+            user.meta.created_at,
+            now,
+        )),
+        token: session.token,
+    })
+}
+
+pub async fn log_out(control: &Control, session: LoginSession) -> Result<Done, Status> {
+    let token = Token::from(session.token.unwrap_or_default().text);
+    unnamed(control)
+        .change(|state, _| {
+            let op = state.record::<Account>(token.user()).and_then(|user| {
+                let mut account = user.content.clone();
+                sessions::close(&mut account, &token).then(|| state.put_record(user.name, account))
+            });
+            Ok(Change {
+                ops: op.into_iter().collect(),
+                answer: Done {},
+            })
+        })
+        .await
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,137 @@
+//! An action as its form describes it, and its command.
+
+use crate::fields::Fields;
+use crate::view::text;
+use tonic::Status;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verb {
+    Scale,
+    Restart,
+    Rollback,
+    Drain,
+    Activate,
+    Move,
+    BackUp,
+}
+
+impl Verb {
+    const ALL: [Self; 7] = [
+        Self::Scale,
+        Self::Restart,
+        Self::Rollback,
+        Self::Drain,
+        Self::Activate,
+        Self::Move,
+        Self::BackUp,
+    ];
+
+    /// Returns the value of the field `do`.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Scale => "scale",
+            Self::Restart => "restart",
+            Self::Rollback => "rollback",
+            Self::Drain => "drain",
+            Self::Activate => "activate",
+            Self::Move => "move",
+            Self::BackUp => "backup",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Action {
+    pub verb: Verb,
+    /// Service, node or volume.
+    pub name: String,
+    /// Node of a volume's copy.
+    pub from: String,
+    /// The user's choice: a number of tasks, the target of a move, or a repository.
+    pub value: String,
+}
+
+impl Action {
+    pub fn parse(fields: &Fields) -> Result<Self, Status> {
+        let verb = Verb::ALL
+            .into_iter()
+            .find(|verb| verb.word() == fields.get("do"));
+        let verb = verb.filter(|_| !fields.get("name").is_empty());
+        Ok(Self {
+            verb: verb.ok_or_else(|| {
+                Status::invalid_argument(
+                    "the request names no known action and object; reload the page",
+                )
+            })?,
+            name: fields.get("name").to_owned(),
+            from: fields.get("from").to_owned(),
+            value: fields.get("value").trim().to_owned(),
+        })
+    }
+
+    pub fn replicas(&self) -> Result<u32, Status> {
+        let value = &self.value;
+        value.parse().map_err(|_| {
+            Status::invalid_argument(format!("{value:?} is not a number of tasks; use 0 or more"))
+        })
+    }
+
+    /// Returns the command line with the same effect.
+    pub fn command(&self) -> String {
+        let (name, from, value) = (self.name.as_str(), self.from.as_str(), self.value.as_str());
+        match self.verb {
+            Verb::Scale => text::command(&["service", "scale", &format!("{name}={value}")]),
+            Verb::Restart => text::command(&["service", "restart", name]),
+            Verb::Rollback => text::command(&["service", "rollback", name]),
+            Verb::Drain => text::command(&["node", "drain", name]),
+            Verb::Activate => text::command(&["node", "update", "--availability", "active", name]),
+            Verb::Move => text::command(&["volume", "move", "--from", from, name, value]),
+            Verb::BackUp if value.is_empty() => {
+                text::command(&["volume", "backup", "--node", from, name])
+            }
+            Verb::BackUp => {
+                text::command(&["volume", "backup", "--to", value, "--node", from, name])
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(form: &str) -> Result<Action, Status> {
+        Action::parse(&Fields::parse(form.as_bytes()))
+    }
+
+    #[test]
+    fn a_form_becomes_its_command() {
+        for (form, command) in [
+            (
+                "do=scale&name=web&value=3",
+                "clusterctl service scale web=3",
+            ),
+            ("do=drain&name=a%3Bb", "clusterctl node drain 'a;b'"),
+            (
+                "do=move&name=v&from=a&value=b",
+                "clusterctl volume move --from a v b",
+            ),
+        ] {
+            assert_eq!(parse(form).unwrap().command(), command);
+        }
+    }
+
+    #[test]
+    fn an_incomplete_form_is_refused() {
+        assert!(parse("do=remove&name=web").is_err() && parse("do=scale").is_err());
+        for value in ["", "-1", "1.5", "4294967296"] {
+            assert!(
+                parse(&format!("do=scale&name=web&value={value}"))
+                    .unwrap()
+                    .replicas()
+                    .is_err(),
+                "{value}"
+            );
+        }
+    }
+}

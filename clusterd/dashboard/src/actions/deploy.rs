@@ -1,0 +1,189 @@
+//! Deploy of a pasted Compose file. The first request returns the plan, and the second names that plan.
+
+use super::pasted;
+use crate::fields::{FORM_MAX, Fields};
+use crate::pages::{Address, Page};
+use crate::response::{self, Response};
+use crate::session::{Session, within};
+use crate::view::parts::{self, Tone};
+use crate::view::text;
+use api::compose::FILE_LIMIT;
+use api::model::{LEVEL_GUARDS, StackSpec};
+use api::proto::stack_change::Action;
+use api::proto::{DeployStackReply, DeployStackRequest, GetStatusRequest, StackChange};
+use http::StatusCode;
+use hyper::body::Incoming;
+use maud::{Markup, html};
+use std::time::Duration;
+use tonic::Status;
+
+/// A byte of the file takes up to three in the form.
+const BODY_MAX: usize = 3 * FILE_LIMIT + FORM_MAX;
+/// The leader may ask registries.
+const CALL_BOUND: Duration = Duration::from_secs(120);
+const EXAMPLE: &str = "services:\n  web:\n    image: nginx:alpine\n    ports: [\"8080:80\"]";
+
+/// Spares the manager the reading of a file whose deploy the leader would refuse.
+fn check_role(session: &Session) -> Result<(), Status> {
+    match session.may("DeployStack") {
+        true => Ok(()),
+        false => Err(Status::permission_denied(
+            "only an admin may deploy; ask an administrator of the cluster",
+        )),
+    }
+}
+
+pub(crate) fn page(session: &Session, address: &Address) -> Result<Markup, Status> {
+    check_role(session)?;
+    Ok(html! {
+        (parts::title("Deploy a stack"))
+        form id="deploy" data-keep {
+            div.card { div.body {
+                label { "Name of the stack" input name="stack" value=(address.name()) autocapitalize="none" autocomplete="off" placeholder="shop"; }
+                label { "Compose file" textarea name="file" rows="16" spellcheck="false" autocapitalize="none" wrap="off" placeholder=(EXAMPLE) required {} }
+                p.muted { "The file can't use other files or variables. Nothing changes before you confirm the plan." }
+                div.buttons { button.primary { "Show the plan" } }
+            } }
+            div.outcome tabindex="-1" {}
+        }
+    })
+}
+
+pub(crate) async fn submit(session: &Session, body: Incoming) -> Result<Response, Status> {
+    check_role(session)?;
+    let form = Fields::read(body, BODY_MAX).await?;
+    let read = rpc::blocking(|| pasted::read(form.get("stack").trim(), form.get("file")));
+    Ok(match read {
+        Ok((spec, warnings)) => {
+            let outcome =
+                within(CALL_BOUND, plan_or_deploy(session, &form, &spec, &warnings)).await?;
+            response::html(StatusCode::OK, outcome)
+        }
+        Err(errors) => response::html(
+            StatusCode::BAD_REQUEST,
+            html! { @for error in &errors { (parts::error(error)) } },
+        ),
+    })
+}
+
+async fn plan_or_deploy(
+    session: &Session,
+    form: &Fields,
+    spec: &StackSpec,
+    warnings: &[String],
+) -> Result<Markup, Status> {
+    check_level(session, spec).await?;
+    let request = DeployStackRequest {
+        dry_run: Some(spec.into()),
+        ..DeployStackRequest::default()
+    };
+    let planned = session.write().deploy_stack(request).await?.into_inner();
+    let digest = digest(&spec.name, form.get("file"), &planned.changes);
+    let command = parts::command(&text::command(&["deploy", "-c", "compose.yml", &spec.name]));
+    if form.get("plan") != digest {
+        return Ok(html! {
+            @if !form.get("plan").is_empty() {
+                (parts::notice(Tone::Warn, "The file or the stack has changed since the plan. Nothing was deployed; this is the new plan."))
+            }
+            @for warning in warnings.iter().chain(&planned.notes) { (parts::notice(Tone::Warn, warning)) }
+            (plan(&planned.changes, &digest, &command))
+        });
+    }
+    let request = DeployStackRequest {
+        spec: Some(spec.into()),
+        ..DeployStackRequest::default()
+    };
+    let done = session.write().deploy_stack(request).await?.into_inner();
+    Ok(deployed(&spec.name, &done, &command))
+}
+
+/// Refuses settings that a leader of an earlier release would drop without an error.
+async fn check_level(session: &Session, spec: &StackSpec) -> Result<(), Status> {
+    let is_new = spec
+        .services
+        .values()
+        .any(|service| service.spec.guards_setting().is_some())
+        || spec.payloads.iter().any(|payload| payload.is_template)
+        || !spec.policies.is_empty();
+    if is_new
+        && session
+            .write()
+            .get_status(GetStatusRequest::default())
+            .await?
+            .get_ref()
+            .level
+            < LEVEL_GUARDS
+    {
+        return Err(Status::failed_precondition(
+            "the file has settings that a manager's release lacks; upgrade clusterd on all managers first",
+        ));
+    }
+    Ok(())
+}
+
+/// Identifies a plan. The numbers of tasks are left out, because they change while tasks restart.
+fn digest(stack: &str, file: &str, changes: &[StackChange]) -> String {
+    let objects: Vec<_> = changes
+        .iter()
+        .map(|change| (&change.kind, &change.name, change.action, &change.settings))
+        .collect();
+    response::digest(&(stack, file, objects))
+}
+
+fn plan(changes: &[StackChange], digest: &str, command: &Markup) -> Markup {
+    let is_destructive = changes
+        .iter()
+        .any(|change| change.action() == Action::Removed || change.tasks_stopped > 0);
+    let is_empty = changes
+        .iter()
+        .all(|change| change.action() == Action::Unchanged);
+    let content = html! {
+        ul.plan { @for one in changes { (change(one)) } }
+        div.body {
+            @if is_empty { p { "Nothing would change." } } @else {
+                (command)
+                div.buttons { button class=(if is_destructive { "danger" } else { "primary" }) name="plan" value=(digest) { "Deploy" } }
+            }
+        }
+    };
+    parts::card("plan", "Plan", &content)
+}
+
+fn change(change: &StackChange) -> Markup {
+    let (tone, word) = match change.action() {
+        Action::Created => (Tone::Good, "create"),
+        Action::Changed => (Tone::Busy, "change"),
+        Action::Removed => (Tone::Bad, "remove"),
+        Action::Unchanged => (Tone::Idle, "keep"),
+    };
+    let tasks = [
+        ("restarts", change.tasks_restarted),
+        ("stops", change.tasks_stopped),
+        ("starts", change.tasks_started),
+    ];
+    html! {
+        li {
+            div.title {
+                (parts::badge(tone, word)) span { (change.kind) " " strong { (change.name) } }
+                @for (verb, count) in tasks { @if count > 0 { span.tag { (verb) " " (text::count(count, "task")) } } }
+            }
+            @for setting in &change.settings {
+                @if let Some(old) = &setting.old { del { "− " (setting.setting) ": " (old) } }
+                @if let Some(new) = &setting.new { ins { "+ " (setting.setting) ": " (new) } }
+            }
+        }
+    }
+}
+
+fn deployed(stack: &str, done: &DeployStackReply, command: &Markup) -> Markup {
+    let content = html! {
+        div.body {
+            (parts::notice(Tone::Good, &format!("Stack {stack} is being deployed.")))
+            @for note in &done.notes { p { (parts::prose(note)) } }
+            @for url in &done.urls { p { (crate::view::services::route_link(url)) } }
+            (command)
+            div.buttons { a.button.primary href=(Page::Stack.url_of(stack)) { "Open the stack" } }
+        }
+    };
+    parts::card("deployed", "Deployed", &content)
+}

@@ -1,0 +1,121 @@
+//! Actions. `GET action` returns the dialog that asks, and `POST action` with the dialog's form runs the action.
+
+mod action;
+mod backups;
+pub mod deploy;
+mod dialog;
+mod pasted;
+
+pub(crate) use backups::Backups;
+
+use crate::fields::Fields;
+use crate::response::{self, Response};
+use crate::session::{Session, within};
+use crate::view::parts::{self, Tone};
+use crate::view::text;
+use action::{Action, Verb};
+use api::proto::{
+    Availability, BackUpVolumeRequest, RestartServiceRequest, RollbackServiceRequest,
+    ScaleServiceRequest, UpdateNodeRequest, VolumePlace,
+};
+use http::StatusCode;
+use maud::html;
+use std::time::Duration;
+use tonic::Status;
+
+const CALL_BOUND: Duration = Duration::from_secs(60);
+
+/// Returns the dialog of an action.
+pub(crate) async fn ask(session: &Session, query: &Fields) -> Result<Response, Status> {
+    let dialog = within(CALL_BOUND, dialog::render(session, Action::parse(query)?)).await?;
+    Ok(response::html(StatusCode::OK, dialog))
+}
+
+/// Runs an action, and returns a message with its command.
+pub(crate) async fn run(session: &Session, form: &Fields) -> Result<Response, Status> {
+    let action = Action::parse(form)?;
+    let outcome = within(CALL_BOUND, call(session, &action)).await?;
+    let message =
+        html! { (parts::notice(Tone::Good, &outcome)) (parts::command(&action.command())) };
+    Ok(response::html(StatusCode::OK, message))
+}
+
+async fn call(session: &Session, action: &Action) -> Result<String, Status> {
+    let (mut client, name) = (session.write(), &action.name);
+    let availability = |availability: Availability| UpdateNodeRequest {
+        node: name.clone(),
+        availability: Some(availability.into()),
+        ..UpdateNodeRequest::default()
+    };
+    Ok(match action.verb {
+        Verb::Scale => {
+            let replicas = action.replicas()?;
+            client
+                .scale_service(ScaleServiceRequest {
+                    service: name.clone(),
+                    replicas,
+                })
+                .await?;
+            format!("Scaling {name} to {}.", text::count(replicas, "task"))
+        }
+        Verb::Restart => {
+            client
+                .restart_service(RestartServiceRequest {
+                    service: name.clone(),
+                })
+                .await?;
+            format!("Restarting {name}.")
+        }
+        Verb::Rollback => {
+            client
+                .rollback_service(RollbackServiceRequest {
+                    service: name.clone(),
+                })
+                .await?;
+            format!("Rolling {name} back.")
+        }
+        Verb::Drain => {
+            client
+                .update_node(availability(Availability::Drain))
+                .await?;
+            format!("Draining {name}.")
+        }
+        Verb::Activate => {
+            client
+                .update_node(availability(Availability::Active))
+                .await?;
+            format!("Node {name} accepts tasks again.")
+        }
+        Verb::Move => {
+            let place = VolumePlace {
+                name: name.clone(),
+                node: action.value.clone(),
+                from: action.from.clone(),
+            };
+            let status = client.move_volume(place).await?.into_inner();
+            let started = format!("Moving {} to {}.", status.volumes.join(", "), status.to);
+            std::iter::once(started)
+                .chain(status.notes)
+                .collect::<Vec<_>>()
+                .join("\n")
+        }
+        Verb::BackUp => {
+            let place = VolumePlace {
+                name: name.clone(),
+                node: action.from.clone(),
+                from: String::new(),
+            };
+            let request = BackUpVolumeRequest {
+                place: Some(place),
+                repository: action.value.clone(),
+                ..BackUpVolumeRequest::default()
+            };
+            session
+                .dashboard
+                .backups
+                .start(client, name, request)
+                .await?;
+            format!("Backing up {name}. The backup continues if you close this page.")
+        }
+    })
+}

@@ -1,0 +1,73 @@
+//! The pages, one file each.
+//!
+//! A page has a main region, which needs only the leader's state. Parts that need answers of the nodes, or the whole list
+//! of events, are in its detail region. That arrives by the live stream, so a silent node delays nothing else.
+
+mod address;
+pub mod data;
+mod events;
+mod jobs;
+mod node;
+mod overview;
+mod routes;
+mod service;
+mod stacks;
+mod usage;
+mod volumes;
+
+pub use address::{Address, Page};
+
+use crate::actions;
+use crate::session::{Session, reason, within};
+use crate::view::parts::{self, Tone};
+use maud::{Markup, html};
+use std::time::Duration;
+use tonic::Status;
+
+const MAIN_BOUND: Duration = Duration::from_secs(8);
+/// Above the time that the leader waits for a node.
+const DETAIL_BOUND: Duration = Duration::from_secs(20);
+const STALE: &str = "No leader answers. This is the last state that this manager knows, which may be out of date. \
+                     Containers keep running; changes need a majority of the managers.";
+
+/// Returns the main region of a page.
+pub(crate) async fn main(session: &Session, address: &Address) -> Result<Markup, Status> {
+    let content = async {
+        match address.page {
+            Page::Overview => overview::main(session).await,
+            Page::Services => stacks::all(session).await,
+            Page::Stack => stacks::one(session, address).await,
+            Page::Service => service::main(session, address).await,
+            Page::Node => node::main(session, address).await,
+            Page::Volumes => Ok(volumes::main(session)),
+            Page::Routes => Ok(html! { (parts::title("Routes")) (parts::detail()) }),
+            Page::Jobs => jobs::main(session).await,
+            Page::Events => Ok(events::main(address)),
+            Page::Deploy => actions::deploy::page(session, address),
+        }
+    };
+    let content = within(MAIN_BOUND, content).await?;
+    Ok(html! {
+        @if session.is_stale { div id="stale" role="alert" { (parts::notice(Tone::Warn, STALE)) } }
+        (content)
+    })
+}
+
+/// Returns the detail region of a page.
+pub(crate) async fn detail(session: &Session, address: &Address) -> Result<Markup, Status> {
+    let content = async {
+        match address.page {
+            Page::Service | Page::Node => usage::detail(session, address).await,
+            Page::Volumes => volumes::detail(session, address).await,
+            Page::Routes => routes::detail(session, address).await,
+            Page::Events => events::detail(session, address).await,
+            _ => Ok(html! {}),
+        }
+    };
+    within(DETAIL_BOUND, content).await
+}
+
+/// Returns the main region of a page that can't be shown.
+pub(crate) fn failure(address: &Address, status: &Status) -> Markup {
+    html! { (parts::title(address.title())) (parts::error(reason(status))) }
+}

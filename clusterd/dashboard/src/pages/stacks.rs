@@ -1,0 +1,66 @@
+//! The services of all stacks, and one stack.
+
+use super::data::ServiceView;
+use super::{Address, Page};
+use crate::fields::link;
+use crate::session::Session;
+use crate::view::{findings, parts, services, tasks, text};
+use api::proto::{ListServicesRequest, ListTasksRequest};
+use maud::{Markup, html};
+use std::collections::BTreeMap;
+use tonic::Status;
+
+pub(super) async fn all(session: &Session) -> Result<Markup, Status> {
+    let all = session.services(ListServicesRequest::default()).await?;
+    let mut stacks: BTreeMap<&str, Vec<&ServiceView>> = BTreeMap::new();
+    for view in &all {
+        stacks
+            .entry(view.service.spec.stack.as_deref().unwrap_or_default())
+            .or_default()
+            .push(view);
+    }
+    let single = stacks.remove("");
+    let deploy = html! { @if session.may("DeployStack") { a.button.primary href="deploy" { "Deploy a stack" } } };
+    Ok(html! {
+        (parts::heading(None, "Services", &html! {}, &deploy))
+        @for (stack, members) in &stacks {
+            section.card id={ "stack-" (stack) } {
+                header { h2 { (parts::named(Page::Stack, stack)) } span.muted { "stack with " (text::count(members.len(), "service")) } }
+                (services::table(members))
+            }
+        }
+        @if let Some(single) = &single { (parts::card("single", "Without a stack", &services::table(single))) }
+        @if all.is_empty() {
+            div.card { (parts::empty("No services yet", "`clusterctl deploy -c compose.yml NAME` runs a Compose file.")) }
+        }
+    })
+}
+
+pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, Status> {
+    let name = address.name();
+    let stack = Some(name.to_owned());
+    let (members, own, nodes, found) = tokio::try_join!(
+        session.services(ListServicesRequest {
+            stack: stack.clone(),
+            ..ListServicesRequest::default()
+        }),
+        session.tasks(ListTasksRequest {
+            stack: stack.clone(),
+            running_only: true,
+            ..ListTasksRequest::default()
+        }),
+        session.nodes(Vec::new()),
+        session.findings(|finding| finding.object.stack == name),
+    )?;
+    let buttons = html! {
+        a.button href=(link("events", &[("search", name)])) { "Events" }
+        @if session.may("DeployStack") { a.button href=(Page::Deploy.url_of(name)) { "Deploy again" } }
+    };
+    let parent = Some(("Services", Page::Services.url_of("")));
+    Ok(html! {
+        (parts::heading(parent, name, &html! { span.tag { "stack" } }, &buttons))
+        (findings::card(&found.unwrap_or_default()))
+        (parts::card("services", "Services", &services::table(&members.iter().collect::<Vec<_>>())))
+        (tasks::card(address, &own, &nodes))
+    })
+}

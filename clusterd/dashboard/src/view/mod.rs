@@ -1,0 +1,9 @@
+//! Pure functions from values to markup, which several pages share.
+
+pub mod chart;
+pub mod findings;
+pub mod layout;
+pub mod parts;
+pub mod services;
+pub mod tasks;
+pub mod text;

@@ -1,0 +1,115 @@
+//! Numbers, times and commands as text.
+
+use maud::{Markup, html};
+
+/// Formats a number of bytes with a decimal unit, as `clusterctl` does.
+pub fn bytes(count: u64) -> String {
+    const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
+    let (mut unit, mut tenths) = (0, u128::from(count) * 10);
+    while tenths >= 10_000 && unit + 1 < UNITS.len() {
+        tenths /= 1000;
+        unit += 1;
+    }
+    match tenths % 10 {
+        0 => format!("{} {}", tenths / 10, UNITS[unit]),
+        rest => format!("{}.{rest} {}", tenths / 10, UNITS[unit]),
+    }
+}
+
+/// Formats billionths of a processor.
+pub fn cpus(nano_cpus: u64) -> String {
+    let count = (nano_cpus / 1_000_000) as f64 / 1000.0;
+    format!(
+        "{count} {}",
+        if nano_cpus == 1_000_000_000 {
+            "CPU"
+        } else {
+            "CPUs"
+        }
+    )
+}
+
+/// Returns a number with its noun, such as "2 tasks".
+pub fn count<N: From<u8> + PartialEq + std::fmt::Display>(number: N, noun: &str) -> String {
+    let ending = if number == N::from(1) { "" } else { "s" };
+    format!("{number} {noun}{ending}")
+}
+
+/// Formats milliseconds in their two largest units.
+pub fn duration(ms: u64) -> String {
+    match ms / 1000 {
+        0 => format!("{ms} ms"),
+        s @ ..60 => format!("{s} s"),
+        s @ ..3_600 => format!("{} min {} s", s / 60, s % 60),
+        s => format!("{} h {} min", s / 3_600, s % 3_600 / 60),
+    }
+}
+
+/// Returns a time that the script shows relative to now. The markup stays equal while time passes.
+pub fn ago(at_ms: i64) -> Markup {
+    time(at_ms, "ago")
+}
+
+/// Returns a time that the script shows in the browser's time zone.
+pub fn clock(at_ms: i64) -> Markup {
+    time(at_ms, "clock")
+}
+
+fn time(at_ms: i64, class: &str) -> Markup {
+    match jiff::Timestamp::from_millisecond(at_ms) {
+        Ok(at) if at_ms > 0 => html! { time class=(class) datetime=(at.to_string()) {} },
+        _ => html! { "–" },
+    }
+}
+
+/// Returns a command line of `clusterctl` that a POSIX shell reads as these words.
+pub fn command(words: &[&str]) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
+    let mut line = "clusterctl".to_owned();
+    for word in words {
+        line.push(' ');
+        match !word.is_empty() && word.chars().all(is_plain) {
+            true => line.push_str(word),
+            false => line.push_str(&format!("'{}'", word.replace('\'', r"'\''"))),
+        }
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shell_reads_a_command_as_its_words() {
+        let words = ["web=3", "", "a b", "it's", "$HOME;`x`", "~", "*", "\"\\"];
+        let script = format!(
+            "clusterctl() {{ printf '%s\\n' \"$@\"; }}; {}",
+            command(&words)
+        );
+        let output = std::process::Command::new("sh")
+            .args(["-c", &script])
+            .output()
+            .unwrap();
+        assert_eq!(
+            String::from_utf8(output.stdout)
+                .unwrap()
+                .lines()
+                .collect::<Vec<_>>(),
+            words
+        );
+    }
+
+    #[test]
+    fn amounts_have_units() {
+        assert_eq!(
+            [bytes(999), bytes(1_500), bytes(2_000_000)],
+            ["999 B", "1.5 kB", "2 MB"]
+        );
+        assert_eq!(
+            [cpus(500_000_000), cpus(1_000_000_000)],
+            ["0.5 CPUs", "1 CPU"]
+        );
+        assert_eq!([duration(20), duration(61_000)], ["20 ms", "1 min 1 s"]);
+    }
+}

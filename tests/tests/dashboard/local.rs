@@ -1,0 +1,264 @@
+//! `clusterctl dashboard`.
+
+use super::browser::Browser;
+use super::{Process, in_lab};
+use crate::shell::{LIMIT, Shell, contains};
+use anyhow::{Context, Result, ensure};
+use cluster_tests::{Lab, lab::links::Cut, wait_for};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::json;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+const MARKUP: &str = "<img id=injected src=x onerror=alert(1)>";
+const PAGES: [&str; 10] = [
+    "./",
+    "services",
+    "stack?name=s",
+    "service?name=s_talker",
+    "node?name=node1",
+    "volumes",
+    "routes",
+    "jobs",
+    "events",
+    "deploy",
+];
+
+/// Starts the command on the neighbour, for the first node, and opens its link.
+fn open(lab: &Lab) -> Result<(Process, String, Browser)> {
+    let mut command = lab
+        .neighbour()?
+        .command(["clusterctl", "dashboard", "-H"])?;
+    let mut process = Process(
+        command
+            .arg(lab.node(1).socket()?)
+            .stdout(Stdio::piped())
+            .spawn()?,
+    );
+    let mut link = String::new();
+    BufReader::new(process.0.stdout.take().context("no output")?).read_line(&mut link)?;
+    let link = link.trim().to_owned();
+    ensure!(link.starts_with("http://127.0.0.1:"), "{link:?}");
+    let mut browser = Browser::start(lab.neighbour()?, "EXCLUDE 127.0.0.1")?;
+    browser.open(&link)?;
+    browser.shows("#connection", "Live")?;
+    Ok((process, link, browser))
+}
+
+fn others_get_nothing(neighbour: Shell<'_>, link: &str, browser: &mut Browser) -> Result<()> {
+    let home = browser.eval("location.href")?;
+    let home = home.as_str().context("no address")?;
+    let origin = home.rsplitn(3, '/').last().context("no origin")?;
+    let cookies = browser.call("Network.getCookies", json!({}))?;
+    let cookie = &cookies["cookies"][0];
+    ensure!(
+        cookie["httpOnly"] == true && cookie["path"] == home[origin.len()..],
+        "{cookies}"
+    );
+    let cookie = format!("-b dashboard={}", cookie["value"]);
+    let scale = format!("{cookie} -d 'do=scale&name=nothing&value=1' {home}action");
+    for (arguments, code) in [
+        (link.to_owned(), "403"),
+        (home.to_owned(), "403"),
+        (format!("{cookie} {origin}/"), "403"),
+        (format!("{cookie} {home}"), "200"),
+        (format!("{cookie} -H 'Host: other.test' {home}"), "403"),
+        (scale.clone(), "403"),
+        (format!("-H 'Origin: http://127.0.0.1:1' {scale}"), "403"),
+        (format!("-H 'Origin: {origin}' {scale}"), "404"),
+        (
+            format!(
+                "-H 'Origin: {origin}' -d more={} {scale}",
+                "x".repeat(20_000)
+            ),
+            "413",
+        ),
+    ] {
+        let got = neighbour.ok(&format!(
+            "curl -s --noproxy '*' -o /dev/null -w '%{{http_code}}' {arguments}"
+        ))?;
+        ensure!(got == code, "{got} instead of {code}: {arguments}");
+    }
+    Ok(())
+}
+
+fn a_pasted_file_is_deployed_after_its_plan(
+    manager: Shell<'_>,
+    browser: &mut Browser,
+) -> Result<()> {
+    browser.open("deploy?name=s")?;
+    browser.fill(
+        "[name=file]",
+        "services: {w: {image: 'busybox:1', env_file: /srv/private.env}}",
+    )?;
+    manager.ok("echo A=1 >private.env")?;
+    browser.click("#deploy", "Show the plan")?;
+    browser.shows(".outcome", "a pasted file can't use other files")?;
+    let file = format!(
+        "services:
+  web: {{image: 'busybox:1', command: sleep 100000, stop_signal: SIGKILL, deploy: {{replicas: 2}}}}
+  talker:
+    image: busybox:1
+    command: [sh, -c, 'echo \"$$TEXT\"; echo second line; sleep 100000']
+    environment: {{TEXT: '{MARKUP}'}}
+    stop_signal: SIGKILL
+    volumes: ['data:/data']
+    deploy: {{labels: {{note: '{MARKUP}'}}, placement: {{constraints: [node.role==manager]}}}}
+volumes: {{data: }}"
+    );
+    browser.fill("[name=file]", &file)?;
+    browser.click("#deploy", "Show the plan")?;
+    browser.shows("#plan", "service s_web")?;
+    ensure!(
+        manager.ok("c service ls -q")?.is_empty(),
+        "the plan has deployed"
+    );
+    browser.click("#plan", "Deploy")?;
+    browser.shows("#deployed", "clusterctl deploy -c compose.yml s")?;
+    manager.runs_on("s_talker", "node1")?;
+    manager.runs_on("s_web", "node2")
+}
+
+fn markup_stays_text(manager: Shell<'_>, browser: &mut Browser) -> Result<()> {
+    manager.ok(&format!("c node update --label-add 'note={MARKUP}' node1"))?;
+    let unknown = "service?name=%22%3E%3C/title%3E%3Cimg+id=injected%3E";
+    for page in PAGES.into_iter().chain([unknown]) {
+        browser.open(page)?;
+        browser.until("text('#connection') == 'Live' && !$('.loading')")?;
+        match page {
+            "service?name=s_talker" => {
+                browser.shows("#settings", MARKUP)?;
+                browser.shows("#log", MARKUP)?;
+            }
+            "node?name=node1" => browser.shows("#machine", MARKUP)?,
+            _ => {}
+        }
+        ensure!(
+            browser.eval("!$('#injected')")? == true,
+            "{page} has the markup"
+        );
+        let error = browser.eval("$('main .notice.bad')?.textContent")?;
+        ensure!(error.is_null() != (page == unknown), "{page}: {error}");
+    }
+    Ok(())
+}
+
+fn updates_keep_what_the_user_does(manager: Shell<'_>, browser: &mut Browser) -> Result<()> {
+    browser.open("service?name=s_talker")?;
+    browser.shows("#log", "injected")?;
+    browser.fill("[name=grep]", "sec.nd")?;
+    browser.until("text('#log').includes('second line') && !text('#log').includes('injected')")?;
+    browser.open("service?name=s_web")?;
+    browser.eval("window.isSame = true")?;
+    browser.click("#heading", "Scale")?;
+    browser.fill("dialog [name=value]", "3")?;
+    browser.shows("dialog .command", "clusterctl service scale s_web=3")?;
+    manager.ok("c service scale -d s_web=1")?;
+    browser.shows("#replicas", "of 1 task")?;
+    browser.until("$('dialog').open && document.activeElement.value == '3'")?;
+    browser.click("dialog", "Scale")?;
+    browser.shows("#replicas", "3 of 3 tasks")?;
+    browser.until("window.isSame && !$('dialog').open")?;
+    manager.prints("c service ls", "3/3")
+}
+
+fn a_backup_outlives_its_page(manager: Shell<'_>, browser: &mut Browser) -> Result<()> {
+    manager.ok("c repository create --generate-key spare /mnt/backups")?;
+    browser.open("volumes")?;
+    browser.click("#detail", "Back up")?;
+    browser.click("dialog", "Back up")?;
+    browser.shows("#toasts", "clusterctl volume backup --node node1 s_data")?;
+    browser.open("jobs")?;
+    manager.prints_soon("c volume snapshots", "s_data")
+}
+
+fn tasks_move_on_the_screen(lab: &Lab, browser: &mut Browser) -> Result<()> {
+    Shell(lab.node(1)).runs_on("s_web", "node2")?;
+    browser.open("./")?;
+    browser.eval(
+        "window.card = (name) => [...document.querySelectorAll('.node')].find((card) => card.textContent.startsWith(name));
+         window.running = (name) => card(name).querySelectorAll('.chip.good[href$=s_web]').length;",
+    )?;
+    browser.until("running('node2') > 0 && running('node1') < 3")?;
+    lab.node(2).cut(Cut::Silent)?;
+    browser.until("running('node1') == 3 && running('node2') == 0 && card('node2').textContent.includes('down')")?;
+    browser.shows("#findings", "node2")
+}
+
+#[test]
+fn the_link_opens_a_live_dashboard_once() {
+    in_lab(2, 1, |lab| {
+        let (manager, neighbour) = (Shell(lab.node(1)), Shell(lab.neighbour()?));
+        manager.ok("c cluster update --replace-after 4s")?;
+        Shell(lab.node(2)).fails("c dashboard", "run this on node1")?;
+        let (mut process, link, mut browser) = open(lab)?;
+        others_get_nothing(neighbour, &link, &mut browser)?;
+        a_pasted_file_is_deployed_after_its_plan(manager, &mut browser)?;
+        markup_stays_text(manager, &mut browser)?;
+        updates_keep_what_the_user_does(manager, &mut browser)?;
+        a_backup_outlives_its_page(manager, &mut browser)?;
+        tasks_move_on_the_screen(lab, &mut browser)?;
+        ensure!(browser.faults.is_empty(), "{:#?}", browser.faults);
+
+        browser.eval("document.body.append(Object.assign(document.createElement('script'), {text: 'window.hasRun = true'}))")?;
+        wait_for("the policy refuses an inline script", LIMIT, || {
+            Ok(browser.eval("window.hasRun")?.is_null() && !browser.faults.is_empty())
+        })?;
+
+        kill(Pid::from_raw(process.0.id().try_into()?), Signal::SIGINT)?;
+        ensure!(process.0.wait()?.success());
+        browser.shows("#outdated", "The connection is lost")
+    });
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn actions_reach_the_cluster_and_pages_survive_the_loss_of_the_quorum() {
+        in_lab(2, 2, |lab| {
+            let manager = Shell(lab.node(1));
+            let stack = |version| {
+                format!(
+                    "services:\n  db: {{<<: *idle, environment: [V={version}], volumes: ['data:/data']}}\nvolumes: {{data: }}"
+                )
+            };
+            manager.ok("c node update --availability pause node2")?;
+            manager.deploy(&stack(1))?;
+            manager.deploy(&stack(2))?;
+            let (_process, _, mut browser) = open(lab)?;
+            let mut act = |page: &str, label: &str| {
+                browser.open(page)?;
+                browser.click("main", label)?;
+                browser.click("dialog", label)?;
+                browser.shows("#toasts", "clusterctl ")
+            };
+            act("service?name=s_db", "Roll back")?;
+            manager.prints("c service inspect s_db | jq -c '.[0].spec'", "V=1")?;
+            act("node?name=node2", "Activate")?;
+            act("volumes", "Move")?;
+            manager.runs_on("s_db", "node2")?;
+            act("node?name=node1", "Drain")?;
+            contains(&manager.ok("c node ls")?.to_lowercase(), &["drain"])?;
+            let before = manager.ok("c service ps -q s_db")?;
+            act("service?name=s_db", "Restart")?;
+            wait_for("a new task", LIMIT, || {
+                Ok(manager.ok("c service ps -q s_db")? != before)
+            })?;
+
+            lab.node(2).stop()?;
+            browser.shows("#stale", "No leader answers")?;
+            browser.open("./")?;
+            browser.until("$('#stale') && text('#nodes').includes('node2')")?;
+            lab.node(1).stop()?;
+            browser.shows("#connection", "Not live")?;
+            lab.node(1).start()?;
+            lab.node(2).start()?;
+            browser.until("text('#connection') == 'Live' && !$('#stale')")?;
+            ensure!(browser.faults.is_empty(), "{:#?}", browser.faults);
+            Ok(())
+        });
+    }
+}

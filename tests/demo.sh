@@ -1,6 +1,6 @@
 #!/bin/bash
 # The tutorial, played on a lab of two hosts: cluster, network, deploy, a page that counts across
-# hosts, a look around, removal; then the WordPress file of Docker's tutorials, whose database moves to the other host.
+# hosts, a look around, HTTPS, removal; then the WordPress file of Docker's tutorials, whose database moves to the other host.
 # Each command is shown as one would type it.
 # `make demo` builds what it needs and calls it; KEEP=1 leaves the lab standing, with the first stack deployed once more.
 set -euo pipefail
@@ -10,6 +10,7 @@ root=$(dirname "$here")
 target=${CARGO_TARGET_DIR:-$root/target}
 export PATH=${BIN_DIR:-$target/debug}:$PATH
 node1=192.168.205.10
+node2=192.168.205.11
 step=0
 
 bold() { if [ -t 1 ]; then printf '\033[1m%s\033[0m\n' "$*"; else printf '%s\n' "$*"; fi; }
@@ -47,6 +48,7 @@ traces() {
         for p in /proc/[0-9]*; do
             [ "$(readlink $p/ns/mnt 2>/dev/null)" = "$own" ] && tr "\0" " " <$p/cmdline 2>/dev/null | grep " shim "
         done
+        echo "-- listeners"; ss -Hltn "( sport = :80 or sport = :443 )"
         echo "-- containers"; find /var/lib/clusterd/containers /run/clusterd -mindepth 2 -maxdepth 2 2>/dev/null | sort'
 }
 
@@ -177,6 +179,24 @@ hits=$(lab run node1 -- clusterctl exec shop_redis.1 redis-cli get hits)
 shown node2 clusterctl exec shop_web.1 getent hosts redis
 shown node1 clusterctl service scale shop_redis=2
 shown node1 clusterctl service ls
+
+title "One line adds HTTPS, on both nodes"
+bold "node1\$ cat vagrant/examples/https.yml"
+grep -v '^#' vagrant/examples/https.yml
+shown node1 clusterctl deploy -c vagrant/examples/flask-redis.yml -c vagrant/examples/https.yml shop
+bold "node1\$ clusterctl route ca >ca.pem"
+ca=$(lab run node1 -- clusterctl route ca) || fail "the cluster prints no root certificate"
+for address in "$node1" "$node2"; do
+    bold "\$ curl --cacert ca.pem --resolve shop.test:443:$address https://shop.test/"
+    for _ in $(seq 100); do
+        answer=$(curl -fsS --max-time 10 --noproxy shop.test --cacert <(printf '%s\n' "$ca") \
+            --resolve "shop.test:443:$address" https://shop.test/ 2>&1) && break
+        sleep 0.1
+    done
+    grep '^Hello Container World!' <<<"$answer" || fail "that is not the page: $answer"
+done
+shown node2 clusterctl route ls
+shown node1 clusterctl route logs
 shown node1 clusterctl stack rm shop
 
 title "Nothing is left"

@@ -70,6 +70,12 @@ pub struct Cli {
     pub link_docker_socket: Option<OsString>,
     #[command(flatten)]
     pub docker_tls: DockerTls,
+    /// Serve metrics for Prometheus at /metrics on this address, without authentication
+    #[arg(long, value_name = "IP:PORT", env = "CLUSTERD_METRICS_ADDR")]
+    pub metrics_addr: Option<SocketAddr>,
+    /// Keep no history of this node's use of resources, which the dashboard's charts show
+    #[arg(long, env = "CLUSTERD_NO_HISTORY", value_parser = clap::builder::BoolishValueParser::new())]
+    pub no_history: bool,
     /// Log level: error, warn, info, debug, trace, or one per module, as in RUST_LOG
     #[arg(
         long,

@@ -2,10 +2,11 @@
 
 use crate::node_context::NodeContext;
 use api::convert;
+use api::log_filter::Pattern;
 use api::proto::{AgentLogsRequest, LogRecord};
 use futures_util::{Stream, StreamExt};
 use jiff::Timestamp;
-use runtime::logs::{LogLine, LogQuery, Position, Stream as OutputStream};
+use runtime::logs::{LineFilter, LogLine, LogQuery, Position, Stream as OutputStream};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
@@ -20,12 +21,15 @@ pub(super) async fn logs(
     let time = |ms: Option<i64>| {
         ms.map(|ms| Timestamp::from_millisecond(ms.max(0)).unwrap_or(Timestamp::MAX))
     };
+    let pattern =
+        Pattern::new(&request.grep).map_err(|e| Status::invalid_argument(e.to_string()))?;
     let query = LogQuery {
         after: Position::from_bytes(&request.after),
         tail: request.tail,
         since: time(request.since),
         until: time(request.until),
         follow: request.follow,
+        filter: pattern.map(|pattern| LineFilter::new(move |line| pattern.matches(line))),
     };
     let lines = node
         .runtime

@@ -4,10 +4,12 @@ use super::reconnect::reconnect;
 use crate::client::Client;
 use crate::time::parse_time;
 use anyhow::{Result, bail};
+use api::log_filter::{FILTERED_HEADER, LateFilter, Pattern, PatternError};
 use api::proto::{LogPosition, LogRecord, LogsRequest};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tonic::Status;
 
 /// Fetch the logs of a service or task from all nodes
@@ -18,7 +20,8 @@ If a node's logs can't be fetched, a message names the node and the exit code is
 Examples:
   clusterctl service logs shop_web
   clusterctl service logs -f --tail 20 -t shop_web.1
-  clusterctl service logs --since 10m shop_redis")]
+  clusterctl service logs --since 10m shop_redis
+  clusterctl service logs --grep '(?i)error|timeout' --tail 5 shop_web")]
 pub struct Args {
     #[command(flatten)]
     selection: Selection,
@@ -48,6 +51,13 @@ pub struct Selection {
     /// Show timestamps
     #[arg(short, long)]
     pub timestamps: bool,
+    /// Show only lines that match a regular expression; --tail then counts these. (?i) at its start ignores case
+    #[arg(long, value_name = "REGEX", allow_hyphen_values = true, value_parser = checked_pattern)]
+    pub grep: Option<String>,
+}
+
+fn checked_pattern(text: &str) -> Result<String, PatternError> {
+    Pattern::new(text).map(|_| text.to_owned())
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
@@ -65,10 +75,37 @@ pub async fn print(client: &Client, target: &str, args: &Selection, raw: bool) -
         since: time(&args.since)?,
         until: time(&args.until)?,
         resume: Vec::new(),
+        grep: args.grep.clone().unwrap_or_default(),
     };
+    let pattern = Pattern::new(&request.grep)?;
     let mut printer = Printer::new(args.timestamps, raw);
-    let mut stream = client.control().logs(request.clone()).await?.into_inner();
+    let is_filtered = AtomicBool::new(true);
+    let call = async |request: LogsRequest| {
+        let response = client.control().logs(request).await?;
+        is_filtered.store(response.metadata().contains_key(FILTERED_HEADER), Relaxed);
+        Ok::<_, Status>(response)
+    };
+    let mut stream = call(request.clone()).await?.into_inner();
     loop {
+        // A leader of an earlier release ignores the pattern.
+        if let Some(pattern) = &pattern
+            && !is_filtered.load(Relaxed)
+            && printer.filter.is_none()
+        {
+            let mut filter = LateFilter::new(pattern.clone());
+            if let Some(tail) = request.tail.take_if(|tail| *tail > 0) {
+                let whole = LogsRequest {
+                    follow: false,
+                    ..request.clone()
+                };
+                stream = call(whole).await?.into_inner();
+                while let Some(record) = stream.message().await? {
+                    filter.scan(&record, tail);
+                }
+                stream = call(request.clone()).await?.into_inner();
+            }
+            printer.filter = Some(filter);
+        }
         let read = async {
             while let Some(record) = stream.message().await? {
                 printer.print(record)?;
@@ -88,7 +125,7 @@ pub async fn print(client: &Client, target: &str, args: &Selection, raw: bool) -
         }
         // clusterd was restarted, or another manager has become the leader.
         printer.resume(&mut request, now);
-        let open = async || client.control().logs(request.clone()).await;
+        let open = async || call(request.clone()).await;
         stream = tokio::select! {
             stream = reconnect("the log is", open) => stream?,
             _ = tokio::signal::ctrl_c() => return Ok(()),
@@ -100,6 +137,8 @@ pub async fn print(client: &Client, target: &str, args: &Selection, raw: bool) -
 struct Printer {
     timestamps: bool,
     raw: bool,
+    /// Present once a leader has ignored the pattern.
+    filter: Option<LateFilter>,
     /// Last position of each task.
     positions: BTreeMap<Bytes, Bytes>,
     notice: String,
@@ -112,6 +151,7 @@ impl Printer {
         Self {
             timestamps,
             raw,
+            filter: None,
             positions: BTreeMap::new(),
             notice: String::new(),
             is_complete: true,
@@ -120,7 +160,9 @@ impl Printer {
 
     fn print(&mut self, record: LogRecord) -> std::io::Result<()> {
         if record.notice.is_empty() {
-            write(&record, self.timestamps, self.raw)?;
+            if self.filter.as_mut().is_none_or(|it| it.accepts(&record)) {
+                write(&record, self.timestamps, self.raw)?;
+            }
             if !record.position.is_empty() {
                 self.positions.insert(record.task_id, record.position);
             }
@@ -155,7 +197,7 @@ impl Printer {
 }
 
 /// Prints a log line on the stream (stdout or stderr) that the container wrote it to.
-fn write(record: &LogRecord, timestamps: bool, raw: bool) -> std::io::Result<()> {
+pub fn write(record: &LogRecord, timestamps: bool, raw: bool) -> std::io::Result<()> {
     let mut line = Vec::with_capacity(record.line.len() + 64);
     if !raw {
         write!(line, "{}@{} | ", record.task, record.node)?;

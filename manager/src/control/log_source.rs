@@ -6,6 +6,7 @@
 
 use crate::local_node::LocalNode;
 use crate::refusal::reason;
+use api::log_filter::{FILTERED_HEADER, LateFilter, Pattern};
 use api::model::{NodeId, NodeState, Task, TaskId, TaskState};
 use api::proto::agent_client::AgentClient;
 use api::proto::{AgentLogsRequest, LogRecord};
@@ -13,6 +14,7 @@ use api::state::State;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+use tonic::{Response, Streaming};
 
 /// Timeout for the start of a node's log.
 const OPEN_BOUND: Duration = Duration::from_secs(5);
@@ -70,6 +72,10 @@ enum End {
 pub struct LogSource {
     local: LocalNode,
     request: AgentLogsRequest,
+    /// The request's pattern, compiled.
+    pattern: Option<Pattern>,
+    /// Present once the node has ignored the pattern.
+    late_filter: Option<LateFilter>,
     place: Place,
     tx: mpsc::Sender<LogRecord>,
     /// Time of the last line.
@@ -91,12 +97,15 @@ impl LogSource {
     pub fn new(
         local: LocalNode,
         request: AgentLogsRequest,
+        pattern: Option<Pattern>,
         place: Place,
         tx: mpsc::Sender<LogRecord>,
     ) -> Self {
         Self {
             local,
             request,
+            pattern,
+            late_filter: None,
             place,
             tx,
             last_ns: None,
@@ -171,24 +180,61 @@ impl LogSource {
         is_final
     }
 
-    /// Reads the log over one connection.
-    async fn read(&mut self) -> End {
+    /// Sends a request to the node, and returns its response or the reason why there is none.
+    async fn call(
+        &self,
+        request: AgentLogsRequest,
+    ) -> Result<Response<Streaming<LogRecord>>, String> {
         let down = self.place.down;
         let bound = if down { DOWN_BOUND } else { OPEN_BOUND };
         let channel = self.local.dialer.node(&self.place.addr, self.place.node);
-        let mut client = AgentClient::new(channel);
-        let failed = |why| End::Failed {
-            why,
-            was_open: false,
+        match timeout(bound, AgentClient::new(channel).logs(request)).await {
+            Ok(Ok(response)) => Ok(response),
+            Err(_) if down => Err("the node is down and does not answer".into()),
+            Ok(Err(status)) if down => Err(format!("the node is down ({})", reason(&status))),
+            Err(_) => Err(format!("no answer within {} s", bound.as_secs())),
+            Ok(Err(status)) => Err(reason(&status)),
+        }
+    }
+
+    /// Opens the log, and sets up the filter if the node's release has none.
+    async fn open(&mut self) -> Result<Response<Streaming<LogRecord>>, String> {
+        let response = self.call(self.request.clone()).await?;
+        let is_filtered = response.metadata().contains_key(FILTERED_HEADER);
+        let pattern = self.pattern.as_ref();
+        let Some(pattern) = pattern.filter(|_| !is_filtered && self.late_filter.is_none()) else {
+            return Ok(response);
         };
-        let response = match timeout(bound, client.logs(self.request.clone())).await {
-            Ok(Ok(response)) => response,
-            Err(_) if down => return failed("the node is down and does not answer".into()),
-            Ok(Err(status)) if down => {
-                return failed(format!("the node is down ({})", reason(&status)));
+        let mut filter = LateFilter::new(pattern.clone());
+        let Some(tail @ 1..) = self.request.tail else {
+            self.late_filter = Some(filter);
+            return Ok(response);
+        };
+        drop(response);
+        let whole = AgentLogsRequest {
+            follow: false,
+            tail: None,
+            ..self.request.clone()
+        };
+        let mut records = self.call(whole).await?.into_inner();
+        while let Some(record) = records.message().await.map_err(|status| reason(&status))? {
+            filter.scan(&record, tail);
+        }
+        self.late_filter = Some(filter);
+        self.request.tail = None;
+        self.call(self.request.clone()).await
+    }
+
+    /// Reads the log over one connection.
+    async fn read(&mut self) -> End {
+        let response = match self.open().await {
+            Ok(response) => response,
+            Err(why) => {
+                return End::Failed {
+                    why,
+                    was_open: false,
+                };
             }
-            Err(_) => return failed(format!("no answer within {} s", bound.as_secs())),
-            Ok(Err(status)) => return failed(reason(&status)),
         };
         if self.outage.take().is_some_and(|outage| outage.is_reported) {
             self.notify(self.text("continues", "the node answers again"), true)
@@ -208,7 +254,9 @@ impl LogSource {
                         continue;
                     }
                     self.continue_after(&record);
-                    if self.tx.send(record).await.is_err() {
+                    let filter = self.late_filter.as_mut();
+                    let is_selected = filter.is_none_or(|filter| filter.accepts(&record));
+                    if is_selected && self.tx.send(record).await.is_err() {
                         return End::Unwanted;
                     }
                 }

@@ -11,6 +11,7 @@ use super::worker_view::until_strict;
 use crate::ReplyStream;
 use crate::refusal::Refusal;
 use api::convert;
+use api::log_filter::{FILTERED_HEADER, Pattern};
 use api::model::{ServiceId, TaskId};
 use api::proto::{AgentLogsRequest, LogRecord, LogsRequest};
 use api::state::{Event, State};
@@ -23,7 +24,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
+use tonic::{Response, Status};
 
 /// Queue length for records of one node. A record may have 1 MiB.
 const SOURCE_QUEUE: usize = 8;
@@ -40,6 +41,7 @@ pub async fn logs(
     control: &Control,
     request: LogsRequest,
 ) -> Result<ReplyStream<LogRecord>, Status> {
+    let pattern = Pattern::new(&request.grep).map_err(|e| Refusal::invalid(e.to_string()))?;
     // Subscribed before the state is read, so that no new task is missed.
     let watcher = request.follow.then(|| control.local.handle.watch());
     let (service, places) = control
@@ -49,6 +51,7 @@ pub async fn logs(
     let gather = Gather {
         control: control.clone(),
         request,
+        pattern,
         service,
         known: BTreeSet::new(),
         sources: BTreeMap::new(),
@@ -67,6 +70,13 @@ pub async fn logs(
         }
     });
     Ok(until_strict(control, Box::pin(ReceiverStream::new(rx))))
+}
+
+/// Returns the response with the records of [`logs`]. Its header confirms that this release applies patterns.
+pub fn response(records: ReplyStream<LogRecord>) -> Response<ReplyStream<LogRecord>> {
+    let mut response = Response::new(records);
+    response.metadata_mut().insert(FILTERED_HEADER, 1.into());
+    response
 }
 
 /// Returns the tasks whose logs are available, and the service to follow if the target is one.
@@ -99,6 +109,7 @@ type Source = mpsc::Receiver<LogRecord>;
 struct Gather {
     control: Control,
     request: LogsRequest,
+    pattern: Option<Pattern>,
     service: Option<ServiceId>,
     known: BTreeSet<TaskId>,
     sources: BTreeMap<usize, Source>,
@@ -269,8 +280,10 @@ impl Gather {
             since: self.request.since,
             until: self.request.until,
             after: resumed.unwrap_or_default(),
+            grep: self.request.grep.clone(),
         };
-        let source = LogSource::new(self.control.local.clone(), request, place, tx);
+        let local = self.control.local.clone();
+        let source = LogSource::new(local, request, self.pattern.clone(), place, tx);
         self.pumps.spawn(source.run());
         // Removes the handles of finished sources.
         while self.pumps.try_join_next().is_some() {}

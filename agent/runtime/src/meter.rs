@@ -1,0 +1,103 @@
+//! Reads the few counters of a container that are needed again and again.
+
+use crate::client::Runtime;
+use crate::error::Result;
+use crate::resources::Usage;
+use std::fs;
+use std::path::PathBuf;
+
+/// Files that a meter reads, each with its names in cgroup v1 and v2.
+const FILES: [[&str; 2]; 3] = [
+    ["cpuacct.usage", "cpu.stat"],
+    ["memory.usage_in_bytes", "memory.current"],
+    ["memory.stat", "memory.stat"],
+];
+
+/// Paths of a container's counters. Holds no descriptor.
+#[derive(Debug)]
+pub struct Meter {
+    files: Vec<PathBuf>,
+}
+
+/// Values of a [`Meter`]. One that the kernel doesn't have is 0.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Reading {
+    /// Processor time since the container's start.
+    pub cpu_ns: u64,
+    /// Memory without the inactive page cache, as in `docker stats`.
+    pub memory_bytes: u64,
+}
+
+impl Runtime {
+    /// Finds the counters of a container.
+    ///
+    /// # Errors
+    /// When the container doesn't run.
+    pub fn meter(&self, id: &str) -> Result<Meter> {
+        Ok(Meter::find(&self.running(id)?.cgroups))
+    }
+}
+
+impl Meter {
+    fn find(cgroups: &[PathBuf]) -> Self {
+        let path = |name: &str| {
+            let mut paths = cgroups.iter().map(|dir| dir.join(name));
+            paths.find(|path| path.exists())
+        };
+        let files = FILES
+            .iter()
+            .filter_map(|[v1, v2]| path(v1).or_else(|| path(v2)));
+        Self {
+            files: files.collect(),
+        }
+    }
+
+    /// Returns the current values, or `None` once the container's cgroups are removed.
+    #[must_use]
+    pub fn read(&self) -> Option<Reading> {
+        let read = |path| Some((path, fs::read_to_string(path).ok()?));
+        let texts: Vec<(&PathBuf, String)> = self.files.iter().map(read).collect::<Option<_>>()?;
+        let usage = Usage::parse(|name| {
+            let found = texts.iter().find(|(path, _)| path.ends_with(name));
+            found.map(|(_, text)| text.clone()).unwrap_or_default()
+        });
+        let details = &usage.memory_details;
+        let cache = details.get("total_inactive_file");
+        let cache = cache.or(details.get("inactive_file")).copied();
+        Some(Reading {
+            cpu_ns: usage.cpu_ns,
+            memory_bytes: usage.memory_bytes.saturating_sub(cache.unwrap_or(0)),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_versions_of_cgroups_give_the_same_reading_until_they_are_removed() {
+        let v1 = [
+            ("cpuacct.usage", "30000\n"),
+            ("cpu.stat", "nr_periods 0\n"),
+            ("memory.usage_in_bytes", "4096\n"),
+            ("memory.stat", "inactive_file 1\ntotal_inactive_file 96\n"),
+        ];
+        let v2 = [
+            ("cpu.stat", "usage_usec 30\n"),
+            ("memory.current", "4096\n"),
+            ("memory.stat", "inactive_file 96\n"),
+        ];
+        for files in [&v1[..], &v2[..]] {
+            let dir = tempfile::tempdir().unwrap();
+            for (name, text) in files {
+                fs::write(dir.path().join(name), text).unwrap();
+            }
+            let meter = Meter::find(&[dir.path().to_owned()]);
+            let reading = meter.read().unwrap();
+            assert_eq!((reading.cpu_ns, reading.memory_bytes), (30_000, 4_000));
+            drop(dir);
+            assert_eq!(meter.read(), None);
+        }
+    }
+}

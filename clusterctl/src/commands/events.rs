@@ -13,16 +13,18 @@ use std::io::Write;
 use tonic::Status;
 
 /// Keys of `--filter`.
-const KEYS: [&str; 4] = ["type", "event", "name", "node"];
+const KEYS: [&str; 6] = ["type", "event", "name", "node", "stack", "actor"];
 
-/// Show what happens to nodes, services and tasks
+/// Show what happens to nodes, services and tasks, and who has changed them
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The leader remembers the last 10,000 events. A new leader starts with an empty list.
+Managers keep the last 10,000 events, also across restarts. A past crash loop is one entry with a count; --follow shows each new \
+event by itself.
 
 Examples:
   clusterctl events
   clusterctl events -f --filter type=task --filter event=failed
+  clusterctl events --filter stack=shop --filter actor=alice
   clusterctl events --since 10m --format json")]
 pub struct Args {
     /// Continue with new events until Ctrl-C
@@ -31,7 +33,7 @@ pub struct Args {
     /// Show events since a timestamp (2026-01-02T03:04:05Z) or a duration before now (10m)
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Only show events that match; keys: type, event, name, node
+    /// Only show events that match; keys: type, event, name, node, stack, actor
     #[arg(long, value_name = "KEY=VALUE")]
     filter: Vec<String>,
     /// Format of the output; JSON has one event per line
@@ -54,13 +56,23 @@ struct Row<'a> {
     message: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     exit_code: Option<i32>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    stack: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    actor: &'a str,
+    /// Number of the events that the entry stands for, if it is more than one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u32>,
+    /// Time of the first of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    first_time: Option<String>,
 }
 
 impl<'a> From<&'a ClusterEvent> for Row<'a> {
     fn from(event: &'a ClusterEvent) -> Self {
         let id = <[u8; 16]>::try_from(&*event.id).map(u128::from_be_bytes);
         Self {
-            time: time(event),
+            time: time(event.at),
             revision: event.revision,
             r#type: &event.kind,
             event: &event.action,
@@ -70,30 +82,43 @@ impl<'a> From<&'a ClusterEvent> for Row<'a> {
             node: &event.node,
             message: &event.message,
             exit_code: event.exit_code,
+            stack: &event.stack,
+            actor: &event.actor,
+            count: (event.count > 1).then_some(event.count),
+            first_time: (event.count > 1).then(|| time(event.first_at)),
         }
     }
 }
 
-fn time(event: &ClusterEvent) -> String {
-    let at = jiff::Timestamp::from_millisecond(event.at).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
+fn time(at_ms: i64) -> String {
+    let at = jiff::Timestamp::from_millisecond(at_ms).unwrap_or(jiff::Timestamp::UNIX_EPOCH);
     format!("{at:.3}")
 }
 
 /// Returns an event as one line of text.
 fn text(event: &ClusterEvent) -> String {
     let row = Row::from(event);
-    let mut line = format!("{} {} {} {}", row.time, row.r#type, row.event, row.name);
+    let mut line = format!("{} {} {}", row.time, row.r#type, row.event);
+    if !row.name.is_empty() {
+        line += &format!(" {}", row.name);
+    }
     if !row.node.is_empty() {
         line += &format!(" on {}", row.node);
     }
     if row.r#type == "task" {
         line += &format!(" ({})", short_id(&row.id));
     }
-    if !row.message.is_empty() {
-        // Several lines of a health check's output stay one event.
-        line += &format!(": {}", row.message.replace('\n', " "));
+    if let (Some(count), Some(first)) = (row.count, &row.first_time) {
+        line += &format!(", {count} times since {first}");
     }
-    line
+    if !row.actor.is_empty() {
+        line += &format!(" by {}", row.actor);
+    }
+    if !row.message.is_empty() {
+        line += &format!(": {}", row.message);
+    }
+    // Several lines of a health check's output stay one event, and don't control the terminal.
+    line.replace(char::is_control, " ")
 }
 
 fn matches(event: &ClusterEvent, filters: &Filters) -> bool {
@@ -101,6 +126,12 @@ fn matches(event: &ClusterEvent, filters: &Filters) -> bool {
         "type" => event.kind == value,
         "event" => event.action == value,
         "name" => event.name == value,
+        "stack" => event.stack == value,
+        // The whole text, or its first words: `alice` finds "alice (dashboard user)".
+        "actor" => {
+            let rest = event.actor.strip_prefix(value);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+        }
         _ => event.node == value,
     })
 }
@@ -197,5 +228,12 @@ mod tests {
             text(&event),
             "2026-01-02T03:04:05.006Z task failed shop_web.1 on node2 (000000000000): exit code 1 bye"
         );
+        let counted = ClusterEvent {
+            count: 3,
+            actor: "ann".into(),
+            ..event
+        };
+        let expected = ", 3 times since 1970-01-01T00:00:00.000Z by ann: exit code 1 bye";
+        assert!(text(&counted).ends_with(expected), "{}", text(&counted));
     }
 }

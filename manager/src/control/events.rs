@@ -12,33 +12,45 @@ use tonic::Status;
 /// Number of events that are read at once, and that are queued for the reader.
 const BATCH: usize = 256;
 
+/// Sends the history, in which a crash loop is one entry, or the events after a revision. Later events come one by one.
 pub async fn events(
     control: &Control,
     request: EventsRequest,
 ) -> Result<ReplyStream<ClusterEvent>, Status> {
     // Includes everything that happened before the call.
     let revision = control.read(State::revision).await?;
-    let mut last = request.after_revision.unwrap_or(match request.only_new {
-        true => revision,
-        false => 0,
-    });
+    let start = request
+        .after_revision
+        .or(request.only_new.then_some(revision));
     let (tx, rx) = mpsc::channel(BATCH);
-    let (history, stop) = (control.events.clone(), control.stop.clone());
+    let (caller, stop) = (control.clone(), control.stop.clone());
     let send = async move {
-        let mut newest = history.watch();
+        let history = &caller.events;
+        let mut changed = history.watch();
+        let (mut batch, mut last) = match start {
+            Some(revision) => (Vec::new(), revision),
+            None => history.past(),
+        };
         loop {
-            newest.borrow_and_update();
-            let batch = history.after(last, BATCH);
-            if batch.is_empty() {
-                if !request.follow || newest.changed().await.is_err() {
+            for event in batch {
+                last = last.max(event.revision);
+                let stack = Some(event.stack.as_str()).filter(|stack| !stack.is_empty());
+                if caller.sees(stack) && tx.send(Ok(ClusterEvent::clone(&event))).await.is_err() {
                     return;
                 }
-                continue;
             }
-            for event in batch {
-                last = event.revision;
-                if tx.send(Ok(event)).await.is_err() {
+            if start.is_none() && !request.follow {
+                return;
+            }
+            changed.borrow_and_update();
+            batch = history.after(last, BATCH);
+            if batch.is_empty() {
+                if !request.follow {
                     return;
+                }
+                tokio::select! {
+                    _ = changed.changed() => {}
+                    () = tx.closed() => return,
                 }
             }
         }

@@ -1,67 +1,190 @@
 //! Descriptions of changes for people. Pure.
 
-use super::hostname;
+use super::{records, settings, standbys};
 use api::convert;
 use api::model::{
-    Availability, Node, NodeState, Role, Service, Task, TaskState, Timestamp, UpdateState,
+    Availability, ClusterVolume, CopyState, Node, NodeState, Role, Service, Task, TaskState,
+    Timestamp, UpdateState, VolumeCopy,
 };
 use api::proto::ClusterEvent;
 use api::state::{Event, State};
+use raft_store::Applied;
+
+/// Maximum size of a message, bytes.
+const MESSAGE_MAX: usize = 8 << 10;
+
+/// Returns the events of a transaction. `state` includes it, and may include later ones.
+pub fn transaction(state: &State, applied: &Applied) -> Vec<ClusterEvent> {
+    let actor = applied.events.iter().find_map(|change| match change {
+        Event::Actor(actor) => Some(actor),
+        _ => None,
+    });
+    let mut all = Vec::new();
+    for change in applied.events.iter() {
+        let mut events = describe(state, change);
+        if events.is_empty() && actor.is_some() {
+            events.extend(requested(change));
+        }
+        if events.is_empty() {
+            continue;
+        }
+        let stack = stack_of(state, change).unwrap_or_default();
+        for mut event in events {
+            event.revision = applied.revision;
+            if event.at == 0 {
+                event.at = applied.at.0;
+            }
+            event.actor = actor.cloned().unwrap_or_default();
+            event.stack = stack.to_owned();
+            let end = event.message.floor_char_boundary(MESSAGE_MAX);
+            event.message.truncate(end);
+            all.push(event);
+        }
+    }
+    all
+}
 
 /// Returns what users should know of a change. Most changes have one event at most.
-pub fn describe(state: &State, event: &Event) -> Vec<ClusterEvent> {
-    match event {
-        Event::Task(_, old, new) => task(state, old.as_deref(), new.as_deref())
-            .into_iter()
-            .collect(),
-        Event::Node(_, old, new) => node(old.as_deref(), new.as_deref()),
-        Event::Service(_, old, new) => service(old.as_deref(), new.as_deref()),
-        Event::Stack(name, old, new) => {
-            let at = new.as_ref().map(|stack| stack.meta.updated_at);
-            existence(("stack", name), old.is_some(), new.is_some(), at)
-        }
+fn describe(state: &State, change: &Event) -> Vec<ClusterEvent> {
+    let plain = |kind: &str, name: &str, before: bool, after: bool| {
+        existence(before, after).map(|action| named(kind, name, action))
+    };
+    Vec::from_iter(match change {
+        Event::Node(_, old, new) => return node(old.as_deref(), new.as_deref()),
+        Event::Service(_, old, new) => return service(old.as_deref(), new.as_deref()),
+        Event::Volume(_, old, new) => return standbys::describe(old.as_deref(), new.as_deref()),
+        Event::Task(_, old, new) => task(state, old.as_deref(), new.as_deref()),
+        Event::Stack(name, old, new) => plain("stack", name, old.is_some(), new.is_some()),
         Event::Repository(name, old, new) => {
-            let at = new.as_ref().map(|repository| repository.meta.updated_at);
-            existence(("repository", name), old.is_some(), new.is_some(), at)
+            plain("repository", name, old.is_some(), new.is_some())
         }
-        Event::Network(_, old, new) => {
-            let name = old.as_ref().or(new.as_ref()).map(|n| n.spec.name.clone());
-            let at = new.as_ref().map(|network| network.meta.created_at);
-            let object = ("network", name.as_deref().unwrap_or_default());
-            existence(object, old.is_some(), new.is_some(), at)
+        Event::Network(_, old, new) => either(old, new)
+            .and_then(|network| plain("network", &network.spec.name, old.is_some(), new.is_some())),
+        Event::Payload(_, old, new) => either(old, new).and_then(|payload| {
+            let spec = &payload.spec;
+            plain(spec.kind.as_str(), &spec.name, old.is_some(), new.is_some())
+        }),
+        Event::Cluster(old, new) => settings::cluster(old.as_deref(), new.as_deref()),
+        Event::Record(key, old, new) => records::describe(key, old.as_deref(), new.as_deref()),
+        Event::Work(work) => Some(ClusterEvent {
+            node: work.node.clone(),
+            ..named(&work.kind, &work.name, &work.action)
+        }),
+        Event::Actor(_) | Event::Template(..) | Event::Level(..) => None,
+    })
+}
+
+/// Returns the event of a change that matters only if a user has made it.
+fn requested(change: &Event) -> Option<ClusterEvent> {
+    match change {
+        Event::Node(id, Some(old), Some(new)) if old.spec != new.spec => Some(ClusterEvent {
+            id: convert::id_bytes(id.0),
+            ..named("node", &new.description.hostname, "updated")
+        }),
+        Event::Payload(_, Some(old), Some(new)) if old.spec != new.spec => {
+            Some(named(new.spec.kind.as_str(), &new.spec.name, "updated"))
         }
-        Event::Payload(_, old, new) => {
-            let Some(payload) = old.as_ref().or(new.as_ref()) else {
-                return Vec::new();
-            };
-            let at = new.as_ref().map(|payload| payload.meta.created_at);
-            let object = (payload.spec.kind.as_str(), payload.spec.name.as_str());
-            existence(object, old.is_some(), new.is_some(), at)
+        Event::Stack(name, Some(old), Some(new)) if old.policies != new.policies => {
+            Some(named("stack", name, "updated"))
         }
-        Event::Volume(_, old, new) => super::standbys::describe(old.as_deref(), new.as_deref()),
-        Event::Cluster(..) | Event::Template(..) | Event::Level(..) => Vec::new(),
+        Event::Repository(name, ..) => Some(named("repository", name, "updated")),
+        Event::Volume(name, old, new) => {
+            let action = volume_action(old.as_deref(), new.as_deref());
+            Some(named("volume", name, action))
+        }
+        Event::Service(id, Some(old), Some(new)) if old.update != new.update => {
+            (!new.update.as_ref()?.moves.is_empty()).then(|| ClusterEvent {
+                id: convert::id_bytes(id.0),
+                ..named("service", &new.spec.name, "rebalance started")
+            })
+        }
+        _ => None,
     }
 }
 
-/// Returns the event of an object that was created or removed.
-fn existence(
-    (kind, name): (&str, &str),
-    before: bool,
-    after: bool,
-    at: Option<Timestamp>,
-) -> Vec<ClusterEvent> {
-    let action = match (before, after) {
-        (false, true) => "created",
-        (true, false) => "removed",
-        _ => return Vec::new(),
+fn volume_action(old: Option<&ClusterVolume>, new: Option<&ClusterVolume>) -> &'static str {
+    let Some(new) = new else {
+        return "forgotten";
     };
-    vec![ClusterEvent {
-        at: at.unwrap_or_default().0,
+    let before = old.and_then(|old| old.last_move.as_ref());
+    if let Some(now) = new.last_move.as_ref().filter(|now| Some(*now) != before) {
+        return match before.is_some_and(|before| before.id == now.id) {
+            true => "move cancelled",
+            false => "move started",
+        };
+    }
+    let before = old.and_then(|old| old.last_restore.as_ref());
+    if let Some(now) = new.last_restore.as_ref().filter(|now| Some(*now) != before) {
+        return match before.is_some_and(|before| before.id == now.id) {
+            true => "restore cancelled",
+            false => "restore started",
+        };
+    }
+    if new.backups != old.map_or(&[][..], |old| &old.backups) {
+        return "backup";
+    }
+    let is_forgotten = |copy: &&VolumeCopy| copy.state == CopyState::Forgotten;
+    let forgotten = |volume: &ClusterVolume| volume.copies.iter().filter(is_forgotten).count();
+    match forgotten(new) > old.map_or(0, forgotten) {
+        true => "forgotten",
+        false => "updated",
+    }
+}
+
+fn either<'a, T>(old: &'a Option<T>, new: &'a Option<T>) -> Option<&'a T> {
+    new.as_ref().or(old.as_ref())
+}
+
+/// Returns the stack of a change's object.
+fn stack_of<'a>(state: &'a State, change: &'a Event) -> Option<&'a str> {
+    match change {
+        Event::Stack(name, ..) => Some(name),
+        Event::Service(_, old, new) => either(old, new)?.spec.stack.as_deref(),
+        Event::Network(_, old, new) => either(old, new)?.spec.stack.as_deref(),
+        Event::Payload(_, old, new) => either(old, new)?.spec.stack.as_deref(),
+        Event::Task(_, old, new) => {
+            let service = state.services().get(&either(old, new)?.service)?;
+            service.spec.stack.as_deref()
+        }
+        Event::Work(work) if work.kind == "volume" => {
+            let mut stacks = state.stacks().values();
+            Some(
+                &stacks
+                    .find(|stack| stack.volumes.contains(&work.name))?
+                    .name,
+            )
+        }
+        Event::Volume(name, ..) => {
+            let mut stacks = state.stacks().values();
+            Some(&stacks.find(|stack| stack.volumes.contains(name))?.name)
+        }
+        _ => None,
+    }
+}
+
+/// Returns the action for an object that was created or removed.
+pub(super) fn existence(before: bool, after: bool) -> Option<&'static str> {
+    match (before, after) {
+        (false, true) => Some("created"),
+        (true, false) => Some("removed"),
+        _ => None,
+    }
+}
+
+fn named(kind: &str, name: &str, action: &str) -> ClusterEvent {
+    ClusterEvent {
         kind: kind.into(),
         action: action.into(),
         name: name.into(),
         ..ClusterEvent::default()
-    }]
+    }
+}
+
+/// Returns the host name of a task's node.
+fn hostname(state: &State, task: &Task) -> String {
+    let node = task.node.and_then(|id| state.nodes().get(&id));
+    node.map(|node| node.description.hostname.clone())
+        .unwrap_or_default()
 }
 
 fn task(state: &State, old: Option<&Task>, new: Option<&Task>) -> Option<ClusterEvent> {
@@ -212,19 +335,55 @@ fn service(old: Option<&Service>, new: Option<&Service>) -> Vec<ClusterEvent> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::testing::{self, apply, running, state_of};
     use api::model::{NodeId, NodeStatus, ServiceId, TaskId, TaskStatus};
     use api::state::Op;
 
-    fn told(state: &mut State, op: Op) -> Vec<String> {
-        let events = apply(state, vec![op]);
-        let events = events.iter().flat_map(|event| describe(state, event));
-        events
+    fn events(state: &mut State, ops: Vec<Op>) -> Vec<ClusterEvent> {
+        let events = apply(state, ops).into();
+        let applied = Applied {
+            revision: state.revision(),
+            at: Timestamp(77),
+            events,
+        };
+        transaction(state, &applied)
+    }
+
+    pub fn told(state: &mut State, op: Op) -> Vec<String> {
+        events(state, vec![op])
+            .into_iter()
             .map(|e| format!("{} {} {} {}{}", e.kind, e.action, e.name, e.node, e.message))
             .map(|text| text.trim_end().to_owned())
             .collect()
+    }
+
+    #[test]
+    fn events_name_the_actor_and_have_the_time_of_their_transaction() {
+        let mut state = state_of(vec![
+            Op::RaiseLevel(api::model::LEVEL_GUARDS),
+            Op::CreateNode(Box::new(testing::node(1, "node1"))),
+        ]);
+        let label = |state: &State, value: &str| {
+            let old = &state.nodes()[&NodeId(1)];
+            let mut spec = old.spec.clone();
+            spec.labels.insert("zone".into(), value.into());
+            Op::UpdateNode {
+                id: old.id,
+                spec,
+                at_revision: old.meta.revision,
+            }
+        };
+        let ops = vec![label(&state, "a"), Op::Actor("ann".into())];
+        let found = events(&mut state, ops);
+        let [event] = &found[..] else {
+            panic!("{found:?}");
+        };
+        assert_eq!((&*event.action, &*event.actor), ("updated", "ann"));
+        assert_eq!((event.revision, event.at), (state.revision(), 77));
+        let op = label(&state, "b");
+        assert_eq!(told(&mut state, op), [""; 0]);
     }
 
     #[test]

@@ -1,0 +1,143 @@
+//! Events of records. Logins, deliveries of alerts and the steps of an order have none. Pure.
+
+use super::describe::existence;
+use super::settings;
+use api::model::{
+    Account, AccountRole, Alert, Certificate, Record, RecordContent, RecordKey, RecordKind,
+    RouteSettings, Timestamp,
+};
+use api::proto::ClusterEvent;
+
+fn content<T: RecordContent>(record: Option<&Record>) -> Option<&T> {
+    T::of(&record?.body)
+}
+
+pub(super) fn describe(
+    key: &RecordKey,
+    old: Option<&Record>,
+    new: Option<&Record>,
+) -> Option<ClusterEvent> {
+    let change = match key.kind {
+        RecordKind::RouteSettings => {
+            let none = RouteSettings::default();
+            return settings::routes(content(old).unwrap_or(&none), content(new).unwrap_or(&none));
+        }
+        RecordKind::Certificate => certificate(content(old), content(new)),
+        RecordKind::Account => account(content(old), content(new)),
+        RecordKind::Alert => existence(old.is_some(), new.is_some()).map(|action| {
+            let kind = content::<Alert>(new).map(|alert| alert.settings.kind.as_str());
+            (action, kind.unwrap_or_default().to_owned())
+        }),
+        RecordKind::Issuer => None,
+    };
+    change.map(|(action, message)| ClusterEvent {
+        kind: key.kind.as_str().into(),
+        action: action.into(),
+        name: key.name.clone(),
+        message,
+        ..ClusterEvent::default()
+    })
+}
+
+/// Action and message.
+type Change = (&'static str, String);
+
+fn account(old: Option<&Account>, new: Option<&Account>) -> Option<Change> {
+    let Some(new) = new else {
+        return Some(("removed", String::new()));
+    };
+    let mut message = match new.role {
+        AccountRole::Viewer => "viewer",
+        AccountRole::Operator => "operator",
+        AccountRole::Admin => "admin",
+    }
+    .to_owned();
+    if !new.stacks.is_empty() {
+        message += &format!(" of {}", new.stacks.join(", "));
+    }
+    match old {
+        None => Some(("created", message)),
+        Some(old) if old.password != new.password => {
+            Some(("updated", message + ", with a new password"))
+        }
+        Some(old) if (old.role, &old.stacks) != (new.role, &new.stacks) => {
+            Some(("updated", message))
+        }
+        Some(_) => None,
+    }
+}
+
+fn certificate(old: Option<&Certificate>, new: Option<&Certificate>) -> Option<Change> {
+    let old_chain = old.map_or("", |old| &old.chain_pem);
+    let Some(new) = new else {
+        return (!old_chain.is_empty()).then(|| ("removed", String::new()));
+    };
+    if !new.chain_pem.is_empty() && new.chain_pem != old_chain {
+        return Some(("issued", format!("valid until {}", date(new.not_after))));
+    }
+    let cause = &new.failure.as_ref()?.cause;
+    let before = old.and_then(|old| old.failure.as_ref());
+    // Retries that fail in the same way are one event.
+    before
+        .is_none_or(|before| before.cause != *cause)
+        .then(|| ("failed", cause.clone()))
+}
+
+fn date(at: Timestamp) -> jiff::Timestamp {
+    jiff::Timestamp::from_second(at.0 / 1_000).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::describe::tests::told;
+    use super::*;
+    use crate::testing::state_of;
+    use api::model::{AcmeFailure, LEVEL_GUARDS};
+    use api::state::{Op, State};
+
+    fn put<T: RecordContent>(state: &mut State, name: &str, content: T) -> Vec<String> {
+        let op = state.put_record(name, content);
+        told(state, op)
+    }
+
+    #[test]
+    fn bookkeeping_has_no_events() {
+        let state = &mut state_of(vec![Op::RaiseLevel(LEVEL_GUARDS)]);
+        let mut account = Account::default();
+        let created = put(state, "ann", account.clone());
+        assert_eq!(created, ["user created ann viewer"]);
+        assert_eq!(put(state, "ann", account.clone()), [""; 0]);
+        (account.role, account.stacks) = (AccountRole::Operator, vec!["shop".into()]);
+        let updated = put(state, "ann", account);
+        assert_eq!(updated, ["user updated ann operator of shop"]);
+
+        let mut alert = Alert::default();
+        assert_eq!(put(state, "ops", alert.clone()), ["alert created ops json"]);
+        alert.delivery.failures = 1;
+        assert_eq!(put(state, "ops", alert), [""; 0]);
+        let removal = Op::remove_record::<Alert>("ops");
+        assert_eq!(told(state, removal), ["alert removed ops"]);
+
+        let mut certificate = Certificate::default();
+        assert_eq!(put(state, "a.test", certificate.clone()), [""; 0]);
+        for (refusals, events) in [(1, 1), (2, 0)] {
+            certificate.failure = Some(AcmeFailure {
+                cause: "refused".into(),
+                refusals,
+                ..AcmeFailure::default()
+            });
+            assert_eq!(put(state, "a.test", certificate.clone()).len(), events);
+        }
+        certificate.chain_pem = "chain".into();
+        assert_eq!(
+            put(state, "a.test", certificate),
+            ["certificate issued a.test valid until 1970-01-01T00:00:00Z"]
+        );
+
+        let settings = RouteSettings {
+            acme_email: "ops@a.test".into(),
+            ..RouteSettings::default()
+        };
+        assert_eq!(put(state, "", settings), ["cluster updated  acme-email"]);
+    }
+}

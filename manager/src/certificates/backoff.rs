@@ -1,0 +1,127 @@
+//! Failures, and the waits after them. Pure.
+
+use super::{DAY_MS, MINUTE_MS, Problem, limits};
+use api::model::{AcmeFailure, Certificate, OrderOutcome, RouteSettings, Timestamp};
+use api::state::State;
+
+/// Waits after the first, second and further refusals, as Let's Encrypt recommends.
+const AFTER_REFUSAL_MS: [u64; 4] = [MINUTE_MS, 10 * MINUTE_MS, 100 * MINUTE_MS, DAY_MS];
+/// Wait after the first obstacle. It doubles with each further one.
+const AFTER_OBSTACLE_MS: u64 = 10_000;
+const AFTER_OBSTACLE_MAX_MS: u64 = 5 * MINUTE_MS;
+
+/// Effect of a failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// Counts for no limit of the CA, and leaves an open order usable.
+    Obstacle,
+    /// The CA demands a wait.
+    Limited { wait_ms: u64 },
+    /// The CA has ended the order.
+    Refusal,
+    /// Like `Refusal`, and the account has to be created again.
+    UnknownAccount,
+}
+
+/// A failure that is not stored yet.
+#[derive(Debug, Clone)]
+pub(super) struct Setback {
+    pub kind: Kind,
+    pub problem: Problem,
+}
+
+impl Setback {
+    pub fn obstacle(problem: Problem) -> Self {
+        Self {
+            kind: Kind::Obstacle,
+            problem,
+        }
+    }
+}
+
+pub(super) fn settings_revision(state: &State) -> u64 {
+    let settings = state.record::<RouteSettings>("");
+    settings.map_or(0, |settings| settings.meta.revision)
+}
+
+/// Returns the failure if it concerns the CA of the settings.
+pub(super) fn relevant<'a>(
+    state: &State,
+    failure: Option<&'a AcmeFailure>,
+) -> Option<&'a AcmeFailure> {
+    failure.filter(|failure| failure.directory == state.route_settings().directory())
+}
+
+pub(super) fn problem(failure: &AcmeFailure) -> Problem {
+    Problem::new(&failure.cause, &failure.cure)
+}
+
+/// Returns the end of the wait after a failure.
+pub(super) fn ends_at(state: &State, failure: &AcmeFailure) -> Timestamp {
+    match failure.settings_revision == settings_revision(state) {
+        true => failure.retry_at.max(failure.limited_until),
+        false => failure.limited_until,
+    }
+}
+
+/// Returns the failure that follows `last`.
+pub(super) fn next(
+    state: &State,
+    last: Option<&AcmeFailure>,
+    setback: &Setback,
+    now: Timestamp,
+) -> AcmeFailure {
+    let mut failure = AcmeFailure {
+        directory: state.route_settings().directory().to_owned(),
+        settings_revision: settings_revision(state),
+        cause: setback.problem.cause.clone(),
+        cure: setback.problem.cure.clone(),
+        ..relevant(state, last).cloned().unwrap_or_default()
+    };
+    let wait_ms = match setback.kind {
+        Kind::Obstacle => {
+            let wait_ms = AFTER_OBSTACLE_MS << failure.obstacles.min(16);
+            failure.obstacles = failure.obstacles.saturating_add(1);
+            wait_ms.min(AFTER_OBSTACLE_MAX_MS)
+        }
+        Kind::Limited { wait_ms } => {
+            failure.limited_until = now.plus_ms(wait_ms);
+            AFTER_OBSTACLE_MS
+        }
+        Kind::Refusal | Kind::UnknownAccount => {
+            let step = (failure.refusals as usize).min(AFTER_REFUSAL_MS.len() - 1);
+            failure.refusals = failure.refusals.saturating_add(1);
+            failure.obstacles = 0;
+            AFTER_REFUSAL_MS[step]
+        }
+    };
+    failure.retry_at = now.plus_ms(wait_ms);
+    failure
+}
+
+/// Records the failure of an attempt. The current certificate stays.
+pub(super) fn note(
+    state: &State,
+    certificate: &mut Certificate,
+    setback: &Setback,
+    now: Timestamp,
+) {
+    let mut failure = next(state, certificate.failure.as_ref(), setback, now);
+    if certificate.not_after > now {
+        // A long wait must not outlast the certificate.
+        let half_ms = certificate.not_after.since_ms(now) / 2;
+        failure.retry_at = failure
+            .retry_at
+            .min(now.plus_ms(half_ms.max(10 * MINUTE_MS)));
+    }
+    if matches!(setback.kind, Kind::Refusal | Kind::UnknownAccount) {
+        certificate.attempt = None;
+        let outcome = OrderOutcome {
+            directory: failure.directory.clone(),
+            at: now,
+            is_issued: false,
+        };
+        limits::note_outcome(&mut certificate.outcomes, outcome);
+    }
+    certificate.failure = Some(failure);
+}

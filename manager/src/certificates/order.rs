@@ -1,0 +1,356 @@
+//! One attempt to obtain a certificate by ACME with HTTP-01 (RFC 8555).
+//!
+//! The order's URL, its key and its challenge are stored before the next step uses them, and each step follows from the
+//! order's status at the CA. So the job can be dropped at any point, and a later one continues the same order.
+
+use super::account::{self, bad_key};
+use super::backoff::{self, Kind, Setback};
+use super::client::{self, Client};
+use super::pem::{self, Leaf};
+use super::reachability::{self, Verdict};
+use super::store::{Stop, Store};
+use super::{Problem, limits, plan, probe, renewal, time_text};
+use crate::control::routes::serving_nodes;
+use api::model::{Certificate, CertificateAttempt, OrderOutcome};
+use instant_acme::{
+    Account, ChallengeStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus,
+};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+/// Longest time that one job waits for the CA to finish an order.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_PAUSE_MIN_MS: u64 = 250;
+const POLL_PAUSE_MAX_MS: u64 = 10_000;
+
+/// Starts or continues the attempt for a host, and records the result.
+pub(super) async fn obtain(store: &Store<'_>, host: &str) -> Result<(), Status> {
+    let account_url = store.account().account_url;
+    let setback = match attempt(store, host).await {
+        Ok(()) => return Ok(()),
+        Err(Stop::Interrupted(status)) => return Err(status),
+        Err(Stop::Failed(setback)) => setback,
+    };
+    tracing::warn!(host, problem = %setback.problem, "can't obtain a certificate");
+    let noted = store.update(host, |state, certificate, now| {
+        backoff::note(state, certificate, &setback, now)
+    });
+    noted.await?;
+    if setback.kind != Kind::UnknownAccount {
+        return Ok(());
+    }
+    let forgotten = store.update_account(|_, account, _| {
+        // Another job may have had the account replaced already.
+        if account.account_url == account_url {
+            account.account_url.clear();
+        }
+    });
+    forgotten.await
+}
+
+async fn attempt(store: &Store<'_>, host: &str) -> Result<(), Stop> {
+    let old = store.read(|state| plan::certificate(state, host).clone());
+    let directory = store.settings.directory();
+    let stored = old.attempt.clone().filter(|it| it.directory == directory);
+    let mut attempt = match stored {
+        Some(attempt) => attempt,
+        None => {
+            let attempt = CertificateAttempt {
+                directory: directory.to_owned(),
+                token: format!("probe-{:032x}", rand::random::<u128>()),
+                answer: format!("{:032x}", rand::random::<u128>()),
+                ..CertificateAttempt::default()
+            };
+            save(store, host, &attempt).await?;
+            attempt
+        }
+    };
+    if attempt.order_url.is_empty() {
+        attempt.probe_problem = check_name(store, host, &attempt).await?;
+    }
+    let (client, account) = account::connect(store).await?;
+    let mut job = Ordering {
+        store,
+        host,
+        client,
+        attempt,
+    };
+    let order = match job.attempt.order_url.clone() {
+        url if url.is_empty() => job.place(&account, &old).await?,
+        url => account
+            .order(url)
+            .await
+            .map_err(|error| job.failed(&error))?,
+    };
+    let chain_pem = job.finish(order).await?;
+    job.keep(chain_pem).await
+}
+
+async fn save(store: &Store<'_>, host: &str, attempt: &CertificateAttempt) -> Result<(), Status> {
+    let saved = store.update(host, |_, certificate, _| {
+        certificate.attempt = Some(attempt.clone());
+        certificate.is_forced &= attempt.order_url.is_empty();
+    });
+    saved.await
+}
+
+/// Runs the probe. Returns its problem if the order follows anyway, and else an empty text.
+async fn check_name(
+    store: &Store<'_>,
+    host: &str,
+    attempt: &CertificateAttempt,
+) -> Result<String, Stop> {
+    probe::wait_for_nodes(store.control, &attempt.token).await?;
+    let answers = probe::ask(host, attempt).await;
+    let verdict = store.read(|state| {
+        let is_wanted = !state.route_settings().acme_email.is_empty()
+            && state.https_hosts().get(host).is_some_and(Option::is_none);
+        let record = (host, plan::certificate(state, host));
+        is_wanted.then(|| reachability::judge(state, record, &answers, &serving_nodes(state)))
+    });
+    match verdict {
+        None => Err(Status::aborted("the certificate is no longer needed").into()),
+        Some(Verdict::Order) => Ok(String::new()),
+        Some(Verdict::OrderDespite(problem)) => Ok(problem.cause),
+        Some(Verdict::Wait(problem)) => Err(problem.into()),
+    }
+}
+
+struct Ordering<'a> {
+    store: &'a Store<'a>,
+    host: &'a str,
+    client: Client,
+    attempt: CertificateAttempt,
+}
+
+impl Ordering<'_> {
+    fn retry_command(&self) -> String {
+        format!("run `clusterctl route retry {}`", self.host)
+    }
+
+    fn failed(&self, error: &Error) -> Setback {
+        self.client.setback(
+            error,
+            &format!("correct this, and {}", self.retry_command()),
+        )
+    }
+
+    fn refused(&self, cause: &str) -> Setback {
+        Setback {
+            kind: Kind::Refusal,
+            problem: Problem::new(cause, format!("to try again now, {}", self.retry_command())),
+        }
+    }
+
+    /// Creates the order.
+    async fn place(&mut self, account: &Account, old: &Certificate) -> Result<Order, Stop> {
+        let key_pem = KeyPair::generate().map_err(bad_key)?.serialize_pem();
+        let counted = self
+            .store
+            .update_account(|_, account, now| limits::note_order(account, now));
+        counted.await?;
+        let names = [Identifier::Dns(self.host.to_owned())];
+        let replaced =
+            account::identifier(&old.chain_pem).filter(|_| old.directory == self.attempt.directory);
+        let mut placed = None;
+        if let Some(replaced) = replaced {
+            // The CA may lack ARI, or know the certificate as replaced or as that of another account.
+            placed = match account
+                .new_order(&NewOrder::new(&names).replaces(replaced))
+                .await
+            {
+                Ok(order) => Some(order),
+                Err(error) => match self.failed(&error) {
+                    limited @ Setback {
+                        kind: Kind::Limited { .. },
+                        ..
+                    } => return Err(limited.into()),
+                    _ => None,
+                },
+            };
+        }
+        let is_replacement = placed.is_some();
+        let order = match placed {
+            Some(order) => order,
+            None => account
+                .new_order(&NewOrder::new(&names))
+                .await
+                .map_err(|error| self.failed(&error))?,
+        };
+        self.attempt.order_url = order.url().to_owned();
+        self.attempt.key_pem = key_pem.into();
+        save(self.store, self.host, &self.attempt).await?;
+        tracing::info!(host = self.host, is_replacement, "ordered a certificate");
+        Ok(order)
+    }
+
+    /// Takes the order to its end, and returns the chain.
+    async fn finish(&mut self, mut order: Order) -> Result<String, Stop> {
+        let end = Instant::now() + ORDER_TIMEOUT;
+        let (mut pause_ms, mut is_answered) = (POLL_PAUSE_MIN_MS, false);
+        loop {
+            let status = order.state().status;
+            match status {
+                OrderStatus::Pending if !is_answered => {
+                    self.answer(&mut order).await?;
+                    is_answered = true;
+                }
+                OrderStatus::Pending | OrderStatus::Processing => {}
+                OrderStatus::Ready => {
+                    let request = self.signing_request().map_err(bad_key)?;
+                    order
+                        .finalize_csr(&request)
+                        .await
+                        .map_err(|error| self.failed(&error))?;
+                    pause_ms = POLL_PAUSE_MIN_MS;
+                }
+                OrderStatus::Valid => {
+                    if let Some(chain) = order
+                        .certificate()
+                        .await
+                        .map_err(|error| self.failed(&error))?
+                    {
+                        return Ok(chain);
+                    }
+                }
+                OrderStatus::Invalid => return Err(self.explain(&mut order).await.into()),
+            }
+            if Instant::now() >= end {
+                return Err(Problem::new(
+                    "the CA has not finished the order",
+                    "the cluster asks again",
+                )
+                .into());
+            }
+            let asked_ms = self.client.retry_after_ms().unwrap_or(0);
+            sleep(Duration::from_millis(
+                pause_ms.max(asked_ms).min(POLL_PAUSE_MAX_MS),
+            ))
+            .await;
+            pause_ms = (pause_ms * 2).min(POLL_PAUSE_MAX_MS);
+            order.refresh().await.map_err(|error| self.failed(&error))?;
+        }
+    }
+
+    /// Gives the challenge to all nodes, and then asks the CA to validate it.
+    async fn answer(&mut self, order: &mut Order) -> Result<(), Stop> {
+        let mut authorizations = order.authorizations();
+        let Some(authorization) = authorizations.next().await else {
+            return Ok(());
+        };
+        let mut authorization = authorization.map_err(|error| self.failed(&error))?;
+        if authorization.status != instant_acme::AuthorizationStatus::Pending {
+            return Ok(());
+        }
+        let Some(mut challenge) = authorization.challenge(ChallengeType::Http01) else {
+            return Err(self.refused("the CA offers no HTTP-01 challenge").into());
+        };
+        if challenge.token != self.attempt.token {
+            self.attempt.token.clone_from(&challenge.token);
+            self.attempt.answer = challenge.key_authorization().as_str().to_owned();
+            save(self.store, self.host, &self.attempt).await?;
+        }
+        if challenge.status == ChallengeStatus::Pending {
+            probe::wait_for_nodes(self.store.control, &self.attempt.token).await?;
+            match challenge.set_ready().await {
+                Ok(()) => {}
+                // Some CAs validate during the request.
+                Err(Error::Api(refusal)) if client::kind_of(&refusal, None) == Kind::Refusal => {
+                    return Err(self.not_validated(&refusal).into());
+                }
+                Err(error) => return Err(self.failed(&error).into()),
+            }
+        }
+        Ok(())
+    }
+
+    fn signing_request(&self) -> Result<Vec<u8>, rcgen::Error> {
+        let key = KeyPair::from_pem(&self.attempt.key_pem.text)?;
+        let mut params = CertificateParams::new([self.host.to_owned()])?;
+        params.distinguished_name = DistinguishedName::new();
+        Ok(params.serialize_request(&key)?.der().to_vec())
+    }
+
+    /// Returns the reason why an order is invalid.
+    async fn explain(&self, order: &mut Order) -> Setback {
+        let of_order = order.state().error.clone();
+        let mut authorizations = order.authorizations();
+        if let Some(Ok(authorization)) = authorizations.next().await
+            && let Some(error) = authorization
+                .challenges
+                .iter()
+                .find_map(|it| it.error.as_ref())
+        {
+            return self.not_validated(error);
+        }
+        self.refused(&match of_order {
+            Some(error) => format!("the CA has refused the order: {}", client::detail(&error)),
+            None => "the order has expired".to_owned(),
+        })
+    }
+
+    fn not_validated(&self, error: &instant_acme::Problem) -> Setback {
+        let mut cause = format!("the CA can't validate the name: {}", client::detail(error));
+        if !self.attempt.probe_problem.is_empty() {
+            cause = format!("{}; {cause}", self.attempt.probe_problem);
+        }
+        let nodes = self
+            .store
+            .read(|state| reachability::addresses_of(&serving_nodes(state)));
+        let cure = format!(
+            "point the name's A and AAAA records to the nodes ({nodes}) or their public addresses, open port 80 in the \
+             firewall, and {}",
+            self.retry_command()
+        );
+        Setback {
+            kind: Kind::Refusal,
+            problem: Problem::new(cause, cure),
+        }
+    }
+
+    fn check(&self, chain_pem: &str) -> Result<Leaf, String> {
+        let chain = pem::chain(chain_pem.as_bytes())?;
+        let key = pem::key(self.attempt.key_pem.text.as_bytes())?;
+        let leaf = Leaf::of(&chain)?;
+        if pem::position_of_key(&chain, &key)? != Some(0) || !leaf.covers(self.host) {
+            return Err("is for another key or name".into());
+        }
+        if leaf.not_after <= rpc::now() {
+            return Err(format!(
+                "expired at {} by the leader's clock",
+                time_text(leaf.not_after)
+            ));
+        }
+        Ok(leaf)
+    }
+
+    /// Replaces the host's certificate.
+    async fn keep(&self, chain_pem: String) -> Result<(), Stop> {
+        let leaf = self.check(&chain_pem);
+        let leaf = leaf.map_err(|why| self.refused(&format!("the CA's certificate {why}")))?;
+        let attempt = &self.attempt;
+        let kept = self.store.update(self.host, |_, certificate, now| {
+            *certificate = Certificate {
+                directory: attempt.directory.clone(),
+                outcomes: std::mem::take(&mut certificate.outcomes),
+                is_probe_misleading: !attempt.probe_problem.is_empty(),
+                ..renewal::received((chain_pem.clone(), attempt.key_pem.clone()), &leaf, now)
+            };
+            let outcome = OrderOutcome {
+                directory: attempt.directory.clone(),
+                at: now,
+                is_issued: true,
+            };
+            limits::note_outcome(&mut certificate.outcomes, outcome);
+        });
+        kept.await?;
+        tracing::info!(
+            host = self.host,
+            until = time_text(leaf.not_after),
+            "received a certificate"
+        );
+        Ok(())
+    }
+}

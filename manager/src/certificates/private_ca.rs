@@ -1,0 +1,167 @@
+//! The cluster's CA for private hosts. It is separate from the nodes' CA, because users add it to their browsers.
+//!
+//! Name constraints limit the root to reserved domains and addresses. No constraint describes all names without a dot, so
+//! such a host, like a public address, is added to the root, which keeps its key and its name.
+
+use super::pem::{self, Leaf};
+use super::source::Source;
+use super::{DAY_MS, renewal};
+use crate::ca::{at, backdated, serial};
+use crate::control::Change;
+use crate::refusal::Refusal;
+use api::model::{Certificate, Issuer, PRIVATE_DOMAINS, Timestamp};
+use api::state::{Op, State};
+use ipnet::IpNet;
+use rcgen::{
+    BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints,
+};
+
+/// Name of the root's record.
+pub(super) const RECORD: &str = "cluster";
+const ROOT_VALID_MS: u64 = 20 * 365 * DAY_MS;
+const VALID_MS: u64 = 90 * DAY_MS;
+/// Addresses that the internet doesn't route (RFC 6890).
+const PRIVATE_SUBNETS: [&str; 12] = [
+    "10.0.0.0/8",
+    "100.64.0.0/10",
+    "127.0.0.0/8",
+    "169.254.0.0/16",
+    "172.16.0.0/12",
+    "192.0.2.0/24",
+    "192.168.0.0/16",
+    "198.18.0.0/15",
+    "198.51.100.0/24",
+    "203.0.113.0/24",
+    "::1/128",
+    "fc00::/7",
+];
+
+fn private_subnets() -> impl Iterator<Item = IpNet> {
+    PRIVATE_SUBNETS.iter().filter_map(|text| text.parse().ok())
+}
+
+/// Returns true for a private host that the root has to name.
+fn is_extra(host: &str) -> bool {
+    match pem::address_of(host) {
+        Some(address) => !private_subnets().any(|subnet| subnet.contains(&address)),
+        None => !host.contains('.') && !PRIVATE_DOMAINS.contains(&host),
+    }
+}
+
+/// Returns true if the stored root permits a private host.
+pub(super) fn permits(state: &State, host: &str) -> bool {
+    let root = state.record::<Issuer>(RECORD);
+    root.is_some_and(|root| !is_extra(host) || root.content.extra_hosts.iter().any(|it| it == host))
+}
+
+fn constraints(extra_hosts: &[String]) -> NameConstraints {
+    let subnet = |subnet: IpNet| {
+        GeneralSubtree::IpAddress(CidrSubnet::from_addr_prefix(
+            subnet.addr(),
+            subnet.prefix_len(),
+        ))
+    };
+    let domains = PRIVATE_DOMAINS.iter();
+    let domains = domains.map(|domain| GeneralSubtree::DnsName((*domain).to_owned()));
+    let mut permitted_subtrees: Vec<_> = domains.chain(private_subnets().map(subnet)).collect();
+    let mut excluded_subtrees = Vec::new();
+    for host in extra_hosts {
+        if let Some(address) = pem::address_of(host) {
+            permitted_subtrees.push(subnet(address.into()));
+            continue;
+        }
+        permitted_subtrees.push(GeneralSubtree::DnsName(host.clone()));
+        // A host such as `shop` is also a public top-level domain. `arpa` has to keep `home.arpa`, and has no sites.
+        if host != "arpa" {
+            excluded_subtrees.push(GeneralSubtree::DnsName(format!(".{host}")));
+        }
+    }
+    NameConstraints {
+        permitted_subtrees,
+        excluded_subtrees,
+    }
+}
+
+/// Returns the root for the state's private hosts, and the operation that stores it if it is new.
+fn current(state: &State, now: Timestamp) -> Result<(Issuer, Option<Op>), rcgen::Error> {
+    let hosts = state.https_hosts().into_iter();
+    let hosts = hosts.filter(|(host, own)| matches!(Source::of(host, *own), Source::Cluster));
+    let extra_hosts = hosts.map(|(host, _)| host).filter(|host| is_extra(host));
+    let extra_hosts: Vec<String> = extra_hosts.map(str::to_owned).collect();
+    let key = match state.record::<Issuer>(RECORD) {
+        Some(old) if extra_hosts.iter().all(|host| permits(state, host)) => {
+            return Ok((old.content.clone(), None));
+        }
+        Some(old) => KeyPair::from_pem(&old.content.key_pem.text)?,
+        None => KeyPair::generate()?,
+    };
+    let cluster = state.cluster().map(|cluster| cluster.id.to_string());
+    let name = format!("Routes of cluster {}", cluster.unwrap_or_default());
+    let mut params = template(now, ROOT_VALID_MS);
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params.name_constraints = Some(constraints(&extra_hosts));
+    let root = Issuer {
+        cert_pem: params.self_signed(&key)?.pem(),
+        key_pem: key.serialize_pem().into(),
+        extra_hosts,
+        ..Issuer::default()
+    };
+    let op = state.put_record(RECORD, root.clone());
+    Ok((root, Some(op)))
+}
+
+/// Returns the fields that the root and its certificates share. A server gets no common name: OpenSSL would check one
+/// that is an address against the constraints for DNS names.
+fn template(now: Timestamp, valid_ms: u64) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name = DistinguishedName::new();
+    params
+        .distinguished_name
+        .push(DnType::OrganizationName, "clusterd");
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    params.serial_number = Some(serial());
+    params.not_before = backdated(now).into();
+    params.not_after = at(now.plus_ms(valid_ms)).into();
+    params
+}
+
+fn unusable(error: impl std::fmt::Display) -> Refusal {
+    Refusal::first(format!("the cluster's CA for routes can't sign: {error}"))
+}
+
+/// Returns the root in PEM, after creating or extending it.
+pub(crate) fn root(state: &State, now: Timestamp) -> Result<Change<String>, Refusal> {
+    let (root, op) = current(state, now).map_err(unusable)?;
+    Ok(Change {
+        ops: op.into_iter().collect(),
+        answer: root.cert_pem,
+    })
+}
+
+/// Returns the operations that give these hosts new certificates.
+pub(super) fn issue(state: &State, hosts: &[String], now: Timestamp) -> Result<Vec<Op>, Refusal> {
+    let (root, op) = current(state, now).map_err(unusable)?;
+    let key = KeyPair::from_pem(&root.key_pem.text).map_err(unusable)?;
+    let signer = rcgen::Issuer::from_ca_cert_pem(&root.cert_pem, key).map_err(unusable)?;
+    let mut ops = Vec::from_iter(op);
+    for host in hosts {
+        let name =
+            pem::address_of(host).map_or_else(|| host.clone(), |address| address.to_string());
+        let names = CertificateParams::new([name]).map_err(unusable)?;
+        let mut params = template(now, VALID_MS);
+        params.subject_alt_names = names.subject_alt_names;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.use_authority_key_identifier_extension = true;
+        let key = KeyPair::generate().map_err(unusable)?;
+        let signed = params.signed_by(&key, &signer).map_err(unusable)?;
+        let leaf = Leaf::of(std::slice::from_ref(signed.der())).map_err(unusable)?;
+        let pair = (signed.pem(), key.serialize_pem().into());
+        let certificate: Certificate = renewal::received(pair, &leaf, now);
+        ops.push(state.put_record(host, certificate));
+    }
+    Ok(ops)
+}

@@ -1,0 +1,98 @@
+//! Decides from the leader's own requests for a name whether an order is worth its cost. Pure.
+
+use super::{Problem, backoff};
+use api::model::{Certificate, Node};
+use api::state::State;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// Number of failed probes, about 30 s in all, after which a name without any answer is ordered anyway.
+const SILENT_PROBES_MAX: u32 = 2;
+const NODES_SHOWN_MAX: usize = 5;
+
+/// Result of the request to one address of a name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// A proxy of the cluster has answered.
+    Ours,
+    /// Another server has answered with this status.
+    Foreign(u16),
+    /// No response, or one of a gateway that has no back end. The text has the reason.
+    Silent(String),
+}
+
+/// Answers by address. Empty if the name doesn't resolve.
+pub(super) type Answers = Vec<(IpAddr, Answer)>;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Order,
+    /// The CA may reach what the leader doesn't.
+    OrderDespite(Problem),
+    Wait(Problem),
+}
+
+pub(super) fn judge(
+    state: &State,
+    (host, certificate): (&str, &Certificate),
+    answers: &Answers,
+    nodes: &[Arc<Node>],
+) -> Verdict {
+    let (mut foreign, mut silent) = (Vec::new(), Vec::new());
+    for (address, answer) in answers {
+        match answer {
+            Answer::Ours => {}
+            Answer::Foreign(status) => foreign.push(format!("{address} (status {status})")),
+            Answer::Silent(reason) => silent.push(format!("{address}: {reason}")),
+        }
+    }
+    // The leader may lack IPv6, and the CA tries another address after one that is silent.
+    if foreign.is_empty() && silent.len() < answers.len() {
+        return Verdict::Order;
+    }
+    let addresses: Vec<_> = answers
+        .iter()
+        .map(|(address, _)| address.to_string())
+        .collect();
+    let cause = if answers.is_empty() {
+        format!("{host} has no address in the leader's DNS")
+    } else if foreign.is_empty() {
+        let (addresses, silent) = (addresses.join(", "), silent.join(", "));
+        format!(
+            "{host} points to {addresses}, where the leader gets no answer on port 80 ({silent})"
+        )
+    } else {
+        let (addresses, foreign) = (addresses.join(", "), foreign.join(", "));
+        format!(
+            "{host} points to {addresses}, and a server outside this cluster answers at {foreign}"
+        )
+    };
+    let is_silent = foreign.is_empty() && !answers.is_empty();
+    let mut cure = format!(
+        "point the name's A and AAAA records to the nodes ({}) or their public addresses, and open port 80 in the firewall",
+        addresses_of(nodes)
+    );
+    if !is_silent {
+        cure += &format!(
+            " (if only the leader sees the name wrongly: `clusterctl route retry --force {host}`)"
+        );
+    }
+    let failure = backoff::relevant(state, certificate.failure.as_ref());
+    let has_waited = failure.is_some_and(|it| it.obstacles >= SILENT_PROBES_MAX || it.refusals > 0);
+    let problem = Problem::new(cause, cure);
+    match certificate.is_forced || certificate.is_probe_misleading || (is_silent && has_waited) {
+        true => Verdict::OrderDespite(problem),
+        false => Verdict::Wait(problem),
+    }
+}
+
+pub(super) fn addresses_of(nodes: &[Arc<Node>]) -> String {
+    let shown = nodes.iter().take(NODES_SHOWN_MAX);
+    let shown = shown.map(|node| format!("{} has {}", node.description.hostname, node.addr));
+    let mut shown: Vec<_> = shown.collect();
+    shown.sort_unstable();
+    if nodes.len() > NODES_SHOWN_MAX {
+        shown.push(format!("and {} more", nodes.len() - NODES_SHOWN_MAX));
+    }
+    shown.join(", ")
+}

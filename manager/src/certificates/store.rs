@@ -1,0 +1,106 @@
+//! Access of a job to its records. A job belongs to one CA, and writes nothing after the settings name another.
+
+use super::backoff::Setback;
+use super::plan;
+use crate::control::{Change, Control};
+use crate::refusal::Refusal;
+use api::model::{Certificate, Issuer, RouteSettings, Timestamp};
+use api::state::{Op, State};
+use tonic::Status;
+
+/// Reason why a job ends early.
+#[derive(Debug)]
+pub(super) enum Stop {
+    /// A failure to record.
+    Failed(Setback),
+    /// The state can't be read or written, or the job is out of date.
+    Interrupted(Status),
+}
+
+impl From<Setback> for Stop {
+    fn from(setback: Setback) -> Self {
+        Self::Failed(setback)
+    }
+}
+
+impl From<super::Problem> for Stop {
+    fn from(problem: super::Problem) -> Self {
+        Self::Failed(Setback::obstacle(problem))
+    }
+}
+
+impl From<Status> for Stop {
+    fn from(status: Status) -> Self {
+        Self::Interrupted(status)
+    }
+}
+
+pub(super) struct Store<'a> {
+    pub control: &'a Control,
+    pub settings: RouteSettings,
+}
+
+impl<'a> Store<'a> {
+    /// Reads with a quorum, so that a former leader starts nothing.
+    pub async fn open(control: &'a Control) -> Result<Self, Status> {
+        let read = |state: &State| Self {
+            control,
+            settings: state.route_settings().clone(),
+        };
+        let store = control.read(read).await?;
+        match store.settings.acme_email.is_empty() {
+            true => Err(Status::aborted("ACME was turned off")),
+            false => Ok(store),
+        }
+    }
+
+    pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
+        self.control.local.handle.read(look)
+    }
+
+    pub fn account(&self) -> Issuer {
+        let directory = self.settings.directory();
+        let stored = self.read(|state| Some(state.record::<Issuer>(directory)?.content.clone()));
+        stored.unwrap_or_default()
+    }
+
+    /// Changes the account's record.
+    pub async fn update_account(
+        &self,
+        edit: impl Fn(&State, &mut Issuer, Timestamp),
+    ) -> Result<(), Status> {
+        self.write(|state, now| {
+            let mut account = plan::account(state).cloned().unwrap_or_default();
+            edit(state, &mut account, now);
+            state.put_record(self.settings.directory(), account)
+        })
+        .await
+    }
+
+    /// Changes a host's record.
+    pub async fn update(
+        &self,
+        host: &str,
+        edit: impl Fn(&State, &mut Certificate, Timestamp),
+    ) -> Result<(), Status> {
+        self.write(|state, now| {
+            let mut certificate = plan::certificate(state, host).clone();
+            edit(state, &mut certificate, now);
+            state.put_record(host, certificate)
+        })
+        .await
+    }
+
+    async fn write(&self, build: impl Fn(&State, Timestamp) -> Op) -> Result<(), Status> {
+        let change = |state: &State, now| match state.route_settings().directory()
+            == self.settings.directory()
+        {
+            true => Ok(Change {
+                ops: vec![build(state, now)],
+                answer: (),
+            }),
+            false => Err(Refusal::changed("the CA has changed")),
+        };
+        self.control.change(change).await
+    }
+}

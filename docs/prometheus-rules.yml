@@ -54,17 +54,14 @@ groups:
 
   - name: clusterd-services
     rules:
-      # The minimum also catches a task that starts again and again.
+      # The finding lasts through a crash loop, and leaves out jobs that have completed and updates that go well.
       - alert: ClusterdTasksMissing
-        expr: >
-          min by (stack, service) (min_over_time(
-            (clusterd_service_ready_tasks + clusterd_service_completed_tasks - clusterd_service_desired_tasks)[2m:15s]
-          )) < 0
-        for: 5m
+        expr: max by (stack, object) (clusterd_object_findings{kind="tasks_missing"})
+        for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "Service {{ $labels.service }} has too few ready tasks."
-          cure: "`clusterctl service ps {{ $labels.service }}` shows the reason."
+          summary: "Service {{ $labels.object }} has too few ready tasks."
+          cure: "`clusterctl service ps {{ $labels.object }}` shows the reason."
       - alert: ClusterdTaskRestarts
         expr: sum by (stack, service, task) (increase(clusterd_task_restarts_total[15m])) > 3
         labels: {severity: warning}
@@ -79,12 +76,12 @@ groups:
           summary: "Task {{ $labels.task }} uses {{ $value | humanizePercentage }} of its memory limit."
           cure: "Raise the limit before the kernel kills the task."
       - alert: ClusterdFault
-        expr: sum by (kind) (clusterd_findings{severity="fault", kind!~"node_down|tasks_missing|volume_lost"}) > 0
+        expr: max by (kind, stack, object) (clusterd_object_findings{severity="fault", kind!~"node_down|tasks_missing|volume_lost"})
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The cluster has {{ $value }} faults of the kind {{ $labels.kind }}."
-          cure: "`clusterctl status` shows each with its cure."
+          summary: "Fault of the kind {{ $labels.kind }}: {{ $labels.object }}"
+          cure: "`clusterctl status` shows its cause and cure."
 
   - name: clusterd-data
     rules:

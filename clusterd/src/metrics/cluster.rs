@@ -1,7 +1,7 @@
 //! Metrics of the cluster's nodes, services and findings.
 
 use super::text::Text;
-use api::model::{Availability, NodeState, Service, Task, TaskState};
+use api::model::{Availability, Finding, NodeState, Service, Task, TaskState};
 use api::state::State;
 use manager::metrics::ClusterMetrics;
 use std::collections::BTreeMap;
@@ -89,17 +89,29 @@ pub fn write(text: &mut Text, cluster: &ClusterMetrics) {
         |restarts| *restarts,
     );
 
-    let mut findings: BTreeMap<[&str; 2], usize> = BTreeMap::new();
-    for finding in &cluster.findings {
-        *findings
-            .entry([finding.kind.as_str(), finding.severity.as_str()])
-            .or_default() += 1;
+    write_findings(text, &cluster.findings);
+}
+
+fn write_findings(text: &mut Text, findings: &[Finding]) {
+    let mut by_kind: BTreeMap<[&str; 2], usize> = BTreeMap::new();
+    let mut by_object: BTreeMap<[&str; 4], usize> = BTreeMap::new();
+    for finding in findings {
+        let (kind, severity) = (finding.kind.as_str(), finding.severity.as_str());
+        let (stack, name) = (&finding.object.stack, &finding.object.name);
+        *by_kind.entry([kind, severity]).or_default() += 1;
+        *by_object.entry([kind, severity, stack, name]).or_default() += 1;
     }
-    text.table(["kind", "severity"], findings).gauge(
+    text.table(["kind", "severity"], by_kind).gauge(
         "clusterd_findings",
         "Number of current findings.",
         |count| *count,
     );
+    text.table(["kind", "severity", "stack", "object"], by_object)
+        .gauge(
+            "clusterd_object_findings",
+            "Number of the object's current findings.",
+            |count| *count,
+        );
 }
 
 /// Returns the newest task of each slot that the service still has. Prefetches count no restarts.

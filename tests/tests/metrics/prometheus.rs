@@ -194,7 +194,7 @@ fn scenario(lab: &Lab) -> Result<()> {
         prometheus.finds(fact)?;
     }
     check_docs(lab, &prometheus)?;
-    prometheus.finds(r#"ALERTS{alertname="ClusterdTasksMissing", service="s_nowhere"}"#)?;
+    prometheus.finds(r#"ALERTS{alertname="ClusterdTasksMissing", object="s_nowhere"}"#)?;
     prometheus.finds(r#"absent(ALERTS{alertname="ClusterdNoLeader"})"#)?;
 
     first.ok("c service rm s_web")?;

@@ -48,14 +48,12 @@ pub fn assign(state: &State, findings: Vec<Finding>) -> Vec<Observed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{node, running, service, state_of};
-    use api::model::{NodeId, Severity, Subject};
+    use crate::testing::{apply, node, running, service, state_of};
+    use api::model::{NodeId, NodeStatus, Severity, Subject};
     use api::state::Op;
 
     #[test]
     fn a_service_follows_from_the_lost_node_of_its_task() {
-        let mut lost = node(2, "node2");
-        lost.status.state = NodeState::Down;
         let (db, web) = (service(11, "db"), service(12, "web"));
         let fault = |object: Subject, kind| object.finding(Severity::Fault, kind, "", "");
         let findings = vec![
@@ -66,12 +64,22 @@ mod tests {
         ];
         let mut state = state_of(vec![
             Op::CreateNode(Box::new(node(1, "node1"))),
-            Op::CreateNode(Box::new(lost)),
+            Op::CreateNode(Box::new(node(2, "node2"))),
             Op::CreateService(Box::new(db)),
             Op::CreateService(Box::new(web)),
         ]);
         running(&mut state, 1, 11, 1, 2);
         running(&mut state, 2, 12, 1, 1);
+        let down = Op::SetNodeStatus {
+            id: NodeId(2),
+            status: NodeStatus {
+                state: NodeState::Down,
+                ..NodeStatus::default()
+            },
+            description: None,
+            addr: None,
+        };
+        apply(&mut state, vec![down]);
         let observed = assign(&state, findings);
         let causes: Vec<_> = observed.iter().map(|o| o.lost_node.as_deref()).collect();
         assert_eq!(causes, [Some("node2"), Some("node2"), None, None]);

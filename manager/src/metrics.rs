@@ -14,8 +14,8 @@ pub const PASS_BOUNDS_MS: [u64; 9] = [1, 5, 10, 25, 100, 250, 1_000, 2_500, 10_0
 pub struct Metrics {
     /// Raft's term.
     pub term: u64,
-    /// True if another manager is known as the leader, or this one leads with a quorum.
-    pub has_leader: bool,
+    /// True if the last known leader is another manager.
+    pub is_follower: bool,
     /// Index of the last entry in the log.
     pub last_index: u64,
     /// Progress and disk latency of the store.

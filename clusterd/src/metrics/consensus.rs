@@ -4,7 +4,9 @@ use super::text::{Histogram, Text};
 use manager::metrics::{Metrics, PASS_BOUNDS_MS};
 use std::time::Duration;
 
-pub fn write(text: &mut Text, manager: &Metrics) {
+pub fn write(text: &mut Text, manager: &Metrics, has_session: bool) {
+    // Raft keeps naming a lost leader until another one is elected.
+    let has_leader = manager.cluster.is_some() || (manager.is_follower && has_session);
     let voters = manager.managers.iter().filter(|it| it.voter).count();
     text.single(manager)
         .gauge(
@@ -14,8 +16,8 @@ pub fn write(text: &mut Text, manager: &Metrics) {
         )
         .gauge(
             "clusterd_raft_has_leader",
-            "1 while this manager leads with a quorum, or follows a leader.",
-            |it| it.has_leader,
+            "1 while this manager leads with a quorum, or follows a leader that it reaches.",
+            |_| has_leader,
         )
         .gauge(
             "clusterd_raft_term",

@@ -63,7 +63,7 @@ async fn scrape(sources: Sources, sizes: VolumeSizes) -> Result<String, JoinErro
             routes::write(&mut text, &proxy);
         }
         if let Some(manager) = manager {
-            consensus::write(&mut text, &manager);
+            consensus::write(&mut text, &manager, !info.manager.is_empty());
             if let Some(objects) = &manager.cluster {
                 cluster::write(&mut text, objects);
                 data::write(&mut text, objects);

@@ -24,7 +24,7 @@ pub(crate) async fn collect(control: &Control) -> Metrics {
     let last_index = handle.raft().metrics().borrow_watched().last_log_index;
     Metrics {
         term: leadership.term,
-        has_leader: cluster.is_some() || (leadership.leader.is_some() && !leadership.own),
+        is_follower: leadership.leader.is_some() && !leadership.own,
         last_index: last_index.unwrap_or(0),
         health: handle.health(),
         managers: handle.managers(),

@@ -200,11 +200,11 @@ fn scenario(lab: &Lab) -> Result<()> {
     first.ok("c service rm s_web")?;
     prometheus.finds(r#"absent({service="s_web", __name__=~"clusterd_.*"})"#)?;
 
-    // The remaining manager answers, and leaves out what it can't confirm.
-    second.0.kill()?;
+    // Without a quorum, the leader and the follower answer, and leave out the cluster's objects.
+    second.0.drop_packets_from(&[first.0.address()])?;
+    prometheus.finds("sum(up) == 3 and sum(clusterd_raft_has_leader) == 0")?;
     prometheus.finds(r#"ALERTS{alertname="ClusterdNoLeader"}"#)?;
-    first.prints_soon(&scrape(), "clusterd_raft_has_leader 0")?;
-    let metrics = checked_metrics(first)?;
+    let metrics = checked_metrics(first)? + &checked_metrics(second)?;
     contains(
         &metrics,
         &["clusterd_raft_term ", "clusterd_task_memory_bytes{"],

@@ -55,11 +55,11 @@ impl Target {
         self.processes.iter().map(|pid| of(*pid)).sum()
     }
 
-    fn measure(&self, seconds: u32, samples: &mut Samples) -> Result<()> {
+    fn measure(&self, samples: &mut Samples) -> Result<()> {
         let before = self.sum(cpu_seconds)?;
-        let http1 = clients::http1(self, seconds)?;
+        let http1 = clients::http1(self, SECONDS)?;
         let cpu_us = (self.sum(cpu_seconds)? - before) * 1e6 / http1.requests;
-        let http2 = clients::http2(self, seconds)?;
+        let http2 = clients::http2(self, SECONDS)?;
         let values = [
             ("http1", "/s", http1.requests / http1.seconds),
             ("p99", "ms", http1.p99_ms),
@@ -95,12 +95,12 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     }
     for target in &targets {
         // Fills the pools of connections.
-        clients::http1(target, 1)?;
+        clients::http1(target, SECONDS).with_context(|| format!("routes{}", target.suffix))?;
     }
     let mut samples = Samples::default();
     for _ in 0..rounds {
         for target in &targets {
-            let measured = target.measure(seconds, &mut samples);
+            let measured = target.measure(&mut samples);
             measured.with_context(|| format!("routes{}", target.suffix))?;
         }
         targets.rotate_left(1);

@@ -52,7 +52,7 @@ Examples:
         #[command(flatten)]
         format: FormatArg,
         /// Host name or URL of a route
-        #[arg(value_name = "HOST")]
+        #[arg(id = "route_host", value_name = "HOST")]
         host: String,
     },
 }

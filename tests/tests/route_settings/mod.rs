@@ -76,9 +76,10 @@ fn other_commands(node: Shell<'_>) -> Result<()> {
         "c service inspect --pretty s_a",
         "https://shop.test/admin -> 81, basic_auth: s_users",
     )?;
-    node.ok("docker service create -d --name solo --stop-signal KILL busybox:1 sleep 1000")?;
+    node.ok("docker service create -d --no-resolve-image --name solo --stop-signal KILL busybox:1 sleep 1000")?;
     let added = node.ok("c service update -d --route-add 'https://solo.example.com -> 80' solo")?;
     contains(&added, &["Route: https://solo.example.com", "--acme-email"])?;
+    node.fails("c route retry Solo.example.com", "--acme-email")?;
     node.prints("c service ls | grep solo", "routes")?;
     node.ok("c service update -d --route-rm https://solo.example.com solo")?;
     node.ok("c stack rm -d s")?;

@@ -184,10 +184,10 @@ title "One line adds HTTPS, on both nodes"
 bold "node1\$ cat vagrant/examples/https.yml"
 grep -v '^#' vagrant/examples/https.yml
 shown node1 clusterctl deploy -c vagrant/examples/flask-redis.yml -c vagrant/examples/https.yml shop
-bold "node1\$ clusterctl route ca >ca.pem"
+bold "node1\$ clusterctl route ca >ca.crt"
 ca=$(lab run node1 -- clusterctl route ca) || fail "the cluster prints no root certificate"
 for address in "$node1" "$node2"; do
-    bold "\$ curl --cacert ca.pem --resolve shop.test:443:$address https://shop.test/"
+    bold "\$ curl --cacert ca.crt --resolve shop.test:443:$address https://shop.test/"
     for _ in $(seq 100); do
         answer=$(curl -fsS --max-time 10 --noproxy shop.test --cacert <(printf '%s\n' "$ca") \
             --resolve "shop.test:443:$address" https://shop.test/ 2>&1) && break

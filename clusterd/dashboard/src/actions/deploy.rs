@@ -168,8 +168,8 @@ fn change(change: &StackChange) -> Markup {
                 @for (verb, count) in tasks { @if count > 0 { span.tag { (verb) " " (text::count(count, "task")) } } }
             }
             @for setting in &change.settings {
-                @if let Some(old) = &setting.old { del { "− " (setting.setting) ": " (old) } }
-                @if let Some(new) = &setting.new { ins { "+ " (setting.setting) ": " (new) } }
+                @if let Some(old) = &setting.old { del.bad { "− " (setting.setting) ": " (old) } }
+                @if let Some(new) = &setting.new { ins.good { "+ " (setting.setting) ": " (new) } }
             }
         }
     }

@@ -4,7 +4,7 @@ use crate::fields::{Fields, link};
 use std::time::Duration;
 
 /// Fields of the query that links to the same page keep.
-const KEPT: [&str; 4] = ["name", "search", "span", "page"];
+const KEPT: [&str; 5] = ["name", "search", "span", "ended", "page"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Page {

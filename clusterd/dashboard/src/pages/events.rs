@@ -34,7 +34,7 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
     let (shown, pager) = parts::paged(address, &events);
     let rows = html! { @for event in shown { (row(event)) } };
     Ok(html! {
-        div.card {
+        div.card id="events" {
             @if events.is_empty() { (parts::empty(if search.is_empty() { "No events" } else { "No event matches" }, "")) }
             @else { (parts::table(&["Object", "Event", "Time", "Node", "By", "Message"], &rows)) (pager) }
         }
@@ -73,6 +73,7 @@ fn tone(action: &str) -> Tone {
 fn row(event: &ClusterEvent) -> Markup {
     let name = event.name.as_str();
     let url = match event.kind.as_str() {
+        _ if event.action == "removed" => None,
         "node" => Some(Page::Node.url_of(name)),
         "stack" => Some(Page::Stack.url_of(name)),
         "service" => Some(Page::Service.url_of(name)),
@@ -87,14 +88,14 @@ fn row(event: &ClusterEvent) -> Markup {
             td { small.kind { (event.kind) } " " @if let Some(url) = url { a href=(url) { (name) } } @else { (name) } }
             td {
                 (parts::badge(tone(&event.action), &event.action))
-                @if event.count > 1 { " " small { (event.count) " times, first " (text::ago(event.first_at)) } }
             }
             td { (text::ago(event.at)) }
             td { (event.node) }
-            td { (event.actor) }
+            td { @if !event.actor.is_empty() { small { (event.actor) } } }
             td.reason {
                 @if !event.message.is_empty() { (parts::prose(&event.message)) }
                 @else if let Some(code) = event.exit_code { "exit code " (code) }
+                @if event.count > 1 { " " small { (event.count) " times, first " (text::ago(event.first_at)) } }
             }
         }
     }

@@ -5,10 +5,10 @@ use super::data::{NodeView, ServiceView, TaskView};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{findings, services, tasks, text};
-use api::model::{NodeId, NodeState, Role};
+use api::model::{Finding, NodeId, NodeState, Role, SubjectKind};
 use api::proto::{ListServicesRequest, ListTasksRequest};
 use maud::{Markup, html};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
 pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
@@ -37,17 +37,17 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
         } @else {
             (parts::notice(Tone::Warn, "The leader runs an earlier release; `clusterctl status` shows what needs attention."))
         }
-        (totals(&nodes.all, &services))
+        (totals(&nodes.all, &services, found.as_deref().unwrap_or_default()))
         section id="nodes" {
             h2 { "Nodes" }
             div.nodes {
+                @for view in &nodes.all { (node(view, on(Some(view.node.id)))) }
                 @if !on(None).is_empty() {
-                    article.card.node.waiting id="waiting" {
+                    article.card.node.waiting.warn id="waiting" {
                         header { h3 { "Waiting for a node" } span.count { (on(None).len()) } }
                         (tasks::chips(on(None), false))
                     }
                 }
-                @for view in &nodes.all { (node(view, on(Some(view.node.id)))) }
             }
         }
         @if services.is_empty() {
@@ -56,16 +56,21 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
     })
 }
 
-fn totals(nodes: &[NodeView], all: &[ServiceView]) -> Markup {
-    let is_ready = |view: &&NodeView| view.node.status.state == NodeState::Ready;
+fn totals(nodes: &[NodeView], all: &[ServiceView], found: &[Finding]) -> Markup {
+    // A service in a crash loop runs now and then, and keeps its finding.
+    let troubled = found
+        .iter()
+        .filter(|finding| finding.needs_attention() && finding.object.kind == SubjectKind::Service);
+    let troubled: BTreeSet<&String> = troubled.map(|finding| &finding.object.name).collect();
+    let is_ready = |view: &&NodeView| view.state().0 > Tone::Warn;
     let managers = || {
         nodes
             .iter()
             .filter(|view| view.node.cert.role == Role::Manager)
     };
-    let healthy = all
-        .iter()
-        .filter(|view| services::state(view).0 > Tone::Warn);
+    let healthy = all.iter().filter(|view| {
+        services::state(view).0 > Tone::Warn && !troubled.contains(&view.service.spec.name)
+    });
     let lasting = || all.iter().filter(|view| !view.service.spec.job);
     let running: usize = lasting()
         .map(|view| view.running.min(view.wanted) as usize)

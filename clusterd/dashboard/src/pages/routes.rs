@@ -50,7 +50,7 @@ fn row(row: &RouteRow) -> Markup {
                 @else if row.service.is_empty() { "dashboard" }
                 @else {
                     (parts::named(Page::Service, &row.service))
-                    @if let Some(route) = &row.route { small { ":" (route.port) } }
+                    @if let Some(route) = &row.route { " " small { "port " (route.port) } }
                 }
             }
             td {

@@ -34,6 +34,7 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
         @if !spec.job { span.muted id="replicas" { (view.running) " of " (text::count(view.wanted, "task")) } }
     };
     let buttons = html! {
+        a.button href="#logs" { "Log" }
         a.button href=(link("events", &[("search", name)])) { "Events" }
         @if session.may("RestartService") {
             @if spec.mode.replicas().is_some() { (parts::action("Scale", &[("do", "scale"), ("name", name)])) }
@@ -119,7 +120,7 @@ fn settings(view: &ServiceView) -> Markup {
     let content = html! {
         dl {
             (property("Image", [&container.image]))
-            (property("Command", container.command.as_ref().map(|words| words.join(" "))))
+            (property("Command", container.command.as_deref().map(text::quoted)))
             (property("Mode", [spec.mode.as_str()]))
             @if !spec.routes.is_empty() {
                 div { dt { "Routes" } dd { @for route in &spec.routes { div { (services::route_link(&route.url())) } } } }

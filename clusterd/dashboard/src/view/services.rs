@@ -77,11 +77,11 @@ pub fn table(services: &[&ServiceView]) -> Markup {
                 td { (parts::named(Page::Service, &spec.name)) }
                 td { (badge(view)) }
                 td {
-                    span.meter {
+                    @if spec.schedule.is_some() { span.tag { "scheduled job" } } @else { span.meter {
                         progress class=(state(view).0.class()) value=(view.running + view.completed) max=(view.wanted.max(1)) aria-hidden="true" {}
                         (view.running) "/" (view.wanted)
                         @if spec.mode.replicas().is_none() { span.tag { "global" } }
-                    }
+                    } }
                 }
                 td.image { (spec.template.container.image) }
                 td {

@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 
 /// Chips on one node. With more tasks, those of one service and state share a chip.
 const CHIPS_MAX: usize = 16;
+/// Ended tasks that a table shows without a click.
+const ENDED_MAX: usize = 5;
 
 /// Returns a task's state. The last report of a node that is down proves nothing.
 fn state(task: &Task, is_node_down: bool) -> (Tone, &'static str) {
@@ -58,7 +60,13 @@ pub fn card(address: &Address, tasks: &[TaskView], nodes: &Nodes) -> Markup {
         .iter()
         .partition(|view| !view.task.status.state.is_ended());
     ended.sort_by_key(|view| std::cmp::Reverse(view.task.status.at));
-    sorted.extend(ended);
+    let shown_max = if address.query.get("ended").is_empty() {
+        ENDED_MAX
+    } else {
+        usize::MAX
+    };
+    let older = ended.len().saturating_sub(shown_max);
+    sorted.extend(ended.into_iter().take(shown_max));
     let (shown, pager) = parts::paged(address, &sorted);
     let rows = html! { @for view in shown { (row(view, nodes.is_down(view.task.node))) } };
     let content = match tasks.is_empty() {
@@ -67,7 +75,12 @@ pub fn card(address: &Address, tasks: &[TaskView], nodes: &Nodes) -> Markup {
             html! { (parts::table(&["Task", "State", "Node", "Since", "Image", "Reason"], &rows)) (pager) }
         }
     };
-    parts::card("tasks", "Tasks", &content)
+    let more = html! {
+        @if older > 0 {
+            p.more { a href={ (address.url_with("ended", "all")) "#tasks" } { "Show " (text::count(older, "older task")) } }
+        }
+    };
+    parts::card("tasks", "Tasks", &html! { (content) (more) })
 }
 
 fn row(view: &TaskView, is_node_down: bool) -> Markup {

@@ -62,18 +62,20 @@ fn time(at_ms: i64, class: &str) -> Markup {
     }
 }
 
-/// Returns a command line of `clusterctl` that a POSIX shell reads as these words.
-pub fn command(words: &[&str]) -> String {
+/// Returns a line that a POSIX shell reads as these words.
+pub fn quoted(words: &[impl AsRef<str>]) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=@%+,".contains(c);
-    let mut line = "clusterctl".to_owned();
-    for word in words {
-        line.push(' ');
-        match !word.is_empty() && word.chars().all(is_plain) {
-            true => line.push_str(word),
-            false => line.push_str(&format!("'{}'", word.replace('\'', r"'\''"))),
-        }
-    }
-    line
+    let quote = |word: &str| match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    };
+    let words: Vec<String> = words.iter().map(|word| quote(word.as_ref())).collect();
+    words.join(" ")
+}
+
+/// Returns a command line of `clusterctl`.
+pub fn command(words: &[&str]) -> String {
+    format!("clusterctl {}", quoted(words))
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ fn check_use(leaf: &Leaf, secret: &RouteSecret, host: &str, now: Timestamp) -> R
     let subject = format!("the certificate in secret {}", secret.name);
     if !leaf.covers(host) {
         let names = match leaf.names.len() {
-            0 => "has no subject alternative name".to_owned(),
+            0 => "has no DNS name among its subject alternative names".to_owned(),
             1..=NAMES_SHOWN_MAX => format!("is for {}", leaf.names.join(", ")),
             all => format!(
                 "is for {} and {} more",

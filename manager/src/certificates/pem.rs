@@ -4,7 +4,6 @@ use api::model::Timestamp;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
 use zeroize::Zeroizing;
 
@@ -49,17 +48,12 @@ pub(super) fn position_of_key(
     }))
 }
 
-/// Returns the address that a route's host stands for.
-pub(super) fn address_of(host: &str) -> Option<IpAddr> {
-    host.trim_matches(['[', ']']).parse().ok()
-}
-
 /// Facts of a server's certificate.
 #[derive(Debug)]
 pub(super) struct Leaf {
     pub not_before: Timestamp,
     pub not_after: Timestamp,
-    /// Subject alternative names: DNS names in lower case, and addresses.
+    /// DNS names among the subject alternative names, in lower case.
     pub names: Vec<String>,
 }
 
@@ -73,11 +67,6 @@ impl Leaf {
         let names = names.iter().flat_map(|names| &names.value.general_names);
         let names = names.filter_map(|name| match name {
             GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
-            GeneralName::IPAddress(bytes) => {
-                let v4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-                let any = v4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from));
-                Some(any.ok()?.to_string())
-            }
             _ => None,
         });
         let validity = parsed.validity();
@@ -90,9 +79,6 @@ impl Leaf {
 
     /// Returns true if clients accept the certificate for the host. A wildcard host needs the same wildcard.
     pub fn covers(&self, host: &str) -> bool {
-        if let Some(address) = address_of(host) {
-            return self.names.contains(&address.to_string());
-        }
         let wildcard = host.split_once('.').map(|(_, rest)| format!("*.{rest}"));
         let fits = |name: &String| name == host || Some(name) == wildcard.as_ref();
         self.names.iter().any(fits)

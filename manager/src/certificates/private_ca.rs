@@ -1,9 +1,9 @@
 //! The cluster's CA for private hosts. It is separate from the nodes' CA, because users add it to their browsers.
 //!
-//! Name constraints limit the root to reserved domains and addresses. No constraint describes all names without a dot, so
-//! such a host, like a public address, is added to the root, which keeps its key and its name.
+//! Name constraints limit the root to reserved domains. No constraint describes all names without a dot, so such a host
+//! is added to the root, which keeps its key and its name.
 
-use super::pem::{self, Leaf};
+use super::pem::Leaf;
 use super::source::Source;
 use super::{DAY_MS, renewal};
 use crate::ca::{at, backdated, serial};
@@ -11,7 +11,6 @@ use crate::control::Change;
 use crate::refusal::Refusal;
 use api::model::{Certificate, Issuer, PRIVATE_DOMAINS, Timestamp};
 use api::state::{Op, State};
-use ipnet::IpNet;
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints,
@@ -21,32 +20,10 @@ use rcgen::{
 pub(super) const RECORD: &str = "cluster";
 const ROOT_VALID_MS: u64 = 20 * 365 * DAY_MS;
 const VALID_MS: u64 = 90 * DAY_MS;
-/// Addresses that the internet doesn't route (RFC 6890).
-const PRIVATE_SUBNETS: [&str; 12] = [
-    "10.0.0.0/8",
-    "100.64.0.0/10",
-    "127.0.0.0/8",
-    "169.254.0.0/16",
-    "172.16.0.0/12",
-    "192.0.2.0/24",
-    "192.168.0.0/16",
-    "198.18.0.0/15",
-    "198.51.100.0/24",
-    "203.0.113.0/24",
-    "::1/128",
-    "fc00::/7",
-];
-
-fn private_subnets() -> impl Iterator<Item = IpNet> {
-    PRIVATE_SUBNETS.iter().filter_map(|text| text.parse().ok())
-}
 
 /// Returns true for a private host that the root has to name.
 fn is_extra(host: &str) -> bool {
-    match pem::address_of(host) {
-        Some(address) => !private_subnets().any(|subnet| subnet.contains(&address)),
-        None => !host.contains('.') && !PRIVATE_DOMAINS.contains(&host),
-    }
+    !host.contains('.') && !PRIVATE_DOMAINS.contains(&host)
 }
 
 /// Returns true if the stored root permits a private host.
@@ -56,21 +33,15 @@ pub(super) fn permits(state: &State, host: &str) -> bool {
 }
 
 fn constraints(extra_hosts: &[String]) -> NameConstraints {
-    let subnet = |subnet: IpNet| {
-        GeneralSubtree::IpAddress(CidrSubnet::from_addr_prefix(
-            subnet.addr(),
-            subnet.prefix_len(),
-        ))
-    };
-    let domains = PRIVATE_DOMAINS.iter();
-    let domains = domains.map(|domain| GeneralSubtree::DnsName((*domain).to_owned()));
-    let mut permitted_subtrees: Vec<_> = domains.chain(private_subnets().map(subnet)).collect();
-    let mut excluded_subtrees = Vec::new();
+    let domains = PRIVATE_DOMAINS.map(|domain| GeneralSubtree::DnsName(domain.to_owned()));
+    let mut permitted_subtrees = Vec::from(domains);
+    // A type of name that no constraint mentions is unrestricted.
+    let addresses = [
+        CidrSubnet::V4([0; 4], [0; 4]),
+        CidrSubnet::V6([0; 16], [0; 16]),
+    ];
+    let mut excluded_subtrees = Vec::from(addresses.map(GeneralSubtree::IpAddress));
     for host in extra_hosts {
-        if let Some(address) = pem::address_of(host) {
-            permitted_subtrees.push(subnet(address.into()));
-            continue;
-        }
         permitted_subtrees.push(GeneralSubtree::DnsName(host.clone()));
         // A host such as `shop` is also a public top-level domain. `arpa` has to keep `home.arpa`, and has no sites.
         if host != "arpa" {
@@ -113,8 +84,7 @@ fn current(state: &State, now: Timestamp) -> Result<(Issuer, Option<Op>), rcgen:
     Ok((root, Some(op)))
 }
 
-/// Returns the fields that the root and its certificates share. A server gets no common name: OpenSSL would check one
-/// that is an address against the constraints for DNS names.
+/// Returns the fields that the root and its certificates share.
 fn template(now: Timestamp, valid_ms: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
@@ -148,9 +118,7 @@ pub(super) fn issue(state: &State, hosts: &[String], now: Timestamp) -> Result<V
     let signer = rcgen::Issuer::from_ca_cert_pem(&root.cert_pem, key).map_err(unusable)?;
     let mut ops = Vec::from_iter(op);
     for host in hosts {
-        let name =
-            pem::address_of(host).map_or_else(|| host.clone(), |address| address.to_string());
-        let names = CertificateParams::new([name]).map_err(unusable)?;
+        let names = CertificateParams::new([host.clone()]).map_err(unusable)?;
         let mut params = template(now, VALID_MS);
         params.subject_alt_names = names.subject_alt_names;
         params.is_ca = IsCa::ExplicitNoCa;

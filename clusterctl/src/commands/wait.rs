@@ -77,18 +77,18 @@ pub async fn services_running(
 ) -> Result<()> {
     let mut monitor = Monitor::new(client, wait);
     let waited = until_running(client, filter, wait, &mut monitor).await;
-    let has_failed = match &waited {
+    let failure = match &waited {
         Err(error) if error.is::<Interrupted>() => return waited,
-        outcome => outcome.is_err(),
+        outcome => outcome.as_ref().err().map(ToString::to_string),
     };
-    if has_failed {
+    if failure.is_some() {
         monitor.show_log().await;
     }
     // Ends the spinner.
     drop(monitor);
     if !wait.is_quiet {
         // The outcome stands without these warnings.
-        let shown = findings::show(client, filter, has_failed);
+        let shown = findings::show(client, filter, failure.as_deref());
         let _ = tokio::time::timeout(FINDINGS_TIMEOUT, shown).await;
     }
     waited

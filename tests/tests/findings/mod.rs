@@ -76,7 +76,7 @@ fn services(node: Shell<'_>) -> Result<()> {
         ],
     )?;
 
-    // The crash loop is one fault, both while its task runs and while it doesn't.
+    // The crash loop is one finding, both while its task runs and while it doesn't.
     let (mut keys, mut phases) = (BTreeSet::new(), BTreeSet::new());
     let mut gaps = Vec::new();
     wait_for("both phases of the crash loop", LIMIT, || {
@@ -89,7 +89,9 @@ fn services(node: Shell<'_>) -> Result<()> {
             }
             _ => gaps.push(found.clone()),
         }
-        Ok(phases.len() == 2)
+        // After the first restart, a task that runs gives only a warning.
+        let has_looped = |found: &Finding| found.cause.contains("keeps restarting");
+        Ok(phases.len() == 2 && found.iter().any(has_looped))
     })?;
     ensure!(keys.len() == 1 && gaps.is_empty(), "{keys:#?} {gaps:#?}");
 

@@ -10,10 +10,15 @@ use api::proto::{GetStatusRequest, ListServicesRequest};
 use std::collections::BTreeSet;
 
 /// Prints the problems of the services, of their stack's volumes and of the nodes that the wait hasn't shown itself.
+/// `failure` is the error of a wait that has failed.
 ///
 /// # Errors
 /// If a request fails.
-pub async fn show(client: &Client, filter: &ListServicesRequest, has_failed: bool) -> Result<()> {
+pub async fn show(
+    client: &Client,
+    filter: &ListServicesRequest,
+    failure: Option<&str>,
+) -> Result<()> {
     let status = client.control().get_status(GetStatusRequest {}).await?;
     let found = of_status(status.get_ref())?;
     if !found.iter().any(Finding::needs_attention) {
@@ -28,11 +33,16 @@ pub async fn show(client: &Client, filter: &ListServicesRequest, has_failed: boo
         .flat_map(|spec| &spec.ingress_ports)
         .map(|port| format!("{}/{}", port.published, port.protocol.as_str()))
         .collect();
+    let has_failed = failure.is_some();
+    let words = failure.unwrap_or_default().split([' ', ',', ':', ';', '`']);
+    let told: BTreeSet<&str> = words.collect();
+    let is_untold = |name: &str| names.contains(name) && !told.contains(name);
     let is_relevant = |found: &Finding| match found.kind {
         Kind::PortInUse => ports.contains(&found.port),
         Kind::Firewall | Kind::RouteOverlap | Kind::PortClosed | Kind::PathMtu => true,
-        // A crash loop may run all tasks for a while. The error of a failed wait names the missing tasks.
-        Kind::TasksMissing => !has_failed && names.contains(found.object.name.as_str()),
+        // A wait that has succeeded may have met a crash loop while its task ran.
+        Kind::TasksMissing => is_untold(&found.object.name),
+        Kind::Update => has_failed && is_untold(&found.object.name),
         Kind::NodeDown | Kind::DiskFull => has_failed,
         _ => {
             has_failed

@@ -209,7 +209,7 @@ async fn report(client: &Client, user: proto::UserRow) -> Result<()> {
         let deployed: Vec<_> = rows.filter_map(|row| Some(row.stack?.name)).collect();
         for stack in user.stacks.iter().filter(|stack| !deployed.contains(stack)) {
             output::note(format_args!(
-                "Note: there is no stack {stack} yet; {} will see it once it is deployed",
+                "there is no stack {stack} yet; {} will see it once it is deployed",
                 user.name
             ));
         }

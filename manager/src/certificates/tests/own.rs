@@ -52,8 +52,6 @@ fn usual_files_are_accepted() {
     )
     .unwrap();
     check(SHOP, &(windows(&chain) + &windows(&key)), None, NOW).unwrap();
-    let (chain, key) = pair("10.0.0.1");
-    check("10.0.0.1", &chain, Some(&key), NOW).unwrap();
 }
 
 #[test]

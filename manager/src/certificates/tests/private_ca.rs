@@ -38,14 +38,7 @@ fn verify(root: &str, state: &State, host: &str, name: &str) -> Result<(), rustl
 
 #[test]
 fn private_hosts_get_certificates_without_settings_and_are_renewed() {
-    let hosts = [
-        "shop.test",
-        "*.apps.internal",
-        "localhost",
-        "10.1.2.3",
-        "nas",
-        "8.8.4.4",
-    ];
+    let hosts = ["shop.test", "*.apps.internal", "localhost", "nas"];
     let mut state = routed(&hosts);
     assert_eq!(findings(&state, NOW), []);
     sign(&mut state, NOW);

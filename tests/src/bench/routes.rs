@@ -75,11 +75,7 @@ impl Target {
 
 /// Measures all proxies in turns.
 pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
-    let (rounds, seconds) = if is_trial() {
-        (1, 1)
-    } else {
-        (ROUNDS, SECONDS)
-    };
+    let rounds = if is_trial() { 1 } else { ROUNDS };
     // With a cluster for each number of routes, no change falls between two measurements.
     let (one, many) = (Site::up(bin_dir, 2)?, Site::up(bin_dir, 2)?);
     one.deploy(1, 1, "")?;

@@ -152,6 +152,14 @@ fn a_name_that_the_leader_cannot_reach_gets_a_certificate_and_a_restore_keeps_it
             (pebble.orders()?, pebble.count("accounts in memory")?),
             (2, 1)
         );
+
+        // Another directory stands for the change from a staging CA to production.
+        let directory = format!("https://{}:14000/dir?production", pebble.address());
+        manager.ok(&format!("c cluster update --acme-directory '{directory}'"))?;
+        wait_for("the certificate is replaced", LIMIT, || {
+            Ok(client.get(SHOP_URL)?.certificate != certificate)
+        })?;
+        assert_eq!(pebble.count("accounts in memory")?, 2);
         Ok(())
     });
 }

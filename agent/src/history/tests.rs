@@ -152,14 +152,14 @@ fn without_a_writable_file_the_latest_part_waits_in_memory() {
 #[test]
 fn wrong_clocks_keep_the_other_steps() {
     let (_dir, mut store) = store();
-    let times = [0, 10, 52 * WEEK_S + 100, -START_S - 50, 10, 20];
+    let times = [10, 20, 52 * WEEK_S + 100, -START_S - 50, 20, 30];
     for (at_s, memory) in times.into_iter().zip(1..) {
         add(&mut store, at_s, [WEB], memory);
         store.flush();
     }
-    assert_eq!(read(&store, WEB, [0, 999, 10]), [(0, 1), (10, 5), (20, 6)]);
-    let shifted = read_as(&store, WEB, [-600, -571, 10], 602);
-    assert_eq!(shifted, [(-600, 1), (-590, 5), (-580, 6)]);
+    assert_eq!(read(&store, WEB, [0, 999, 10]), [(10, 1), (20, 5), (30, 6)]);
+    let shifted = read_as(&store, WEB, [-600, -561, 10], 602);
+    assert_eq!(shifted, [(-590, 1), (-580, 5), (-570, 6)]);
     let request = AgentHistoryRequest {
         first_at: i64::MIN,
         step_s: 10,

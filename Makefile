@@ -49,6 +49,7 @@ test-long: ## Run the lab tests that take minutes each: faults during moves, ear
 	$(CARGO) build --workspace --bins --tests
 	@TARGETS=--tests tests/images/build
 	@tests/backup-tools
+	@tests/acme-tools
 	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 long::$(FILTER)
 
 test-vm: ## Run the tests of containers, limits and networks in a guest with Debian's kernel (root); FILTER=regex chooses
@@ -103,6 +104,7 @@ large: ## Let a manager join a state of 500 MB while others write, and say how l
 bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memory" chooses
 	@tests/deps bench
 	@tests/newest-docker
+	@tests/proxy-peers
 	@tests/docker-plugins
 	@tests/backup-tools
 	@tests/images/build
@@ -113,7 +115,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deps tests/newest-docker tests/docker-plugins tests/backup-tools tests/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
+	    shellcheck tests/deps tests/newest-docker tests/proxy-peers tests/docker-plugins tests/backup-tools tests/acme-tools tests/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
 	        tests/vm/build-guest tests/vm/in-guest tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/migrate/steps.sh vagrant/provision.sh .ci/run && \
 	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi

@@ -4,6 +4,7 @@ use crate::agent_service::AgentService;
 use crate::data_collector;
 use crate::data_path::{self, DataPathEnd, PathTester};
 use crate::data_service::DataService;
+use crate::history::{History, TaskMeters};
 use crate::known_managers::KnownManagers;
 use crate::lease::LeaseHolder;
 use crate::node_context::NodeContext;
@@ -51,6 +52,8 @@ pub struct Config {
     pub volumes: Volumes,
     /// Receives the tasks that run.
     pub observer: Arc<dyn TaskObserver>,
+    /// Records the use of resources for charts.
+    pub keeps_history: bool,
     /// Opens connections to managers.
     pub connect: Connect,
     /// Creates the first message of a session.
@@ -112,6 +115,7 @@ impl Agent {
         let statuses = Arc::new(StatusOutbox::default());
         let lease = Arc::new(LeaseHolder::new(config.runtime.clone()));
         let volumes = config.volumes;
+        let task_meters = TaskMeters::new(config.runtime.clone());
         let mut network = config.overlay.watch_report();
         let (report_tx, report) = watch::channel(NodeReport::read(
             &volumes,
@@ -133,7 +137,9 @@ impl Agent {
             hostname: config.hostname.clone(),
             statuses: statuses.clone(),
             lease: lease.clone(),
-            observer: config.observer,
+            observer: task_meters.observer(config.observer),
+            task_meters: task_meters.clone(),
+            history: History::new(&config.state_dir),
             start_queue: StartQueue::new(),
             payloads: Default::default(),
             standby_rounds: Default::default(),
@@ -149,6 +155,10 @@ impl Agent {
             removal.clone(),
         )
         .await;
+
+        if config.keeps_history {
+            node.history.start(task_meters, config.data_path.local);
+        }
 
         let mut managers = saved_state.managers();
         for addr in config.managers {
@@ -280,10 +290,30 @@ impl Agent {
         crate::RepositoryService::new(self.node.clone())
     }
 
+    /// Returns the counters of the node's proxy, or `None` if none runs.
+    pub fn proxy_metrics(
+        &self,
+    ) -> impl Future<Output = Option<overlay::proxy::Metrics>> + Send + use<> {
+        let proxy = self.node.overlay.proxy();
+        async move { proxy.metrics().await.ok() }
+    }
+
+    /// Subscribes to the socket of the dashboard's route.
+    #[must_use]
+    pub fn watch_dashboard(&self) -> watch::Receiver<Option<overlay::DashboardSocket>> {
+        self.node.overlay.watch_dashboard()
+    }
+
     /// Returns the access to the data path for `clusterctl doctor`.
     #[must_use]
     pub fn path_tester(&self) -> PathTester {
         self.path_tester.clone()
+    }
+
+    /// Returns the counters of the tasks that run on this node.
+    #[must_use]
+    pub fn task_meters(&self) -> TaskMeters {
+        self.node.task_meters.clone()
     }
 
     /// Stops the agent. Containers and networks continue.
@@ -294,6 +324,7 @@ impl Agent {
                 tracing::error!(%error, "a task of the agent failed");
             }
         }
+        self.node.history.stop().await;
         self.node.overlay.shutdown().await;
     }
 
@@ -350,6 +381,7 @@ impl Agent {
             .volumes
             .retention()
             .set(api::model::Retained::default());
+        self.node.history.remove().await;
         if let Err(error) = self.node.overlay.purge().await {
             problems.push(error.to_string());
         }

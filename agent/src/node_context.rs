@@ -29,6 +29,8 @@ pub(crate) struct NodeContext {
     pub statuses: Arc<StatusOutbox>,
     pub lease: Arc<LeaseHolder>,
     pub observer: Arc<dyn TaskObserver>,
+    pub task_meters: crate::history::TaskMeters,
+    pub history: crate::history::History,
     pub start_queue: StartQueue,
     pub payloads: Payloads,
     pub standby_rounds: crate::data_service::standby::Rounds,

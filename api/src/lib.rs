@@ -10,6 +10,9 @@
 //! - [`template`]: placeholders in the settings of services.
 //! - [`content_template`]: templates in secrets and configs.
 //! - [`log_options`]: the options of logging drivers.
+//! - [`log_filter`]: the patterns of `logs --grep`.
+//! - [`findings`]: the rules of findings that both managers and clusterctl apply.
+//! - [`text`]: times, sizes and lists as messages show them.
 //! - [`backup`]: the format of backup files.
 //!
 //! To add a field to a service, add it to `proto/clusterd/v1/objects.proto` and to its struct in [`model`]. Both conversions
@@ -19,6 +22,8 @@ pub mod backup;
 pub mod compose;
 pub mod content_template;
 pub mod convert;
+pub mod findings;
+pub mod log_filter;
 pub mod log_options;
 pub mod model;
 pub mod proto;
@@ -27,4 +32,5 @@ pub mod sabotage;
 pub mod state;
 pub mod syntax;
 pub mod template;
+pub mod text;
 pub mod wire;

@@ -1,10 +1,10 @@
 //! The command line's definition. Help, man pages and shell completions are generated from it.
 
 use crate::commands::{
-    alert, dashboard, route, user, backup, build, ca, cluster, completions, config, container, context, deploy, dial_stdio,
-    doctor, events, exec, image, init, join, join_token, leave, login, logout, machine, man,
-    network, node, rebalance, repository, restore, secret, service, stack, status, unlock,
-    unlock_key, volume,
+    alert, backup, build, ca, cluster, completions, config, container, context, dashboard, deploy,
+    dial_stdio, doctor, events, exec, image, init, join, join_token, leave, login, logout, machine,
+    man, network, node, rebalance, repository, restore, route, secret, service, stack, status,
+    unlock, unlock_key, user, volume,
 };
 use clap::{Parser, Subcommand};
 

@@ -109,36 +109,7 @@ pub fn join<T: std::fmt::Display>(items: impl IntoIterator<Item = T>) -> String 
         .join(", ")
 }
 
-/// Joins the first names of a list, and counts the others: "a, b, c and 97 more".
-pub fn few<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    const MOST: usize = 3;
-    let names: Vec<&str> = names.into_iter().collect();
-    match names.len().saturating_sub(MOST) {
-        // The name of one more is as short as its count.
-        0 | 1 => names.join(", "),
-        more => format!("{} and {more} more", names[..MOST].join(", ")),
-    }
-}
-
-/// Returns the singular for a count of one, and the plural otherwise.
-pub fn plural<'a, N: From<u8> + PartialEq>(count: N, one: &'a str, many: &'a str) -> &'a str {
-    if count == N::from(1) { one } else { many }
-}
-
-/// Formats a number of bytes with a decimal unit, such as "1.5 MB".
-pub fn bytes(count: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
-    let mut unit = 0;
-    let mut tenths = u128::from(count) * 10;
-    while tenths >= 10_000 && unit + 1 < UNITS.len() {
-        tenths /= 1000;
-        unit += 1;
-    }
-    match unit {
-        0 => format!("{count} B"),
-        _ => format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit]),
-    }
-}
+pub use api::text::{bytes, few, plural};
 
 #[cfg(test)]
 mod tests {

@@ -3,51 +3,7 @@
 use anyhow::{Result, bail};
 use jiff::{SignedDuration, Timestamp};
 
-/// Formats a past time relative to now, such as "5 minutes ago".
-pub fn ago(at_ms: i64, now: Timestamp) -> String {
-    let seconds = (now.as_millisecond().saturating_sub(at_ms) / 1000).max(0);
-    format!("{} ago", largest_units(seconds, 1))
-}
-
-/// Formats a duration in its two largest units, such as "1 hour 30 minutes".
-pub fn format_duration(seconds: i64) -> String {
-    largest_units(seconds, 2)
-}
-
-/// Formats a clock's offset from another clock, such as "1 hour 30 minutes ahead".
-pub fn clock_offset(ahead_ms: i64) -> String {
-    let ms = ahead_ms.unsigned_abs().saturating_add(500);
-    let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
-    let direction = if ahead_ms < 0 { "behind" } else { "ahead" };
-    format!("{} {direction}", format_duration(seconds))
-}
-
-/// Formats a duration in its largest `units` units, leaving out zeros after the first.
-fn largest_units(seconds: i64, units: usize) -> String {
-    const STEPS: [(i64, &str); 4] = [
-        (86_400, "day"),
-        (3_600, "hour"),
-        (60, "minute"),
-        (1, "second"),
-    ];
-    let mut left = seconds;
-    let counts = STEPS.map(|(size, name)| {
-        let count = left / size;
-        left %= size;
-        (count, name)
-    });
-    let shown: Vec<String> = counts
-        .iter()
-        .skip_while(|(count, _)| *count == 0)
-        .take(units)
-        .filter(|(count, _)| *count > 0)
-        .map(|(count, name)| format!("{count} {name}{}", if *count == 1 { "" } else { "s" }))
-        .collect();
-    if shown.is_empty() {
-        return "less than a second".into();
-    }
-    shown.join(" ")
-}
+pub use api::text::{ago, clock_offset, format_duration, format_timestamp};
 
 /// Reads a duration as a Compose file does. Released versions also took jiff's spellings, such as `2 hours`.
 fn length(text: &str) -> Option<std::time::Duration> {
@@ -73,12 +29,6 @@ pub fn parse_interval_ms(text: &str) -> Result<u64> {
 pub fn format_interval_ms(ms: u64) -> String {
     let length = SignedDuration::from_millis(i64::try_from(ms).unwrap_or(i64::MAX));
     format!("{length:#}").replace(' ', "")
-}
-
-/// Formats a point in time to the second: `2026-01-02T03:04:05Z`.
-pub fn format_timestamp(at_ms: i64) -> String {
-    Timestamp::from_second(at_ms.div_euclid(1000))
-        .map_or_else(|_| at_ms.to_string(), |at| at.to_string())
 }
 
 /// Parses a duration longer than zero, as Go and Compose write it: `90s`, `1h30m`, `720h`.

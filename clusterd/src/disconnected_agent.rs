@@ -43,6 +43,10 @@ impl DisconnectedAgent {
         (self.shared_identity, self.agent)
     }
 
+    pub fn agent(&self) -> &Agent {
+        &self.agent
+    }
+
     /// Returns this node's id.
     pub fn node(&self) -> NodeId {
         self.shared_identity.load().who.node
@@ -109,6 +113,7 @@ async fn start_agent(
         runtime: local.engine.runtime().clone(),
         volumes: local.engine.volumes().clone(),
         observer: local.engine.task_observer(),
+        keeps_history: local.keeps_history,
         images: local.images.clone(),
         overlay,
         data_path: agent::DataPathEnd {

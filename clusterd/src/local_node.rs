@@ -21,11 +21,14 @@ pub struct LocalNode {
     pub hostname: String,
     /// Resources that the administrator has declared.
     pub generic_resources: Vec<api::model::GenericResource>,
+    /// The agent records the use of resources.
+    pub keeps_history: bool,
     pub images: distribution::Fetcher,
     /// Runs containers.
     pub engine: engine::Engine,
     /// Parts that serve the Docker API, at the ends of tunnels.
     pub docker: std::sync::Arc<docker_api::Parts>,
+    pub dashboard: dashboard::Dashboard,
     /// Routes calls from the local socket to the managers.
     pub control: Control,
     /// Receives the reason when this manager's store has failed, which ends the daemon.

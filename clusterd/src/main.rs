@@ -9,6 +9,7 @@ mod checks;
 mod cli;
 mod control;
 mod daemon;
+mod dashboard;
 mod description;
 mod disconnected_agent;
 mod docker_socket;
@@ -26,6 +27,7 @@ mod logging;
 mod manager_role;
 mod manuals;
 mod membership;
+mod metrics;
 mod node;
 mod node_service;
 mod paths;
@@ -39,10 +41,11 @@ mod version;
 use anyhow::Context;
 use clap::Parser;
 use cli::Command;
+use overlay::{ProxyService, companion::Service};
 
 fn main() -> std::process::ExitCode {
     // Shims and companions fork, which has to happen before this process has a second thread.
-    let mut args = std::env::args_os().skip(1);
+    let mut args = std::env::args_os().skip(1).peekable();
     let first = args.next().unwrap_or_default();
     if first == "shim" {
         return std::process::ExitCode::from(u8::try_from(runtime::shim_main(args)).unwrap_or(1));
@@ -50,8 +53,12 @@ fn main() -> std::process::ExitCode {
     if first == repository::ARGUMENT {
         return repository::child_main();
     }
+    let is_companion = first == overlay::companion::ARGUMENT;
+    if is_companion && args.peek().is_some_and(|name| name == ProxyService::NAME) {
+        return overlay::companion::main::<ProxyService>(args);
+    }
     spare_memory();
-    if first == overlay::companion::ARGUMENT {
+    if is_companion {
         return overlay::companion::main::<overlay::NetworkService>(args);
     }
     overlay::companion::use_processes();

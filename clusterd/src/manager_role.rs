@@ -236,6 +236,13 @@ impl ManagerRole {
         Some(now.manager.quorum().await)
     }
 
+    /// Collects the manager's metrics. `None` on a worker.
+    pub fn metrics(
+        &self,
+    ) -> Option<futures_util::future::BoxFuture<'static, manager::metrics::Metrics>> {
+        self.now.load().as_ref().map(|now| now.manager.metrics())
+    }
+
     /// Returns the replicated state. `None` on a worker.
     pub fn handle(&self) -> Option<raft_store::Handle> {
         self.now

@@ -194,6 +194,11 @@ impl Membership {
             manager,
         ));
         let stop = CancellationToken::new();
+        tokio::spawn(crate::dashboard::publish(
+            local.dashboard.clone(),
+            agent.watch_dashboard(),
+            stop.clone(),
+        ));
         let incoming = listen::tls_incoming(listener, tls, stop.clone());
         let serving = Server::builder()
             .http2_keepalive_interval(Some(Duration::from_secs(10)))
@@ -236,6 +241,13 @@ impl Membership {
 
     pub fn agent(&self) -> &Agent {
         &self.agent
+    }
+
+    /// Collects the manager's metrics. `None` on a worker.
+    pub fn manager_metrics(
+        &self,
+    ) -> Option<futures_util::future::BoxFuture<'static, manager::metrics::Metrics>> {
+        self.role.metrics()
     }
 
     /// Makes the manager of a node that has just joined a voter.

@@ -4,6 +4,7 @@ mod address;
 mod disaster;
 mod doctor;
 mod lock;
+mod metrics;
 mod recover;
 
 use crate::address::Machine;
@@ -75,8 +76,10 @@ impl Node {
             paths,
             hostname: docker.hostname.clone(),
             generic_resources: cli.node_generic_resource.clone(),
+            keeps_history: !cli.no_history,
             images: docker.fetcher.clone(),
             engine: docker.engine.clone(),
+            dashboard: dashboard::Dashboard::new(docker.daemon.clone()),
             docker,
             control: Control::default(),
             failure: watch::channel(None).0,
@@ -137,6 +140,10 @@ impl Node {
     /// Returns the parts that serve the Docker API.
     pub fn docker(&self) -> &Arc<docker_api::Parts> {
         &self.local.docker
+    }
+
+    pub fn dashboard(&self) -> &dashboard::Dashboard {
+        &self.local.dashboard
     }
 
     pub fn events(&self) -> engine::events::Events {

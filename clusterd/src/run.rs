@@ -7,6 +7,7 @@ use crate::docker_socket;
 use crate::docker_tls;
 use crate::image_collector;
 use crate::listen;
+use crate::metrics;
 use crate::node::Node;
 use crate::paths::Paths;
 use anyhow::{Context, Result, bail};
@@ -67,6 +68,7 @@ pub async fn run(cli: Cli) -> Result<()> {
         tracing::warn!("{} is not linked to clusterd: {error}", link.display());
     }
     let docker_tls = docker_tls::Listener::bind(&cli.docker_tls).await?;
+    let metrics = metrics::Listener::bind(cli.metrics_addr).await?;
     let images = images::Store::open(&places.images()).map_err(|e| anyhow::anyhow!(e.full()))?;
     images.repack_in_background();
     let fetcher = distribution::Fetcher::new(images.clone(), cli.registries.options());
@@ -117,6 +119,9 @@ pub async fn run(cli: Cli) -> Result<()> {
     // Calls wait until the membership has started. Before, "belongs to no cluster" would be wrong.
     let (begin, begun) = oneshot::channel();
     let server = tokio::spawn(serve_socket(node.clone(), listener, begun, stop.clone()));
+    if let Some(listener) = metrics {
+        tokio::spawn(listener.serve(node.clone(), stop.clone()));
+    }
     if let Some(listener) = docker_tls {
         tokio::spawn(listener.serve(docker.clone(), stop.clone()));
     }

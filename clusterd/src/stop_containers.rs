@@ -23,6 +23,7 @@ pub async fn run(cli: &Cli) -> Result<()> {
     let errors = runtime.stop_all().await?;
     // Containers resolve names until they have ended.
     overlay::companion::dismiss::<overlay::NetworkService>(&cli.run_dir);
+    overlay::dismiss_proxy(&cli.run_dir);
     if errors.is_empty() {
         return Ok(());
     }

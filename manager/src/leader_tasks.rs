@@ -104,7 +104,7 @@ async fn lead(
     }
     tracing::info!("this manager leads the cluster");
     tokio::join!(
-        scheduling_loop::run(handle.clone(), stop.clone()),
+        scheduling_loop::run(handle.clone(), &control.passes, stop.clone()),
         backup_scheduler.run(&control, stop.clone()),
         role_reconciler::run(handle.clone(), me, stop.clone()),
         node_notifier::run(

@@ -117,6 +117,7 @@ pub enum StartError {
 
 /// Running manager. The owner has to call [`Manager::shutdown`].
 pub struct Manager {
+    control: Control,
     local: LocalNode,
     keys: Arc<KeyFile>,
     identity: Identity,
@@ -239,9 +240,7 @@ impl Manager {
             fence: fence.clone(),
         };
         let dispatch = Dispatch::new(handle.clone(), fence.clone(), tasks.clone());
-        let events: Arc<EventHistory> = Arc::default();
-        let (history, watched, ended) = (events.clone(), handle.clone(), stop.clone());
-        tasks.spawn(async move { history.record(watched, ended).await });
+        let events = EventHistory::start(&local, &dir, keys.data_key(), &tasks, &stop);
         let control = Control {
             events,
             local: local.clone(),
@@ -252,14 +251,17 @@ impl Manager {
             turn: Arc::default(),
             stacks: Turns::default(),
             images: Arc::default(),
+            logins: Arc::default(),
             moves: Arc::default(),
             restores: Arc::default(),
             standbys: Arc::default(),
+            passes: Arc::default(),
             backups: Arc::default(),
             scratch: dir.with_extension("scratch"),
             tasks: tasks.clone(),
             stop: stop.clone(),
         };
+        tasks.spawn(crate::alerts::run(control.clone(), dir.clone()));
         let backup_scheduler = BackupScheduler {
             handle: handle.clone(),
             me: identity.node,
@@ -322,7 +324,7 @@ impl Manager {
             over.cancel();
         });
         let leader_tasks = tokio::spawn(leader_tasks::run(
-            control,
+            control.clone(),
             dispatch,
             backup_scheduler,
             leading,
@@ -339,7 +341,15 @@ impl Manager {
             stop,
             tasks,
             leader_tasks: Mutex::new(Some(leader_tasks)),
+            control,
         }
+    }
+
+    /// Collects this manager's metrics. Ends within seconds, also without a quorum.
+    #[must_use]
+    pub fn metrics(&self) -> BoxFuture<'static, crate::metrics::Metrics> {
+        let control = self.control.clone();
+        Box::pin(async move { crate::control::metrics::collect(&control).await })
     }
 
     /// Returns the replicated state.

@@ -6,6 +6,7 @@
 //! decision is made until an empty transaction behind it in the log has been applied.
 
 use crate::garbage_collection;
+use crate::metrics::PassCounters;
 use api::model::{TaskState, Timestamp};
 use api::state::{Event, State, Transaction};
 use futures_util::{StreamExt, stream};
@@ -71,14 +72,14 @@ impl Store for Handle {
 }
 
 /// Runs until it is stopped.
-pub async fn run(handle: Handle, stop: CancellationToken) {
+pub async fn run(handle: Handle, counters: &PassCounters, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
-        () = passes(&handle) => {}
+        () = passes(&handle, counters) => {}
     }
 }
 
-async fn passes(handle: &Handle) {
+async fn passes(handle: &Handle, counters: &PassCounters) {
     let mut watcher = handle.watch();
     let mut pause = PAUSE_MIN;
     let mut last: Option<Instant> = None;
@@ -89,7 +90,9 @@ async fn passes(handle: &Handle) {
         if !wait(&mut watcher, last, next).await {
             return;
         }
+        let began = Instant::now();
         let outcome = pass(handle, &mut doubt).await;
+        counters.count(began.elapsed(), matches!(outcome, Pass::Again));
         last = Some(Instant::now());
         match outcome {
             Pass::Done(at) => (pause, next) = (PAUSE_MIN, at),
@@ -148,7 +151,7 @@ pub fn matters(event: &Event) -> bool {
         }
         // No decision waits for these objects, and they are removed together with their users.
         Event::Template(..) | Event::Network(..) | Event::Payload(..) | Event::Stack(..) => false,
-        Event::Repository(..) | Event::Actor(_) => false,
+        Event::Repository(..) | Event::Actor(_) | Event::Work(_) => false,
         Event::Record(key, ..) => key.kind == api::model::RecordKind::RouteSettings,
         Event::Level(..)
         | Event::Volume(..)
@@ -176,7 +179,9 @@ async fn pass<S: Store>(store: &S, doubt: &mut bool) -> Pass {
     let state = store.state();
     let decided = tokio::task::spawn_blocking(move || {
         let decision = scheduler::schedule(&state, at, &mut rand::random);
-        (decision, garbage_collection::all(&state, at))
+        let mut others = scheduler::routes::addresses(&state);
+        others.extend(garbage_collection::all(&state, at));
+        (decision, others)
     });
     let (decision, swept) = match decided.await {
         Ok(decided) => decided,

@@ -46,10 +46,31 @@ impl agent_server::Agent for Scripted {
         Ok(Response::new(Box::pin(tokio_stream::iter(records))))
     }
 
+    async fn read_history(
+        &self,
+        _: Request<AgentHistoryRequest>,
+    ) -> Result<Response<AgentHistory>, Status> {
+        Err(Status::unimplemented("not part of this script"))
+    }
+
     async fn list_volumes(
         &self,
         _: Request<AgentVolumesRequest>,
     ) -> Result<Response<AgentVolumesReply>, Status> {
+        Err(Status::unimplemented("not part of this script"))
+    }
+
+    async fn inspect_proxy(
+        &self,
+        _: Request<InspectProxyRequest>,
+    ) -> Result<Response<ProxyState>, Status> {
+        Err(Status::unimplemented("not part of this script"))
+    }
+
+    async fn read_proxy_log(
+        &self,
+        _: Request<ProxyLogRequest>,
+    ) -> Result<Response<ProxyLog>, Status> {
         Err(Status::unimplemented("not part of this script"))
     }
 
@@ -238,6 +259,24 @@ async fn logs_of_all_nodes_are_ordered_by_time_and_a_dead_node_is_reported() {
         "{notices:?}"
     );
     assert!(notices[0].contains("can't be reached"), "{notices:?}");
+
+    // These agents ignore the pattern, like those of earlier releases.
+    let search = |grep: &str, tail| LogsRequest {
+        target: "shop_web".into(),
+        grep: grep.into(),
+        tail,
+        ..LogsRequest::default()
+    };
+    for (tail, expected) in [(None, &[10, 20, 30][..]), (Some(1), &[20, 30][..])] {
+        let response = boss.control().logs(search("line [1-3]0", tail)).await;
+        let (mut stream, mut times) = (response.unwrap().into_inner(), Vec::new());
+        while let Some(record) = stream.message().await.unwrap() {
+            times.extend(record.notice.is_empty().then_some(record.at_ns));
+        }
+        assert_eq!(times, expected);
+    }
+    let (code, _) = refused(boss.control().logs(search("(", None)).await.map(drop));
+    assert_eq!(code, Code::InvalidArgument);
 
     let request = LogsRequest {
         target: "shop_wev".into(),

@@ -50,6 +50,20 @@ pub(crate) fn commit(dir: &Path) -> io::Result<()> {
     rename(&with_suffix(dir, "half"), &with_suffix(dir, "new"))
 }
 
+/// Gives the complete new directory a file of the present one, if there is such a file.
+///
+/// # Errors
+/// When the disk fails.
+pub fn carry_over(dir: &Path, name: &str) -> io::Result<()> {
+    let from = dir.join(name);
+    match fs::hard_link(&from, with_suffix(dir, "new").join(name)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(path_error(error, "link", &from))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Removes a replacement that is not in place.
 ///
 /// # Errors

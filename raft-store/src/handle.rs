@@ -11,7 +11,7 @@ use crate::log_store::LogCloser;
 use crate::reserve::Reserve;
 use crate::state_machine::{Raft, StateMachine};
 use crate::types::{LogId, Peer, TypeConfig};
-use crate::watch::Watcher;
+use crate::watch::{Applied, Watcher};
 use api::state::State;
 use openraft::RaftState;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -70,6 +70,13 @@ impl Handle {
     #[must_use]
     pub fn watch(&self) -> Watcher {
         self.state.events.watch()
+    }
+
+    /// Returns the last applied transactions after a revision, including those that the start has applied again. The
+    /// store remembers about a thousand.
+    #[must_use]
+    pub fn applied_after(&self, revision: u64) -> Vec<Applied> {
+        self.state.events.after(revision)
     }
 
     /// Returns a receiver that is notified at the beginning and when the cluster object may have changed. It ends when

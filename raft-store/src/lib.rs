@@ -68,4 +68,4 @@ pub use options::Options;
 pub use snapshots::SnapshotData;
 pub use state_machine::Raft;
 pub use types::{Outcome, Peer, Proposal, TypeConfig};
-pub use watch::{EventBuffer, WatchEvent, Watcher};
+pub use watch::{Applied, EventBuffer, WatchEvent, Watcher};

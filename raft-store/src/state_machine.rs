@@ -109,11 +109,14 @@ impl Inner {
                 self.progress.membership = StoredMembership::new(Some(id), membership);
                 self.state.set_revision(id.index);
             }
-            Command::Transaction(transaction) => match self.state.apply(id.index, transaction) {
-                // Published under the lock, so that whoever reads the state then gets every later event.
-                Ok(changes) => events.push(id.index, changes),
-                Err(refused) => return Outcome(Err(refused)),
-            },
+            Command::Transaction(transaction) => {
+                let at = transaction.at;
+                match self.state.apply(id.index, transaction) {
+                    // Published under the lock, so that whoever reads the state then gets every later event.
+                    Ok(changes) => events.push_at(id.index, at, changes),
+                    Err(refused) => return Outcome(Err(refused)),
+                }
+            }
         }
         Outcome(Ok(id.index))
     }

@@ -3,6 +3,7 @@
 //! A watcher gets [`WatchEvent::Resync`] at its beginning, when it falls behind the buffer, and when a snapshot
 //! replaces the state. It then has to read the whole state. So subscribe first, then read.
 
+use api::model::Timestamp;
 use api::state::Event;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,11 +31,22 @@ pub enum WatchEvent {
     Closed,
 }
 
+/// A transaction that was applied.
+#[derive(Debug, Clone)]
+pub struct Applied {
+    /// Revision of the transaction.
+    pub revision: u64,
+    /// Time of its proposal, which is the same on all managers.
+    pub at: Timestamp,
+    /// Its changes.
+    pub events: Arc<[Event]>,
+}
+
 #[derive(Debug, Default)]
 struct Buffer {
     /// Number of the first transaction in the buffer, counted from the start of the store.
     first: u64,
-    transactions: VecDeque<(u64, Arc<[Event]>)>,
+    transactions: VecDeque<Applied>,
     /// Number of events of all transactions.
     events: usize,
 }
@@ -93,19 +105,36 @@ impl EventBuffer {
         }
     }
 
-    /// Adds the changes of an applied transaction.
+    /// Adds the changes of an applied transaction, without its time.
     pub fn push(&self, revision: u64, events: Vec<Event>) {
+        self.push_at(revision, Timestamp::default(), events);
+    }
+
+    /// Returns the transactions after a revision that are still in the buffer.
+    pub(crate) fn after(&self, revision: u64) -> Vec<Applied> {
+        let buffer = self.buffer();
+        let all = &buffer.transactions;
+        let first = all.partition_point(|applied| applied.revision <= revision);
+        all.range(first..).cloned().collect()
+    }
+
+    /// Adds the changes of an applied transaction.
+    pub(crate) fn push_at(&self, revision: u64, at: Timestamp, events: Vec<Event>) {
         if events.is_empty() {
             return;
         }
         let has_cluster_changed = events.iter().any(|e| matches!(e, Event::Cluster(..)));
         let mut buffer = self.buffer();
         buffer.events += events.len();
-        buffer.transactions.push_back((revision, events.into()));
+        buffer.transactions.push_back(Applied {
+            revision,
+            at,
+            events: events.into(),
+        });
         while buffer.transactions.len() > TRANSACTIONS_MAX
             || (buffer.events > EVENTS_MAX && buffer.transactions.len() > 1)
         {
-            if let Some((_, events)) = buffer.transactions.pop_front() {
+            if let Some(Applied { events, .. }) = buffer.transactions.pop_front() {
                 buffer.events -= events.len();
                 buffer.first += 1;
             }
@@ -190,7 +219,9 @@ impl Watcher {
         match self.next {
             Some(next) if next >= buffer.first => {
                 let at = usize::try_from(next - buffer.first).ok()?;
-                let (revision, events) = buffer.transactions.get(at)?.clone();
+                let Applied {
+                    revision, events, ..
+                } = buffer.transactions.get(at)?.clone();
                 self.next = Some(next + 1);
                 Some(WatchEvent::Changes { revision, events })
             }

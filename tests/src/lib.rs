@@ -23,6 +23,7 @@ pub mod run;
 pub mod s3;
 pub mod scale;
 pub mod wait;
+pub mod web;
 
 pub use lab::{Builder, Lab, Node};
 pub use run::Output;

@@ -48,6 +48,14 @@ fn scenario(lab: &Lab, bin: &Path) -> Result<()> {
     new.fails("docker swarm update --cert-expiry 48h", TOO_EARLY)?;
     new.ok("docker swarm update --task-history-limit 7")?;
 
+    // That leader sends no findings.
+    new.ok("c service create -d --name nowhere --constraint node.labels.disk==ssd busybox:1 true")?;
+    new.fails(
+        "c status --check",
+        "Warning: service nowhere runs 0 of 1 task",
+    )?;
+    new.ok("c service rm nowhere")?;
+
     upgrade(manager)?;
     new.prints_soon("c deploy -d logs", "logs_logged")?;
     new.waits("logs_logged", "fluentd and gelf")?;

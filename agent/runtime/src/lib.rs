@@ -10,7 +10,7 @@
 //! containers there; after a reboot, the run directory is empty.
 //!
 //! Modules import downwards in this order:
-//! `shim` (the shim process); `repeated_command`, `containers`, `start`, `attach`, `exec`, `logs`, `resources`, `aborted_start`,
+//! `shim` (the shim process); `meter`, `repeated_command`, `containers`, `start`, `attach`, `exec`, `logs`, `resources`, `aborted_start`,
 //! `freeze`, `start_hold` (the daemon's operations); `client`; `read_only_program`, `cgroup_view`, `written_folders`;
 //! `container_dir`, `shim_protocol`; `cgroup`, `process`; `spec`; `terminal`, `log_output`; `device_filter`, `seccomp`, `lease`,
 //! `signal`, `error`.
@@ -30,6 +30,7 @@ pub mod lease;
 pub mod log_output;
 pub mod logs;
 pub mod memory;
+mod meter;
 mod passed_fds;
 mod process;
 mod read_only_program;
@@ -52,6 +53,7 @@ pub use containers::{ContainerState, ExitStatus};
 pub use error::{Error, Result};
 pub use exec::{ExecControl, ExecSession, next_output, written_output};
 pub use freeze::Freeze;
+pub use meter::{Meter, Reading};
 /// Types of the OCI runtime specification, which describe a container.
 pub use oci_spec::runtime as oci;
 pub use repeated_command::RepeatedCommand;

@@ -29,7 +29,7 @@ pub struct Usage {
 
 impl Usage {
     /// Parses the files of cgroup v1 or v2. `read` returns an empty text for a missing file.
-    fn parse(read: impl Fn(&str) -> String) -> Self {
+    pub(crate) fn parse(read: impl Fn(&str) -> String) -> Self {
         let number = |file| read(file).trim().parse::<u64>().ok();
         let table = |file| -> BTreeMap<String, u64> {
             let row = |line: &str| {

@@ -3,15 +3,18 @@
 
 mod exec;
 mod logs;
+mod proxy;
 mod volumes;
 
 pub use exec::exec_user;
 
 use crate::node_context::NodeContext;
+use api::log_filter::FILTERED_HEADER;
 use api::proto::agent_server;
 use api::proto::{
     AgentLogsRequest, AgentRemoveVolumeRequest, AgentVolumesReply, AgentVolumesRequest, ExecInput,
-    ExecOutput, LogRecord, RemoveVolumeReply,
+    ExecOutput, InspectProxyRequest, LogRecord, ProxyLog, ProxyLogRequest, ProxyState,
+    RemoveVolumeReply,
 };
 use std::pin::Pin;
 use std::sync::Arc;
@@ -42,7 +45,17 @@ impl agent_server::Agent for AgentService {
         request: Request<AgentLogsRequest>,
     ) -> Result<Response<Self::LogsStream>, Status> {
         let records = logs::logs(&self.node, &self.hostname, request.into_inner()).await?;
-        Ok(Response::new(Box::pin(records)))
+        let mut response = Response::<Self::LogsStream>::new(Box::pin(records));
+        response.metadata_mut().insert(FILTERED_HEADER, 1.into());
+        Ok(response)
+    }
+
+    async fn read_history(
+        &self,
+        request: Request<api::proto::AgentHistoryRequest>,
+    ) -> Result<Response<api::proto::AgentHistory>, Status> {
+        let history = self.node.history.read(request.into_inner()).await?;
+        Ok(Response::new(history))
     }
 
     async fn exec(
@@ -51,6 +64,22 @@ impl agent_server::Agent for AgentService {
     ) -> Result<Response<Self::ExecStream>, Status> {
         let outputs = exec::exec(&self.node, request.into_inner()).await?;
         Ok(Response::new(Box::pin(outputs)))
+    }
+
+    async fn inspect_proxy(
+        &self,
+        request: Request<InspectProxyRequest>,
+    ) -> Result<Response<ProxyState>, Status> {
+        let state = proxy::inspect(&self.node, request.into_inner()).await?;
+        Ok(Response::new(state))
+    }
+
+    async fn read_proxy_log(
+        &self,
+        request: Request<ProxyLogRequest>,
+    ) -> Result<Response<ProxyLog>, Status> {
+        let log = proxy::log(&self.node, request.into_inner()).await?;
+        Ok(Response::new(log))
     }
 
     async fn list_volumes(

@@ -209,6 +209,7 @@ fn op() -> impl Strategy<Value = Op> {
         s().prop_map(Op::PutRecord),
         s().prop_map(Op::RemoveRecord),
         s().prop_map(Op::Actor),
+        s().prop_map(Op::NoteWork),
         s().prop_map(Op::RemovePayload),
         s().prop_map(Op::PutVolume),
         (0..=LEVEL).prop_map(Op::RaiseLevel),

@@ -240,6 +240,10 @@ impl Run<'_> {
             Op::SetProxies { network, proxies } => self.set_proxies(network, proxies),
             Op::PutRecord(record) => self.put_record(record),
             Op::RemoveRecord(key) => self.remove_record(key),
+            Op::NoteWork(work) => {
+                self.events.push(Event::Work(work));
+                Ok(())
+            }
             Op::Actor(actor) => {
                 self.events.push(Event::Actor(actor));
                 Ok(())
@@ -397,6 +401,10 @@ impl Run<'_> {
         update: Option<UpdateStatus>,
     ) -> Outcome {
         let old = self.service(id)?;
+        let at_revision = match at_revision {
+            Op::SAME_TRANSACTION => self.revision,
+            read => read,
+        };
         same_revision(
             &format!("service {}", old.spec.name),
             old.meta.revision,

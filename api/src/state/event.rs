@@ -1,7 +1,7 @@
 //! Changes that a transaction made.
 
 use crate::model::{
-    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, Record,
+    Cluster, ClusterVolume, Network, NetworkId, Node, NodeId, NodeWork, Payload, PayloadId, Record,
     RecordKey, Repository, Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use std::sync::Arc;
@@ -35,6 +35,8 @@ pub enum Event {
     Record(RecordKey, Option<Arc<Record>>, Option<Arc<Record>>),
     /// The user who has requested the other changes of the transaction.
     Actor(String),
+    /// Work that a node has done for that user.
+    Work(Box<NodeWork>),
     /// A task.
     Task(TaskId, Option<Arc<Task>>, Option<Arc<Task>>),
     /// A revision of a service's template.

@@ -280,7 +280,7 @@ impl State {
             Event::Volume(name, old, _) => drop(self.set_volume(&name, old)),
             Event::Repository(name, old, _) => drop(self.set_repository(&name, old)),
             Event::Record(key, old, _) => drop(self.set_record(key, old)),
-            Event::Actor(_) => {}
+            Event::Actor(_) | Event::Work(_) => {}
             Event::Node(id, old, _) => drop(self.set_node(id, old)),
             Event::Network(id, old, _) => drop(self.set_network(id, old)),
             Event::Service(id, old, _) => drop(self.set_service(id, old)),

@@ -55,6 +55,10 @@ impl State {
 }
 
 impl Op {
+    /// `at_revision` of the update of a service that the same transaction has updated before. Needs
+    /// [`LEVEL_GUARDS`](crate::model::LEVEL_GUARDS).
+    pub const SAME_TRANSACTION: u64 = u64::MAX;
+
     /// Returns the operation that removes a record.
     #[must_use]
     pub fn remove_record<T: RecordContent>(name: &str) -> Self {

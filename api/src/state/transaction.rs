@@ -2,9 +2,9 @@
 
 use crate::model::{
     Cluster, ClusterVolume, ContainerEndpoint, JobRuns, Labels, Network, NetworkId, Node, NodeCert,
-    NodeDescription, NodeId, NodeSpec, NodeStatus, Payload, PayloadId, PublishedPort, Record,
-    RecordKey, Repository, Service, ServiceId, ServiceSpec, Stack, Task, TaskAddress, TaskId,
-    TaskState, TaskStatus, Timestamp, UpdateStatus,
+    NodeDescription, NodeId, NodeSpec, NodeStatus, NodeWork, Payload, PayloadId, PublishedPort,
+    Record, RecordKey, Repository, Service, ServiceId, ServiceSpec, Stack, Task, TaskAddress,
+    TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -164,6 +164,8 @@ pub enum Op {
     RemoveRecord(RecordKey),
     /// Names the user who has requested the transaction. Changes nothing.
     Actor(String),
+    /// Reports work that a node has done for that user. Changes nothing.
+    NoteWork(Box<NodeWork>),
     /// Raises the feature level. Has no effect if the cluster has a higher one.
     RaiseLevel(u32),
     /// Creates or replaces a volume, or removes an empty one. Its `meta` is the one that the caller has read.

@@ -2,7 +2,7 @@
 
 use crate::protocol::credentials;
 use api::proto::{control_client::ControlClient, daemon_client::DaemonClient};
-use rpc::auth::Principal;
+use rpc::auth::{Principal, Via};
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -85,6 +85,7 @@ impl Api {
     }
 
     fn signed(&self) -> Signed {
-        InterceptedService::new(self.parts.daemon.clone(), OnBehalf(self.principal.clone()))
+        let principal = self.principal.clone().through(Via::DockerApi);
+        InterceptedService::new(self.parts.daemon.clone(), OnBehalf(principal))
     }
 }

@@ -129,6 +129,7 @@ fn with_headers(mut response: Response) -> Response {
 mod tests {
     use super::*;
     use crate::protocol::response;
+    use api::model::AccountRole;
     use docker_types::ROUTES;
     use rpc::auth::{Effect, Rights};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -151,6 +152,25 @@ mod tests {
             Some("204") => true,
             Some("403") => false,
             _ => panic!("{method} {path}: {reply}"),
+        }
+    }
+
+    /// Docker's replies are neither redacted nor limited to stacks.
+    #[tokio::test]
+    async fn of_all_accounts_only_admins_reach_any_route() {
+        let shop = ["shop".to_owned()];
+        for (role, stacks, expected) in [
+            (AccountRole::Viewer, &shop[..], false),
+            (AccountRole::Viewer, &[][..], false),
+            (AccountRole::Operator, &shop[..], false),
+            (AccountRole::Operator, &[][..], false),
+            (AccountRole::Admin, &[][..], true),
+        ] {
+            for route in ROUTES {
+                let principal = Principal::of_account("ann", role, stacks);
+                let is_allowed = reaches_endpoints(principal, route).await;
+                assert_eq!(is_allowed, expected, "{route:?} {role:?} {stacks:?}");
+            }
         }
     }
 

@@ -4,8 +4,7 @@ mod images;
 mod recover;
 
 use crate::node::Node;
-use crate::tunnel;
-use api::proto::daemon_server;
+use crate::{dashboard, tunnel};
 use api::proto::{
     DaemonInfo, DiagnoseRequest, Diagnosis, ForceNewClusterRequest, GetInfoRequest, ImageProgress,
     InitReply, InitRequest, JoinProgress, JoinRequest, LeaveReply, LeaveRequest, ListImagesReply,
@@ -13,6 +12,7 @@ use api::proto::{
     RemoveImageRequest, RestoreInput, TunnelData, UnlockReply, UnlockRequest, UpdateSelfReply,
     UpdateSelfRequest,
 };
+use api::proto::{DashboardData, daemon_server};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -36,6 +36,7 @@ fn refused(error: &anyhow::Error) -> Status {
 #[tonic::async_trait]
 impl daemon_server::Daemon for Daemon {
     type TunnelStream = tunnel::Output;
+    type DashboardStream = dashboard::Output;
     type JoinStream = Steps<JoinProgress>;
     type RestoreStream = Steps<RecoverProgress>;
     type ForceNewClusterStream = Steps<RecoverProgress>;
@@ -56,6 +57,14 @@ impl daemon_server::Daemon for Daemon {
         request: Request<Streaming<TunnelData>>,
     ) -> Result<Response<tunnel::Output>, Status> {
         tunnel::open(self.0.docker(), request).map(Response::new)
+    }
+
+    async fn dashboard(
+        &self,
+        request: Request<Streaming<DashboardData>>,
+    ) -> Result<Response<dashboard::Output>, Status> {
+        self.0.check_unlocked()?;
+        dashboard::open(self.0.dashboard(), &self.0.info(), request).map(Response::new)
     }
 
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitReply>, Status> {

@@ -40,16 +40,16 @@ pub enum CaError {
     Unfit(String),
 }
 
-pub(super) fn at(time: Timestamp) -> SystemTime {
+pub(crate) fn at(time: Timestamp) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_millis(time.since_ms(Timestamp(0)))
 }
 
 /// Returns a start of validity that allows for clocks that are behind.
-pub(super) fn backdated(now: Timestamp) -> SystemTime {
+pub(crate) fn backdated(now: Timestamp) -> SystemTime {
     at(now) - Duration::from_millis(BACKDATED_MS)
 }
 
-pub(super) fn serial() -> SerialNumber {
+pub(crate) fn serial() -> SerialNumber {
     let mut bytes = rand::random::<[u8; 16]>();
     // DER requires a positive number without a leading zero.
     bytes[0] = (bytes[0] & 0x7f) | 0x40;

@@ -21,7 +21,7 @@ const ADDRESSES_MAX: usize = 16;
 const REDIRECTS_MAX: usize = 3;
 const BODY_BYTES_MAX: usize = 1_024;
 
-/// Waits until the proxies of all ready nodes that serve routes answer a challenge.
+/// Waits until the proxies of all ready nodes that serve routes answer a challenge. After [`NODES_TIMEOUT`], one is enough.
 pub(super) async fn wait_for_nodes(control: &Control, token: &str) -> Result<(), Problem> {
     let end = Instant::now() + NODES_TIMEOUT;
     let mut pause = Duration::from_millis(50);
@@ -41,7 +41,8 @@ pub(super) async fn wait_for_nodes(control: &Control, token: &str) -> Result<(),
                 }
             }
         }
-        if ready > 0 && missing.is_empty() {
+        // The name may not lead to a broken node at all. If it does, the request through the name shows that.
+        if ready > 0 && (missing.is_empty() || Instant::now() >= end) {
             return Ok(());
         }
         if Instant::now() >= end {

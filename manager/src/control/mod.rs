@@ -4,11 +4,13 @@
 //! change is one transaction, computed from a state that was read after the call arrived, and computed again when that
 //! state has changed. A refused call has changed nothing.
 
+mod actor;
 mod address;
 mod alerts;
 mod backup_stream;
 mod backups;
 mod ca;
+mod caller;
 mod certificates;
 mod change;
 mod claims;
@@ -28,12 +30,15 @@ mod logs;
 mod lookup;
 mod managers;
 mod merge;
+pub(crate) mod metrics;
 mod networks;
+mod node_work;
 mod nodes;
 mod payloads;
 mod permission;
 mod powers;
 mod rebalance;
+mod redact;
 pub(crate) mod repositories;
 mod restart;
 mod roles;
@@ -42,6 +47,7 @@ pub(crate) mod routes;
 mod service;
 mod services;
 mod shortage;
+mod stack_view;
 mod stacks;
 mod status;
 mod tasks;
@@ -87,9 +93,11 @@ pub(crate) struct Control {
     /// Serialises changes of each stack: a removal depends on what another change creates.
     pub stacks: Turns,
     pub images: Arc<images::ImageLookups>,
+    pub logins: Arc<logins::Throttle>,
     pub moves: Arc<mover::MoveProgress>,
     pub restores: Arc<repositories::restorer::RestoreProgress>,
     pub standbys: Arc<standby::StandbyProgress>,
+    pub passes: Arc<crate::metrics::PassCounters>,
     /// Serialises backups: each needs memory for its key derivation, and the scratch store.
     pub backups: Arc<Mutex<()>>,
     /// Folder of the scratch store.

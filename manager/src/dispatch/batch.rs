@@ -86,7 +86,7 @@ impl Batch {
                 }
             }
             Event::Level(..) | Event::Volume(..) | Event::Repository(..) => {}
-            Event::Record(..) | Event::Actor(_) => {}
+            Event::Record(..) | Event::Actor(_) | Event::Work(_) => {}
             // A payload never changes, and is sent and removed together with its tasks.
             Event::Cluster(..) | Event::Stack(..) | Event::Template(..) | Event::Payload(..) => {}
         }

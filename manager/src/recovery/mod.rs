@@ -260,6 +260,12 @@ async fn write_alone(
         first,
     )?;
     fresh.write(dir, key).await?;
+    // The revisions continue, so these files stay valid. The recovery doesn't depend on them.
+    for name in [crate::events::FILE, crate::alerts::QUORUM_FILE] {
+        if let Err(error) = raft_store::atomic_dir::carry_over(dir, name) {
+            tracing::warn!(%error, "the new state starts without the file {name}");
+        }
+    }
     Ok(alone)
 }
 

@@ -20,6 +20,8 @@ use tokio::time::Instant;
 
 /// Time until a port is tried again that another program has.
 const RETRY: Duration = Duration::from_secs(3);
+/// Time after which the holder of such a port is looked up again.
+const HOLDER_AGE_MAX: Duration = Duration::from_secs(60);
 /// The port that gets TLS.
 const HTTPS_PORT: u16 = 443;
 
@@ -28,8 +30,8 @@ type Entries = BTreeMap<String, Arc<Entry>>;
 /// Ports that the proxy lacks.
 #[derive(Default)]
 pub(super) struct RoutePorts {
-    /// Holder of each address, and true if it is recent. Finding it reads the descriptors of all processes.
-    taken: BTreeMap<SocketAddr, (String, bool)>,
+    /// Holder of each address, and the time when it was found. Finding it reads the descriptors of all processes.
+    taken: BTreeMap<SocketAddr, (String, Instant)>,
 }
 
 fn addresses(port: u16) -> [SocketAddr; 2] {
@@ -44,12 +46,6 @@ fn key(addr: SocketAddr) -> String {
 }
 
 impl RoutePorts {
-    pub fn forget_holders(&mut self) {
-        self.taken
-            .values_mut()
-            .for_each(|(_, is_recent)| *is_recent = false);
-    }
-
     /// Closes and removes the listeners of all other ports.
     pub fn close_others(&mut self, entries: &mut Entries, ports: &BTreeSet<u16>) {
         let kept: Vec<String> = ports
@@ -89,7 +85,10 @@ impl State {
                 // The other companion may not have closed a port that was published until now.
                 self.companion.settle().await;
             }
-            let known = known.filter(|(_, is_recent)| *is_recent);
+            let known = known.filter(|(_, found)| found.elapsed() < HOLDER_AGE_MAX);
+            let found = known
+                .as_ref()
+                .map_or_else(Instant::now, |(_, found)| *found);
             match self
                 .listen_on_host(addr, known.map(|(holder, _)| holder))
                 .await
@@ -103,7 +102,7 @@ impl State {
                     entries.insert(key(addr), Arc::new(entry_of(settings, fd)));
                 }
                 Err(holder) => {
-                    self.routes.ports.taken.insert(addr, (holder, true));
+                    self.routes.ports.taken.insert(addr, (holder, found));
                     self.next_resync = self.next_resync.min(Instant::now() + RETRY);
                 }
             }
@@ -139,7 +138,7 @@ impl State {
         addr: SocketAddr,
         known: Option<String>,
     ) -> Result<OwnedFd, String> {
-        if let Some(holder) = self.publisher(addr.port()) {
+        if let Some(holder) = self.port_publisher(addr.port()) {
             return Err(holder);
         }
         let listen = move || {
@@ -155,7 +154,7 @@ impl State {
     }
 
     /// Returns the service, task or container whose rules lead a port elsewhere.
-    fn publisher(&self, published: u16) -> Option<String> {
+    fn port_publisher(&self, published: u16) -> Option<String> {
         let protocol = Protocol::Tcp;
         if self.ingress.is_open(&(protocol, published)) {
             return Some("a service (see `clusterctl service ls`)".into());

@@ -55,7 +55,6 @@ struct RunningProxy {
 impl RouteState {
     /// Has the next reconciliation read the proxy's links again.
     pub fn resync(&mut self) {
-        self.ports.forget_holders();
         if let Some(proxy) = &mut self.proxy {
             proxy.links = None;
         }

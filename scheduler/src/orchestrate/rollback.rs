@@ -4,6 +4,33 @@ use crate::allocate;
 use api::model::{Service, UpdateStatus};
 use api::state::{Op, State};
 
+/// Like [`rollback`], but routes keep their current guards and certificates: a failed image must not bring a revoked
+/// password back.
+pub(super) fn automatic_rollback(
+    state: &State,
+    service: &Service,
+    update: UpdateStatus,
+) -> Result<Op, String> {
+    let mut guarded = service.clone();
+    for route in guarded
+        .previous
+        .iter_mut()
+        .flat_map(|spec| &mut spec.routes)
+    {
+        let mut current = service.spec.routes.iter();
+        let Some(current) = current.find(|it| (&it.host, &it.path) == (&route.host, &route.path))
+        else {
+            continue;
+        };
+        route.allow.clone_from(&current.allow);
+        route.basic_auth.clone_from(&current.basic_auth);
+        if route.https && current.https {
+            (route.certificate, route.key) = (current.certificate.clone(), current.key.clone());
+        }
+    }
+    rollback(state, &guarded, update)
+}
+
 /// Returns the change that gives a service its previous configuration. `update` is the state of the rollback.
 ///
 /// # Errors

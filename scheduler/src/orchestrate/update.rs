@@ -6,7 +6,7 @@
 //! is being rolled back, and the moves of a rebalance, which is an update without a new configuration.
 
 use super::plan::{Plan, TaskRequest};
-use super::rollback::rollback;
+use super::rollback::automatic_rollback;
 use crate::view::{Slot, TaskView, is_live};
 use api::model::{
     FailureAction, REBALANCE_STOPPED, RestartCondition, STOPPED_FIRST, Service, Task, TaskMove,
@@ -231,7 +231,7 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 message: reason.clone(),
                 ..UpdateStatus::default()
             };
-            match rollback(state, service, rolling_back) {
+            match automatic_rollback(state, service, rolling_back) {
                 Ok(op) => {
                     plan.requests.clear();
                     plan.ops.push(op);

@@ -438,6 +438,34 @@ fn failures_below_the_ratio_or_with_continue_do_not_pause() {
 }
 
 #[test]
+fn an_automatic_rollback_opens_no_route_that_the_update_has_closed() {
+    let (mut cluster, service) = updated_by(UpdatePolicy {
+        failure_action: FailureAction::Rollback,
+        ..UpdatePolicy::default()
+    });
+    let route = |port, allow: &[&str]| Route {
+        host: "shop.test".into(),
+        port,
+        allow: allow.iter().map(ToString::to_string).collect(),
+        ..Route::default()
+    };
+    cluster.update(service, |spec| spec.routes = vec![route(80, &[])]);
+    cluster.update(service, |spec| {
+        spec.template.container.image = "new".into();
+        spec.routes = vec![route(8080, &["10.0.0.0/8"])];
+    });
+    for _ in 0..4 {
+        cluster.pass();
+        let state = cluster.state.clone();
+        run_only(&mut cluster, |task| {
+            state.template(task).unwrap().container.image == "old"
+        });
+    }
+    let spec = &cluster.state.services()[&service].spec;
+    assert_eq!(spec.routes, [route(80, &["10.0.0.0/8"])]);
+}
+
+#[test]
 fn a_rollback_leaves_the_tasks_that_were_not_replaced_alone() {
     for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
         let (mut cluster, service) = updated_by(UpdatePolicy {

@@ -1,4 +1,4 @@
-//! Row `backups`: `clusterctl volume backup` and `restore` beside restic, on the same node and the same S3 server.
+//! Rows `backups-*`: `clusterctl volume backup` and `restore` beside restic, on the same node and the same S3 server.
 //!
 //! The volumes are those of the row `volumes`, so the service rewrites 1 % of the files each second, and `VOLUMES_DIVISOR`
 //! applies. restic reads the volume itself, without a pause. Our times leave out the local copy, which has its own rows.
@@ -14,7 +14,7 @@ use super::volumes::{FILES, SYNC, Sample, Samples, Setup, VOLUME_BYTES, divisor}
 use crate::s3::{self, S3Server};
 
 /// Names of this module's measurements.
-pub const ROWS: [&str; 1] = ["backups"];
+pub const ROWS: [&str; 3] = ["backups-files", "backups-one-file", "backups-one-file-xfs"];
 
 const REPEATS: usize = 3;
 /// A file that is younger counts as changed, whatever its times.
@@ -22,8 +22,8 @@ const SETTLE_TIME: Duration = Duration::from_secs(2);
 const VOLUMES: &str = "/var/lib/clusterd/volumes";
 const PASSPHRASE: &str = "passphrase of the benchmark";
 
-/// Measures many small files and one large file on the labs' file system, and the pause for the large one on XFS.
-pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
+/// Measures many small files or one large file on the labs' file system, or the pause for the large one on XFS.
+pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
     let divisor = divisor()?;
     let bytes = VOLUME_BYTES / divisor;
     // XFS needs 300 MB, and a clone keeps the blocks that the service overwrites.
@@ -32,23 +32,23 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         2 * bytes + 500_000_000
     );
     let mut samples = Samples::default();
-    for (name, files, script) in [
-        ("files", FILES.div_ceil(divisor), ""),
-        ("one-file", 1, ""),
-        ("one-file-xfs", 1, &xfs),
-    ] {
-        let setup = Setup::up_after(script, bin_dir, files, bytes)?;
-        thread::sleep(SETTLE_TIME);
-        for _ in 0..REPEATS {
-            let run = Run {
-                server: S3Server::start(&setup.lab)?,
-                setup: &setup,
-                name,
-            };
-            samples.add(run.ours(script.is_empty())?);
-            if script.is_empty() {
-                samples.add(run.restic()?);
-            }
+    let name = row.trim_start_matches("backups-");
+    let (files, script) = match name {
+        "files" => (FILES.div_ceil(divisor), ""),
+        "one-file" => (1, ""),
+        _ => (1, &*xfs),
+    };
+    let setup = Setup::up_after(script, bin_dir, files, bytes)?;
+    thread::sleep(SETTLE_TIME);
+    for _ in 0..REPEATS {
+        let run = Run {
+            server: S3Server::start(&setup.lab)?,
+            setup: &setup,
+            name,
+        };
+        samples.add(run.ours(script.is_empty())?);
+        if script.is_empty() {
+            samples.add(run.restic()?);
         }
     }
     Ok(samples.figures())
@@ -102,7 +102,11 @@ impl Run<'_> {
                     .with_context(|| format!("no {key} in {output}"));
                 ms.map(|ms| ms / 1000.0)
             };
+            // The node removes its local copy in the background, and the next backup would wait for that.
+            let removal = format!("while [ -n \"$(ls {VOLUMES}/.staging)\" ]; do sleep 0.05; done");
+            let removal_s = seconds(|| setup.sh(setup.source(), &removal))?;
             samples.extend([
+                self.row("backup", "-local-copy-removal", removal_s),
                 self.row("backup", variant, total_s - field_s("copy_ms")?),
                 self.row("backup", "-local-copy", field_s("copy_ms")?),
                 self.row("backup", "-pause", field_s("pause_ms")?),

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::{
     NODES, System, Task, backups, buildx, docker, failover, figure::Figure, floor, images, loss,
-    memory, net, ports, resolve, scale, services, volumes,
+    memory, net, ports, resolve, routes, scale, services, volumes,
 };
 use crate::wait_for;
 
@@ -42,9 +42,12 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
     ROWS.into_iter()
         .chain(own)
         .chain(ports::ROWS)
+        .chain(routes::ROWS)
         .chain(volumes::ROWS)
         .chain(backups::ROWS)
         .chain(failover::ROWS)
+        .chain(super::history::ROWS)
+        .chain(super::dashboard::ROWS)
         .chain(floor::ROWS)
 }
 
@@ -331,6 +334,7 @@ mod tests {
                 &volumes::ROWS[..],
                 &backups::ROWS[..],
                 &failover::ROWS[..],
+                &crate::bench::dashboard::ROWS[..],
                 &floor::ROWS[..]
             ]
             .concat()

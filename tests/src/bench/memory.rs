@@ -9,6 +9,11 @@ pub fn resident_mib(pid: i32) -> Result<f64> {
     kib(&format!("/proc/{pid}/status"), "VmRSS:")
 }
 
+/// Returns the resident memory of a process without its mapped files, in MiB.
+pub fn anonymous_mib(pid: i32) -> Result<f64> {
+    kib(&format!("/proc/{pid}/status"), "RssAnon:")
+}
+
 /// Returns the proportional memory of a process in MiB: memory shared by n processes counts 1/n.
 pub fn proportional_mib(pid: i32) -> Result<f64> {
     kib(&format!("/proc/{pid}/smaps_rollup"), "Pss:")

@@ -55,7 +55,7 @@ struct PrintedFigure {
 }
 
 /// The process that simulates the agents, killed on drop.
-struct Agents {
+pub(super) struct Agents {
     child: Child,
     /// Number of open sessions, sent after each change.
     open: Receiver<usize>,
@@ -70,7 +70,7 @@ impl Drop for Agents {
 }
 
 impl Agents {
-    fn start(bin_dir: &Path, lab: &Lab) -> Result<Self> {
+    pub(super) fn start(bin_dir: &Path, lab: &Lab, count: usize) -> Result<Self> {
         let token = lab
             .node(1)
             .run_ok(["clusterctl", "join-token", "--quiet", "worker"])?;
@@ -78,7 +78,7 @@ impl Agents {
             .args([
                 "agents",
                 "--count",
-                &AGENTS.to_string(),
+                &count.to_string(),
                 "--token",
                 token.trim(),
             ])
@@ -104,7 +104,7 @@ impl Agents {
     }
 
     /// Waits until the number of open sessions meets a condition.
-    fn wait(&self, what: &str, wanted: impl Fn(usize) -> bool) -> Result<()> {
+    pub(super) fn wait(&self, what: &str, wanted: impl Fn(usize) -> bool) -> Result<()> {
         let end = Instant::now() + LIMIT;
         let mut last = 0;
         loop {
@@ -115,10 +115,7 @@ impl Agents {
                 Ok(open) if wanted(open) => return Ok(()),
                 Ok(open) => last = open,
                 Err(RecvTimeoutError::Timeout) => {
-                    bail!(
-                        "{what}: {last} of {AGENTS} sessions after {} s",
-                        LIMIT.as_secs()
-                    )
+                    bail!("{what}: {last} sessions after {} s", LIMIT.as_secs())
                 }
                 Err(RecvTimeoutError::Disconnected) => bail!("{what}: the agents have ended"),
             }
@@ -137,7 +134,7 @@ pub fn agents(bin_dir: &Path) -> Result<Vec<Figure>> {
         .managers(super::NODES)
         .bin_dir(bin_dir.to_owned())
         .up()?;
-    let agents = Agents::start(bin_dir, &lab)?;
+    let agents = Agents::start(bin_dir, &lab, AGENTS)?;
     agents.wait("all agents have joined", |open| open == AGENTS)?;
     let leader = leader(&lab)?;
     let record = lab.record();

@@ -10,7 +10,7 @@ use cluster_tests::{
         figure::{Figure, ratios, table},
         floor, measure,
         ours::Ours,
-        ports, scale, services,
+        ports, routes, scale, services,
         swarm::{self, Swarm},
         volumes,
     },
@@ -22,7 +22,8 @@ use cluster_tests::{
 #[command(
     after_help = "Rows: deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
-    published encrypted port-change docker images buildx plan-100 volumes backups failover floor-100.\n\
+    published encrypted port-change routes route-requests\n\
+    docker images buildx plan-100 volumes backups failover history dashboard floor-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput"
 )]
 struct Cli {
@@ -115,9 +116,13 @@ fn run(cli: &Cli) -> Result<()> {
                 "published" => ports::published(&bin_dir),
                 "encrypted" => ports::encrypted(&bin_dir),
                 "port-change" => changes::measure(&bin_dir),
+                "routes" => routes::measure(&bin_dir),
+                "route-requests" => routes::failed_requests(&bin_dir),
+                "history" => cluster_tests::bench::history::measure(&bin_dir),
+                "dashboard" => cluster_tests::bench::dashboard::measure(&bin_dir),
                 "floor-100" => floor::measure(),
                 "volumes" => volumes::measure(&bin_dir),
-                "backups" => backups::measure(&bin_dir),
+                row if backups::ROWS.contains(&row) => backups::measure(&bin_dir, row),
                 "failover" => failover::measure(&bin_dir),
                 _ => services::requests(&bin_dir),
             };

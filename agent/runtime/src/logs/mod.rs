@@ -15,6 +15,7 @@ use reader::LogReader;
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -36,10 +37,36 @@ pub struct LogQuery {
     pub until: Option<Timestamp>,
     /// Continue with new lines until the container has ended.
     pub follow: bool,
+    /// Condition for the text of a line. `tail` counts only the lines that meet it.
+    pub filter: Option<LineFilter>,
+}
+
+type Condition = dyn Fn(&[u8]) -> bool + Send + Sync;
+
+/// Selects lines by their text.
+#[derive(Clone)]
+pub struct LineFilter(Arc<Condition>);
+
+impl LineFilter {
+    /// Returns a filter of the lines for which `selects` returns true.
+    pub fn new(selects: impl Fn(&[u8]) -> bool + Send + Sync + 'static) -> Self {
+        Self(Arc::new(selects))
+    }
+}
+
+impl std::fmt::Debug for LineFilter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LineFilter")
+    }
 }
 
 impl LogQuery {
     fn selects(&self, line: &LogLine) -> bool {
+        let filter = self.filter.as_ref();
+        self.selects_time(line) && filter.is_none_or(|filter| filter.0(&line.bytes))
+    }
+
+    fn selects_time(&self, line: &LogLine) -> bool {
         self.since.is_none_or(|since| line.at >= since)
             && self.until.is_none_or(|until| line.at < until)
     }
@@ -117,11 +144,17 @@ type Sender = mpsc::Sender<Result<LogLine>>;
 
 fn read(path: &Path, query: &LogQuery, alive: impl Fn() -> bool, tx: &Sender) -> Result<()> {
     // Returns false once the receiver was dropped.
-    let send = |line: LogLine| !query.selects(&line) || tx.blocking_send(Ok(line)).is_ok();
+    let send = |line: LogLine| match query.selects(&line) {
+        true => tx.blocking_send(Ok(line)).is_ok(),
+        false => !tx.is_closed(),
+    };
     let mut log = LogReader::open(path)?;
     if let Some(after) = query.after
         && !log.go_to(after)?
-        && !send(LogLine::missing(after))
+        // The missing lines may have met the filter.
+        && let missing = LogLine::missing(after)
+        && query.selects_time(&missing)
+        && tx.blocking_send(Ok(missing)).is_err()
     {
         return Ok(());
     }

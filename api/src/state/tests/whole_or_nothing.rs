@@ -61,7 +61,7 @@ fn replay(state: &mut State, event: Event) {
         Event::Volume(name, _, new) => drop(state.set_volume(&name, new)),
         Event::Repository(name, _, new) => drop(state.set_repository(&name, new)),
         Event::Record(key, _, new) => drop(state.set_record(key, new)),
-        Event::Actor(_) => {}
+        Event::Actor(_) | Event::Work(_) => {}
         Event::Payload(id, _, new) => drop(state.set_payload(id, new)),
         Event::Task(id, _, new) => drop(state.set_task(id, new)),
         Event::Template(key, _, new) => drop(state.set_template(key, new)),

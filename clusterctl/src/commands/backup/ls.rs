@@ -3,6 +3,7 @@
 use crate::output::{self, Format, FormatArg};
 use crate::time;
 use anyhow::Result;
+use api::findings::{backup_failure as failure, backup_place as place};
 use api::proto::Backups;
 use serde::Serialize;
 
@@ -73,28 +74,6 @@ pub fn print(backups: &Backups, format: Format) -> Result<()> {
         output::line(format!("\nWarning: {failure}"))?;
     }
     Ok(())
-}
-
-fn place(path: &str, repository: &str) -> String {
-    match repository {
-        "" => path.to_owned(),
-        _ => format!("snapshot {path} in {repository}"),
-    }
-}
-
-/// Describes why the last scheduled backup failed, or else what the last backup lacks.
-pub fn failure(backups: &Backups) -> Option<String> {
-    let Some(failure) = &backups.failure else {
-        let last = backups.rows.first()?.note.as_ref()?;
-        let place = place(&last.path, &last.repository);
-        return (!last.warning.is_empty()).then(|| format!("{place}: {}", last.warning));
-    };
-    Some(format!(
-        "the scheduled backup on {} failed at {}: {}",
-        backups.failed_on,
-        time::format_timestamp(failure.at),
-        failure.why
-    ))
 }
 
 /// Describes the last backup and the time of the next one, or returns `None` without any backup or schedule.

@@ -1,17 +1,18 @@
 //! `clusterctl logs`
 
 use super::find::{Container, NodeArg};
-use super::streams;
+use super::{grep, streams};
 use crate::client::Client;
 use crate::commands::logs::{self, Selection};
 use crate::time::parse_time;
 use anyhow::Result;
+use api::log_filter::Pattern;
 use docker_types::ContainerOp;
 
 /// Fetch the logs of a container, a task or a service
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Examples:\n  clusterctl logs -f --tail 20 web\n  clusterctl logs --since 10m shop_redis.1"
+    after_help = "Examples:\n  clusterctl logs -f --tail 20 web\n  clusterctl logs --since 10m --grep ERROR shop_redis.1"
 )]
 pub struct Args {
     #[command(flatten)]
@@ -38,18 +39,26 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 }
 
 async fn print(container: &Container, selection: &Selection) -> Result<()> {
-    let mut request = container
-        .request(ContainerOp::Logs)
-        .query("stdout", true)
-        .query("stderr", true)
-        .query("follow", selection.follow)
-        .query("timestamps", selection.timestamps)
-        .query_each("tail", selection.tail);
+    let mut times = Vec::new();
     for (key, time) in [("since", &selection.since), ("until", &selection.until)] {
         if let Some(time) = time {
             let ms = parse_time(time, jiff::Timestamp::now())?.max(1);
-            request = request.query(key, format!("{}.{:03}000000", ms / 1000, ms % 1000));
+            times.push((key, format!("{}.{:03}000000", ms / 1000, ms % 1000)));
         }
     }
+    let request = || {
+        let request = container.request(ContainerOp::Logs);
+        let request = request.query("stdout", true).query("stderr", true);
+        times
+            .iter()
+            .fold(request, |request, (key, time)| request.query(key, time))
+    };
+    if let Some(pattern) = Pattern::new(selection.grep.as_deref().unwrap_or_default())? {
+        return grep::print(request, pattern, selection, container.has_terminal()).await;
+    }
+    let request = request()
+        .query("follow", selection.follow)
+        .query("timestamps", selection.timestamps)
+        .query_each("tail", selection.tail);
     streams::print(request.send().await?.reader(), container.has_terminal()).await
 }

@@ -4,6 +4,7 @@ mod attach;
 mod cp;
 pub mod exec;
 pub mod find;
+mod grep;
 mod inspect;
 mod lifecycle;
 mod logs;

@@ -75,6 +75,7 @@ async fn plan_or_deploy(
     check_level(session, spec).await?;
     let request = DeployStackRequest {
         dry_run: Some(spec.into()),
+        level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };
     let planned = session.write().deploy_stack(request).await?.into_inner();
@@ -91,6 +92,7 @@ async fn plan_or_deploy(
     }
     let request = DeployStackRequest {
         spec: Some(spec.into()),
+        level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };
     let done = session.write().deploy_stack(request).await?.into_inner();

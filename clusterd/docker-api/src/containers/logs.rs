@@ -1,9 +1,10 @@
 //! `/containers/X/logs`.
 
 use crate::protocol::{ApiError, Request, Response, Result, response, time};
+use api::log_filter::Pattern;
 use bytes::Bytes;
 use engine::{Container, Engine};
-use runtime::logs::{Lines, LogLine, LogQuery, Stream};
+use runtime::logs::{LineFilter, Lines, LogLine, LogQuery, Stream};
 
 /// The streams that a client has asked for, and their form.
 #[derive(Clone, Copy)]
@@ -71,7 +72,11 @@ pub(super) async fn logs(
             "you must choose at least one stream: stdout=1 or stderr=1",
         ));
     }
+    // An extension for `clusterctl logs --grep`.
+    let pattern = Pattern::new(request.param("grep").unwrap_or_default())
+        .map_err(|error| ApiError::invalid(error.to_string()))?;
     let query = LogQuery {
+        filter: pattern.map(|pattern| LineFilter::new(move |line| pattern.matches(line))),
         after: None,
         // `all` and negative numbers select all lines.
         tail: request.param("tail").and_then(|tail| tail.parse().ok()),

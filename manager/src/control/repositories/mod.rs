@@ -3,7 +3,7 @@
 //! - Calls: `objects` (create, update, list, check, remove), `backup`, `snapshots` and `restore`. For the whole
 //!   cluster: `state` and `resume`.
 //! - Tasks of the leader: `schedule` runs the backups that are due, and `restorer` carries restores out.
-//! - Pure: `restore_plan` chooses snapshot, copies and node, and `health` has the warnings.
+//! - Pure: `restore_plan` chooses snapshot, copies and node, and `health` has the findings.
 //!
 //! Invariant: the secrets of a repository leave the managers only inside a call to the node that does the work.
 

@@ -109,8 +109,8 @@ pub async fn list(
 }
 
 fn rows(control: &Control, state: &State, stack: &str) -> Result<ListRoutesReply, Refusal> {
-    if !stack.is_empty() && control.sees(Some(stack)) {
-        lookup::stack(state, stack)?;
+    if !stack.is_empty() {
+        lookup::stack(&control.visible(state), stack)?;
     }
     let (hosts, now) = (state.https_hosts(), rpc::now());
     let mut routes: Vec<_> = state.routes().collect();

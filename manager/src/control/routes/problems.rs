@@ -55,7 +55,7 @@ fn is_ready(node: &Node) -> bool {
 
 fn of_cluster(state: &State, serving: &[Arc<Node>]) -> Option<Finding> {
     let mut ready = serving.iter().filter(|node| is_ready(node)).peekable();
-    let cause = match ready.peek() {
+    let cause = match ready.peek().copied() {
         None => "no ready node serves the routes",
         Some(_)
             if state.route_settings().dashboard.is_some()

@@ -4,7 +4,7 @@
 //! - Calls: `list` (also removes), `content` (create, export, import, forget), `moves` and `files`.
 //! - Tasks of the leader: `mover` carries moves out, and `spares` keeps images and project files on two nodes.
 //! - `standby` has the calls and tasks of standby copies.
-//! - `notes` has the remarks of deploys and the warnings of the status.
+//! - `notes` has the remarks of deploys, and the findings about copies.
 
 pub(super) mod content;
 pub(super) mod files;

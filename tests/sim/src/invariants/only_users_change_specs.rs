@@ -53,7 +53,11 @@ impl Invariant for State {
                     .as_ref()
                     .is_some_and(|new| old.as_ref().is_none_or(|old| old.spec != new.spec)),
                 Event::Payload(_, _, new) => new.is_some(),
-                Event::Level(..) | Event::Volume(..) | Event::Record(..) | Event::Actor(_) => false,
+                Event::Level(..)
+                | Event::Volume(..)
+                | Event::Record(..)
+                | Event::Actor(_)
+                | Event::Work(_) => false,
                 Event::Cluster(..) | Event::Stack(..) | Event::Repository(..) => true,
                 Event::Task(..) | Event::Template(..) => false,
             };

@@ -1,6 +1,6 @@
 //! Results of rounds and failovers. Only the leader has them, so that a round writes nothing to the log.
 
-use api::model::{NodeId, Timestamp};
+use api::model::{NodeId, Standby, Timestamp};
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -47,6 +47,13 @@ impl StandbyProgress {
     pub(super) fn rounds(&self, volume: &str, node: NodeId) -> Option<Rounds> {
         let key = (volume.to_owned(), node);
         self.results().rounds.get(&key).cloned()
+    }
+
+    /// Returns the time of a standby's last instant, if its node reports one.
+    pub(crate) fn taken_at(&self, volume: &str, standby: &Standby) -> Option<Timestamp> {
+        let rounds = self.rounds(volume, standby.node).unwrap_or_default();
+        let taken_at = rounds.taken_at.or(standby.taken_at);
+        taken_at.filter(|_| standby.source.is_some())
     }
 
     /// Changes the rounds of these volumes on a node.

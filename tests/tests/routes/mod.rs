@@ -52,8 +52,9 @@ fn without_a_failure(clients: &[Client], change: impl FnOnce(&Load) -> Result<()
     load.advance(5)?;
     let changed = change(&load).and_then(|()| load.advance(25));
     let outcome = load.stop();
-    changed.and(outcome.check())?;
-    Ok(outcome.sent)
+    let checked = outcome.check();
+    checked.with_context(|| format!("result of the change: {changed:?}"))?;
+    changed.map(|()| outcome.sent)
 }
 
 /// Checks that the service `s_web` has received each of this number of POSTs once.

@@ -118,6 +118,7 @@ impl Reconciler {
         let is_first = is_full && !self.supervisor.has_full_assignments();
         let updated = overlay_view::updated(&self.view, &self.desired, &message);
         let has_members = is_full || message.members.is_some();
+        let has_routes = message.routes.is_some();
         let changes = self.desired.apply(message);
         if has_members {
             self.members.send_replace(self.desired.members.clone());
@@ -128,8 +129,12 @@ impl Reconciler {
         }
         if changes.networks {
             self.view = updated.unwrap_or_else(|| whole_view(&self.desired));
-            self.node.overlay.set_view(self.view.clone());
             self.needs_save = true;
+            if has_routes {
+                // Saved first: after a crash, the next clusterd would give the running proxy an older table.
+                self.save();
+            }
+            self.node.overlay.set_view(self.view.clone());
         }
         if changes.tasks {
             // Saved before tasks start, so that a restarted clusterd finds an assignment for each running container.

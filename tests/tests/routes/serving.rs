@@ -103,15 +103,13 @@ fn hosts_and_paths(client: &Client) -> Result<()> {
     client.get("http://unknown.test/")?.with_status(404)?;
     ensure!(client.get("https://unknown.test/").is_err());
 
+    // A task that didn't listen yet at its first request is avoided for some seconds.
     let mut tasks = BTreeSet::new();
-    for _ in 0..100 {
+    cluster_tests::wait_for("both tasks have answered", super::LIMIT, || {
         let page = client.get("http://plain.test/")?.with_status(200)?;
         tasks.insert(page.body.lines().nth(1).context("no task")?.to_owned());
-        if tasks.len() == 2 {
-            return Ok(());
-        }
-    }
-    anyhow::bail!("only {tasks:?} has answered")
+        Ok(tasks.len() == 2)
+    })
 }
 
 fn protocols(client: &Client) -> Result<()> {
@@ -172,7 +170,7 @@ fn client_addresses(manager: Shell<'_>, node: Shell<'_>, client: &Client) -> Res
 
 /// `client` sends to node2.
 fn listings(manager: Shell<'_>, client: &Client) -> Result<()> {
-    client.get("https://shop.test/closed")?.with_status(502)?;
+    client.wait_for("https://shop.test/closed", 502)?;
     client.get("https://shop.test/api/logged?token=hidden")?;
     let row = |url: &str, fields: &str| {
         format!("c route ls --format json | jq -c '.[] | select(.url == \"{url}\") | [{fields}]'")

@@ -147,8 +147,13 @@ fn published_files_deploy_unchanged_on_one_node() {
     lab.passes(deploy_all(&lab));
 }
 
-#[test]
-fn published_files_deploy_unchanged_on_three_nodes() {
-    let lab = Lab::builder().nodes(3).up().expect("a lab");
-    lab.passes(deploy_all(&lab));
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn published_files_deploy_unchanged_on_three_nodes() {
+        let lab = Lab::builder().nodes(3).up().expect("a lab");
+        lab.passes(deploy_all(&lab));
+    }
 }

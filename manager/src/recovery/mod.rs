@@ -123,6 +123,7 @@ pub fn alone(
         kept: Vec::new(),
     };
     alone.ops.extend(scheduler::volumes::after_recovery(state));
+    alone.ops.extend(logouts(state));
     for node in state.nodes().values().filter(|node| node.id != own) {
         let shown = format!("{} {}", node.description.hostname, node.addr);
         if gone.contains(&node.id) {
@@ -172,6 +173,18 @@ async fn is_there(addr: &str) -> bool {
         }
     }
     false
+}
+
+/// Ends all sessions of the dashboard: the state may be from before a logout or the removal of a user.
+fn logouts(state: &State) -> impl Iterator<Item = Op> {
+    let accounts = state.records::<api::model::Account>();
+    accounts
+        .filter(|user| !user.content.logins.is_empty())
+        .map(|user| {
+            let mut account = user.content.clone();
+            account.logins.clear();
+            state.put_record(user.name, account)
+        })
 }
 
 /// Returns the operations for a node that is given up: its removal, or, if it may run exclusive tasks, its state as
@@ -285,6 +298,31 @@ mod tests {
         let mut node: Node = node(id, hostname);
         node.spec.role = Role::Manager;
         Op::CreateNode(Box::new(node))
+    }
+
+    #[test]
+    fn a_recovery_ends_all_sessions() {
+        let mut state = testing::cluster_state();
+        let mut account = api::model::Account::default();
+        account.logins.push(api::model::AccountLogin {
+            digest: "digest".into(),
+            expires_at: Timestamp(9),
+        });
+        let put = state.put_record("ann", account);
+        apply(&mut state, vec![put]);
+        let ops = alone(
+            &state,
+            &Default::default(),
+            NodeId(1),
+            &[],
+            Timestamp(1),
+            false,
+        )
+        .unwrap()
+        .ops;
+        apply(&mut state, ops);
+        let ann = state.record::<api::model::Account>("ann").unwrap();
+        assert!(ann.content.logins.is_empty());
     }
 
     #[test]

@@ -114,6 +114,7 @@ pub fn port_user(protocol: Protocol, published: u16) -> Option<String> {
 fn holder(port: PublishedPort) -> Option<String> {
     let inode = inode_of(port)?;
     let link = format!("socket:[{inode}]");
+    let mut first = None;
     for process in fs::read_dir("/proc").ok()?.flatten() {
         let name = process.file_name();
         let Some(pid) = name.to_str().filter(|n| n.parse::<u32>().is_ok()) else {
@@ -127,10 +128,17 @@ fn holder(port: PublishedPort) -> Option<String> {
         };
         if fds.flatten().any(uses_port) {
             let command = fs::read_to_string(process.path().join("comm")).unwrap_or_default();
-            return Some(format!("{} (pid {pid})", command.trim()));
+            // The daemon holds the proxy's sockets too.
+            if command.trim() == "clusterd-proxy" {
+                return Some("the cluster's routes (see `clusterctl route ls`)".into());
+            }
+            first.get_or_insert_with(|| format!("{} (pid {pid})", command.trim()));
+            if command.trim() != "clusterd" {
+                break;
+            }
         }
     }
-    None
+    first
 }
 
 fn inode_of(port: PublishedPort) -> Option<u64> {

@@ -331,9 +331,11 @@ mod tests {
                 &scale::ROWS[..],
                 &services::ROWS[..],
                 &ports::ROWS[..],
+                &routes::ROWS[..],
                 &volumes::ROWS[..],
                 &backups::ROWS[..],
                 &failover::ROWS[..],
+                &crate::bench::history::ROWS[..],
                 &crate::bench::dashboard::ROWS[..],
                 &floor::ROWS[..]
             ]

@@ -84,6 +84,8 @@ pub fn summary(request: &Request) -> Result<String> {
             None => format!("{kind}:{name}"),
         });
     }
+    // The order of the effects follows from random ids.
+    words.sort_by_key(|word| word.contains('<').then(|| word.clone()));
     Ok(words.join(" "))
 }
 

@@ -141,7 +141,12 @@ fn rows(control: &Control, state: &State, stack: &str) -> Result<ListRoutesReply
             last_error: None,
         })
     });
-    let nodes = serving_nodes(state).into_iter();
+    // The dashboard alone starts no proxy on a worker.
+    let has_services = state.routed_services().next().is_some();
+    let is_used = |node: &Arc<Node>| {
+        has_services || state.route_settings().dashboard.is_none() || is_manager(node)
+    };
+    let nodes = serving_nodes(state).into_iter().filter(is_used);
     let mut nodes: Vec<String> = nodes
         .map(|node| node.description.hostname.clone())
         .collect();

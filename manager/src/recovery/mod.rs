@@ -310,16 +310,9 @@ mod tests {
         });
         let put = state.put_record("ann", account);
         apply(&mut state, vec![put]);
-        let ops = alone(
-            &state,
-            &Default::default(),
-            NodeId(1),
-            &[],
-            Timestamp(1),
-            false,
-        )
-        .unwrap()
-        .ops;
+        let ops = alone(&state, &[], NodeId(1), &[], Timestamp(1), false)
+            .unwrap()
+            .ops;
         apply(&mut state, ops);
         let ann = state.record::<api::model::Account>("ann").unwrap();
         assert!(ann.content.logins.is_empty());

@@ -156,12 +156,31 @@ pub struct Content {
 
 pub struct Reader(Content);
 
+/// Fills each buffer, except at the end. After a short read, rustic_core's chunker never asks for more than that again, and
+/// would soon read single bytes.
+pub struct FullReads<R>(R);
+
+impl<R: Read> Read for FullReads<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < buffer.len() {
+            match self.0.read(&mut buffer[filled..]) {
+                Ok(0) => break,
+                Ok(bytes) => filled += bytes,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(filled)
+    }
+}
+
 impl ReadSourceOpen for Content {
-    type Reader = BufReader<Reader>;
+    type Reader = FullReads<BufReader<Reader>>;
 
     fn open(self) -> RusticResult<Self::Reader> {
         let capacity = self.remaining.clamp(1, BUFFER_BYTES) as usize;
-        Ok(BufReader::with_capacity(capacity, Reader(self)))
+        Ok(FullReads(BufReader::with_capacity(capacity, Reader(self))))
     }
 }
 
@@ -180,5 +199,18 @@ impl Read for Reader {
         };
         failure::record(unreadable(&error));
         Err(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_read_is_short() {
+        let mut reader = FullReads(b"abc".chain(&b"defg"[..]));
+        let mut buffer = [0; 5];
+        assert_eq!((reader.read(&mut buffer).unwrap(), &buffer), (5, b"abcde"));
+        assert_eq!(reader.read(&mut buffer).unwrap(), 2);
     }
 }

@@ -48,7 +48,7 @@ fn scenario(lab: &Lab, bin: &Path) -> Result<()> {
     new.fails("docker swarm update --cert-expiry 48h", TOO_EARLY)?;
     new.ok("docker swarm update --task-history-limit 7")?;
 
-    // That leader sends no findings.
+    // A leader of an earlier release sends no findings.
     new.ok("c service create -d --name nowhere --constraint node.labels.disk==ssd busybox:1 true")?;
     new.fails(
         "c status --check",

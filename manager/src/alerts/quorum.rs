@@ -62,7 +62,7 @@ fn finding(cause: &str, cure: &str) -> Finding {
 #[derive(Debug)]
 pub struct QuorumTracker {
     settings: AlertSettings,
-    /// Whether the quorum is lost, and since when it is so.
+    /// True if the quorum is lost, and the start of that state.
     state: Option<(bool, Now)>,
     /// Beginning of the loss that the receiver has got from this manager.
     pub reported: Option<Timestamp>,

@@ -29,9 +29,9 @@ pub enum Effect {
 pub enum Rights {
     /// [`Effect::View`] and [`Effect::Survey`].
     Viewer,
-    /// Those of a viewer, and [`Effect::Maintain`].
+    /// The rights of a viewer, and [`Effect::Maintain`].
     Operator,
-    /// Those of a viewer, and [`Effect::Read`].
+    /// The rights of a viewer, and [`Effect::Read`].
     ReadOnly,
     All,
 }

@@ -97,7 +97,7 @@ fn advance(last: &mut Option<Place>, at_ns: i64) -> Place {
 
 /// Filter for the lines of a sender that ignores the pattern.
 ///
-/// That sender would count all lines for a tail. So the receiver requests the whole log twice: for [`Self::scan`], which finds
+/// The sender's tail would count all lines, so the receiver requests the whole log twice: for [`Self::scan`], which finds
 /// the start of the tail, and for [`Self::accepts`]. No line is kept in memory.
 #[derive(Debug)]
 pub struct LateFilter {

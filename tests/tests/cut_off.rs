@@ -390,12 +390,13 @@ fn waiting(lab: &Lab, registry: &mut std::process::Child) -> Result<()> {
     available("active")?;
     manager.drop_packets_from(&[slow.address()])?;
     slow.drop_packets_from(&[manager.address()])?;
+    // Before the replacement, because the pull ahead of the task can time out at about that moment.
+    slow.run_ok(["clusterctl", "image", "load", "-i", &archive])?;
     wait_for("the task is replaced on another node", LIMIT, || {
         let now = tasks(&manager, "s_only")?;
         Ok(now.iter().any(|(_, at, ..)| at == other.name()))
     })?;
     // Now the first task could start, but its lease has expired.
-    slow.run_ok(["clusterctl", "image", "load", "-i", &archive])?;
     registry.kill()?;
     wait_for("the first task waits for a lease", LIMIT, || {
         let waits = format!("id={first} state=\"starting\"");

@@ -14,6 +14,7 @@ use anyhow::{Context, Result};
 use super::{figure::Figure, memory, scale::cpu_seconds, volumes::Samples};
 use crate::web;
 pub use changes::failed_requests;
+use clients::Protocol;
 use peers::Peer;
 use site::Site;
 
@@ -57,14 +58,16 @@ impl Target {
 
     fn measure(&self, samples: &mut Samples) -> Result<()> {
         let before = self.sum(cpu_seconds)?;
-        let http1 = clients::http1(self, SECONDS)?;
-        let cpu_us = (self.sum(cpu_seconds)? - before) * 1e6 / http1.requests;
-        let http2 = clients::http2(self, SECONDS)?;
+        let http1 = clients::load(self, Protocol::Http1, SECONDS)?;
+        // The processor time includes the warm-up, whose requests aren't counted.
+        let requests = http1.per_second * (f64::from(SECONDS) + clients::WARM_UP.as_secs_f64());
+        let cpu_us = (self.sum(cpu_seconds)? - before) * 1e6 / requests;
+        let http2 = clients::load(self, Protocol::Http2, SECONDS)?;
         let values = [
-            ("http1", "/s", http1.requests / http1.seconds),
+            ("http1", "/s", http1.per_second),
             ("p99", "ms", http1.p99_ms),
             ("cpu", "µs", cpu_us),
-            ("http2", "/s", http2),
+            ("http2", "/s", http2.per_second),
             ("memory", "MiB", self.sum(memory::resident_mib)?),
         ];
         let row = |(name, unit, value)| (format!("routes-{name}{}", self.suffix), unit, value);
@@ -91,7 +94,8 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     }
     for target in &targets {
         // Fills the pools of connections.
-        clients::http1(target, SECONDS).with_context(|| format!("routes{}", target.suffix))?;
+        let filled = clients::load(target, Protocol::Http1, 1);
+        filled.with_context(|| format!("routes{}", target.suffix))?;
     }
     let mut samples = Samples::default();
     for _ in 0..rounds {

@@ -17,7 +17,8 @@ use clap::Subcommand;
     arg_required_else_help = true,
     after_help = "\
 The file contains everything to restore the cluster: its id, its CA with the private key, and all nodes, networks, \
-services, tasks, secrets and configs. It contains no images and no volumes. It is encrypted with a passphrase \
+services, tasks, secrets, configs, users, alerts and certificates, and the credentials of registries and \
+repositories. It contains no images and no volumes. It is encrypted with a passphrase \
 (XChaCha20-Poly1305, key derived with Argon2id): anyone with the file and the passphrase controls the cluster, and \
 without the passphrase the file is useless. The command verifies each backup by restoring it into a temporary store.
 

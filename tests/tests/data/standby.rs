@@ -146,6 +146,22 @@ mod long {
 
     #[test]
     #[ignore = "long: make test-long"]
+    fn a_new_leader_says_that_a_standby_may_be_younger_than_its_record() {
+        in_lab(3, |[leader, user, _]| {
+            user.ok("c volume create --node node1 s_data")?;
+            user.deploy(&stack("{every: 1s}", "stop_after: 3s", ""))?;
+            user.prints_soon(STANDBYS, " ready]")?;
+            user.prints(
+                "c node ls --format json | jq -r '.[] | select(.leader).description.hostname'",
+                "node1",
+            )?;
+            leader.0.power_off()?;
+            user.prints_soon("c status || true", " old) or later")
+        });
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
     fn standbys_survive_a_full_disk_a_removed_stack_a_lost_disk_and_an_import() {
         in_lab(1, |[manager, second, third]| {
             let stack = stack("{every: 2s}", "stop_after: 3s", "");

@@ -284,7 +284,13 @@ impl SetNotes<'_, '_> {
     /// Returns a text such as `the standby copy on node node2 from 2026-01-02T03:04:05Z (5s old)`.
     fn title(&self, volume: &ClusterVolume, standby: &api::model::Standby) -> String {
         let taken_at = self.taken_at(volume, standby);
-        let instant = taken_at.map(|at| format!(" from {}", instant_text(at, self.now)));
+        // Before its own first round, a leader has only the stored time, which lags.
+        let rounds = self.progress.rounds(&volume.name, standby.node);
+        let bound = match rounds.and_then(|rounds| rounds.taken_at) {
+            Some(_) => "",
+            None => " or later",
+        };
+        let instant = taken_at.map(|at| format!(" from {}{bound}", instant_text(at, self.now)));
         let (node, instant) = (&standby.hostname, instant.unwrap_or_default());
         format!("the standby copy on node {node}{instant}")
     }
@@ -321,7 +327,7 @@ impl SetNotes<'_, '_> {
         });
         let warning = |standby| {
             format!(
-                "volume {name} was emptied or replaced, so {} receives no changes; continue with that copy by `clusterctl volume \
+                "volume {name} was emptied, replaced or restored, so {} receives no changes; continue with that copy by `clusterctl volume \
                  promote --force {name}`, or give it up with `clusterctl volume sync --overwrite {name}`",
                 self.title(volume, standby)
             )

@@ -7,6 +7,9 @@ use std::io::{Read, Seek, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+/// Name of the identity's folder in the state folder.
+pub const IDENTITY: &str = "identity";
+
 /// State and run folder, locked by this process.
 #[derive(Debug)]
 pub struct Paths {
@@ -71,7 +74,7 @@ impl Paths {
     /// Returns the folder of this node's identity.
     #[must_use]
     pub fn identity(&self) -> PathBuf {
-        self.state.join("identity")
+        self.state.join(IDENTITY)
     }
 
     /// Returns the folder of the replicated state.

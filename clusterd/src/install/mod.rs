@@ -11,6 +11,7 @@ mod units;
 
 use crate::cli::Cli;
 use crate::listen::GROUP;
+use crate::paths;
 use anyhow::{Context, Result, bail};
 use nix::fcntl::{Flock, FlockArg};
 use nix::unistd::Group;
@@ -59,6 +60,11 @@ pub fn uninstall(cli: &Cli) -> Result<()> {
     }
     programs::remove()?;
     report("clusterd is uninstalled; its state folder stays, with all volumes and images");
+    if cli.state_dir.join(paths::IDENTITY).exists() {
+        report(
+            "this machine hasn't left its cluster: its network interfaces, firewall tables and mounts stay until the next boot",
+        );
+    }
     Ok(())
 }
 

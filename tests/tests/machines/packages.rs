@@ -244,7 +244,8 @@ fn install_takes_over_from_an_installation_by_hand_and_uninstall_keeps_volumes()
 
         machine.reboot()?;
         wait_for_task(machine)?;
-        machine.ok("clusterd uninstall; /opt/new/clusterd uninstall")?;
+        let printed = machine.ok("clusterd uninstall 2>&1; /opt/new/clusterd uninstall")?;
+        ensure!(printed.contains("until the next boot"), "{printed}");
         check_removed(machine)
     });
 }

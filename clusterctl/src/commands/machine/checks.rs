@@ -28,10 +28,16 @@ pub fn machine(facts: &Facts) -> Vec<String> {
         ));
     }
     if facts.has_identity && facts.member().is_none() {
-        problems.push(format!(
-            "{name} belongs to a cluster, but its clusterd doesn't run as a node; run `systemctl start clusterd` there, and see \
-             `journalctl -u clusterd`"
-        ));
+        problems.push(match facts.installed {
+            Some(_) => format!(
+                "{name} belongs to a cluster, but its clusterd doesn't run as a node; run `systemctl start clusterd` there, and see \
+                 `journalctl -u clusterd`"
+            ),
+            None => format!(
+                "{name} belongs to a cluster, but clusterd was uninstalled; install it there to bring the node back, and then run \
+                 `clusterctl leave --force` if it should join anew"
+            ),
+        });
     }
     problems
 }
@@ -158,9 +164,10 @@ mod tests {
                 Some("already has a node node1"),
             ),
             (
-                Facts::sample("b", "identity yes"),
+                Facts::sample("b", "identity yes\ninstalled 0.2.0"),
                 Some("systemctl start clusterd"),
             ),
+            (Facts::sample("b", "identity yes"), Some("was uninstalled")),
             (Facts::sample("b", "").joined(8, 1), Some("another cluster")),
             (Facts::sample("b", "").joined(7, 2), Some("without leaving")),
         ] {

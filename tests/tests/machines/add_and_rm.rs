@@ -81,7 +81,11 @@ fn the_volume_and_the_context_outlive_the_only_manager() {
             "clusterctl deploy -c store.yml s; clusterctl exec s_db sh -c 'echo kept >/data/file'",
         )?;
         fails(client, "clusterctl machine rm node1", &["the only one"])?;
-        client.ok("clusterctl machine add admin@node2")?;
+        client.ok("clusterctl service create --detach --name web --replicas 0 --route 'http://web.test -> 80' busybox:1")?;
+        contains(
+            &client.ok("clusterctl machine add admin@node2 2>&1")?,
+            &["routes aren't served on node2"],
+        )?;
         fails(
             client,
             "clusterctl machine rm node1 --ssh node1=node2",

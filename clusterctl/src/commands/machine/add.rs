@@ -5,13 +5,13 @@ use super::grow::{self, Growth};
 use super::payload::PackagesArg;
 use super::report::Report;
 use super::roles::Wanted;
-use super::{cluster, facts, parse_host};
-use crate::client;
-use crate::output::FormatArg;
+use super::{board, cluster, facts, parse_host};
+use crate::client::{self, Client};
+use crate::output::{self, FormatArg};
 use crate::ssh::Destination;
 use anyhow::Result;
 use api::model::Role;
-use api::proto::GetJoinTokensRequest;
+use api::proto::{GetJoinTokensRequest, ListRoutesReply, ListRoutesRequest};
 
 /// Install clusterd on machines, and join them to the cluster
 #[derive(Debug, clap::Args)]
@@ -70,9 +70,34 @@ pub async fn run(host: &str, args: Args) -> Result<()> {
         .await?;
     let nodes = growth.join(&manager, cluster).await?;
     drop(machines);
-    Report {
+    let report = Report {
         nodes,
         ..Report::default()
+    };
+    report.print(args.format.format)?;
+    note_missing_routes(&manager, &report).await;
+    Ok(())
+}
+
+/// Names the added machines that serve none of the cluster's routes, such as strict workers.
+async fn note_missing_routes(manager: &Client, report: &Report) {
+    // A leader of an earlier release has no routes.
+    let Ok(reply) = manager
+        .control()
+        .list_routes(ListRoutesRequest::default())
+        .await
+    else {
+        return;
+    };
+    let ListRoutesReply { routes, nodes, .. } = reply.into_inner();
+    let others: Vec<_> = report
+        .added()
+        .filter(|name| !nodes.contains(name))
+        .collect();
+    if !routes.is_empty() && !others.is_empty() {
+        board::print(format_args!(
+            "Note: routes aren't served on {}; `clusterctl cluster update --route-constraint` chooses their nodes",
+            output::join(others)
+        ));
     }
-    .print(args.format.format)
 }

@@ -62,6 +62,12 @@ pub struct Report {
 }
 
 impl Report {
+    /// Returns the host names of the machines that were added.
+    pub fn added(&self) -> impl Iterator<Item = &String> {
+        let added = self.nodes.iter().filter(|row| row.change == Change::Added);
+        added.map(|row| &row.hostname)
+    }
+
     /// Prints everything as JSON, or the nodes as a table.
     pub fn print(&self, format: Format) -> Result<()> {
         if format == Format::Json {

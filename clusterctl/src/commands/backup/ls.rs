@@ -80,12 +80,12 @@ pub fn print(backups: &Backups, format: Format) -> Result<()> {
 pub fn summary(backups: &Backups) -> Option<String> {
     let last = backups.rows.first().map(|row| {
         let note = row.note.clone().unwrap_or_default();
-        format!(
-            "{}, {} on {}",
-            time::format_timestamp(note.at),
-            place(&note.path, &note.repository),
-            row.hostname
-        )
+        let at = time::format_timestamp(note.at);
+        let place = place(&note.path, &note.repository);
+        match note.repository.is_empty() {
+            true => format!("{at}, {place} on {}", row.hostname),
+            false => format!("{at}, {place}"),
+        }
     });
     match (&backups.plan, last) {
         (None, None) => None,

@@ -18,7 +18,7 @@ use crate::commands::rows::{NodeRow, ServiceRow, convert_rows};
 use crate::exit;
 use crate::output::{self, FormatArg};
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use api::model::{EXCLUSIVE_LEASE_MS, NodeId, Role};
+use api::model::{EXCLUSIVE_LEASE_MS, NodeId, Role, seconds_text};
 use api::proto::{
     GetStatusRequest, GetUnlockKeyRequest, InspectClusterRequest, ListServicesRequest,
     UnlockRequest,
@@ -391,8 +391,9 @@ async fn warn_of_short_leases(manager: &Client) -> Result<()> {
             .filter(|ms| *ms < EXCLUSIVE_LEASE_MS)
         {
             board::print(format_args!(
-                "Warning: service {} has a stop_after of {lease_ms} ms: a slower restart of clusterd stops its tasks",
-                spec.name
+                "Warning: service {} has a lease of {}, from stop_after or x-standby: a slower restart of clusterd stops its tasks",
+                spec.name,
+                seconds_text(lease_ms)
             ));
         }
     }

@@ -1,7 +1,7 @@
 //! Packets between containers, nodes and neighbours, with and without the daemon.
 
 use anyhow::{Context, Result, ensure};
-use cluster_tests::{Lab, Node, paths, wait_for};
+use cluster_tests::{Lab, Node, paths, procfs, wait_for};
 use overlay::linux::Ns;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, TcpStream, UdpSocket};
@@ -94,6 +94,19 @@ fn start(node: &Node<'_>) -> Result<()> {
     is_member(node)
 }
 
+/// Waits until all threads have stopped. One that still runs could take a question and keep it.
+fn is_frozen(pid: i32) -> Result<()> {
+    wait_for("the daemon is frozen", LIMIT, || {
+        for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+            let id = thread?.file_name().to_string_lossy().parse()?;
+            if procfs::process(id)?.state != 'T' {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    })
+}
+
 fn no_companion(node: &Node<'_>) -> Result<()> {
     wait_for("the companion has ended", LIMIT, || {
         Ok(sh(node, COMPANIONS)?.is_empty())
@@ -162,7 +175,7 @@ fn without_a_daemon(node: &Node<'_>) -> Result<()> {
 
     let daemon = node.clusterd()?.context("no daemon")?;
     daemon.signal(libc::SIGSTOP)?;
-    let while_frozen = resolves();
+    let while_frozen = is_frozen(daemon.pid).and_then(|()| resolves());
     daemon.signal(libc::SIGCONT)?;
     while_frozen?;
     for end in [Node::kill, Node::stop] {

@@ -2,7 +2,7 @@
 
 use super::backup::Backup;
 use super::printable;
-use crate::control::volumes::changed;
+use crate::control::volumes::{brings_policies, changed};
 use crate::control::{Change, Control};
 use api::model::NodeId;
 use api::state::{Event, State};
@@ -50,7 +50,7 @@ pub(crate) async fn run(control: &Control) {
             });
         }
         let matters = |event: &Event| match event {
-            Event::Stack(..) => true,
+            Event::Stack(..) => is_used || brings_policies(event),
             Event::Volume(..) | Event::Node(..) | Event::Service(..) => is_used,
             Event::Repository(..) => is_used,
             _ => false,

@@ -216,3 +216,9 @@ pub(super) async fn changed(
         }
     }
 }
+
+/// Returns true if an event leaves a stack with `x-backup` or `x-standby`. While none has them, jobs wait for that: a search
+/// of all stacks after each deploy would slow down writes.
+pub(super) fn brings_policies(event: &api::state::Event) -> bool {
+    matches!(event, api::state::Event::Stack(_, _, Some(stack)) if !stack.policies.is_empty())
+}

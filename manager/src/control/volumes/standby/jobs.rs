@@ -4,7 +4,7 @@
 //! starts them again.
 
 use super::{begin_promotion, change, pull};
-use crate::control::volumes::{changed, spares};
+use crate::control::volumes::{brings_policies, changed, spares};
 use crate::control::{Change, Control};
 use api::model::{CopyId, NodeId, StandbyPolicy, Timestamp};
 use api::state::{Event, State};
@@ -79,9 +79,11 @@ fn due(state: &State) -> BTreeSet<Job> {
     jobs
 }
 
-fn matters(event: &Event) -> bool {
+fn matters(event: &Event, is_used: bool) -> bool {
     match event {
-        Event::Volume(..) | Event::Node(..) | Event::Service(..) | Event::Stack(..) => true,
+        Event::Volume(..) | Event::Node(..) => true,
+        _ if !is_used => brings_policies(event),
+        Event::Service(..) | Event::Stack(..) => true,
         Event::Task(_, _, new) => new.as_ref().is_none_or(|new| new.status.state.is_ended()),
         _ => false,
     }
@@ -94,7 +96,7 @@ pub(crate) async fn run(control: &Control) {
     let (mut started, mut running) = (BTreeMap::new(), FuturesUnordered::new());
     loop {
         let state = control.local.handle.read(State::clone);
-        let due = due(&state);
+        let (due, is_used) = (due(&state), is_used(&state));
         control.standbys.prune(&state);
         drop(state);
         started.retain(|job, _| due.contains(job));
@@ -120,7 +122,7 @@ pub(crate) async fn run(control: &Control) {
             });
         }
         tokio::select! {
-            is_open = changed(&mut watcher, matters) => {
+            is_open = changed(&mut watcher, |event| matters(event, is_used)) => {
                 if !is_open {
                     return;
                 }

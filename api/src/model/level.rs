@@ -15,8 +15,10 @@ const LEVEL_CONTAINERS: u32 = 2;
 pub const LEVEL_VOLUMES: u32 = 3;
 /// Level that adds delayed replacement, rebalancing, strict workers and the settings of the data path.
 pub const LEVEL_GUARDS: u32 = 4;
+/// Level that adds the releases of stacks, and the return of a slot to the revision that last worked.
+pub const LEVEL_RELEASES: u32 = 5;
 /// Level of this release.
-pub const LEVEL: u32 = LEVEL_GUARDS;
+pub const LEVEL: u32 = LEVEL_RELEASES;
 
 impl NodeDescription {
     /// Returns the node's level, also for releases that don't report one.

@@ -9,7 +9,7 @@
 //! - `database.rs`: opens sled and translates its errors.
 //! - `durable_position.rs`: a file that records how far the log is durable.
 //! - `flusher.rs`: group commit; `sync_times.rs`: durations of the last syncs.
-//! - `preallocate.rs` and `sync_file_range.rs`: make each sync cheaper.
+//! - `preallocate.rs`: makes each sync cheaper.
 //! - `store.rs`: the store itself; `read.rs`, `purge.rs`, `startup_check.rs` and `open.rs` add to it.
 
 mod appended_bytes;
@@ -26,7 +26,6 @@ mod read;
 mod recent_entries;
 mod startup_check;
 mod store;
-mod sync_file_range;
 mod sync_times;
 #[cfg(test)]
 mod tests;

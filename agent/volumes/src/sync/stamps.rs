@@ -26,6 +26,9 @@ const RELIABLE_FILE_SYSTEMS: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 const CLEAN_FILE_TIME: Duration = Duration::from_micros(30);
 /// After this number of dirty files, one sync of the file system is cheaper than going on singly.
 const DIRTY_FILES_MAX: u64 = 1000;
+/// Part of each stamp. Voids the stamps of 0.2.0 and earlier, which were issued without a writeback:
+/// copies that have them are compared by content once.
+const GENERATION: &[u8] = b"2";
 
 pub struct Stamps {
     reliable: bool,
@@ -40,7 +43,7 @@ impl Stamps {
         let file_system = statfs(dir).at(dir, b"")?.filesystem_type().0 as u32;
         Ok(Self {
             reliable: RELIABLE_FILE_SYSTEMS.contains(&file_system),
-            boot: hash(&fs::read(boot_id).at(boot_id, b"")?),
+            boot: hash(&[&fs::read(boot_id).at(boot_id, b"")?, GENERATION].concat()),
             dirty_files: 0,
         })
     }

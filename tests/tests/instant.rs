@@ -1,6 +1,6 @@
 //! A backup has one instant of a service's volumes, and the service runs on whatever happens meanwhile.
 
-use crate::shell::{Shell, in_lab};
+use crate::shell::{Shell, on_own_disks};
 use anyhow::{Result, ensure};
 
 /// The service counts in two volumes in turn. Its policy allows no restart. Files in `/flags` slow it down.
@@ -29,7 +29,7 @@ const VOLUMES: &str = "/var/lib/clusterd/volumes";
 
 #[test]
 fn backups_are_consistent_and_the_service_runs_on() {
-    in_lab(1, |[node]| {
+    on_own_disks(1, |[node]| {
         node.ok("mkdir flags; CLUSTERCTL_PASSPHRASE='a long passphrase' clusterctl repository create local /srv/repository")?;
         node.deploy(STACK)?;
         all_writers_are_frozen(node)?;

@@ -136,6 +136,27 @@ fn a_reboot_keeps_only_the_disk() -> Result<()> {
 }
 
 #[test]
+fn a_shutdown_stops_containers_in_order_and_an_own_disk_is_kept() {
+    crate::shell::on_own_disks(1, |[first, second]| {
+        let device = "stat -c %d /var/lib/clusterd /srv | uniq";
+        let (own, other) = (first.ok(device)?, second.ok(device)?);
+        ensure!(own != other && own.lines().count() == 1, "{own}; {other}");
+        let script =
+            "trap 'sleep 1; echo stopped >/srv/end; exit' TERM; touch /srv/end; sleep 1000 & wait";
+        let id = first.ok(&format!(
+            "docker run -d -v /srv:/srv busybox:1 sh -c \"{script}\""
+        ))?;
+        first.prints_soon("ls", "end")?;
+        first.0.shutdown()?;
+        ensure!(first.run("true").is_err(), "the node is on");
+        let has_cgroup = |root: &std::path::PathBuf| root.join("clusterd").join(&id).exists();
+        ensure!(!cluster_tests::lab::cgroup_roots().iter().any(has_cgroup));
+        first.0.reboot()?;
+        first.prints("cat end", "stopped")
+    });
+}
+
+#[test]
 fn a_rebooted_node_has_a_new_boot_id_and_new_containers() {
     let lab = Lab::builder().up().expect("a lab");
     lab.passes(reboot_with_a_task(&lab));

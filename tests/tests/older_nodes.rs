@@ -1,10 +1,10 @@
-//! A cluster in the middle of an upgrade from 8d19223. The first run builds that release.
+//! A cluster in the middle of an upgrade from 8d19223 or from 0.2.0. The first run builds these releases.
 
-use crate::shell::Shell;
+use crate::shell::{Shell, in_lab_of};
 use anyhow::Result;
+use api::model::{LEVEL, LEVEL_GUARDS};
 use cluster_tests::machines::files;
-use cluster_tests::{Lab, paths};
-use std::path::Path;
+use cluster_tests::{Lab, lab::Programs};
 
 const WEB: &str = "services:
   web: {<<: *idle, deploy: {mode: global}}";
@@ -13,35 +13,54 @@ const GELF: &str = "services:
     <<: *idle
     logging: {driver: gelf, options: {gelf-address: 'udp://127.0.0.1:12201'}}
     deploy: {placement: {constraints: [node.hostname==node3]}}";
+const WITH_DATA: &str = "services:
+  db:
+    <<: *idle
+    volumes: ['db:/data']
+    x-routes: ['http://db.test -> 80']
+    deploy: {placement: {constraints: [node.hostname!=node1]}}
+volumes: {db: {x-standby: {every: 1h}}}";
 const TOO_EARLY: &str = "a manager runs an earlier release";
-
-/// Lets the lab start this program from now on.
-fn link(bin: &Path, release: &Path, name: &str) -> Result<()> {
-    let next = bin.join("next");
-    std::os::unix::fs::symlink(release.join(name), &next)?;
-    Ok(std::fs::rename(next, bin.join(name))?)
-}
 
 fn upgrade(node: Shell<'_>) -> Result<()> {
     node.0.stop()?;
     node.0.start()
 }
 
-fn scenario(lab: &Lab, bin: &Path) -> Result<()> {
-    let [manager, new, old] = [1, 2, 3].map(|number| Shell(lab.node(number)));
-    let image = paths::image("busybox")?;
-    manager.ok(&format!("c image load -i '{}'", image.display()))?;
-    manager.deploy(WEB)?;
-    let tasks = "c service ps --format json s_web | jq -r '.[].id' | sort";
-    let before = manager.ok(tasks)?;
-    for name in ["clusterd", "clusterctl"] {
-        link(bin, &paths::bin_dir()?, name)?;
-    }
+/// Runs a scenario on two managers and a worker of a release, each of which is upgraded at its next start. Tasks keep running
+/// throughout.
+fn from(commit: &str, scenario: fn([Shell<'_>; 3]) -> Result<()>) -> Result<()> {
+    let programs = Programs::of(&files::release(commit)?)?;
+    let builder = Lab::builder().bin_dir(programs.dir().to_owned());
+    in_lab_of(builder.managers(2), |nodes @ [manager, new, old]| {
+        manager.deploy(WEB)?;
+        let tasks = "c service ps --format json s_web | jq -r '.[].id' | sort";
+        let before = manager.ok(tasks)?;
+        programs.upgrade()?;
+        upgrade(new)?;
+        new.prints_soon("docker service ls", "3/3")?;
+        new.write(GELF)?;
+        scenario(nodes)?;
 
+        manager.prints(tasks, &before)?;
+        for node in nodes {
+            let id = node.ok("docker ps -q -f name=s_web")?;
+            node.prints(&format!("docker exec {id} echo reached"), "reached")?;
+        }
+        for id in before.lines() {
+            manager.prints(&format!("c exec {id} echo reached"), "reached")?;
+        }
+        manager.prints("c ps --node node3", "s_web")?;
+
+        upgrade(old)?;
+        manager.runs_on("logs_logged", "node3")?;
+        manager.prints(tasks, &before)
+    });
+    Ok(())
+}
+
+fn new_settings_wait([manager, new, _]: [Shell<'_>; 3]) -> Result<()> {
     // The leader, which is the first manager, would drop these settings without an error.
-    upgrade(new)?;
-    new.prints_soon("docker service ls", "3/3")?;
-    new.write(GELF)?;
     new.fails("c deploy logs", TOO_EARLY)?;
     let job = "docker service create -d --no-resolve-image --mode replicated-job --replicas 4 --max-concurrent 2 busybox:1 true";
     new.fails(job, TOO_EARLY)?;
@@ -58,19 +77,25 @@ fn scenario(lab: &Lab, bin: &Path) -> Result<()> {
 
     upgrade(manager)?;
     new.prints_soon("c deploy -d logs", "logs_logged")?;
-    new.waits("logs_logged", "fluentd and gelf")?;
-    manager.prints(tasks, &before)?;
-    for (node, id) in [manager, new, old].map(|node| (node, node.ok("docker ps -q"))) {
-        node.prints(&format!("docker exec {} echo reached", id?), "reached")?;
-    }
-    for id in before.lines() {
-        manager.prints(&format!("c exec {id} echo reached"), "reached")?;
-    }
-    manager.prints("c ps --node node3", "s_web")?;
+    new.waits("logs_logged", "fluentd and gelf")
+}
 
-    upgrade(old)?;
-    manager.runs_on("logs_logged", "node3")?;
-    manager.prints(tasks, &before)
+/// The worker of level 4 gets settings, routes and standbys of that level, before and after the cluster's level rises.
+fn settings_of_level_4_work([manager, new, old]: [Shell<'_>; 3]) -> Result<()> {
+    let level = "c status --format json | jq .level";
+    new.ok("c deploy logs")?;
+    new.prints(level, &LEVEL_GUARDS.to_string())?;
+
+    upgrade(manager)?;
+    new.prints_soon(level, &LEVEL.to_string())?;
+    new.write(WITH_DATA)?;
+    new.ok("c volume create --node node2 data_db; c deploy data; c exec data_db touch /data/kept")?;
+    new.prints_soon("c route ls --format json | jq '.[0].nodes'", "node3")?;
+    new.prints_soon("c volume sync data_db", "node3")?;
+    new.ok("c volume move data_db node3; c service restart logs_logged")?;
+    new.prints_soon("c exec data_db ls /data", "kept")?;
+    old.prints("c service ls", "data_db")?;
+    new.fails("c node promote node3", "upgrade")
 }
 
 mod long {
@@ -79,15 +104,12 @@ mod long {
     #[test]
     #[ignore = "long: make test-long"]
     fn new_settings_wait_for_the_upgrade_and_tasks_stay() -> Result<()> {
-        let (earlier, built) = (files::release("8d19223")?, paths::bin_dir()?);
-        let bin = tempfile::tempdir_in(&built)?;
-        link(bin.path(), &built, "lab")?;
-        for name in ["clusterd", "clusterctl"] {
-            link(bin.path(), &earlier, name)?;
-        }
-        let builder = Lab::builder().nodes(3).managers(2);
-        let lab = builder.bin_dir(bin.path().to_owned()).up()?;
-        lab.passes(scenario(&lab, bin.path()));
-        Ok(())
+        from("8d19223", new_settings_wait)
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn nodes_of_0_2_0_keep_their_features_and_tasks() -> Result<()> {
+        from("c822373f", settings_of_level_4_work)
     }
 }

@@ -1,7 +1,7 @@
 //! Shell scripts on the nodes of a lab.
 
 use anyhow::{Result, ensure};
-use cluster_tests::{Lab, Node, paths, wait_for};
+use cluster_tests::{Builder, Lab, Node, paths, wait_for};
 use std::time::Duration;
 
 pub const LIMIT: Duration = Duration::from_secs(90);
@@ -84,11 +84,23 @@ pub fn in_lab<const N: usize>(
     managers: usize,
     scenario: impl FnOnce([Shell<'_>; N]) -> Result<()>,
 ) {
-    let lab = Lab::builder()
-        .nodes(N)
-        .managers(managers)
-        .up()
-        .expect("a lab");
+    in_lab_of(Lab::builder().managers(managers), scenario);
+}
+
+/// Does the same as [`in_lab`], with a file system for each node.
+pub fn on_own_disks<const N: usize>(
+    managers: usize,
+    scenario: impl FnOnce([Shell<'_>; N]) -> Result<()>,
+) {
+    in_lab_of(Lab::builder().managers(managers).own_disks(), scenario);
+}
+
+/// Does the same as [`in_lab`], with further options.
+pub fn in_lab_of<const N: usize>(
+    builder: Builder,
+    scenario: impl FnOnce([Shell<'_>; N]) -> Result<()>,
+) {
+    let lab = builder.nodes(N).up().expect("a lab");
     let shells = std::array::from_fn(|index| Shell(lab.node(index + 1)));
     let load = format!(
         "c image load -i '{}'",

@@ -117,6 +117,8 @@ enum Cmd {
     Reboot(OneNode),
     /// Kill all processes of a node and leave it off until `lab reboot`
     PowerOff(OneNode),
+    /// Stop clusterd and its containers as systemd does, and leave the node off until `lab reboot`
+    Shutdown(OneNode),
     /// Display the log of clusterd on a node
     Logs {
         #[command(flatten)]
@@ -165,6 +167,9 @@ struct Up {
     /// Add the host `neighbour`, which runs no clusterd
     #[arg(long)]
     neighbour: bool,
+    /// Give each node its own ext4 file system of 8 GiB, in a sparse file
+    #[arg(long)]
+    own_disks: bool,
     /// Folder of clusterd and clusterctl [default: that of lab]
     #[arg(long)]
     bin_dir: Option<PathBuf>,
@@ -241,6 +246,7 @@ fn execute(command: Cmd) -> Result<()> {
         Cmd::Kill(of) => daemon::kill(&Record::find(&of.which.name)?, &of.node),
         Cmd::Reboot(of) => Node::find(&Record::find(&of.which.name)?, &of.node)?.reboot(),
         Cmd::PowerOff(of) => Node::find(&Record::find(&of.which.name)?, &of.node)?.power_off(),
+        Cmd::Shutdown(of) => Node::find(&Record::find(&of.which.name)?, &of.node)?.shutdown(),
         Cmd::Cut { of, silent } => {
             let how = if silent { Cut::Silent } else { Cut::Unplugged };
             links::cut(&Record::find(&of.which.name)?, &of.node, how)
@@ -276,6 +282,7 @@ fn up(up: Up) -> Result<()> {
         nat: up.nat.into_iter().collect(),
         neighbour: up.neighbour,
     };
+    options.own_disks = up.own_disks;
     options.start = !up.no_clusterd;
     options.init = options.start && !up.no_init;
     options.clusterd_args = up.clusterd_args;

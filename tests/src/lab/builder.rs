@@ -31,6 +31,7 @@ pub struct Builder {
     bin_dir: Option<PathBuf>,
     clusterd_args: Vec<String>,
     false_clocks: bool,
+    own_disks: bool,
     wiring: Wiring,
 }
 
@@ -46,6 +47,7 @@ impl Lab {
             bin_dir: None,
             clusterd_args: vec![],
             false_clocks: false,
+            own_disks: false,
             wiring: Wiring::default(),
         }
     }
@@ -151,6 +153,13 @@ impl Builder {
         self
     }
 
+    /// Gives every node its own file system. The machine then reaches a node's files only through the node.
+    #[must_use]
+    pub fn own_disks(mut self) -> Self {
+        self.own_disks = true;
+        self
+    }
+
     /// Gives every node an `eth1` in a private network, on which the cluster is created.
     #[must_use]
     pub fn second_interface(mut self) -> Self {
@@ -200,6 +209,7 @@ impl Builder {
         options.init = self.start && self.init;
         options.clusterd_args = self.clusterd_args;
         options.false_clocks = self.false_clocks;
+        options.own_disks = self.own_disks;
         options.wiring = self.wiring;
         options.owner = Some(own);
         Ok(Lab {

@@ -13,6 +13,7 @@ use std::{
 use anyhow::{Result, bail, ensure};
 
 use super::{
+    disk,
     find::{self, Marks},
     folders, holder, links, names,
     record::{self, Record},
@@ -138,7 +139,7 @@ fn kill_all(
     let end = Instant::now() + LIMIT;
     loop {
         let mut recorded = recorded.to_vec();
-        recorded.extend(holders(dir)?);
+        recorded.extend(holder::find(dir)?);
         let found = find::processes(marks, &recorded)?;
         if found.is_empty() {
             recorded.iter().for_each(ProcessId::reap);
@@ -160,23 +161,6 @@ fn kill_all(
         thread::sleep(Duration::from_millis(5));
         found.iter().for_each(|p| p.id.reap());
     }
-}
-
-/// Finds holders in `dir` by their command line. A holder that was started just before a crash may be missing in the
-/// record and have no marks yet.
-fn holders(dir: &Path) -> Result<Vec<ProcessId>> {
-    let mut found = Vec::new();
-    for process in crate::procfs::processes()? {
-        let line = fs::read(format!("/proc/{}/cmdline", process.id.pid)).unwrap_or_default();
-        let words: Vec<&[u8]> = line.split(|b| *b == 0).collect();
-        if words.get(1) == Some(&holder::COMMAND.as_bytes())
-            && let Some(place) = words.get(2)
-            && Path::new(String::from_utf8_lossy(place).as_ref()).starts_with(dir)
-        {
-            found.push(process.id);
-        }
-    }
-    Ok(found)
 }
 
 fn node_dirs(dir: &Path) -> Vec<PathBuf> {
@@ -223,6 +207,7 @@ fn remove_all_but_logs(dir: &Path, nodes: &[PathBuf], problems: &mut Vec<String>
         for (_, name) in folders::ON_DISK {
             remove_dir(&node.join(name), problems);
         }
+        let _ = fs::remove_file(node.join(disk::IMAGE));
         let log = node.join("log").join("clusterd.log");
         logs.extend(log.is_file().then_some(log));
     }

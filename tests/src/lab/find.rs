@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::Result;
 
-use super::folders;
+use super::{disk, folders, holder};
 use crate::procfs::{self, Mount, Process, ProcessId};
 
 /// Properties of mounts that identify one node's processes.
@@ -29,11 +29,10 @@ impl Marks {
     /// Returns the marks of a node, given its folder.
     #[must_use]
     pub fn of(node_dir: &Path) -> Self {
-        let state_dir = node_dir.join("state");
         Self {
             source: folders::marker(node_dir),
-            state: procfs::device_path(&state_dir),
-            state_dir,
+            state: procfs::device_path(&node_dir.join("state")),
+            state_dir: state_dir(node_dir),
         }
     }
 
@@ -56,6 +55,19 @@ impl Marks {
             .filter_map(|option| option.strip_prefix("upperdir="))
             .filter_map(|upper| Path::new(upper).strip_prefix(folders::STATE).ok())
             .any(|inside| inside.components().count() > 0 && self.state_dir.join(inside).exists())
+    }
+}
+
+/// Returns the machine's path to a node's state folder. On the node's own file system, it leads through the holder.
+fn state_dir(node_dir: &Path) -> PathBuf {
+    let has_disk = node_dir.join(disk::IMAGE).exists();
+    let holders = has_disk.then(|| holder::find(node_dir).ok()).flatten();
+    match holders.as_deref() {
+        Some([holder, ..]) => {
+            let inside = node_dir.join(disk::MOUNT_POINT).join("state");
+            format!("/proc/{}/root{}", holder.pid, inside.display()).into()
+        }
+        _ => node_dir.join("state"),
     }
 }
 
@@ -144,7 +156,7 @@ pub fn cgroups_of(processes: &[Process]) -> BTreeSet<String> {
 pub fn cgroups_left(node_dirs: &[PathBuf]) -> BTreeSet<String> {
     let mut ids = BTreeSet::new();
     for dir in node_dirs {
-        folder_names(&dir.join("state"), 3, &mut ids);
+        folder_names(&state_dir(dir), 3, &mut ids);
     }
     // The folder of a task has the task's id, and its cgroup that of its container.
     let tasks: Vec<api::model::TaskId> = ids.iter().filter_map(|id| id.parse().ok()).collect();

@@ -93,7 +93,8 @@ fn with_link_targets(paths: impl IntoIterator<Item = PathBuf>) -> BTreeSet<PathB
 
 /// Mounts a node's own folders and then the `shared` paths. The caller must be in the node's mount namespace.
 pub(super) fn mount_all(node_dir: &Path, shared: &[PathBuf]) -> Result<()> {
-    let own = ON_DISK.map(|(point, name)| (node_dir.join(name), Path::new(point)));
+    let disk = super::disk::mount(node_dir)?;
+    let own = ON_DISK.map(|(point, name)| (disk.join(name), Path::new(point)));
     let shared = shared.iter().filter(|path| path.exists());
     // Open all sources first, because each mount may hide some.
     let mut binds = Vec::new();

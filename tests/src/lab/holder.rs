@@ -68,6 +68,23 @@ pub fn spawn(record: &Record, role: Role, dir: &Path) -> Result<ProcessId> {
     Ok(ProcessId::of(i32::try_from(child.id())?)?)
 }
 
+/// Finds holders in `dir` by their command line. A holder that was started just before a crash may be missing in the
+/// record and have no marks yet.
+pub(super) fn find(dir: &Path) -> Result<Vec<ProcessId>> {
+    let mut found = Vec::new();
+    for process in crate::procfs::processes()? {
+        let line = fs::read(format!("/proc/{}/cmdline", process.id.pid)).unwrap_or_default();
+        let words: Vec<&[u8]> = line.split(|b| *b == 0).collect();
+        if words.get(1) == Some(&COMMAND.as_bytes())
+            && let Some(place) = words.get(2)
+            && Path::new(String::from_utf8_lossy(place).as_ref()).starts_with(dir)
+        {
+            found.push(process.id);
+        }
+    }
+    Ok(found)
+}
+
 /// Runs the holder. Returns only if the namespaces can't be created.
 pub fn main(args: &[OsString]) -> Result<()> {
     let dir = args

@@ -110,6 +110,11 @@ impl<'a> Node<'a> {
         daemon::kill(self.record, self.name())
     }
 
+    /// Stops clusterd and then its containers, as systemd does at a shutdown, and powers the node off.
+    pub fn shutdown(&self) -> Result<()> {
+        power::shutdown(self.record, self.name())
+    }
+
     /// Kills all processes of the node and drops its `/run`, mounts and network. [`Node::reboot`] boots it again.
     pub fn power_off(&self) -> Result<()> {
         power::off(self.record, self.name())
@@ -118,6 +123,12 @@ impl<'a> Node<'a> {
     /// Powers the node off and boots it with the same disk. Starts clusterd, unless it has never run on the node.
     pub fn reboot(&self) -> Result<()> {
         power::reboot(self.record, self.name())
+    }
+
+    /// Powers the node off and gives it an empty file system of its own.
+    pub fn replace_disk(&self) -> Result<()> {
+        self.power_off()?;
+        super::disk::create(&self.record.node_dir(self.name())?)
     }
 
     /// Disconnects the node from the network.

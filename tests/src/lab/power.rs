@@ -1,13 +1,33 @@
-//! Powers a node off and boots it again. Nodes share the machine's page cache, so writes that weren't synced survive.
+//! Shuts a node down, powers it off and boots it again. Nodes share the machine's page cache, so writes that weren't synced survive.
 
 use anyhow::Result;
 
 use super::{
-    daemon, down,
+    Node, daemon, down,
     holder::{self, Role},
     links,
     record::{self, Record},
 };
+
+/// The units of a node, in the order in which systemd stops them.
+const UNITS: [&str; 2] = [
+    include_str!("../../../clusterd/packaging/clusterd.service"),
+    include_str!("../../../clusterd/packaging/clusterd-containers.service"),
+];
+
+/// Stops the units as systemd does, while the network is up, and then powers the node off.
+pub fn shutdown(record: &Record, node: &str) -> Result<()> {
+    for unit in UNITS {
+        let commands = unit.lines().filter_map(|l| l.strip_prefix("ExecStop="));
+        for command in commands {
+            let words = command.trim_start_matches("/usr/local/bin/").split(' ');
+            Node::find(record, node)?.run_ok(words)?;
+        }
+        // The main process gets SIGTERM after the unit's commands. Only the first unit has one.
+        daemon::stop(record, node)?;
+    }
+    off(record, node)
+}
 
 /// Kills all processes of a node, which ends its namespaces. Succeeds if the node is off.
 pub fn off(record: &Record, node: &str) -> Result<()> {

@@ -10,7 +10,7 @@ use ipnet::Ipv4Net;
 use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, statfs};
 
 use super::{
-    Wiring, clock, daemon, down, folders,
+    Wiring, clock, daemon, disk, down, folders,
     holder::{self, Role},
     links, names,
     node::{self, ROOT_HINT},
@@ -40,6 +40,8 @@ pub struct Options {
     pub clusterd_args: Vec<String>,
     /// Give every clusterd its own wall clock, which is right at first.
     pub false_clocks: bool,
+    /// Give every node its own file system.
+    pub own_disks: bool,
     /// The process after whose end the lab is removed.
     pub owner: Option<ProcessId>,
 }
@@ -59,6 +61,7 @@ impl Options {
             init: true,
             clusterd_args: vec![],
             false_clocks: false,
+            own_disks: false,
             owner: None,
         }
     }
@@ -194,6 +197,9 @@ fn create(options: &Options, record: &mut Record, print: &dyn Fn(&str)) -> Resul
     record.save()?;
     let hosts: Vec<String> = record.hosts().map(|host| host.name.clone()).collect();
     for name in hosts {
+        if options.own_disks {
+            disk::create(&dir.join(&name))?;
+        }
         let holder = holder::spawn(record, Role::Node, &dir.join(&name))?;
         record.set_holder(&name, holder);
         record.save()?;

@@ -1,10 +1,10 @@
 //! Files and folders beside the Compose file, on nodes that lack them.
 
-use super::{contains, in_lab};
+use super::{contains, on_own_disks};
 
 #[test]
 fn project_files_reach_their_tasks_roll_back_and_outlive_the_leader() {
-    in_lab(3, |[first, second, _, worker, other]| {
+    on_own_disks(3, |[first, second, _, worker, other]| {
         first.ok("mkdir site; echo first-version >nginx.conf; echo page >site/index; ln -s index site/link; chown 33:44 site/index; chmod 640 site/index")?;
         first.ok("echo \"services: {base: {volumes: ['.:/site:ro']}}\" >site/base.yml")?;
         first.ok("c node update --availability pause node5")?;
@@ -49,7 +49,7 @@ fn project_files_reach_their_tasks_roll_back_and_outlive_the_leader() {
 
 #[test]
 fn a_writable_folder_is_created_once_and_holds_its_task() {
-    in_lab(1, |[manager, second, third]| {
+    on_own_disks(1, |[manager, second, third]| {
         const READ: &str = "c exec s_db cat /data/rows";
         manager.ok("mkdir data; echo seed >data/rows; c node update --availability pause node3")?;
         let said = manager.deploy("services: {db: {<<: *idle, volumes: ['./data:/data'], deploy: {placement: {constraints: [node.role==worker]}}}}")?;
@@ -93,7 +93,7 @@ fn a_writable_folder_is_created_once_and_holds_its_task() {
 
 #[test]
 fn a_reader_runs_with_the_folder_around_it_and_a_folder_can_become_a_copy() {
-    in_lab(1, |[manager, _, _]| {
+    on_own_disks(1, |[manager, _, _]| {
         manager.ok("mkdir -p data/public; echo seed >data/rows; c node drain node1")?;
         let on_workers = "deploy: {placement: {constraints: [node.role==worker]}}";
         manager.deploy(&format!(
@@ -118,7 +118,7 @@ fn a_reader_runs_with_the_folder_around_it_and_a_folder_can_become_a_copy() {
 
 #[test]
 fn a_task_waits_for_a_disk_that_a_reboot_has_not_mounted() {
-    in_lab(1, |[node]| {
+    on_own_disks(1, |[node]| {
         const MOUNT: &str = "mkdir -p /mnt/disk new; mount -t tmpfs none new; echo precious >new/rows; mount --bind new /mnt/disk";
         node.ok(MOUNT)?;
         node.deploy("services: {db: {<<: *idle, volumes: ['/mnt/disk:/data']}}")?;

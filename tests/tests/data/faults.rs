@@ -1,6 +1,6 @@
 //! MariaDB moves while a client writes, with a fault at each step. Every acknowledged row is there afterwards.
 
-use super::{LIMIT, Shell, in_lab};
+use super::{LIMIT, Shell, on_own_disks};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::lab::links::Cut;
 use cluster_tests::{paths, wait_for};
@@ -169,12 +169,12 @@ fn check_rows(client: Shell<'_>) -> Result<()> {
 
 #[test]
 fn the_target_is_killed() {
-    in_lab::<3>(1, |nodes| scenario(&nodes, Fault::KillTarget));
+    on_own_disks::<3>(1, |nodes| scenario(&nodes, Fault::KillTarget));
 }
 
 #[test]
 fn the_user_presses_ctrl_c() {
-    in_lab::<3>(1, |nodes| scenario(&nodes, Fault::Interrupt));
+    on_own_disks::<3>(1, |nodes| scenario(&nodes, Fault::Interrupt));
 }
 
 mod long {
@@ -183,24 +183,24 @@ mod long {
     #[test]
     #[ignore = "long: make test-long"]
     fn the_source_is_killed() {
-        in_lab::<3>(1, |nodes| scenario(&nodes, Fault::KillSource));
+        on_own_disks::<3>(1, |nodes| scenario(&nodes, Fault::KillSource));
     }
 
     #[test]
     #[ignore = "long: make test-long"]
     fn the_leader_is_killed() {
-        in_lab::<5>(3, |nodes| scenario(&nodes, Fault::KillLeader));
+        on_own_disks::<5>(3, |nodes| scenario(&nodes, Fault::KillLeader));
     }
 
     #[test]
     #[ignore = "long: make test-long"]
     fn the_link_is_cut() {
-        in_lab::<3>(1, |nodes| scenario(&nodes, Fault::CutLink));
+        on_own_disks::<3>(1, |nodes| scenario(&nodes, Fault::CutLink));
     }
 
     #[test]
     #[ignore = "long: make test-long"]
     fn the_targets_disk_fills() {
-        in_lab::<3>(1, |nodes| scenario(&nodes, Fault::FillDisk));
+        on_own_disks::<3>(1, |nodes| scenario(&nodes, Fault::FillDisk));
     }
 }

@@ -1,6 +1,6 @@
 //! Routine work deletes nothing that a service needs, and starts no task without its data.
 
-use super::{Shell, contains, in_lab};
+use super::{Shell, contains, on_own_disks};
 use anyhow::Result;
 
 const DB: &str = "services: {db: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: {}}";
@@ -20,7 +20,7 @@ fn database(manager: Shell<'_>) -> Result<()> {
 
 #[test]
 fn no_prune_removes_what_a_stopped_service_needs_even_without_a_manager() {
-    in_lab(1, |[manager, worker]| {
+    on_own_disks(1, |[manager, worker]| {
         database(manager)?;
         let prune = || {
             worker.prints_soon("docker volume rm s_data || true", "in use by service s_db")?;
@@ -79,7 +79,7 @@ fn no_prune_removes_what_a_stopped_service_needs_even_without_a_manager() {
 
 #[test]
 fn a_replaced_manager_brings_its_volumes_back() {
-    in_lab(3, |[first, second, _]| {
+    on_own_disks(3, |[first, second, _]| {
         database(first)?;
         let remove = || {
             second.0.stop()?;
@@ -122,7 +122,7 @@ fn a_replaced_manager_brings_its_volumes_back() {
 
 #[test]
 fn the_volume_of_an_image_outlives_its_task_and_the_image_its_node() {
-    in_lab(1, |[manager, worker]| {
+    on_own_disks(1, |[manager, worker]| {
         let build = |version| {
             worker.ok(&format!(
                 "printf 'FROM busybox:1\\nVOLUME /data\\nENV VERSION={version}' >Dockerfile; DOCKER_BUILDKIT=0 docker build -q -t localhost/db . 2>/dev/null"
@@ -166,7 +166,7 @@ fn the_volume_of_an_image_outlives_its_task_and_the_image_its_node() {
 
 #[test]
 fn services_that_share_a_volume_find_its_files_or_the_deploy_warns() {
-    in_lab(1, |[manager, _]| {
+    on_own_disks(1, |[manager, _]| {
         let stack = |db: &str| {
             format!(
                 "services:

@@ -1,9 +1,11 @@
-//! A service never loses its data, and its data can move. Each node has its own `/srv`, so no test passes by shared files.
+//! A service never loses its data, and its data can move. Each node has its own file system, so no test passes by
+//! shared files or by another node's sync.
 
 mod binds;
 mod faults;
 mod keeping;
+mod mapped;
 mod moving;
 mod standby;
 
-use crate::shell::{LIMIT, Shell, contains, in_lab};
+use crate::shell::{LIMIT, Shell, contains, on_own_disks};

@@ -1,6 +1,6 @@
 //! Moves, exports and imports keep each property of the files.
 
-use super::{contains, in_lab};
+use super::{contains, on_own_disks};
 use anyhow::ensure;
 
 const FILL: &str = "mkdir -p from/dir; cd from; echo rows >dir/file; chown -R 999:998 .; chmod 4750 dir/file; ln dir/file hard
@@ -12,7 +12,7 @@ const DATA: &str = "/var/lib/clusterd/volumes/s_data/_data";
 
 #[test]
 fn imported_files_move_with_their_services_and_a_machine_retires() {
-    in_lab(1, |[manager, second, third]| {
+    on_own_disks(1, |[manager, second, third]| {
         let original = manager.ok(&format!("{FILL}; {SHOW}"))?;
         manager.ok(
             "c volume create --node node2 --label tier=db s_data; c volume import s_data from",

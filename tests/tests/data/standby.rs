@@ -1,6 +1,6 @@
 //! Standby copies follow their volumes, and services continue with them.
 
-use super::{Shell, contains, in_lab};
+use super::{Shell, contains, on_own_disks};
 use anyhow::{Result, ensure};
 use cluster_tests::lab::links::Cut;
 
@@ -28,7 +28,7 @@ fn check_instant(manager: Shell<'_>) -> Result<()> {
 
 #[test]
 fn a_standby_follows_moves_and_takes_over_from_a_lost_node() {
-    in_lab(1, |[manager, second, third]| {
+    on_own_disks(1, |[manager, second, third]| {
         let stack = |standby| stack(standby, "stop_after: 3s", "node.role==worker");
         manager.ok("c volume create --node node2 s_data")?;
         second.ok(&format!(
@@ -113,7 +113,7 @@ mod long {
     #[test]
     #[ignore = "long: make test-long"]
     fn a_service_fails_over_when_its_node_was_the_leader_and_a_round_was_running() {
-        in_lab(3, |nodes @ [first, ..]: [Shell<'_>; 3]| {
+        on_own_disks(3, |nodes @ [first, ..]: [Shell<'_>; 3]| {
             let leader =
                 "c node ls --format json | jq -r '.[] | select(.leader).description.hostname'";
             let leader = first.ok(leader)?;
@@ -147,7 +147,7 @@ mod long {
     #[test]
     #[ignore = "long: make test-long"]
     fn a_new_leader_says_that_a_standby_may_be_younger_than_its_record() {
-        in_lab(3, |[leader, user, _]| {
+        on_own_disks(3, |[leader, user, _]| {
             user.ok("c volume create --node node1 s_data")?;
             user.deploy(&stack("{every: 1s}", "stop_after: 3s", ""))?;
             user.prints_soon(STANDBYS, " ready]")?;
@@ -163,7 +163,7 @@ mod long {
     #[test]
     #[ignore = "long: make test-long"]
     fn standbys_survive_a_full_disk_a_removed_stack_a_lost_disk_and_an_import() {
-        in_lab(1, |[manager, second, third]| {
+        on_own_disks(1, |[manager, second, third]| {
             let stack = stack("{every: 2s}", "stop_after: 3s", "");
             manager.ok(
                 "c node update --availability pause node1; c volume create --node node2 s_data",

@@ -110,24 +110,16 @@ fn a_tail_counts_matching_lines_and_following_survives_restarts() -> Result<()> 
 
 mod long {
     use super::*;
-    use cluster_tests::machines::files;
-    use std::path::Path;
+    use cluster_tests::{lab::Programs, machines::files};
 
-    /// Lets the lab start this program from now on.
-    fn link(bin: &Path, release: &Path, name: &str) -> Result<()> {
-        let next = bin.join("next");
-        std::os::unix::fs::symlink(release.join(name), &next)?;
-        Ok(std::fs::rename(next, bin.join(name))?)
-    }
-
-    fn scenario(lab: &Lab, bin: &Path) -> Result<()> {
+    fn scenario(lab: &Lab, programs: &Programs) -> Result<()> {
         let [manager, worker] = [1, 2].map(|number| Shell(lab.node(number)));
         prepare(manager, worker)?;
-        link(bin, &paths::bin_dir()?, "clusterctl")?;
+        programs.link(&paths::bin_dir()?, "clusterctl")?;
         check(manager)?;
         follow(manager, worker, "first")?;
 
-        link(bin, &paths::bin_dir()?, "clusterd")?;
+        programs.link(&paths::bin_dir()?, "clusterd")?;
         manager.0.stop()?;
         manager.0.start()?;
         manager.prints_soon("c service logs s_t", "100")?;
@@ -141,15 +133,10 @@ mod long {
     #[test]
     #[ignore = "long: make test-long"]
     fn an_earlier_leader_or_node_gives_the_same_lines() -> Result<()> {
-        let (earlier, built) = (files::release("8d19223")?, paths::bin_dir()?);
-        let bin = tempfile::tempdir_in(&built)?;
-        link(bin.path(), &built, "lab")?;
-        for name in ["clusterd", "clusterctl"] {
-            link(bin.path(), &earlier, name)?;
-        }
+        let programs = Programs::of(&files::release("8d19223")?)?;
         let builder = Lab::builder().nodes(2).managers(1);
-        let lab = builder.bin_dir(bin.path().to_owned()).up()?;
-        lab.passes(scenario(&lab, bin.path()));
+        let lab = builder.bin_dir(programs.dir().to_owned()).up()?;
+        lab.passes(scenario(&lab, &programs));
         Ok(())
     }
 }

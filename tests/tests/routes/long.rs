@@ -5,7 +5,7 @@ use super::{
 };
 use crate::shell::{LIMIT, Shell, in_lab};
 use anyhow::{Result, ensure};
-use cluster_tests::{Lab, bench::net::open_on, machines::files, paths, wait_for};
+use cluster_tests::{Lab, bench::net::open_on, lab::Programs, machines::files, paths, wait_for};
 use nix::sys::socket::{self, AddressFamily, SockFlag, SockProtocol, SockType};
 use std::os::fd::AsRawFd;
 
@@ -159,23 +159,13 @@ fn no_idempotent_request_fails_when_the_leader_and_its_task_are_lost() {
 #[test]
 #[ignore = "long: make test-long"]
 fn a_worker_of_8d19223_runs_routed_tasks_and_serves_after_its_upgrade() -> Result<()> {
-    let (earlier, built) = (files::release("8d19223")?, paths::bin_dir()?);
-    let bin = tempfile::tempdir_in(&built)?;
-    let link = |release: &std::path::Path, name: &str| -> Result<()> {
-        let next = bin.path().join("next");
-        std::os::unix::fs::symlink(release.join(name), &next)?;
-        Ok(std::fs::rename(next, bin.path().join(name))?)
-    };
-    link(&built, "lab")?;
-    link(&earlier, "clusterd")?;
-    link(&earlier, "clusterctl")?;
-    let lab = Lab::builder().bin_dir(bin.path().to_owned()).up()?;
+    let programs = Programs::of(&files::release("8d19223")?)?;
+    let lab = Lab::builder().bin_dir(programs.dir().to_owned()).up()?;
     let nodes @ [manager, old] = [1, 2].map(|number| Shell(lab.node(number)));
     let scenario = || {
         let image = paths::image("busybox")?;
         manager.ok(&format!("c image load -i '{}'", image.display()))?;
-        link(&built, "clusterd")?;
-        link(&built, "clusterctl")?;
+        programs.upgrade()?;
         manager.0.stop()?;
         manager.0.start()?;
         let on_old = "{placement: {constraints: [node.hostname==node2]}}";

@@ -35,7 +35,12 @@ volumes:
 
 #[test]
 fn a_cluster_outlives_all_its_machines() {
-    let lab = Lab::builder().nodes(4).init(false).up().expect("a lab");
+    let lab = Lab::builder()
+        .nodes(4)
+        .init(false)
+        .own_disks()
+        .up()
+        .expect("a lab");
     lab.passes(scenario(&lab));
 }
 

@@ -1,7 +1,7 @@
 //! Schedules and restores with a repository in the folder of another node.
 
 use super::{create, tasks};
-use crate::shell::{contains, in_lab};
+use crate::shell::{contains, on_own_disks};
 use anyhow::ensure;
 
 fn stack(backup: &str) -> String {
@@ -22,7 +22,7 @@ const READ: &str = "c exec s_db cat /data/file /logs/file /uploads/file /data/du
 
 #[test]
 fn a_schedule_fills_a_folder_and_a_restore_keeps_what_it_replaces() {
-    in_lab(1, |[manager, worker]| {
+    on_own_disks(1, |[manager, worker]| {
         let create = create(manager)?;
         manager.prints(&format!("{create} spare /srv/backups"), "on node node1")?;
         manager.deploy(&stack(""))?;

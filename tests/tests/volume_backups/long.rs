@@ -1,7 +1,7 @@
 //! Backups and restores under faults, and the less common ways to use them.
 
 use super::{PASSPHRASE, create, create_offsite, tasks};
-use crate::shell::{Shell, contains, in_lab};
+use crate::shell::{Shell, contains, on_own_disks};
 use anyhow::{Context, Result, ensure};
 use cluster_tests::s3::S3Server;
 use cluster_tests::{Lab, paths};
@@ -19,7 +19,7 @@ fn in_s3_lab<const N: usize>(
     managers: usize,
     scenario: impl FnOnce([Shell<'_>; N], &S3Server) -> Result<()>,
 ) {
-    let lab = Lab::builder().nodes(N).managers(managers).up();
+    let lab = Lab::builder().nodes(N).managers(managers).own_disks().up();
     let lab = lab.expect("a lab");
     let shells: [Shell<'_>; N] = std::array::from_fn(|index| Shell(lab.node(index + 1)));
     let run = || {
@@ -164,7 +164,7 @@ fn interrupted_and_failed_work_changes_nothing() {
 #[test]
 #[ignore = "long: make test-long"]
 fn the_copies_of_replicas_stay_apart_and_a_new_name_finds_its_data() {
-    in_lab(1, |[manager, second, third]| {
+    on_own_disks(1, |[manager, second, third]| {
         let create = create(manager)?;
         manager.fails(
             &format!("{create} --shared nas /srv/nas"),

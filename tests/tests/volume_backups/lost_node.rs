@@ -21,7 +21,7 @@ const WRITER: &str =
 
 #[test]
 fn a_database_outlives_its_node() {
-    let lab = Lab::builder().nodes(2).up().expect("a lab");
+    let lab = Lab::builder().nodes(2).own_disks().up().expect("a lab");
     lab.passes(scenario(&lab));
 }
 

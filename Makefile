@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages demo images test test-long test-vm test-machines test-arm64 soak failovers sim blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages demo images test test-long test-vm test-machines test-arm64 soak failovers operate sim blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -81,6 +81,14 @@ failovers: ## Lose the node of PostgreSQL under pgbench, and check the database 
 	@tests/images/build postgres
 	$(CARGO) build --workspace --bins
 	$(OUT)/debug/failovers --losses $(or $(LOSSES),50) $(if $(SEED),--seed $(SEED))
+
+operate: ## Apply random actions and faults to a cluster with data, and check it after each (root): SEED=n STEPS=20 REPLAY=steps COMMIT=id
+	@tests/deps test
+	@tests/images/build
+	@tests/images/build postgres
+	@tests/backup-tools
+	$(CARGO) build --workspace --bins
+	$(OUT)/debug/operate $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS)) $(if $(REPLAY),--replay '$(REPLAY)') $(if $(COMMIT),--commit $(COMMIT))
 
 sim: ## Run seeds of the simulator: SEEDS=n of them (FROM=n the first), or one with SEED=n; BUGS=1 brings historic ones back
 	$(CARGO) run --release -p sim $(if $(BUGS),--features sabotage) -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED) --without "$(WITHOUT)",--seeds $(or $(SEEDS),1000) --from $(or $(FROM),1))

@@ -16,6 +16,7 @@ pub mod blackbox;
 pub mod failovers;
 pub mod lab;
 pub mod machines;
+pub mod operate;
 pub mod paths;
 pub mod procfs;
 pub mod requests;

@@ -21,6 +21,8 @@ pub struct Volume {
 #[derive(Debug, Deserialize)]
 pub struct OnNode {
     pub hostname: String,
+    /// `None` for a copy that its services use.
+    pub condition: Option<String>,
     pub standbys: Vec<Standby>,
     pub promotion: Option<Promotion>,
 }
@@ -28,6 +30,7 @@ pub struct OnNode {
 /// A standby copy.
 #[derive(Debug, Deserialize)]
 pub struct Standby {
+    pub node: String,
     pub state: String,
     pub taken_at_ms: Option<i64>,
 }

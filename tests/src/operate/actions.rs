@@ -1,0 +1,127 @@
+//! Applies a step to the cluster.
+
+use std::{thread, time::Duration};
+
+use anyhow::{Context, Result, anyhow};
+
+use super::{
+    checks::cures,
+    cluster::{Cluster, clusterctl},
+    faults, machines,
+    stack::{self, Release, Store, WEB},
+    step::{Action, Fault, Place, Step},
+};
+use crate::Node;
+
+/// Time from the start of a command to the fault that overlaps it.
+const OVERLAP_DELAY: Duration = Duration::from_millis(400);
+
+pub fn apply(cluster: &mut Cluster<'_>, step: Step) -> Result<()> {
+    match step {
+        Step::Act(action) => act(cluster, action, None),
+        Step::Overlap(action, fault) => act(cluster, action, Some(fault)),
+        Step::Suffer(fault) => faults::suffer(cluster, fault, cluster.node(fault.place)?),
+    }
+}
+
+fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Result<()> {
+    match action {
+        Action::Release(release) => {
+            let line = stack::next_release(cluster, release)?;
+            if release == Release::Good {
+                return complete(cluster, &line, fault);
+            }
+            attempt(cluster, &line, fault).map(drop)
+        }
+        Action::Rollback => {
+            let has_releases = clusterctl(cluster.entry(), "stack rollback --help")?.success();
+            // It is refused if there is nothing to return to.
+            match has_releases {
+                true => cluster.attempt("stack rollback shop"),
+                false => cluster.attempt(&format!("service rollback --timeout 20 {WEB}")),
+            }
+            .map(drop)
+        }
+        Action::Scale(count) => complete(cluster, &format!("service scale -d {WEB}={count}"), None),
+        Action::Drain(place) => {
+            let name = cluster.node(place)?.name();
+            complete(cluster, &format!("node drain --move-volumes {name}"), fault)?;
+            let line = format!("node update --availability active {name}");
+            complete(cluster, &line, None)
+        }
+        Action::Move(store) => {
+            let home = cluster.node(Place::Home(store))?.name();
+            let names = cluster.lab.nodes().chain(cluster.lab.nodes());
+            let next = names.skip_while(|node| node.name() != home).nth(1);
+            let target = next.context("no other node")?.name();
+            let line = format!("volume move {} {target}", store.name());
+            complete(cluster, &line, fault)
+        }
+        Action::Backup(store) => complete(cluster, &backup(store), fault),
+        Action::Restore(store) => {
+            if cluster.snapshots(store)?.is_empty() {
+                cluster.insist(&backup(store))?;
+            }
+            let snapshots = cluster.snapshots(store)?;
+            let oldest = snapshots.first().context("no snapshot is listed")?;
+            cluster.allow_loss(store, oldest.taken_at);
+            let line = format!(
+                "volume restore --snapshot {:.8} {}",
+                oldest.id,
+                store.name()
+            );
+            complete(cluster, &line, fault)
+        }
+        Action::Promote => {
+            cluster.may_fail_over = true;
+            let line = format!("volume promote --force {}", Store::Db.name());
+            complete(cluster, &line, None)
+        }
+        Action::Prune => {
+            for node in cluster.lab.nodes() {
+                cluster.insist(&format!("image prune --all --force --node {}", node.name()))?;
+            }
+            complete(cluster, "volume prune --all --force", None)
+        }
+        Action::Redeploy => {
+            cluster.insist("stack rm shop")?;
+            act(cluster, Action::Release(Release::Good), None)
+        }
+        Action::FollowCures => cures::check(cluster),
+        Action::Replace(place) => machines::replace(cluster, cluster.node(place)?),
+        Action::Upgrade => machines::restart_all(cluster),
+        Action::LoseCluster => machines::lose_all(cluster),
+    }
+}
+
+/// Returns the command that backs a store up.
+pub fn backup(store: Store) -> String {
+    format!("volume backup --to offsite {}", store.name())
+}
+
+/// Runs a command, and repeats it until it succeeds if the fault has interrupted it.
+fn complete(cluster: &mut Cluster<'_>, line: &str, fault: Option<Fault>) -> Result<()> {
+    if fault.is_none() || !attempt(cluster, line, fault)? {
+        cluster.insist(line)?;
+    }
+    Ok(())
+}
+
+/// Runs a command once, on a node that the fault spares. Returns true if it succeeds.
+fn attempt(cluster: &mut Cluster<'_>, line: &str, fault: Option<Fault>) -> Result<bool> {
+    let Some(fault) = fault else {
+        return Ok(cluster.attempt(line)?.success());
+    };
+    let node: Node<'_> = cluster.node(fault.place)?;
+    cluster.away = Some(node.name());
+    let entry = cluster.entry();
+    thread::scope(|scope| {
+        let command = scope.spawn(|| clusterctl(entry, line));
+        thread::sleep(OVERLAP_DELAY);
+        faults::suffer(cluster, fault, node)?;
+        // A command may wait for the end of the fault, and so exceed its time limit.
+        let output = command.join().map_err(|_| anyhow!("a thread panicked"))?;
+        let output = output.inspect(|output| cluster.log(line, output));
+        Ok(output.is_ok_and(|output| output.success()))
+    })
+}

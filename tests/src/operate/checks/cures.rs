@@ -1,0 +1,91 @@
+//! The command that a finding or an error prints as its cure works as printed, and ends the finding.
+
+use anyhow::{Result, ensure};
+
+use super::Check;
+use crate::operate::{
+    cluster::{Cluster, poll},
+    stack::Store,
+};
+
+/// Beginnings of the cures that the operator follows. Others only show something, or give up a node or data for good.
+const FOLLOWED: [&str; 10] = [
+    "restore --resume",
+    "service rollback ",
+    "service run ",
+    "stack rollback ",
+    "volume backup ",
+    "volume move --cancel ",
+    "volume promote shop_",
+    "volume restore --cancel ",
+    "volume restore shop_",
+    "volume rm ",
+];
+
+/// Follows the cure of each finding.
+pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
+    for key in cluster.findings()?.iter().map(|finding| finding.key()) {
+        let current = |cluster: &Cluster<'_>| -> Result<_> {
+            Ok(cluster.findings()?.into_iter().find(|it| it.key() == key))
+        };
+        // An earlier cure may have ended it.
+        let Some(finding) = current(cluster)? else {
+            continue;
+        };
+        let text = finding.text();
+        (cluster.print)(&format!("   finding: {text}"));
+        let Some(output) = follow(cluster, &text)? else {
+            continue;
+        };
+        let cure = output.command.clone();
+        let ended = match output.success() {
+            true => poll(&format!("`{cure}` has ended the finding"), || {
+                // Several copies of a volume have findings with one key, and a cure each.
+                let lasts = current(cluster)?.is_some_and(|it| it.cure == finding.cure);
+                ensure!(!lasts, "{text}");
+                Ok(())
+            }),
+            // The finding may have ended by itself just before.
+            false if current(cluster)?.is_none() => Ok(()),
+            false => output.checked().map(drop),
+        };
+        Check::Cures.require(ended)?;
+    }
+    Ok(())
+}
+
+/// Runs the first cure in a text that the operator follows, if it has one.
+pub fn follow(cluster: &mut Cluster<'_>, text: &str) -> Result<Option<crate::Output>> {
+    let Some(line) = cure_in(text) else {
+        return Ok(None);
+    };
+    cluster.may_fail_over |= line.starts_with("volume promote");
+    for store in Store::ALL {
+        if line == format!("volume restore {}", store.name())
+            && let Some(latest) = cluster.snapshots(store)?.pop()
+        {
+            cluster.allow_loss(store, latest.taken_at);
+        }
+    }
+    cluster.attempt(line).map(Some)
+}
+
+fn cure_in(text: &str) -> Option<&str> {
+    let quoted = text.split('`').skip(1).step_by(2);
+    quoted
+        .filter_map(|command| command.strip_prefix("clusterctl "))
+        .find(|line| FOLLOWED.iter().any(|start| line.starts_with(start)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_complete_commands_that_repair_are_followed() {
+        let text =
+            "read it with `clusterctl volume export`, or remove it with `clusterctl volume rm a`";
+        assert_eq!(cure_in(text), Some("volume rm a"));
+        assert_eq!(cure_in("see `clusterctl volume promote --help`"), None);
+    }
+}

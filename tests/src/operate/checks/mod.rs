@@ -1,0 +1,72 @@
+//! The checks of a run, one file for each.
+
+pub mod cures;
+mod leftovers;
+pub mod serving;
+mod snapshots;
+pub mod writes;
+
+use std::fmt;
+
+use anyhow::Result;
+
+use super::cluster::Cluster;
+
+/// A property of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Check {
+    /// An acknowledged write is missing only after the loss of a node or a restore, and only after the stated instant.
+    Writes,
+    /// Each service serves, or `status --check` names it.
+    Serving,
+    /// A printed cure works and ends its finding, and no ordinary command keeps failing.
+    Cures,
+    /// Each listed snapshot can be restored, opens, and has the writes before its instant.
+    Snapshots,
+    /// Nothing is left on a node after the removal of the stack and its volumes.
+    Leftovers,
+}
+
+/// The failure of a check.
+#[derive(Debug)]
+pub struct Violation {
+    pub check: Check,
+    text: String,
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the check {:?} fails: {}", self.check, self.text)
+    }
+}
+
+impl std::error::Error for Violation {}
+
+impl Check {
+    pub(super) fn fail<T>(self, text: String) -> Result<T> {
+        Err(Violation { check: self, text }.into())
+    }
+
+    /// Turns an error into a violation of this check.
+    pub(super) fn require<T>(self, result: Result<T>) -> Result<T> {
+        result.or_else(|error| self.fail(format!("{error:#}")))
+    }
+}
+
+/// Checks a cluster that has all its nodes.
+pub(super) fn after_step(cluster: &mut Cluster<'_>) -> Result<()> {
+    // The writes can be checked only on services that run.
+    if !serving::check(cluster)? {
+        cures::check(cluster)?;
+    }
+    writes::check(cluster)?;
+    snapshots::check(cluster)
+}
+
+/// Checks all snapshots again, because later steps may have damaged them, and removes everything.
+pub(super) fn at_end(cluster: &mut Cluster<'_>) -> Result<()> {
+    (cluster.print)("end: all snapshots, and the removal");
+    cluster.verified.clear();
+    snapshots::check(cluster)?;
+    leftovers::check(cluster)
+}

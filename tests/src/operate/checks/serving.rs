@@ -1,0 +1,44 @@
+//! Each service serves, or `status --check` fails and names it.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+
+use super::Check;
+use crate::{
+    operate::{
+        clients::now_ms,
+        cluster::{Cluster, clusterctl, poll},
+    },
+    wait_for,
+};
+
+/// Time for which a service may be starting before `status` is asked.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Returns true if all services serve.
+pub fn check(cluster: &Cluster<'_>) -> Result<bool> {
+    let (since_ms, mut all_serve) = (now_ms(), true);
+    for service in cluster.clients.services() {
+        let serves = || cluster.clients.record(&service).served_at_ms >= since_ms;
+        if wait_for("the service serves", PATIENCE, || Ok(serves())).is_ok() {
+            continue;
+        }
+        let named = poll(&format!("{service} serves, or `status` names it"), || {
+            if !serves() {
+                let status = clusterctl(cluster.entry(), "status --check")?;
+                let mut warnings = status.stdout.lines().chain(status.stderr.lines());
+                let names = |line: &str| line.starts_with("Warning:") && line.contains(&service);
+                ensure!(
+                    !status.success() && warnings.any(names),
+                    "{}",
+                    status.stdout
+                );
+                (cluster.print)(&format!("   {service} is down, and `status` names it"));
+            }
+            Ok(serves())
+        });
+        all_serve &= Check::Serving.require(named)?;
+    }
+    Ok(all_serve)
+}

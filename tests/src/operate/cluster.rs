@@ -1,0 +1,204 @@
+//! The cluster as the operator sees it through `clusterctl`, and the state of a run.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result};
+use api::model::Finding;
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::Value;
+
+use super::{
+    checks::{Check, cures},
+    clients::Clients,
+    stack::Store,
+    step::Place,
+};
+use crate::{
+    Lab, Node, Output,
+    failovers::volume::{self, OnNode},
+    wait_for,
+};
+
+/// Limit for the cluster to reach a state.
+pub const LIMIT: Duration = Duration::from_secs(90);
+const RETRY_PAUSE: Duration = Duration::from_secs(3);
+/// Each poll starts a process, which competes with the daemons.
+const POLL_PAUSE: Duration = Duration::from_millis(500);
+
+/// A row of `volume snapshots`.
+#[derive(Deserialize)]
+pub struct Snapshot {
+    pub id: String,
+    /// Milliseconds since the epoch.
+    pub taken_at: i64,
+}
+
+pub struct Cluster<'a> {
+    pub lab: &'a Lab,
+    /// Location of the repository.
+    pub repository: String,
+    pub clients: Clients,
+    /// Name of the node that takes no commands now.
+    pub away: Option<&'a str>,
+    /// Number of releases so far.
+    pub releases: u32,
+    /// Instants to which the current step may have set stores back, as the cluster has stated them.
+    pub stated_ms: BTreeMap<Store, i64>,
+    /// True if a failover may lose writes in the current step.
+    pub may_fail_over: bool,
+    /// Instant of the last promotion that a check has seen.
+    pub promoted_ms: Option<i64>,
+    /// Ids of the snapshots that were restored and opened.
+    pub verified: BTreeSet<String>,
+    pub print: &'a dyn Fn(&str),
+}
+
+impl<'a> Cluster<'a> {
+    /// Starts the clients of a new cluster.
+    pub fn new(lab: &'a Lab, repository: String, print: &'a dyn Fn(&str)) -> Self {
+        let addresses: Vec<_> = lab.nodes().map(|node| node.address()).collect();
+        Self {
+            lab,
+            repository,
+            clients: Clients::start(&addresses),
+            away: None,
+            releases: 0,
+            stated_ms: BTreeMap::new(),
+            may_fail_over: false,
+            promoted_ms: None,
+            verified: BTreeSet::new(),
+            print,
+        }
+    }
+
+    /// Returns the node on which commands run.
+    pub fn entry(&self) -> Node<'a> {
+        let is_away = self.away == Some(self.lab.node(1).name());
+        self.lab.node(if is_away { 2 } else { 1 })
+    }
+
+    /// Prints a command that has ended, with the last line of its output.
+    pub fn log(&self, line: &str, output: &Output) {
+        let text = match output.success() && !output.stdout.is_empty() {
+            true => &output.stdout,
+            false => &output.stderr,
+        };
+        let (code, last) = (output.code(), text.lines().last().unwrap_or_default());
+        (self.print)(&format!("   $ clusterctl {line}\n     [{code}] {last}"));
+    }
+
+    /// Runs and prints a command that may fail.
+    pub fn attempt(&self, line: &str) -> Result<Output> {
+        let output = clusterctl(self.entry(), line)?;
+        self.log(line, &output);
+        Ok(output)
+    }
+
+    /// Runs and prints a command that must succeed.
+    pub fn ok(&self, line: &str) -> Result<String> {
+        Ok(self.attempt(line)?.checked()?.stdout)
+    }
+
+    /// Repeats a command until it succeeds, and follows the cures in its errors.
+    pub fn insist(&mut self, line: &str) -> Result<Output> {
+        let end = Instant::now() + LIMIT;
+        loop {
+            let output = self.attempt(line)?;
+            if output.success() {
+                return Ok(output);
+            }
+            let error = output.stderr.trim();
+            if Instant::now() > end {
+                return Check::Cures.fail(format!("`clusterctl {line}` keeps failing: {error}"));
+            }
+            cures::follow(self, error.lines().last().unwrap_or_default())?;
+            thread::sleep(RETRY_PAUSE);
+        }
+    }
+
+    /// Repeats a command that only reads until it prints JSON. Its exit code doesn't count.
+    pub fn json<T: DeserializeOwned>(&self, line: &str) -> Result<T> {
+        poll(&format!("`clusterctl {line}` prints JSON"), || {
+            let output = clusterctl(self.entry(), &format!("{line} --format json"))?;
+            serde_json::from_str(&output.stdout).context(output.stderr)
+        })
+    }
+
+    /// Returns the findings that make `status --check` fail.
+    pub fn findings(&self) -> Result<Vec<Finding>> {
+        #[derive(Deserialize)]
+        struct Status {
+            findings: Vec<Finding>,
+        }
+        let Status { mut findings } = self.json("status")?;
+        findings.retain(Finding::needs_attention);
+        Ok(findings)
+    }
+
+    /// Returns the snapshots of a store, the oldest first.
+    pub fn snapshots(&self, store: Store) -> Result<Vec<Snapshot>> {
+        self.json(&format!("volume snapshots {}", store.name()))
+    }
+
+    /// Returns the copy of a store's volume that its service uses.
+    pub fn copy(&self, store: Store) -> Result<OnNode> {
+        let is_current = |copy: &OnNode| copy.condition.is_none();
+        volume::wait_for_copy("it has a copy", self.entry(), &store.name(), is_current)
+    }
+
+    /// Returns the node that has a role now.
+    pub fn node(&self, place: Place) -> Result<Node<'a>> {
+        let name = poll(&format!("there is a {place}"), || match place {
+            Place::Home(store) => Ok(self.copy(store)?.hostname),
+            Place::Standby => {
+                let mut standbys = self.copy(Store::Db)?.standbys.into_iter();
+                let ready = standbys.find(|standby| standby.state == "ready");
+                Ok(ready.context("no standby is ready")?.node)
+            }
+            Place::Leader => {
+                let nodes: Vec<Value> = self.json("node ls")?;
+                let leader = nodes.iter().find(|node| node["leader"] == true);
+                let name = leader.and_then(|node| node["description"]["hostname"].as_str());
+                Ok(name.context("no node leads")?.to_owned())
+            }
+        })?;
+        Node::find(self.lab.record(), &name)
+    }
+
+    /// Notes that a store may lose the writes after an instant.
+    pub fn allow_loss(&mut self, store: Store, after_ms: i64) {
+        let stated_ms = self.stated_ms.entry(store).or_insert(after_ms);
+        *stated_ms = after_ms.min(*stated_ms);
+    }
+
+    /// Prints the state of the cluster and the ends of the daemons' logs, as far as they are available.
+    pub fn print_state(&self) {
+        for line in ["status", "service ls", "volume ls", "events --since 3m"] {
+            if let Ok(Output { stdout, stderr, .. }) = clusterctl(self.entry(), line) {
+                (self.print)(&format!("--- clusterctl {line}\n{stdout}{stderr}"));
+            }
+        }
+        for node in self.lab.nodes() {
+            (self.print)(&format!("--- {}\n{}", node.name(), node.log_tail(15)));
+        }
+    }
+}
+
+/// Runs `clusterctl` with the words of `line`.
+pub fn clusterctl(node: Node<'_>, line: &str) -> Result<Output> {
+    node.run(["clusterctl"].into_iter().chain(line.split(' ')))
+}
+
+/// Repeats `attempt` until it succeeds, for at most [`LIMIT`].
+pub fn poll<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut found = None;
+    wait_for(what, LIMIT, || {
+        found = Some(attempt().inspect_err(|_| thread::sleep(POLL_PAUSE))?);
+        Ok(true)
+    })?;
+    found.context("no result")
+}

@@ -1,0 +1,98 @@
+//! The random operator: draws ordinary actions and faults from a seed, applies them to real daemons through `clusterctl`,
+//! and checks the cluster after each step.
+//!
+//! Each step begins and ends with all nodes in the cluster, and names nodes by their role. So any selection of steps is a
+//! valid run, which lets [`shorten`] drop the steps that a failure doesn't need.
+
+mod actions;
+mod checks;
+mod clients;
+mod cluster;
+mod faults;
+mod machines;
+mod postgres;
+mod shorten;
+mod stack;
+mod step;
+
+use std::{path::Path, time::Instant};
+
+use anyhow::{Context, Result};
+
+pub use checks::{Check, Violation};
+pub use shorten::shorten;
+pub use step::{Step, draw};
+
+use crate::{Lab, lab::Programs, machines::files, paths, s3::S3Server};
+use cluster::Cluster;
+use step::Action;
+
+/// Commit of the last release, on which a run with an upgrade begins.
+const LAST_RELEASE: &str = "c822373f";
+
+/// End of a run that has failed.
+#[derive(Debug)]
+pub struct Failure {
+    /// Number of steps that were begun.
+    pub steps: usize,
+    /// Contains a [`Violation`] if a check has failed.
+    pub error: anyhow::Error,
+}
+
+impl Failure {
+    /// Returns the check that has failed, or `None` after an error of the lab.
+    #[must_use]
+    pub fn check(&self) -> Option<Check> {
+        let violation = self.error.downcast_ref::<Violation>();
+        violation.map(|violation| violation.check)
+    }
+}
+
+/// Runs the steps in a new lab, and passes a line about each step and command to `print`. `programs` is a folder with the
+/// `clusterd` and `clusterctl` under test.
+pub fn run(steps: &[Step], programs: &Path, print: &dyn Fn(&str)) -> Result<(), Failure> {
+    let mut begun = 0;
+    run_in_lab(steps, programs, print, &mut begun).map_err(|error| Failure {
+        steps: begun,
+        error,
+    })
+}
+
+fn run_in_lab(
+    steps: &[Step],
+    tested: &Path,
+    print: &dyn Fn(&str),
+    begun: &mut usize,
+) -> Result<()> {
+    paths::image("postgres").context("run `tests/images/build postgres`")?;
+    let programs = match steps.contains(&Step::Act(Action::Upgrade)) {
+        true => Programs::of(&files::release(LAST_RELEASE)?)?,
+        false => Programs::of(tested)?,
+    };
+    let builder = Lab::builder().nodes(3).managers(3).own_disks();
+    let lab = builder.bin_dir(programs.dir().to_owned()).up()?;
+    let storage = S3Server::start(&lab)?;
+    let mut cluster = Cluster::new(&lab, storage.location("shop"), print);
+    let mut all = || {
+        stack::set_up(&mut cluster)?;
+        for step in steps {
+            *begun += 1;
+            print(&format!("{begun}: {step}"));
+            let start = Instant::now();
+            if *step == Step::Act(Action::Upgrade) {
+                programs.link(tested, "clusterd")?;
+                programs.link(tested, "clusterctl")?;
+            }
+            actions::apply(&mut cluster, *step)?;
+            checks::after_step(&mut cluster)?;
+            let counts = cluster.clients.take_counts();
+            print(&format!("   {} s; {counts}", start.elapsed().as_secs()));
+        }
+        checks::at_end(&mut cluster)
+    };
+    let result = all();
+    if result.is_err() {
+        cluster.print_state();
+    }
+    result
+}

@@ -1,0 +1,174 @@
+//! The workloads: two services that store writes, a web service with a route and a migration, and a scheduled job.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::Result;
+use serde_json::{Value, json};
+
+use super::{checks, cluster::Cluster};
+use crate::{
+    failovers::volume,
+    paths,
+    s3::{ACCESS_KEY, SECRET_KEY},
+};
+
+pub const WEB: &str = "shop_web";
+pub const WEB_HOST: &str = "shop.test";
+
+/// A service that stores the clients' writes in a volume of the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Store {
+    /// PostgreSQL, with a standby and scheduled backups.
+    Db,
+    /// A program that writes through `mmap` to a plain volume.
+    Ledger,
+}
+
+impl Store {
+    pub const ALL: [Self; 2] = [Self::Db, Self::Ledger];
+
+    /// Returns the key in the Compose file.
+    pub fn key(self) -> &'static str {
+        match self {
+            Self::Db => "db",
+            Self::Ledger => "ledger",
+        }
+    }
+
+    /// Returns the name of the service and of the volume.
+    pub fn name(self) -> String {
+        format!("shop_{}", self.key())
+    }
+
+    /// Returns the port in the container, which the stack also publishes.
+    pub fn port(self) -> u16 {
+        match self {
+            Self::Db => 5432,
+            Self::Ledger => 7000,
+        }
+    }
+
+    /// Returns the service for a Compose file that declares the volume [`Self::key`].
+    pub fn service(self, published: u16) -> Value {
+        let ports = [format!("{published}:{}", self.port())];
+        match self {
+            Self::Db => json!({
+                "image": "postgres:15",
+                "command": ["-c", "max_wal_size=32MB", "-c", "min_wal_size=32MB"],
+                "ports": ports,
+                "volumes": ["db:/var/lib/postgresql"],
+                "deploy": {"disconnect": {"stop_after": "8s"}},
+            }),
+            // The machine's Python runs in the busybox image.
+            Self::Ledger => json!({
+                "image": "busybox:1",
+                "entrypoint": ["sh", "-c", "ln -s usr/lib usr/lib64 /; exec /usr/bin/python3 -ISc \"$$0\""],
+                "command": [include_str!("ledger.py")],
+                "stop_signal": "SIGINT",
+                "ports": ports,
+                "volumes": ["ledger:/data", "/usr:/usr:ro"],
+            }),
+        }
+    }
+}
+
+/// A release of the web service and its migration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Release {
+    Good,
+    Crashing,
+    MissingImage,
+    FailingMigration,
+}
+
+impl Release {
+    pub const ALL: [Self; 4] = [
+        Self::Good,
+        Self::Crashing,
+        Self::MissingImage,
+        Self::FailingMigration,
+    ];
+}
+
+/// Writes the Compose file of the next release, and returns the command that deploys it.
+pub fn next_release(cluster: &mut Cluster<'_>, release: Release) -> Result<String> {
+    cluster.releases += 1;
+    let environment = json!({"RELEASE": cluster.releases.to_string()});
+    let serve = "mkdir /www; echo $$RELEASE >/www/index.html; exec httpd -f -h /www";
+    let (image, web, migrate) = match release {
+        Release::Good => ("busybox:1", serve, "true"),
+        Release::Crashing => ("busybox:1", "exit 1", "true"),
+        // The node itself refuses the connection.
+        Release::MissingImage => ("127.0.0.1:9/missing:1", serve, "true"),
+        Release::FailingMigration => ("busybox:1", serve, "false"),
+    };
+    let stack = json!({
+        "services": {
+            "db": Store::Db.service(Store::Db.port()),
+            "ledger": Store::Ledger.service(Store::Ledger.port()),
+            "web": {
+                "image": image,
+                "command": ["sh", "-c", web],
+                "environment": environment,
+                "stop_signal": "SIGKILL",
+                "healthcheck": {"test": "wget -qO- 127.0.0.1", "interval": "5s", "start_period": "10s", "start_interval": "1s"},
+                "depends_on": {"migrate": {"condition": "service_completed_successfully"}},
+                "x-routes": [format!("http://{WEB_HOST} -> 80")],
+            },
+            "migrate": {
+                "image": "busybox:1",
+                "command": [migrate],
+                "environment": environment,
+                "deploy": {"mode": "replicated-job"},
+            },
+            "report": {"image": "busybox:1", "command": ["true"], "deploy": {"x-schedule": "* * * * *"}},
+        },
+        "volumes": {
+            "db": {
+                "x-standby": {"every": "10s", "failover": "automatic"},
+                "x-backup": {"to": "offsite", "schedule": "*/5 * * * *", "keep": {"last": 2}},
+            },
+            "ledger": {},
+        },
+    });
+    let file = write(cluster, "shop.yml", &stack.to_string())?;
+    let timeout = if release == Release::Good { 90 } else { 20 };
+    Ok(format!(
+        "deploy --timeout {timeout} -c {} shop",
+        file.display()
+    ))
+}
+
+/// Writes a file that all nodes can read.
+pub fn write(cluster: &Cluster<'_>, name: &str, text: &str) -> Result<PathBuf> {
+    let path = cluster.lab.record().dir()?.join(name);
+    fs::write(&path, text)?;
+    Ok(path)
+}
+
+/// Returns the options that open the repository.
+pub fn credentials(cluster: &Cluster<'_>) -> Result<String> {
+    let keys = format!("AWS_ACCESS_KEY_ID={ACCESS_KEY}\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\n");
+    Ok(format!(
+        "--keys-file {} --passphrase-file {}",
+        write(cluster, "keys", &keys)?.display(),
+        write(cluster, "passphrase", "correct horse battery")?.display()
+    ))
+}
+
+/// Loads the images, creates the repository, deploys the first release, and waits until all of it works.
+pub fn set_up(cluster: &mut Cluster<'_>) -> Result<()> {
+    for image in ["busybox", "postgres"] {
+        cluster.ok(&format!("image load -i {}", paths::image(image)?.display()))?;
+    }
+    let (credentials, location) = (credentials(cluster)?, &cluster.repository);
+    cluster.ok(&format!(
+        "repository create {credentials} offsite {location}"
+    ))?;
+    let deploy = next_release(cluster, Release::Good)?;
+    cluster.insist(&deploy)?;
+    volume::wait_for_standby(cluster.entry(), &Store::Db.name())?;
+    checks::after_step(cluster)?;
+    cluster.clients.take_counts();
+    Ok(())
+}

@@ -1,0 +1,244 @@
+//! The steps of a run, their texts, and their choice from a seed.
+
+use std::{fmt, str::FromStr};
+
+use anyhow::{Context, Error, Result};
+
+use super::stack::{Release, Store};
+use crate::blackbox::rng::Rng;
+
+/// A step, with a text such as `move db` or `backup db & kill leader briefly`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    Act(Action),
+    Suffer(Fault),
+    /// The fault begins while the action runs.
+    Overlap(Action, Fault),
+}
+
+/// An action of the operator.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    Release(Release),
+    Rollback,
+    /// Sets the replicas of the web service.
+    Scale(u8),
+    /// Drains a node with its volumes, and activates it again.
+    Drain(Place),
+    Move(Store),
+    Backup(Store),
+    /// Restores the oldest snapshot.
+    Restore(Store),
+    /// Continues with the database's standby although its node works.
+    Promote,
+    Prune,
+    /// Removes the stack and deploys it again.
+    Redeploy,
+    FollowCures,
+    /// Retires a node, and joins an empty machine in its place.
+    Replace(Place),
+    /// Restarts each daemon with the programs under test.
+    Upgrade,
+    /// Destroys all machines after a backup, and restores the cluster on empty ones.
+    LoseCluster,
+}
+
+/// A disturbance of one node, and its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fault {
+    pub kind: FaultKind,
+    pub place: Place,
+    pub length: Length,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FaultKind {
+    Shutdown,
+    PowerLoss,
+    Cut,
+    KilledDaemon,
+    FullDisk,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Length {
+    /// The fault ends at once.
+    Brief,
+    /// The fault lasts until the cluster has reacted.
+    Long,
+    /// The operator also follows the printed cures before the fault ends.
+    Cured,
+}
+
+/// A node, by its role at the beginning of the step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    Home(Store),
+    Standby,
+    Leader,
+}
+
+const PLACES: [Place; 4] = [
+    Place::Home(Store::Db),
+    Place::Home(Store::Ledger),
+    Place::Standby,
+    Place::Leader,
+];
+
+/// Returns the actions that a fault may overlap. Each is one command that can be repeated.
+fn interruptible() -> Vec<Vec<Action>> {
+    vec![
+        Release::ALL.map(Action::Release).into(),
+        PLACES.map(Action::Drain).into(),
+        Store::ALL.map(Action::Move).into(),
+        Store::ALL.map(Action::Backup).into(),
+        Store::ALL.map(Action::Restore).into(),
+    ]
+}
+
+/// Returns all actions but the upgrade, in groups that are equally likely.
+fn actions() -> Vec<Vec<Action>> {
+    let mut groups = interruptible();
+    groups.extend([
+        Release::ALL.map(Action::Release).into(),
+        vec![Action::Rollback],
+        [1, 3].map(Action::Scale).into(),
+        vec![Action::Promote],
+        vec![Action::Prune, Action::Redeploy],
+        vec![Action::FollowCures],
+        PLACES.map(Action::Replace).into(),
+        vec![Action::LoseCluster],
+    ]);
+    groups
+}
+
+fn faults() -> Vec<Fault> {
+    use FaultKind::*;
+    let mut all = Vec::new();
+    for kind in [Shutdown, PowerLoss, Cut, KilledDaemon, FullDisk] {
+        for place in PLACES {
+            let lengths = [Length::Brief, Length::Long, Length::Cured];
+            all.extend(lengths.map(|length| Fault {
+                kind,
+                place,
+                length,
+            }));
+        }
+    }
+    all
+}
+
+/// Returns the first `count` steps of a seed.
+#[must_use]
+pub fn draw(seed: u64, count: usize) -> Vec<Step> {
+    let mut rng = Rng::new(seed, 0);
+    // Only as the first step, because later ones would find the faults of the last release.
+    let upgrade = rng.percent(20).then_some(Step::Act(Action::Upgrade));
+    let action = |rng: &mut Rng, groups: Vec<Vec<Action>>| {
+        let group = rng.choose(&groups);
+        *rng.choose(group)
+    };
+    let steps = std::iter::repeat_with(|| match rng.below(10) {
+        0..6 => Step::Act(action(&mut rng, actions())),
+        6..9 => Step::Suffer(*rng.choose(&faults())),
+        _ => Step::Overlap(action(&mut rng, interruptible()), *rng.choose(&faults())),
+    });
+    upgrade.into_iter().chain(steps).take(count).collect()
+}
+
+impl FromStr for Step {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        fn find<T: ToString>(all: Vec<T>, text: &str) -> Option<T> {
+            all.into_iter().find(|one| one.to_string() == text.trim())
+        }
+        let step = match text.split_once('&') {
+            Some((action, fault)) => find(interruptible().concat(), action)
+                .zip(find(faults(), fault))
+                .map(|(action, fault)| Self::Overlap(action, fault)),
+            None => find([actions().concat(), vec![Action::Upgrade]].concat(), text)
+                .map(Self::Act)
+                .or_else(|| find(faults(), text).map(Self::Suffer)),
+        };
+        step.context("no such step; use the texts that a run prints")
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Act(action) => write!(f, "{action}"),
+            Self::Suffer(fault) => write!(f, "{fault}"),
+            Self::Overlap(action, fault) => write!(f, "{action} & {fault}"),
+        }
+    }
+}
+
+impl fmt::Display for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Release(Release::Good) => write!(f, "release good"),
+            Self::Release(Release::Crashing) => write!(f, "release crashing"),
+            Self::Release(Release::MissingImage) => write!(f, "release missing-image"),
+            Self::Release(Release::FailingMigration) => write!(f, "release failing-migration"),
+            Self::Rollback => write!(f, "rollback"),
+            Self::Scale(replicas) => write!(f, "scale {replicas}"),
+            Self::Drain(place) => write!(f, "drain {place}"),
+            Self::Move(store) => write!(f, "move {}", store.key()),
+            Self::Backup(store) => write!(f, "backup {}", store.key()),
+            Self::Restore(store) => write!(f, "restore {}", store.key()),
+            Self::Promote => write!(f, "promote"),
+            Self::Prune => write!(f, "prune"),
+            Self::Redeploy => write!(f, "redeploy"),
+            Self::FollowCures => write!(f, "follow-cures"),
+            Self::Replace(place) => write!(f, "replace {place}"),
+            Self::Upgrade => write!(f, "upgrade"),
+            Self::LoseCluster => write!(f, "lose-cluster"),
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self.kind {
+            FaultKind::Shutdown => "shutdown",
+            FaultKind::PowerLoss => "power-off",
+            FaultKind::Cut => "cut",
+            FaultKind::KilledDaemon => "kill",
+            FaultKind::FullDisk => "fill-disk",
+        };
+        let length = match self.length {
+            Length::Brief => " briefly",
+            Length::Long => "",
+            Length::Cured => " and follow cures",
+        };
+        write!(f, "{kind} {}{length}", self.place)
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Home(store) => write!(f, "{}-node", store.key()),
+            Self::Standby => write!(f, "standby-node"),
+            Self::Leader => write!(f, "leader"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_gives_the_same_steps_and_their_texts_replay_them() {
+        for seed in 0..20 {
+            let steps = draw(seed, 50);
+            assert_eq!(steps[..10], draw(seed, 10));
+            for step in steps {
+                assert_eq!(step.to_string().parse::<Step>().unwrap(), step);
+            }
+        }
+    }
+}

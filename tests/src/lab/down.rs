@@ -137,8 +137,8 @@ fn kill_all(
     cgroups: &mut BTreeSet<String>,
 ) -> Result<()> {
     let end = Instant::now() + LIMIT;
+    let mut recorded = recorded.to_vec();
     loop {
-        let mut recorded = recorded.to_vec();
         recorded.extend(holder::find(dir)?);
         let found = find::processes(marks, &recorded)?;
         if found.is_empty() {
@@ -146,6 +146,8 @@ fn kill_all(
             return Ok(());
         }
         cgroups.extend(find::cgroups_of(&found));
+        // An ending process has no marks any more, and the last one takes its time to unmount the node's file system.
+        recorded.extend(found.iter().map(|process| process.id));
         for process in &found {
             process.id.signal(libc::SIGKILL)?;
         }

@@ -162,7 +162,7 @@ pub fn set_up(cluster: &mut Cluster<'_>) -> Result<()> {
         cluster.ok(&format!("image load -i {}", paths::image(image)?.display()))?;
     }
     let (credentials, location) = (credentials(cluster)?, &cluster.repository);
-    cluster.ok(&format!(
+    cluster.insist(&format!(
         "repository create {credentials} offsite {location}"
     ))?;
     let deploy = next_release(cluster, Release::Good)?;

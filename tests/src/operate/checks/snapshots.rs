@@ -33,7 +33,12 @@ pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
 }
 
 fn verify(cluster: &Cluster<'_>, store: Store, snapshot: &Snapshot) -> Result<()> {
-    let ok = |line: &str| clusterctl(cluster.entry(), line)?.checked();
+    // An election makes any command fail for a moment.
+    let ok = |line: &str| {
+        poll("it succeeds", || {
+            clusterctl(cluster.entry(), line)?.checked()
+        })
+    };
     let (id, name) = (&snapshot.id, store.name());
     ok(&format!("volume restore --snapshot {id} --as probe {name}"))?;
     let probe = json!({
@@ -45,7 +50,7 @@ fn verify(cluster: &Cluster<'_>, store: Store, snapshot: &Snapshot) -> Result<()
     let address = (cluster.entry().address(), PORT).into();
     let found = poll("it opens", || clients::read(store, address))?;
     ok("stack rm probe")?;
-    poll("the restored volume is removed", || ok("volume rm probe"))?;
+    ok("volume rm probe")?;
     let acknowledged = &cluster.clients.record(&name).acknowledged;
     match describe_loss(acknowledged, &found, Some(snapshot.taken_at)) {
         Some(loss) => bail!("it {loss}"),

@@ -11,7 +11,7 @@ use crate::{
 /// Prints a node's containers, their mounts, and the files of its volumes, standby copies and local copies.
 const LEFT: &str = "clusterctl ps --all --quiet; cd /var/lib/clusterd
 grep -o ' /var/lib/clusterd/[^ ]*' /proc/self/mounts
-find volumes slots -mindepth 2 -maxdepth 2 2>/dev/null; true";
+find volumes slots ! -type d 2>/dev/null | head";
 
 pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
     cluster.insist("stack rm shop")?;

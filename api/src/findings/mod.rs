@@ -9,7 +9,9 @@ mod services;
 #[cfg(test)]
 mod tests;
 
-pub use services::{ROLLBACK_REQUESTED, has_no_node, is_slow_start, of_update, tasks_missing};
+pub use services::{
+    ROLLBACK_REQUESTED, START_TIME_MS, has_no_node, is_slow_start, of_update, tasks_missing,
+};
 
 use crate::model::{Finding, FindingKey, FindingKind, Severity, Subject, SubjectKind, Timestamp};
 use crate::proto::{Backups, ClusterStatus};

@@ -13,7 +13,7 @@ mod tests;
 
 use super::down_node;
 use super::slots::{slots, trouble};
-use api::findings::{has_no_node, is_slow_start, of_update, tasks_missing};
+use api::findings::{START_TIME_MS, has_no_node, is_slow_start, of_update, tasks_missing};
 use api::model::{
     CRASH_LOOP_MS, Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState,
     Timestamp,
@@ -49,13 +49,19 @@ pub fn findings(state: &State, service: &Service, now: Timestamp) -> Vec<Finding
 }
 
 fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding> {
-    let wanted = state.desired_tasks(service);
+    let (desired, is_global) = (
+        state.desired_tasks(service),
+        service.spec.mode.replicas().is_none(),
+    );
+    // A global service that no node suits is down too.
+    let wanted = desired.max(u32::from(is_global && !service.spec.job));
     if wanted == 0 {
         return None;
     }
     let (mut running, mut completed) = (0_u32, 0_u32);
     let (mut restarted, mut starting, mut broken) = (Vec::new(), Vec::new(), Vec::new());
     let (mut has_failed, mut peers) = (false, BTreeSet::new());
+    let mut unready_since = Vec::new();
     for mut tasks in slots(state, service).into_values() {
         tasks.retain(|task| task.desired != TaskState::Remove);
         tasks.sort_unstable_by_key(|task| Reverse((task.meta.created_at, task.id)));
@@ -65,7 +71,12 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
             None => {}
             Some(Slot::Healthy) => completed += u32::from(ready == 0),
             Some(Slot::Restarted(ended)) => restarted.push(ended),
-            Some(Slot::Starting(task)) => starting.push(task),
+            Some(Slot::Starting(task)) => {
+                unready_since.extend(start_of_wait(&tasks));
+                starting.push(task);
+            }
+            // A global service needs no task on a node that is down, if it has other nodes.
+            Some(Slot::Blocked(task)) if is_global && desired > 0 && task.node.is_some() => {}
             Some(Slot::Blocked(task)) => {
                 peers.extend(tasks.iter().filter_map(|task| down_node(state, task.node?)));
                 broken.push(task);
@@ -85,10 +96,14 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
             return None;
         }
     }
-    let since = starting.iter().map(|task| task.meta.created_at).min();
+    let since = unready_since.into_iter().min();
     let since = since.unwrap_or(service.meta.updated_at);
+    let is_late = match running {
+        0 => now.since_ms(since) >= start_time_ms(service),
+        _ => is_slow_start(since, now),
+    };
     // The slots of a job may wait for their turn for any time.
-    let is_slow = !service.spec.job && is_slow_start(since, now);
+    let is_slow = is_late && !service.spec.job;
     let named = if broken.is_empty() {
         &starting
     } else {
@@ -111,7 +126,26 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
     })
 }
 
-/// Returns the condition of a slot, or `None` if it needs no task. `tasks` are its tasks, the newest first.
+/// Returns the time for which a service may be without a ready task while nothing fails.
+fn start_time_ms(service: &Service) -> u64 {
+    let check = service.spec.template.container.healthcheck.as_ref();
+    let start_period_ms = check.and_then(|check| check.start_period_ms);
+    START_TIME_MS.saturating_add(start_period_ms.unwrap_or(0))
+}
+
+/// Returns the time since which a slot waits for a ready task, however often its tasks were replaced meanwhile. `tasks`
+/// are its tasks, the newest first.
+fn start_of_wait(tasks: &[&Task]) -> Option<Timestamp> {
+    let was_ready =
+        |task: &&Task| task.status.state == TaskState::Running || task.status.ready_ms.is_some();
+    let (attempts, earlier) =
+        tasks.split_at(tasks.iter().position(was_ready).unwrap_or(tasks.len()));
+    // The first attempt may have waited while its predecessor still ran.
+    let first_attempt = attempts.last().map(|task| task.meta.created_at);
+    first_attempt.max(earlier.first().map(|task| task.meta.updated_at))
+}
+
+/// Returns the condition of a slot, or `None` if it has no task. `tasks` are its tasks, the newest first.
 fn judge<'a>(
     state: &State,
     service: &Service,
@@ -127,18 +161,14 @@ fn judge<'a>(
         return Some(Slot::Healthy);
     }
     let is_on_down_node = last.node.and_then(|id| down_node(state, id)).is_some();
-    if is_on_down_node {
-        // A global service needs no task there.
-        return service.spec.mode.replicas().map(|_| Slot::Blocked(last));
-    }
-    if has_no_node(last) {
+    if is_on_down_node || has_no_node(last) {
         return Some(Slot::Blocked(last));
     }
-    let has_successor = !last.status.state.is_ended();
+    let is_starting = last.node.is_some() && !last.status.state.is_ended();
     let is_over = |task: &&Task| task.status.state.is_ended() || task.status.unhealthy;
     let is_failure = |task: &&Task| match task.status.state {
         // The successor has another configuration, which may be the cure.
-        _ if has_successor && task.id != last.id && !state.is_current(service, task) => false,
+        _ if is_starting && task.template_revision != last.template_revision => false,
         TaskState::Complete if service.spec.job => false,
         TaskState::Rejected => true,
         _ => task.has_exited() || task.status.unhealthy,

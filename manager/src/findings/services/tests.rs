@@ -4,8 +4,8 @@ use super::*;
 use crate::testing::{node, service};
 use api::findings::{EVENT_SHOWN_MS, EVENT_WARNS_MS, ROLLBACK_REQUESTED};
 use api::model::{
-    Meta, NodeId, NodeState, RestartCondition, ServiceMode, TaskId, TaskStatus, UpdateState,
-    UpdateStatus,
+    HealthCheck, Meta, NodeId, NodeState, RestartCondition, ServiceMode, TaskId, TaskStatus,
+    UpdateState, UpdateStatus,
 };
 use api::state::Tables;
 use std::sync::Arc;
@@ -120,10 +120,59 @@ fn a_start_is_a_note_until_it_takes_too_long() {
     scene.has(&["note starting: service web runs 0 of 1 task: waits for service db"]);
     scene.report(TaskState::Preparing, "pulling").node = Some(NodeId(1));
     scene.has(&["note starting"]);
-    scene.wait(600_000);
+    scene.wait(START_TIME_MS);
     scene.has(&["fault tasks_missing: service web runs 0 of 1 task: pulling"]);
     scene.report(TaskState::Running, "");
     scene.has(&[]);
+}
+
+#[test]
+fn the_start_time_includes_the_start_period_and_no_new_task_renews_it() {
+    let mut scene = Scene::new(1);
+    scene.service.spec.template.container.healthcheck = Some(HealthCheck {
+        start_period_ms: Some(100_000),
+        ..HealthCheck::default()
+    });
+    scene.add(1, TaskState::Starting, "");
+    scene.wait(START_TIME_MS);
+    scene.has(&["note starting"]);
+    scene.report(TaskState::Shutdown, "");
+    scene.service.template_revision += 1;
+    scene.add(1, TaskState::Starting, "its health check fails");
+    scene.wait(100_000);
+    scene.has(&["fault tasks_missing: service web runs 0 of 1 task: its health check fails"]);
+}
+
+#[test]
+fn a_service_is_down_from_the_end_of_its_task_while_an_update_waits() {
+    for (end, at_once) in [(TaskState::Failed, "fault"), (TaskState::Shutdown, "note")] {
+        let mut scene = Scene::new(1);
+        scene.add(1, TaskState::Running, "");
+        scene.service.template_revision += 1;
+        scene.add(
+            1,
+            TaskState::Pending,
+            "waits for service migrate to complete",
+        );
+        scene.wait(3_600_000);
+        scene.has(&[]);
+        let old = &mut scene.tasks[0];
+        (old.status.state, old.status.ready_ms) = (end, Some(3_600_000));
+        old.meta.updated_at = scene.now;
+        scene.has(&[at_once]);
+        scene.wait(START_TIME_MS);
+        scene.has(&["fault tasks_missing: service web runs 0 of 1 task"]);
+    }
+}
+
+#[test]
+fn a_global_service_without_a_node_is_a_fault() {
+    let mut scene = Scene::new(1);
+    scene.service.spec.mode = ServiceMode::Global;
+    scene.add(1, TaskState::Pending, "no suitable node").desired = TaskState::Ready;
+    scene.has(&["fault tasks_missing: service web runs 0 of 1 task: no suitable node"]);
+    scene.report(TaskState::Running, "").node = Some(NodeId(2));
+    scene.has(&["fault tasks_missing: service web runs 0 of 1 task: node node2 is down"]);
 }
 
 #[test]

@@ -70,7 +70,6 @@ fn unreachable(manager: &ManagerStatus) -> Option<Finding> {
     };
     let object = node_subject(&manager.node_id, hostname);
     let found = object.finding(Warning, Kind::ManagerUnreachable, cause, cure);
-    // Alerts report this together with the loss of the node.
     let peers = vec![object.name];
     Some(Finding { peers, ..found })
 }

@@ -3,12 +3,14 @@
 //! The leader applies them, besides the rules in `manager/src/findings/`. clusterctl applies them only to the replies of a
 //! leader whose release sends no findings.
 
+mod groups;
 mod managers;
 mod nodes;
 mod services;
 #[cfg(test)]
 mod tests;
 
+pub use groups::{Group, groups};
 pub use services::{
     ROLLBACK_REQUESTED, START_TIME_MS, has_no_node, is_slow_start, of_update, tasks_missing,
 };

@@ -41,6 +41,17 @@ pub struct Finding {
     pub cause: String,
     /// Steps that end the problem.
     pub cure: String,
+    /// The finding of which this one is a consequence. That one follows from no other.
+    #[serde(default)]
+    pub follows_from: Option<RootCause>,
+}
+
+/// Reference to a finding that has consequences. Such findings have no port.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Proto)]
+pub struct RootCause {
+    #[proto(with = lenient)]
+    pub kind: FindingKind,
+    pub object: Subject,
 }
 
 /// Kind, object and port of a finding.
@@ -51,6 +62,15 @@ impl Finding {
     #[must_use]
     pub fn key(&self) -> FindingKey {
         (self.kind, self.object.clone(), self.port.clone())
+    }
+
+    /// Returns the reference to this finding that its consequences have.
+    #[must_use]
+    pub fn as_cause(&self) -> RootCause {
+        RootCause {
+            kind: self.kind,
+            object: self.object.clone(),
+        }
     }
 
     /// Returns true for faults and warnings.
@@ -161,6 +181,7 @@ impl Subject {
             peers: Vec::new(),
             cause: printable(cause.as_ref()),
             cure: printable(cure.as_ref()),
+            follows_from: None,
         }
     }
 

@@ -134,22 +134,23 @@ fn first_line(status: &Status) -> String {
 /// Returns the findings and a summary as text.
 pub fn render(diagnosis: &Diagnosis) -> String {
     let mut text = String::new();
-    for found in &diagnosis.findings {
-        let label = match found.severity {
+    let groups = api::findings::groups(&diagnosis.findings);
+    for group in &groups {
+        let label = match group.severity {
             Severity::Fault => "Fault:",
             Severity::Warning => "Warning:",
             Severity::Note => "Note:",
         };
-        let object = match found.object.kind {
-            SubjectKind::Cluster => "cluster: ".to_owned(),
-            SubjectKind::Node | SubjectKind::Machine | SubjectKind::Other => {
-                format!("{}: ", found.object.name)
-            }
-            // The cause names the object.
-            _ => String::new(),
-        };
-        let (cause, cure) = (&found.cause, &found.cure);
-        text += &format!("{label:<9}{object}{cause}\n  Cure:  {cure}\n\n");
+        text += &format!(
+            "{label:<9}{}\n  Cure:  {}\n",
+            titled(group.head),
+            group.head.cure
+        );
+        for found in &group.consequences {
+            let severity = found.severity.as_str();
+            text += &format!("  - {severity}: {}; {}\n", titled(found), found.cure);
+        }
+        text.push('\n');
     }
     let counted = |count: usize, one, many| match count {
         0 => format!("no {many}"),
@@ -166,7 +167,24 @@ pub fn render(diagnosis: &Diagnosis) -> String {
             plural(pairs, "pair", "pairs")
         ),
     };
-    let faults = counted(diagnosis.count(Severity::Fault), "fault", "faults");
-    let warnings = counted(diagnosis.count(Severity::Warning), "warning", "warnings");
+    let count = |severity| {
+        groups
+            .iter()
+            .filter(|group| group.severity == severity)
+            .count()
+    };
+    let faults = counted(count(Severity::Fault), "fault", "faults");
+    let warnings = counted(count(Severity::Warning), "warning", "warnings");
     format!("{text}Checked {checked}{pairs}: {faults}, {warnings}.")
+}
+
+/// Returns the cause of a finding, with its object in front unless the cause names that.
+fn titled(found: &Finding) -> String {
+    match found.object.kind {
+        SubjectKind::Cluster => format!("cluster: {}", found.cause),
+        SubjectKind::Node | SubjectKind::Machine | SubjectKind::Other => {
+            format!("{}: {}", found.object.name, found.cause)
+        }
+        _ => found.cause.clone(),
+    }
 }

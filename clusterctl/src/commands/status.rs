@@ -183,11 +183,8 @@ fn print(status: &Report) -> Result<()> {
         "SNAPSHOT",
     ];
     output::list(Format::Table, &status.managers, &header, |m| row(m, now))?;
-    for warning in &status.warnings {
-        output::line(format!("\nWarning: {warning}"))?;
-    }
-    for note in lines::lines(&status.findings, |found| !found.needs_attention()) {
-        output::line(format!("\nNote: {note}"))?;
+    for paragraph in lines::paragraphs(&status.findings) {
+        output::line(format!("\n{paragraph}"))?;
     }
     Ok(())
 }

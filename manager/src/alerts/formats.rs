@@ -187,7 +187,7 @@ mod tests {
     use api::model::{FindingKind, Subject, SubjectKind};
     use serde_json::Value;
 
-    fn item(kind: FindingKind, cause: &str, lost_node: Option<&str>) -> Item {
+    fn item(kind: FindingKind, cause: &str) -> Item {
         let object = Subject::named(SubjectKind::Service, "web", None);
         Item {
             finding: Finding {
@@ -196,7 +196,6 @@ mod tests {
             },
             since: Timestamp(0),
             until: None,
-            lost_node: lost_node.map(Into::into),
         }
     }
 
@@ -220,14 +219,19 @@ mod tests {
 
     #[test]
     fn effects_stand_below_their_cause() {
-        let items = vec![
-            item(FindingKind::Backup, "c", None),
-            item(FindingKind::TasksMissing, "b", Some("node2")),
-            item(FindingKind::NodeDown, "a", Some("node2")),
-        ];
+        let mut node = item(FindingKind::NodeDown, "a");
+        (node.finding.object.name, node.finding.severity) = ("node2".into(), Severity::Warning);
+        let mut effect = item(FindingKind::TasksMissing, "b");
+        effect.finding.follows_from = Some(node.finding.as_cause());
+        let mut other = item(FindingKind::Backup, "c");
+        other.finding.severity = Severity::Warning;
+        let items = vec![other, effect, node];
         let json = render(AlertType::Json, items);
-        assert_eq!(field(&json, "/title"), "Cluster 0123456789ab: 3 faults");
-        assert_eq!(field(&json, "/text"), "Fault: a; a\n  - b\nFault: c; c");
+        assert_eq!(
+            field(&json, "/title"),
+            "Cluster 0123456789ab: 1 fault, 2 warnings"
+        );
+        assert_eq!(field(&json, "/text"), "Fault: a; a\n  - b\nWarning: c; c");
         assert_eq!(field(&json, "/findings/0/caused_by"), "null");
         assert_eq!(field(&json, "/findings/1/caused_by"), "node2");
         assert_eq!(field(&json, "/findings/1/object/name"), "web");
@@ -236,7 +240,7 @@ mod tests {
     #[test]
     fn text_of_users_stays_text() {
         let cause = "@everyone <!channel> <https://a.test|b> ``` \r\nActions: view";
-        let items = || vec![item(FindingKind::TasksMissing, cause, None)];
+        let items = || vec![item(FindingKind::TasksMissing, cause)];
         let slack = render(AlertType::Slack, items());
         assert_eq!(field(&slack, "/text"), "Cluster 0123456789ab: 1 fault");
         assert_eq!(field(&slack, "/blocks/1/text/type"), "plain_text");
@@ -252,7 +256,7 @@ mod tests {
     #[test]
     fn messages_keep_to_the_limits_of_their_receivers() {
         for cause in ["short".to_owned(), "&".repeat(999), "🔥".repeat(999)] {
-            let items = || vec![item(FindingKind::TasksMissing, &cause, None); 1_500];
+            let items = || vec![item(FindingKind::TasksMissing, &cause); 1_500];
             let slack = field(&render(AlertType::Slack, items()), "/blocks/1/text/text");
             let discord = field(&render(AlertType::Discord, items()), "/content");
             let ntfy = render(AlertType::Ntfy, items()).body.unwrap();

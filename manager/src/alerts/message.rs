@@ -1,7 +1,9 @@
 //! Content of a message, and its plain text. Pure.
 
+use api::findings::groups;
 use api::model::{Finding, FindingKind, Severity, Timestamp};
 use serde::Serialize;
+use std::borrow::Borrow;
 
 /// Maximum size of a cause or a cure in the text, bytes.
 const PART_MAX: usize = 400;
@@ -23,32 +25,35 @@ pub struct Item {
     pub since: Timestamp,
     /// Its end, if it has ended.
     pub until: Option<Timestamp>,
-    /// Host name of the node whose loss the finding is, or follows from.
-    pub lost_node: Option<String>,
 }
 
 impl Item {
     /// Returns the lost node that has caused the finding.
     pub fn caused_by(&self) -> Option<&str> {
-        let node = self.lost_node.as_deref();
-        node.filter(|_| self.finding.kind != FindingKind::NodeDown)
+        let cause = self.finding.follows_from.as_ref()?;
+        (cause.kind == FindingKind::NodeDown).then_some(&cause.object.name)
+    }
+}
+
+impl Borrow<Finding> for Item {
+    fn borrow(&self) -> &Finding {
+        &self.finding
     }
 }
 
 #[derive(Debug, Clone)]
 pub struct Message {
     pub phase: Phase,
-    /// Lost nodes first, each followed by its effects; then the others, the gravest first.
+    /// The gravest first, each cause followed by its consequences.
     pub items: Vec<Item>,
 }
 
 impl Message {
     pub fn new(phase: Phase, mut items: Vec<Item>) -> Self {
-        items.sort_by_cached_key(|item| {
-            let node = item.lost_node.clone();
-            let is_effect = item.caused_by().is_some();
-            (node.is_none(), node, is_effect, item.finding.severity)
-        });
+        items.sort_by_key(|item| item.finding.severity);
+        let grouped = groups(&items).into_iter();
+        let grouped = grouped.flat_map(|group| [vec![group.head], group.consequences].concat());
+        let items = grouped.cloned().collect();
         Self { phase, items }
     }
 
@@ -80,13 +85,12 @@ impl Message {
         }
         let mut lines: Vec<String> = Vec::new();
         let mut bytes = LAST_LINE;
-        let mut cause_above = None;
-        for (index, item) in self.items.iter().enumerate() {
-            let is_effect = item.caused_by().is_some() && item.caused_by() == cause_above;
-            if item.finding.kind == FindingKind::NodeDown {
-                cause_above = item.lost_node.as_deref();
-            }
-            let mut whole = self.line(item, is_effect, index < CURES_MAX);
+        let rows = groups(&self.items).into_iter().flat_map(|group| {
+            let below = group.consequences.into_iter().map(|item| (item, None));
+            std::iter::once((group.head, Some(group.severity))).chain(below)
+        });
+        for (index, (item, severity)) in rows.enumerate() {
+            let mut whole = self.line(item, severity, index < CURES_MAX);
             let mut line = escape(&whole);
             // Escapes can make even the first line too long.
             while index == 0 && bytes + line.len() >= bytes_max && whole.len() > 8 {
@@ -103,27 +107,23 @@ impl Message {
         lines.join("\n")
     }
 
-    fn line(&self, item: &Item, is_effect: bool, has_cure: bool) -> String {
-        let Finding {
-            severity,
-            cause,
-            cure,
-            ..
-        } = &item.finding;
+    /// Returns the line of a finding. `severity` is that of its group, and absent for a consequence.
+    fn line(&self, item: &Item, severity: Option<Severity>, has_cure: bool) -> String {
+        let Finding { cause, cure, .. } = &item.finding;
         let part = |text: &str| shortened(&text.replace(char::is_control, " "), PART_MAX);
-        let label = match (is_effect, self.phase, item.until) {
-            (true, ..) => "  -".to_owned(),
+        let label = match (severity, self.phase, item.until) {
+            (None, ..) => "  -".to_owned(),
             (_, Phase::Resolved, Some(until)) => {
                 format!("Over after {}:", duration(until.since_ms(item.since)))
             }
-            _ => match severity {
+            (Some(severity), ..) => match severity {
                 Severity::Fault => "Fault:",
                 Severity::Warning => "Warning:",
                 Severity::Note => "Note:",
             }
             .to_owned(),
         };
-        match has_cure && !is_effect && self.phase == Phase::Firing && !cure.is_empty() {
+        match has_cure && severity.is_some() && self.phase == Phase::Firing && !cure.is_empty() {
             true => format!("{label} {}; {}", part(cause), part(cure)),
             false => format!("{label} {}", part(cause)),
         }

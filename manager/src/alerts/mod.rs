@@ -13,7 +13,6 @@
 //! Without an alert, only a watcher of the state runs.
 
 mod backoff;
-mod causes;
 mod formats;
 mod marks;
 mod message;

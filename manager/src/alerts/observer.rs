@@ -1,10 +1,9 @@
 //! Finds out at intervals whether this manager leads, what the findings are, and whether there is a quorum.
 
-use super::causes::{self, Observed};
 use super::quorum::{Loss, Voter};
 use crate::control::{Control, findings};
 use crate::fence::{Answer, ask};
-use api::model::{AlertSettings, AlertType};
+use api::model::{AlertSettings, AlertType, Finding};
 use api::state::State;
 use futures_util::future::join_all;
 use rpc::removed_node::GONE_KEY;
@@ -23,7 +22,7 @@ pub enum Observation {
     /// This manager leads, and a quorum has just confirmed it.
     Leading {
         term: u64,
-        findings: Arc<[Observed]>,
+        findings: Arc<[Finding]>,
     },
     /// A majority of the managers answers.
     Following,
@@ -60,7 +59,7 @@ async fn lead(control: &Control, only_pings: bool) -> Option<Observation> {
     };
     Some(Observation::Leading {
         term: leadership.term,
-        findings: causes::assign(&handle.read(State::clone), found).into(),
+        findings: found.into(),
     })
 }
 

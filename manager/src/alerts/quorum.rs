@@ -102,7 +102,6 @@ impl QuorumTracker {
             finding,
             since,
             until,
-            lost_node: None,
         };
         Some(Message::new(phase, vec![item]))
     }

@@ -2,7 +2,6 @@
 //! for no other alert.
 
 use super::backoff::Backoff;
-use super::causes::Observed;
 use super::formats::{self, Sender};
 use super::marks::Marks;
 use super::message::{Message, Phase};
@@ -13,7 +12,9 @@ use super::tracker::Tracker;
 use super::webhook::{self, Failure};
 use super::{FAILURES, Now};
 use crate::control::{Change, Control};
-use api::model::{Alert, AlertDelivery, AlertType, FindingKind, ReportedFinding, Timestamp};
+use api::model::{
+    Alert, AlertDelivery, AlertType, Finding, FindingKind, ReportedFinding, Timestamp,
+};
 use api::state::State;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -125,7 +126,7 @@ impl Receiver {
         }
     }
 
-    async fn report_findings(&mut self, term: u64, findings: &[Observed]) {
+    async fn report_findings(&mut self, term: u64, findings: &[Finding]) {
         let now = self.now();
         let mut tracker = match self.tracker.take() {
             Some((own, tracker)) if own == term => tracker,
@@ -136,7 +137,7 @@ impl Receiver {
             }
         };
         // A receiver that works again needn't learn that it has failed.
-        let others = findings.iter().filter(|Observed { finding, .. }| {
+        let others = findings.iter().filter(|finding| {
             finding.kind != FindingKind::Alert || finding.object.name != self.target.name
         });
         tracker.observe(others, now);

@@ -9,10 +9,9 @@
 //! waits for those that are about to become due; so do all ends.
 
 use super::Now;
-use super::causes::Observed;
 use super::message::{Item, Message, Phase};
 use api::model::{
-    AlertSettings, Finding, FindingKey, FindingKind, ReportedFinding, Severity, Timestamp,
+    AlertSettings, Finding, FindingKey, ReportedFinding, RootCause, Severity, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +30,7 @@ pub fn settle_ms(settings: &AlertSettings) -> u64 {
 
 #[derive(Debug)]
 struct Entry {
-    observed: Observed,
+    finding: Finding,
     since: Timestamp,
     /// Time at which the finding has lasted.
     due_at: u64,
@@ -45,7 +44,7 @@ struct Entry {
 
 impl Entry {
     fn is_news(&self) -> bool {
-        let severity = self.observed.finding.severity;
+        let severity = self.finding.severity;
         self.reported.is_none_or(|reported| severity < reported)
     }
 
@@ -55,10 +54,9 @@ impl Entry {
 
     fn item(&self) -> Item {
         Item {
-            finding: self.observed.finding.clone(),
+            finding: self.finding.clone(),
             since: self.since,
             until: self.absent.map(|(_, since)| since),
-            lost_node: self.observed.lost_node.clone(),
         }
     }
 }
@@ -77,10 +75,7 @@ impl Tracker {
     /// Creates a tracker that continues with the findings that earlier leaders have reported.
     pub fn new(settings: AlertSettings, reported: &[ReportedFinding], now: Now) -> Self {
         let entry = |reported: &ReportedFinding| Entry {
-            observed: Observed {
-                finding: reported.finding.clone(),
-                lost_node: None,
-            },
+            finding: reported.finding.clone(),
             since: reported.since,
             due_at: 0,
             is_due: false,
@@ -100,11 +95,11 @@ impl Tracker {
     }
 
     /// Takes all current findings.
-    pub fn observe<'a>(&mut self, findings: impl IntoIterator<Item = &'a Observed>, now: Now) {
+    pub fn observe<'a>(&mut self, findings: impl IntoIterator<Item = &'a Finding>, now: Now) {
         let due_at = now.ms + self.settings.after_ms;
         let mut present = BTreeSet::new();
-        for observed in findings {
-            let (finding, key) = (&observed.finding, observed.finding.key());
+        for finding in findings {
+            let key = finding.key();
             let is_grave = finding.severity <= self.settings.severity;
             let has_room = self.entries.len() < FINDINGS_MAX;
             match self.entries.get_mut(&key) {
@@ -115,11 +110,11 @@ impl Tracker {
                     if !entry.is_news() {
                         entry.due_at = due_at;
                     }
-                    entry.observed.clone_from(observed);
+                    entry.finding.clone_from(finding);
                 }
                 None if is_grave && has_room => {
                     let entry = Entry {
-                        observed: observed.clone(),
+                        finding: finding.clone(),
                         since: now.wall,
                         due_at,
                         is_due: false,
@@ -154,13 +149,10 @@ impl Tracker {
     fn firing(&self, now: Now) -> Option<Message> {
         let due = || self.entries.values().filter(|entry| entry.is_due);
         let deadline = due().map(|entry| entry.due_at).min()? + settle_ms(&self.settings);
-        let lost: BTreeSet<&String> = due()
-            .filter(|entry| entry.observed.finding.kind == FindingKind::NodeDown)
-            .filter_map(|entry| entry.observed.lost_node.as_ref())
-            .collect();
+        let causes: BTreeSet<RootCause> = due().map(|entry| entry.finding.as_cause()).collect();
         let is_effect = |entry: &Entry| {
-            let node = entry.observed.lost_node.as_ref();
-            node.is_some_and(|node| lost.contains(node))
+            let cause = entry.finding.follows_from.as_ref();
+            cause.is_some_and(|cause| causes.contains(cause))
         };
         let waiting = self.entries.values().filter(|entry| entry.is_waiting());
         let (effects, others): (Vec<&Entry>, Vec<&Entry>) = waiting.partition(|e| is_effect(e));
@@ -207,12 +199,13 @@ impl Tracker {
     /// Returns the list for the alert's record.
     pub fn reported(&self) -> Vec<ReportedFinding> {
         let stored = |entry: &Entry| {
-            let found = &entry.observed.finding;
+            let found = &entry.finding;
             let finding = Finding {
                 severity: entry.reported?,
                 cause: super::message::shortened(&found.cause, STORED_CAUSE_MAX),
                 cure: String::new(),
                 peers: Vec::new(),
+                follows_from: None,
                 ..found.clone()
             };
             let since = entry.since;

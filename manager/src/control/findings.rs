@@ -4,7 +4,7 @@ use super::repositories::health;
 use super::{Control, backups, lookup, standby, volumes};
 use crate::findings::troubles::troubles;
 use crate::findings::volumes::Volumes;
-use crate::findings::{data_path, jobs, services};
+use crate::findings::{causes, data_path, jobs, services};
 use api::convert;
 use api::findings::{of_status, settle};
 use api::model::{Finding, FindingKind, NodeState, Timestamp};
@@ -22,11 +22,13 @@ const FEW_TASKS: usize = 2_000;
 /// # Errors
 /// Without a quorum, unless the read may be stale.
 pub(crate) async fn current(control: &Control) -> Result<Vec<Finding>, Status> {
-    control.read(|state| settle(gather(control, state))).await
+    control
+        .read(|state| linked(state, gather(control, state)))
+        .await
 }
 
 pub async fn list(control: &Control, _: ListFindingsRequest) -> Result<Findings, Status> {
-    let read = |state: &State| to_proto(&visible(control, gather(control, state)));
+    let read = |state: &State| to_proto(&visible(control, state, gather(control, state)));
     control.read(read).await
 }
 
@@ -125,14 +127,20 @@ pub(super) fn for_doctor(control: &Control, state: &State) -> Vec<Finding> {
         found.extend(of_workloads(control, state, now));
         found.retain(|found| found.kind != FindingKind::Starting);
         found.extend(health::unprotected_data(state, now));
-        visible(control, found)
+        visible(control, state, found)
     })
 }
 
 /// Returns the list for a caller. The limit applies to its own findings, so other stacks displace none.
-pub(super) fn visible(control: &Control, mut found: Vec<Finding>) -> Vec<Finding> {
+pub(super) fn visible(control: &Control, state: &State, mut found: Vec<Finding>) -> Vec<Finding> {
     found.retain(|found| control.sees(found.object.stack()));
-    settle(found)
+    linked(state, found)
+}
+
+fn linked(state: &State, found: Vec<Finding>) -> Vec<Finding> {
+    let mut found = settle(found);
+    causes::link(state, &mut found);
+    found
 }
 
 pub(super) fn to_proto(found: &[Finding]) -> Findings {

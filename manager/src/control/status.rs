@@ -25,7 +25,7 @@ pub async fn get(control: &Control, _: GetStatusRequest) -> Result<ClusterStatus
     let managers = managers.collect();
     Ok(findings::sized(&state, || {
         let mut facts = findings::facts(control, &state, managers);
-        let found = findings::visible(control, findings::all(control, &state, &facts));
+        let found = findings::visible(control, &state, findings::all(control, &state, &facts));
         facts.troubles.truncate(TROUBLES);
         let status = ClusterStatus {
             stale: control.stale,

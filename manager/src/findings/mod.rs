@@ -3,10 +3,12 @@
 //! - From the replicated state, at any time: `services` (with `slots`), `jobs`, `data_path` and `troubles`. `volumes`
 //!   serves the rules in `control::{volumes, repositories}`. `control::findings` calls them all.
 //! - From the survey of `clusterctl doctor`, which asks each node: `clocks`, `machine`, `nodes`, `paths` and `routes`.
+//! - `causes` links the findings of either source.
 //!
 //! Invariants: a check of a survey that couldn't be made gives a note, never a fault and never silence. Kind, object
 //! and port of a finding stay the same while its problem lasts.
 
+pub(crate) mod causes;
 mod clocks;
 pub(crate) mod data_path;
 pub(crate) mod jobs;
@@ -140,6 +142,7 @@ pub(crate) fn judge(survey: &Survey) -> Diagnosis {
     findings.extend(clocks::of_cluster(survey));
     findings.extend(paths::of_cluster(survey));
     findings.extend(survey.known.iter().cloned());
+    causes::link(&survey.state, &mut findings);
     let checked = survey.each().filter(|(_, seen)| seen.facts().is_some());
     let names = checked.map(|(node, _)| subject(node).name).collect();
     diagnosis(names, paths::pairs(survey), findings)

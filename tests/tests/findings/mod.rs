@@ -110,6 +110,12 @@ fn managers([first, second, third]: [Shell<'_>; 3]) -> Result<()> {
         "warning manager_unreachable /node3",
     ];
     wait_for_findings(second, &expected)?;
+    let below = [
+        "\n  - warning: if one more manager fails",
+        "\n  - warning: manager node3",
+    ];
+    contains(&second.ok("c status")?, &below)?;
+    second.fails("c doctor", "\n  - warning: cluster: 2 of 3 managers")?;
     third.fails("c status --check", "clusterd")?;
 
     second.0.kill()?;

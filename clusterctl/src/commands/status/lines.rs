@@ -1,10 +1,43 @@
 //! Findings as lines of text, limited in number. Pure.
 
 use crate::output::few;
-use api::model::{Finding, FindingKind};
+use api::findings::groups;
+use api::model::{Finding, FindingKind, Severity};
+use std::collections::BTreeSet;
 
 /// Maximum number of lines for one kind and severity.
 const LINES_MAX: usize = 20;
+
+/// Returns the paragraphs of `status`, the gravest first. Consequences stand below their cause.
+pub fn paragraphs(findings: &[Finding]) -> Vec<String> {
+    let mut linked = groups(findings);
+    linked.retain(|group| !group.consequences.is_empty());
+    linked.truncate(LINES_MAX);
+    let members = linked
+        .iter()
+        .flat_map(|group| group.consequences.iter().chain([&group.head]));
+    let members: BTreeSet<_> = members.map(|found| found.key()).collect();
+    let severities = [Severity::Fault, Severity::Warning, Severity::Note];
+    let mut paragraphs = Vec::new();
+    for (severity, label) in severities.into_iter().zip(["Warning", "Warning", "Note"]) {
+        for group in linked.iter().filter(|group| group.severity == severity) {
+            let mut text = format!("{label}: {}", group.head.text());
+            for own in severities {
+                let is_below =
+                    |found: &Finding| found.severity == own && group.consequences.contains(&found);
+                for line in lines(findings, is_below) {
+                    text += &format!("\n  - {}: {line}", own.as_str());
+                }
+            }
+            paragraphs.push(text);
+        }
+        let is_alone =
+            |found: &Finding| found.severity == severity && !members.contains(&found.key());
+        let alone = lines(findings, is_alone).into_iter();
+        paragraphs.extend(alone.map(|line| format!("{label}: {line}")));
+    }
+    paragraphs
+}
 
 /// Returns the lines for the findings that `is_wanted` selects. Services that lack tasks for one reason share a line.
 /// `findings` are sorted by severity and kind.
@@ -66,7 +99,7 @@ fn line(group: &[&Finding]) -> String {
 mod tests {
     use super::*;
     use api::findings::tasks_missing;
-    use api::model::{Severity, Subject, SubjectKind};
+    use api::model::{Subject, SubjectKind};
 
     fn short(name: &str, reason: &str) -> Finding {
         let service = Subject::named(SubjectKind::Service, name, None);
@@ -85,6 +118,21 @@ mod tests {
                  `clusterctl service ls`",
                 "service db runs 0 of 1 task: exit code 1; see `clusterctl service ps db`",
                 "service web runs 0 of 1 task; see `clusterctl service ps web`",
+            ]
+        );
+    }
+
+    #[test]
+    fn consequences_stand_below_their_cause_with_their_severity() {
+        let cause =
+            Subject::cluster().finding(Severity::Note, FindingKind::Update, "cause", "cure");
+        let mut effect = short("db", "");
+        effect.follows_from = Some(cause.as_cause());
+        assert_eq!(
+            paragraphs(&[effect, short("web", ""), cause]),
+            [
+                "Warning: cause; cure\n  - fault: service db runs 0 of 1 task; see `clusterctl service ps db`",
+                "Warning: service web runs 0 of 1 task; see `clusterctl service ps web`",
             ]
         );
     }

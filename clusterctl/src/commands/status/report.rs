@@ -44,7 +44,7 @@ pub struct Report {
     pub stale: bool,
     /// Hostname of the manager that answered.
     pub answered_by: String,
-    /// The faults and warnings among the findings, as printed.
+    /// The faults and warnings among the findings, as text.
     pub warnings: Vec<String>,
     /// Faults first, then warnings and notes.
     pub findings: Vec<Finding>,

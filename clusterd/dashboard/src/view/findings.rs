@@ -2,6 +2,7 @@
 
 use super::parts::{self, Tone};
 use crate::pages::Page;
+use api::findings::{Group, groups};
 use api::model::{Finding, Severity, SubjectKind};
 use maud::{Markup, html};
 
@@ -10,10 +11,11 @@ const OPEN_MAX: usize = 6;
 
 /// Returns a card with the findings, which are sorted by severity; nothing without any.
 pub fn card(findings: &[Finding]) -> Markup {
-    let (first, rest) = findings.split_at(findings.len().min(OPEN_MAX));
-    let urgent = findings
+    let groups = groups(findings);
+    let (first, rest) = groups.split_at(groups.len().min(OPEN_MAX));
+    let urgent = groups
         .iter()
-        .filter(|finding| finding.needs_attention())
+        .filter(|group| group.severity != Severity::Note)
         .count();
     html! {
         @if !findings.is_empty() {
@@ -21,11 +23,11 @@ pub fn card(findings: &[Finding]) -> Markup {
                 header {
                     @if urgent == 0 { h2 { "Notes" } } @else { h2 { "Needs attention" } span.count { (urgent) } }
                 }
-                ul.findings { @for finding in first { (item(finding)) } }
+                ul.findings { @for it in first { (group(it)) } }
                 @if !rest.is_empty() {
                     details id="more-findings" {
                         summary { (rest.len()) " more" }
-                        ul.findings { @for finding in rest { (item(finding)) } }
+                        ul.findings { @for it in rest { (group(it)) } }
                     }
                 }
             }
@@ -33,9 +35,16 @@ pub fn card(findings: &[Finding]) -> Markup {
     }
 }
 
-fn item(finding: &Finding) -> Markup {
+fn group(group: &Group<'_>) -> Markup {
+    html! {
+        li { (item(group.head, group.severity)) }
+        @for finding in &group.consequences { li.consequence { (item(finding, finding.severity)) } }
+    }
+}
+
+fn item(finding: &Finding, severity: Severity) -> Markup {
     let object = &finding.object;
-    let tone = match finding.severity {
+    let tone = match severity {
         Severity::Fault => Tone::Bad,
         Severity::Warning => Tone::Warn,
         Severity::Note => Tone::Idle,
@@ -48,13 +57,11 @@ fn item(finding: &Finding) -> Markup {
         _ => None,
     };
     html! {
-        li {
-            (parts::badge(tone, finding.severity.as_str()))
-            div {
-                p { (parts::prose(&finding.cause)) }
-                @if !finding.cure.is_empty() { p.muted { (parts::prose(&finding.cure)) } }
-            }
-            @if let Some(url) = url { a href=(url) { (object.name) } }
+        (parts::badge(tone, severity.as_str()))
+        div {
+            p { (parts::prose(&finding.cause)) }
+            @if !finding.cure.is_empty() { p.muted { (parts::prose(&finding.cure)) } }
         }
+        @if let Some(url) = url { a href=(url) { (object.name) } }
     }
 }

@@ -1,11 +1,11 @@
 use super::*;
-use api::model::{Subject, SubjectKind};
+use api::model::{FindingKind, Subject, SubjectKind};
 use std::ops::Range;
 
 const NEVER: u64 = 100_000;
 
 /// A finding, and the seconds in which it is present.
-type Span = (Observed, Range<u64>);
+type Span = (Finding, Range<u64>);
 
 fn at(second: u64) -> Now {
     Now {
@@ -14,15 +14,12 @@ fn at(second: u64) -> Now {
     }
 }
 
-fn service(name: &str, severity: Severity) -> Observed {
+fn service(name: &str, severity: Severity) -> Finding {
     let object = Subject::named(SubjectKind::Service, name, None);
-    Observed {
-        finding: object.finding(severity, FindingKind::TasksMissing, name, "cure"),
-        lost_node: None,
-    }
+    object.finding(severity, FindingKind::TasksMissing, name, "cure")
 }
 
-fn fault(name: &str) -> Observed {
+fn fault(name: &str) -> Finding {
     service(name, Severity::Fault)
 }
 
@@ -43,7 +40,7 @@ fn run(tracker: &mut Tracker, seconds: Range<u64>, works_from: u64, spans: &[Spa
     let mut sent = Vec::new();
     for second in seconds {
         let present = spans.iter().filter(|(_, span)| span.contains(&second));
-        tracker.observe(present.map(|(observed, _)| observed), at(second));
+        tracker.observe(present.map(|(finding, _)| finding), at(second));
         if let Some(message) = tracker.next(at(second)).filter(|_| second >= works_from) {
             tracker.delivered(&message, at(second));
             let names = message.items.iter().map(|item| &*item.finding.object.name);
@@ -74,14 +71,14 @@ fn a_flapping_finding_is_one_finding() {
 
 #[test]
 fn a_lost_node_and_its_services_are_one_message() {
-    let effect = |name| Observed {
-        lost_node: Some("node2".into()),
+    let mut node = fault("node2");
+    node.kind = FindingKind::NodeDown;
+    let effect = |name| Finding {
+        follows_from: Some(node.as_cause()),
         ..fault(name)
     };
-    let mut node = effect("node2");
-    node.finding.kind = FindingKind::NodeDown;
     let spans = [
-        (node, 0..300),
+        (node.clone(), 0..300),
         (effect("db"), 20..310),
         (effect("web"), 55..330),
     ];

@@ -149,7 +149,10 @@ fn promoted(volumes: &Volumes<'_>, volume: &ClusterVolume, now: Timestamp) -> Op
     );
     let cure = "if you need them, export the copy that the former node sets aside when it is back";
     let object = volumes.subject(&volume.name);
-    Some(object.finding(severity, Kind::Failover, cause, cure))
+    Some(Finding {
+        peers: vec![promotion.from.clone()],
+        ..object.finding(severity, Kind::Failover, cause, cure)
+    })
 }
 
 /// Names a superseded copy that its node could have set aside.

@@ -24,7 +24,7 @@ pub struct Limits {
     pub requests: usize,
     /// Requests in progress of one IPv4 address or IPv6 /64 that is no trusted proxy.
     pub requests_per_address: usize,
-    /// Requests of one route that wait for a back end.
+    /// Requests of one route that wait for a back end. Further ones wait while up to half of `requests` are in progress.
     pub waiting_per_route: usize,
     /// Requests that the client of one connection may cancel within 10 seconds.
     pub cancellations: u32,
@@ -70,7 +70,8 @@ impl Default for Limits {
             stall: Duration::from_secs(60),
             // Includes the first retransmission of a SYN, after 1 s.
             connect: Duration::from_secs(2),
-            wait: Duration::from_secs(30),
+            // Includes the 10 s that a task gets to stop, a start that fails, and the start of the earlier version.
+            wait: Duration::from_secs(60),
             response: Duration::from_secs(60),
             silence: Duration::from_secs(3600),
             drain_idle: Duration::from_secs(2),

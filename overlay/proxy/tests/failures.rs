@@ -130,7 +130,8 @@ async fn an_invalid_or_cut_response_never_looks_complete() {
 #[tokio::test]
 async fn a_bounded_number_of_requests_wait_for_a_back_end() {
     let limits = Limits {
-        waiting_per_route: 2,
+        waiting_per_route: 1,
+        requests: 4,
         ..Limits::default()
     };
     let server = Server::with(limits, &table([route("http://a.test", &[])]));

@@ -17,7 +17,8 @@ services:
     <<: *server
     environment: {NAME: first}
     volumes: ['/usr:/usr:ro', 'data:/data']
-    deploy: {update_config: {order: stop-first, monitor: 100ms}, placement: {constraints: [node.hostname==node2]}}
+    healthcheck: {test: nc 127.0.0.1 8000 -e true, interval: 2s}
+    deploy: {update_config: {order: stop-first, monitor: 100ms, failure_action: rollback}, placement: {constraints: [node.hostname==node2]}}
     x-routes: ['https://shop.test -> 8000', {url: 'https://shop.test/now', port: 8000, wait_timeout: 0s}]
 volumes: {data: {}}";
 
@@ -34,6 +35,9 @@ fn no_request_fails_during_updates_restarts_and_upgrades() {
                 )?;
                 contains(&all[2].get(SHOP)?.body, &[name])?;
             }
+            first.ok("c service update -d --entrypoint false s_web")?;
+            first.prints_soon("c service inspect s_web", "rolled_back")?;
+            contains(&all[2].get(SHOP)?.body, &["third"])?;
             no_replicas(first, &all[2])?;
             restarts(nodes, &all[2], load)?;
             upgrade(worker, &all[2])

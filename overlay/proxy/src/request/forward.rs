@@ -206,7 +206,9 @@ impl<'a> Forwarder<'a> {
             has_place = route
                 .counters
                 .waiting
-                .enter(shared.limits.waiting_per_route);
+                .enter(shared.limits.waiting_per_route)
+                // The other half stays for the routes that work.
+                || shared.counters.requests.get() <= shared.limits.requests / 2;
             self.waiting = Some(Waiting(route.counters.clone()));
         }
         if deadline <= now || !has_place {

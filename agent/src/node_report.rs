@@ -141,6 +141,8 @@ impl NodeReport {
         description
             .route_problems
             .clone_from(&network.route_problems);
+        let failing = network.failing_routes.iter();
+        description.failing_routes = failing.map(crate::route_view::failing_route).collect();
         description.mtu = network.uplink_mtu;
         self.data_path.add_to(description);
         description

@@ -4,7 +4,9 @@ use crate::overlay_view::{ViewError, task_id};
 use api::convert;
 use api::model::Route;
 use api::proto::{self, RouteBackend, RouteTable};
-use overlay::proxy::{self, Backend, Certificate, Challenge, Redirect, Scheme, Secret, Timeouts};
+use overlay::proxy::{
+    self, Backend, Certificate, Challenge, Redirect, Scheme, Secret, Symptom, Timeouts,
+};
 use overlay::{RouteKeys, Routes};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -116,4 +118,17 @@ pub fn keys(keys: &proto::RouteKeys) -> Arc<RouteKeys> {
             .map(|(id, file)| (id.clone(), Secret(file.text.clone())))
             .collect(),
     })
+}
+
+/// Returns an entry of the node's description.
+pub fn failing_route((url, symptom): &(String, Symptom)) -> proto::FailingRoute {
+    let failure = match symptom {
+        Symptom::NoConnection => proto::RouteFailure::NoConnection,
+        Symptom::NoResponse => proto::RouteFailure::NoResponse,
+        Symptom::ServerError => proto::RouteFailure::ServerError,
+    };
+    proto::FailingRoute {
+        url: url.clone(),
+        failure: failure.into(),
+    }
 }

@@ -12,6 +12,8 @@ pub struct Report {
     pub problems: Vec<String>,
     /// Reasons why the node doesn't serve some routes, each with its cure.
     pub route_problems: Vec<String>,
+    /// URLs of the routes whose requests keep failing at this node.
+    pub failing_routes: Vec<(String, proxy::Symptom)>,
     /// Public key of the node's encrypted link, in base64; empty if it can't encrypt.
     pub encryption_key: String,
     /// Reason why it can't.

@@ -307,7 +307,7 @@ pub enum FindingKind {
     UnprotectedData,
     /// A backup has failed or is overdue, or would be lost with its volume.
     Backup,
-    /// A route is not served, or not by all nodes.
+    /// A route is not served, or not by all nodes, or its requests keep failing.
     Route,
     /// A route has no valid certificate, or its certificate ends soon.
     Certificate,

@@ -141,6 +141,9 @@ pub struct NodeDescription {
     /// Reasons why the node doesn't serve some routes, each with its cure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub route_problems: Vec<String>,
+    /// Routes whose requests keep failing at this node. Up to a limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failing_routes: Vec<super::FailingRoute>,
     /// Public key of the node's encrypted link to the others, in base64; empty if the node can't encrypt.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub encryption_key: String,

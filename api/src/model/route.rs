@@ -112,6 +112,31 @@ impl Route {
     }
 }
 
+/// A route whose requests keep failing at one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct FailingRoute {
+    /// URL of the route.
+    pub url: String,
+    /// Failure of the latest request.
+    #[proto(with = lenient)]
+    pub failure: RouteFailure,
+}
+
+/// The way in which tasks fail a request.
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Proto,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum RouteFailure {
+    /// No task accepts a connection.
+    NoConnection,
+    /// The response is missing, late or invalid.
+    #[default]
+    NoResponse,
+    /// The response has a status from 500 on.
+    ServerError,
+}
+
 /// Returns true for a host whose certificate comes from the cluster's own CA: a reserved domain, a name without a dot, or
 /// an IP address.
 #[must_use]

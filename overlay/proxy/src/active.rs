@@ -4,6 +4,7 @@ use crate::{
     Backend, Problem, Route, Table,
     backend::Pool,
     certificates::Certificates,
+    health::Health,
     metrics::RouteCounters,
     passwords::Users,
     rules::{
@@ -49,6 +50,7 @@ pub(crate) struct ActiveRoute {
     pub is_valid: bool,
     pub pools: Vec<Arc<Pool>>,
     pub counters: Arc<RouteCounters>,
+    pub health: Arc<Health>,
 }
 
 impl Active {
@@ -107,6 +109,10 @@ impl Active {
             pools: pools.collect(),
             counters: same_service
                 .map(|old| old.counters.clone())
+                .unwrap_or_default(),
+            health: old
+                .filter(|old| old.spec == *spec)
+                .map(|old| old.health.clone())
                 .unwrap_or_default(),
         });
         self.router.insert(&place, spec.scheme, route.clone())?;

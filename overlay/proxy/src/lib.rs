@@ -12,13 +12,14 @@
 //! | `request`, `upload` | one request, from its head to the end of the response |
 //! | `backend` | connections to back ends |
 //! | `passwords` | basic authentication at a bounded cost |
-//! | `records`, `metrics` | the latest requests, and counters |
+//! | `records`, `metrics`, `health` | the latest requests, counters, and the routes that keep failing |
 
 mod active;
 mod backend;
 mod certificates;
 mod client;
 mod failure;
+mod health;
 mod limits;
 mod metrics;
 mod passwords;
@@ -37,6 +38,7 @@ pub use failure::Failure;
 pub use limits::Limits;
 pub use metrics::{DURATION_BOUNDS_MS, LastError, Metrics, RouteMetrics};
 pub use records::Record;
+pub use rules::streak::Symptom;
 pub use server::{Listener, Proxy};
 pub use table::{
     Backend, Certificate, Challenge, Problem, Redirect, Route, Scheme, Secret, Table, Timeouts,

@@ -46,6 +46,8 @@ pub struct Limits {
     pub response: Duration,
     /// Default of [`Timeouts::silence_ms`](crate::Timeouts::silence_ms).
     pub silence: Duration,
+    /// Time for which all requests of a route must fail before the route counts as failing.
+    pub failing: Duration,
     /// Replaces `next_request` during a drain.
     pub drain_idle: Duration,
     /// Time that requests in progress get after the shutdown signal.
@@ -74,6 +76,8 @@ impl Default for Limits {
             wait: Duration::from_secs(60),
             response: Duration::from_secs(60),
             silence: Duration::from_secs(3600),
+            // A back end that restarts is back sooner.
+            failing: Duration::from_secs(10),
             drain_idle: Duration::from_secs(2),
             drain: Duration::from_secs(3600),
         }

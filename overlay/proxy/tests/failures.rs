@@ -1,7 +1,7 @@
 //! Back ends that refuse, close or are missing.
 
 use crate::support::*;
-use proxy::{Failure, Limits};
+use proxy::{Failure, Limits, Symptom};
 
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
 
@@ -186,4 +186,64 @@ async fn a_client_that_leaves_frees_its_back_end() {
     drop(client);
     assert_eq!(read_rest(&mut upstream).await, "");
     assert_eq!(server.record(1).await.status, 499);
+}
+
+/// Returns a proxy whose routes count as failing however briefly they fail.
+fn impatient(routes: impl Into<Vec<proxy::Route>>) -> Server {
+    let limits = Limits {
+        failing: std::time::Duration::ZERO,
+        ..Limits::default()
+    };
+    Server::with(limits, &table(routes))
+}
+
+/// Sends a request, and waits until the proxy has counted it.
+async fn get_counted(server: &Server, path: &str, status: u16) {
+    let counted = server.proxy.records(0).len() as u64;
+    assert_status(&server.get(path, "").await, status);
+    server.record(counted + 1).await;
+}
+
+#[tokio::test]
+async fn a_route_fails_until_its_port_opens_or_it_changes() {
+    let (down, port) = refusing("down");
+    let mut routes = ["a", "b"].map(|path| route(&format!("http://a.test/{path}"), &[&down]));
+    for route in &mut routes {
+        route.timeouts.wait_ms = Some(0);
+    }
+    let server = impatient(routes.clone());
+    for path in ["/a", "/b"] {
+        get_counted(&server, path, 502).await;
+    }
+    routes[1].backends[0].id = "next".into();
+    server.set(routes);
+    let failing = [("http://a.test/a".to_owned(), Symptom::NoConnection)];
+    assert_eq!(server.proxy.failing_routes().await, failing);
+    let _listener = port.listen(8).unwrap();
+    assert_eq!(server.proxy.failing_routes().await, []);
+}
+
+#[tokio::test]
+async fn a_route_fails_until_a_response_is_no_server_error() {
+    let (backend, listener) = manual("web").await;
+    let server = impatient([route("http://a.test", &[&backend])]);
+    let answer = async |status: &str| {
+        let (mut upstream, _) = accept(&listener).await;
+        write(
+            &mut upstream,
+            &OK.replace("200 OK", &format!("{status}\r\nConnection: close")),
+        )
+        .await;
+    };
+    for (sent, status, symptom) in [
+        ("500 Error", 500, None),
+        ("500 Error", 500, None),
+        ("nonsense", 502, Some(Symptom::NoResponse)),
+        ("503 Error", 503, Some(Symptom::ServerError)),
+        ("404 Missing", 404, None),
+    ] {
+        tokio::join!(get_counted(&server, "/", status), answer(sent));
+        let failing = server.proxy.failing_routes().await;
+        assert_eq!(failing.first().map(|route| route.1), symptom, "{sent}");
+    }
 }

@@ -1,6 +1,6 @@
 //! The daemon's questions to the proxy: one JSON query and its answer per connection.
 
-use proxy::{Metrics, Problem, Proxy, Record};
+use proxy::{Metrics, Problem, Proxy, Record, Symptom};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     io,
@@ -26,6 +26,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 enum Query {
     Status,
     Metrics,
+    FailingRoutes,
     Records {
         after: u64,
     },
@@ -83,6 +84,11 @@ impl ProxyClient {
         self.ask(Query::Records { after }, ANSWER_TIMEOUT).await
     }
 
+    /// Returns the URLs of the routes whose requests keep failing.
+    pub(crate) async fn failing_routes(&self) -> io::Result<Vec<(String, Symptom)>> {
+        self.ask(Query::FailingRoutes, ANSWER_TIMEOUT).await
+    }
+
     /// Like [`Self::status`], once the tasks that have left the routes have answered their requests.
     pub(crate) async fn finish(&self) -> io::Result<ProxyStatus> {
         self.ask(Query::Finish, FINISH_MAX + ANSWER_TIMEOUT).await
@@ -120,6 +126,7 @@ async fn answer(
 ) -> io::Result<()> {
     match receive(&mut stream).await? {
         Query::Metrics => return send(&mut stream, &proxy.metrics()).await,
+        Query::FailingRoutes => return send(&mut stream, &proxy.failing_routes().await).await,
         Query::Records { after } => {
             let mut records = proxy.records(after.saturating_sub(1));
             match records.is_empty() {

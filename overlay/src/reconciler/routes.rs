@@ -2,7 +2,8 @@
 
 use super::{route_ports::RoutePorts, state::State, task_netns::change_task};
 use crate::{
-    DashboardSocket, Error, ProxyClient, ProxyService, ProxyStatus, Result, RouteKeys, Routes,
+    DashboardSocket, Error, ProxyClient, ProxyService, ProxyStatus, Report, Result, RouteKeys,
+    Routes,
     companion::{Companion, Entry},
     dismiss_proxy,
     linux::{Ns, Rtnl, blocking, listen_tcp, proxy_netns, read_task},
@@ -20,11 +21,14 @@ use std::{
     os::unix::{fs::PermissionsExt, net::UnixListener},
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 use tokio::{sync::watch, task::JoinSet};
 
 /// Maximum number of problems in the node's report.
 const PROBLEMS_MAX: usize = 16;
+/// Interval of the questions for failing routes. Each change of the answer is a write to the cluster's state.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// State of the node's routes.
 #[derive(Default)]
@@ -39,6 +43,8 @@ pub(super) struct RouteState {
     failure: Option<String>,
     /// Waits until the tasks that have left the routes have answered their requests.
     pub finishing: JoinSet<io::Result<ProxyStatus>>,
+    /// Runs [`report_failing_routes`] while the node serves routes.
+    health: JoinSet<()>,
     pub dashboard: watch::Sender<Option<DashboardSocket>>,
 }
 
@@ -111,6 +117,8 @@ impl State {
         // Missing if the node has never served a route.
         let _ = fs::remove_dir_all(folder(run_dir));
         self.routes.finishing = JoinSet::new();
+        self.routes.health.shutdown().await;
+        set_failing_routes(&self.report, Vec::new());
         self.routes
             .dashboard
             .send_if_modified(|socket| socket.take().is_some());
@@ -127,6 +135,12 @@ impl State {
             return Ok(());
         };
         self.routes.is_clean = false;
+        if self.routes.health.is_empty() {
+            let client = ProxyClient::new(&self.context.config.run_dir);
+            self.routes
+                .health
+                .spawn(report_failing_routes(client, self.report.clone()));
+        }
         let done = self.serve_routes(routes, links).await;
         self.routes.failure = done.as_ref().err().map(|error| {
             format!("its proxy can't be set up: {error}; see the log of clusterd on that node")
@@ -301,6 +315,24 @@ impl State {
             is_new
         });
     }
+}
+
+async fn report_failing_routes(client: ProxyClient, report: watch::Sender<Report>) {
+    loop {
+        // A proxy that doesn't answer has ended no failure.
+        if let Ok(failing) = client.failing_routes().await {
+            set_failing_routes(&report, failing);
+        }
+        tokio::time::sleep(HEALTH_INTERVAL).await;
+    }
+}
+
+fn set_failing_routes(report: &watch::Sender<Report>, failing: Vec<(String, proxy::Symptom)>) {
+    report.send_if_modified(|report| {
+        let is_new = report.failing_routes != failing;
+        report.failing_routes = failing;
+        is_new
+    });
 }
 
 /// Listens at `path`, in place of any other socket. Only root can connect.

@@ -1,12 +1,16 @@
 //! Findings about routes. Pure.
 
 use super::serving_nodes;
-use api::model::{Finding, FindingKind, LEVEL_GUARDS, Node, NodeState, Severity, Subject};
+use api::model::{
+    Finding, FindingKind, LEVEL_GUARDS, Node, NodeState, RouteFailure, Severity, Subject,
+    SubjectKind,
+};
 use api::state::State;
 use scheduler::routes::{is_manager, networks};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Returns at most one finding for the cluster, and one for each node.
+/// Returns at most one finding for the cluster, one for each node, and one for each route.
 pub(crate) fn findings(state: &State) -> Vec<Finding> {
     if state.routes().next().is_none() {
         return Vec::new();
@@ -46,7 +50,45 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
         .into_iter()
         .chain(of_nodes)
         .chain(old)
+        .chain(failing(state, &serving))
         .collect()
+}
+
+/// Returns the findings about the routes whose requests keep failing at some node.
+fn failing(state: &State, serving: &[Arc<Node>]) -> Vec<Finding> {
+    let mut by_url: BTreeMap<&str, (RouteFailure, Vec<String>)> = BTreeMap::new();
+    for node in serving.iter().filter(|node| is_ready(node)) {
+        for route in &node.description.failing_routes {
+            let (_, nodes) = by_url
+                .entry(&route.url)
+                .or_insert((route.failure, Vec::new()));
+            nodes.push(Subject::node(node.id, &node.description.hostname).name);
+        }
+    }
+    let finding = |(url, (failure, mut peers)): (&str, (RouteFailure, Vec<String>))| {
+        let spec = &state.route_holder(url)?.spec;
+        let (name, port) = (
+            &spec.name,
+            spec.routes.iter().find(|route| route.url() == url)?.port,
+        );
+        let logs =
+            format!("see `clusterctl service logs {name}` and `clusterctl route logs {name}`");
+        let (symptom, cure) = match failure {
+            RouteFailure::NoConnection => (
+                format!("accepts no connection on port {port}"),
+                "give the route the port on which the program listens at 0.0.0.0; if it has that, run `clusterctl doctor`".into(),
+            ),
+            RouteFailure::NoResponse => (format!("sends no valid HTTP response in time on port {port}"), logs),
+            RouteFailure::ServerError => ("answers with a status of 5xx".into(), logs),
+        };
+        peers.sort();
+        let nodes = api::text::few(peers.iter().map(String::as_str));
+        let cause = format!("requests for {url} keep failing on {nodes}: service {name} {symptom}");
+        let object = Subject::named(SubjectKind::Route, url, spec.stack.as_deref());
+        let found = object.finding(Severity::Fault, FindingKind::Route, cause, cure);
+        Some(Finding { peers, ..found })
+    };
+    by_url.into_iter().filter_map(finding).collect()
 }
 
 fn is_ready(node: &Node) -> bool {

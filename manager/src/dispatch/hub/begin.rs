@@ -1,5 +1,6 @@
 //! Opening of a session: its node is written as ready first, and then receives its full message.
 
+use super::descriptions::storable;
 use super::{Hub, Opening, Proposed, Session};
 use crate::dispatch::standing::gone;
 use api::model::{NodeId, NodeState, NodeStatus};
@@ -48,6 +49,9 @@ impl Hub {
         }
         self.liveness.heard(node, heard.at());
         self.all_well = None;
+        let stored = self
+            .handle
+            .read(|state| storable(state, &description).into_owned());
         self.sessions.insert(
             node,
             Session {
@@ -61,13 +65,13 @@ impl Hub {
                 acknowledged: 0,
                 open: false,
                 told: None,
-                described: None,
+                described: (stored != description).then(|| Box::new(description)),
             },
         );
         self.overview.has_session(node, instance);
         let same = self.is_certain
             && known.status.state == NodeState::Ready
-            && known.description == description
+            && known.description == stored
             && (known.addr, known.port) == addr
             && cert.as_ref().is_none_or(|cert| *cert == known.cert);
         let handle = self.handle.clone();
@@ -92,7 +96,7 @@ impl Hub {
                 since: now(),
                 ..NodeStatus::default()
             },
-            description: Some(Box::new(description)),
+            description: Some(Box::new(stored)),
             addr: Some(addr),
         });
         self.proposals.push(Box::pin(async move {

@@ -1,8 +1,9 @@
 //! Changed descriptions of nodes, such as a new volume.
 
 use super::Hub;
-use api::model::{NodeDescription, NodeId};
+use api::model::{LEVEL_RELEASES, NodeDescription, NodeId};
 use api::state::{Op, State};
+use std::borrow::Cow;
 use std::time::Instant;
 
 impl Hub {
@@ -30,13 +31,26 @@ impl Hub {
         let open = self.sessions.iter().filter(|(_, session)| session.open);
         open.filter_map(|(id, session)| {
             let (known, now) = (state.nodes().get(id)?, session.described.as_deref()?);
+            let now = storable(state, now);
             (known.description != *now).then(|| Op::SetNodeStatus {
                 id: *id,
                 status: known.status.clone(),
-                description: Some(Box::new(now.clone())),
+                description: Some(Box::new(now.into_owned())),
                 addr: None,
             })
         })
         .collect()
     }
+}
+
+/// Returns a description without the parts that the cluster's level doesn't allow.
+pub(super) fn storable<'a>(
+    state: &State,
+    description: &'a NodeDescription,
+) -> Cow<'a, NodeDescription> {
+    let mut stored = Cow::Borrowed(description);
+    if state.level() < LEVEL_RELEASES && !description.failing_routes.is_empty() {
+        stored.to_mut().failing_routes.clear();
+    }
+    stored
 }

@@ -6,7 +6,7 @@ use super::{
     reply::Source,
 };
 use crate::{
-    Failure,
+    Failure, Symptom,
     active::ActiveRoute,
     backend::{Download, Link, Need, Pool, SendError},
     client::{Client, address_text},
@@ -108,12 +108,13 @@ impl<'a> Forwarder<'a> {
             Ok(link) => link,
             Err(error) => {
                 exchange.blame_backend(format_args!("connecting: {error}"));
+                exchange.symptom = Some(Symptom::NoConnection);
                 return self
                     .exclude(route, pool, Failure::Unreachable)
                     .map(|()| None);
             }
         };
-        self.waiting = None;
+        (self.waiting, exchange.symptom) = (None, None);
         let sent = {
             let sending = pin!(link.send(self.request(admitted, &exchange.upload)?));
             within(
@@ -131,6 +132,10 @@ impl<'a> Forwarder<'a> {
                 return Err(Failure::Timeout);
             }
         };
+        match response.status().is_server_error() {
+            true => exchange.symptom = Some(Symptom::ServerError),
+            false => route.health.note_success(),
+        }
         if let Some(name) = route
             .spec
             .sticky_cookie

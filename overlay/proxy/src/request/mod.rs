@@ -19,7 +19,7 @@ pub(crate) use reply::ReplyBody;
 pub(crate) use tunnel::Tunnel;
 
 use crate::{
-    Failure,
+    Failure, Symptom,
     client::Client,
     rules::target::{self, Target},
     stall,
@@ -45,6 +45,11 @@ pub(crate) async fn handle(
     let mut exchange = Exchange::begin(client.clone(), &head, upload);
     let result = respond(&client, &head, &mut exchange).await;
     exchange.failure = result.as_ref().err().copied();
+    if let Some(Failure::BackendClosed | Failure::InvalidResponse | Failure::Timeout) =
+        exchange.failure
+    {
+        exchange.symptom = Some(Symptom::NoResponse);
+    }
     let (mut parts, source) = result.unwrap_or_else(reply::refusal).into_parts();
     exchange.status = Some(parts.status.as_u16());
     let (body, tunnel) = ReplyBody::new(source, exchange);

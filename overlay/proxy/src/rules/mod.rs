@@ -12,4 +12,5 @@ pub mod redirect;
 pub mod retry;
 pub mod router;
 pub mod sticky;
+pub mod streak;
 pub mod target;

@@ -9,8 +9,9 @@ mod tls;
 mod watchdog;
 
 use crate::{
-    Connector, Limits, Metrics, Problem, Record, Scheme, Table,
+    Connector, Limits, Metrics, Problem, Record, Scheme, Symptom, Table,
     client::{Client, Drain},
+    health,
     rules::origin,
     shared::Shared,
 };
@@ -131,6 +132,11 @@ impl Proxy {
     #[must_use]
     pub fn records(&self, after: u64) -> Vec<Record> {
         self.shared.records.after(after)
+    }
+
+    /// Returns the URLs of the first routes whose requests keep failing at their back ends.
+    pub async fn failing_routes(&self) -> Vec<(String, Symptom)> {
+        health::failing_routes(&self.shared).await
     }
 
     /// Returns the present values of all counters.

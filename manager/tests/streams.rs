@@ -67,6 +67,13 @@ impl agent_server::Agent for Scripted {
         Err(Status::unimplemented("not part of this script"))
     }
 
+    async fn try_ports(
+        &self,
+        _: Request<api::proto::TryPortsRequest>,
+    ) -> Result<Response<api::proto::TryPortsReply>, Status> {
+        Err(Status::unimplemented("not part of this script"))
+    }
+
     async fn read_proxy_log(
         &self,
         _: Request<ProxyLogRequest>,

@@ -3,6 +3,7 @@
 
 mod exec;
 mod logs;
+mod ports;
 mod proxy;
 mod volumes;
 
@@ -14,7 +15,7 @@ use api::proto::agent_server;
 use api::proto::{
     AgentLogsRequest, AgentRemoveVolumeRequest, AgentVolumesReply, AgentVolumesRequest, ExecInput,
     ExecOutput, InspectProxyRequest, LogRecord, ProxyLog, ProxyLogRequest, ProxyState,
-    RemoveVolumeReply,
+    RemoveVolumeReply, TryPortsReply, TryPortsRequest,
 };
 use std::pin::Pin;
 use std::sync::Arc;
@@ -72,6 +73,15 @@ impl agent_server::Agent for AgentService {
     ) -> Result<Response<ProxyState>, Status> {
         let state = proxy::inspect(&self.node, request.into_inner()).await?;
         Ok(Response::new(state))
+    }
+
+    async fn try_ports(
+        &self,
+        request: Request<TryPortsRequest>,
+    ) -> Result<Response<TryPortsReply>, Status> {
+        Ok(Response::new(
+            ports::try_all(&self.node, request.into_inner()).await,
+        ))
     }
 
     async fn read_proxy_log(

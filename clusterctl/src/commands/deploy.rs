@@ -180,6 +180,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         undo: &format!("`clusterctl stack rm {name}` removes the stack"),
     };
     wait::services_running(client, &filter, wait).await?;
+    wait::routes::answer(client, &filter, wait).await?;
     note_slot_data(client, &name, done.notes).await;
     let done = if args.wait_jobs {
         "run or have completed"

@@ -2,6 +2,7 @@
 
 mod findings;
 mod monitor;
+pub mod routes;
 mod slots;
 mod stall;
 

@@ -182,7 +182,12 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
     })
 }
 
-fn backend(state: &State, service: &Service, route: &Route, task: &Task) -> Option<RouteBackend> {
+pub(crate) fn backend(
+    state: &State,
+    service: &Service,
+    route: &Route,
+    task: &Task,
+) -> Option<RouteBackend> {
     let template = state.template(task)?;
     let network = state.route_network(template)?.id;
     let held = task.addresses.iter().find(|held| held.network == network)?;

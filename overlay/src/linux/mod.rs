@@ -13,6 +13,7 @@ mod loopback;
 mod netns;
 mod nftables;
 mod port_reservation;
+mod port_trial;
 mod probe;
 mod proxy_sockets;
 mod read;
@@ -44,6 +45,7 @@ pub use nftables::{
     HostTable, IngressTable, IpForwarding, NftSocket, TABLE, has_local_rules, set_local_rules,
 };
 pub use port_reservation::{PortReservation, UNKNOWN_HOLDER, port_user};
+pub(crate) use port_trial::try_port;
 pub use probe::{has_vxlan, probe};
 pub(crate) use proxy_sockets::{listen_tcp, proxy_netns, stop_listening};
 pub use read::{

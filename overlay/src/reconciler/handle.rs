@@ -7,9 +7,10 @@ use super::{
 use crate::{
     Attached, Config, DashboardSocket, Error, LocalNetworks, ProxyClient, Report, Result,
     TakenPort, TaskId, TaskNet, View,
+    linux::{blocking, try_port},
 };
 use futures_util::future::BoxFuture;
-use std::{os::fd::OwnedFd, sync::Arc};
+use std::{collections::BTreeSet, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
 use tokio::{
     sync::{Mutex, mpsc, oneshot, watch},
     task::JoinHandle,
@@ -110,6 +111,19 @@ impl Overlay {
     /// If the overlay has stopped.
     pub async fn taken_route_ports(&self, ports: Vec<u16>) -> Result<Vec<TakenPort>> {
         self.call(|reply| Command::TakenPorts(ports, reply)).await
+    }
+
+    /// Connects to an address of a task. If the task refuses, returns the addresses on which it listens.
+    ///
+    /// # Errors
+    /// If the task isn't attached.
+    pub async fn try_port(
+        &self,
+        task: TaskId,
+        addr: SocketAddr,
+    ) -> Result<Option<BTreeSet<SocketAddr>>> {
+        let netns = self.call(|reply| Command::Netns(task, reply)).await?;
+        blocking(move || try_port(&netns, addr)).await
     }
 
     /// Attaches a task to its networks and publishes its ports, or changes nothing. Attaching a task again with the

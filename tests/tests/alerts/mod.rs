@@ -2,9 +2,9 @@
 
 mod webhook;
 
-use crate::shell::{Shell, contains};
+use crate::shell::{LIMIT, Shell, contains};
 use anyhow::{Result, ensure};
-use cluster_tests::{Lab, paths};
+use cluster_tests::{Lab, paths, wait_for, web};
 use std::fs;
 use webhook::{SECRET, Webhook};
 
@@ -84,10 +84,53 @@ fn a_lost_node_and_its_services_are_one_message_for_each_receiver() {
     });
 }
 
+#[test]
+fn a_route_with_a_wrong_port_fails_its_deploy_and_is_reported_until_it_changes() {
+    in_lab(1, 1, |lab, hook| {
+        let one = Shell(lab.node(1));
+        load_image(one)?;
+        let stack = |port: u16| {
+            one.write(&format!(
+                "services:
+  web:
+    <<: *idle
+    command: sh -c 'sleep 3; echo up >/index.html; httpd -p 127.0.0.1:82; exec httpd -f -p 80'
+    x-routes: [{{url: 'http://web.test', port: {port}, wait_timeout: 0s}}]"
+            ))
+        };
+        let client = web::Client::new(lab.node(1).address());
+        stack(80)?;
+        one.ok("c deploy s")?;
+        client.get("http://web.test/")?.with_status(200)?;
+
+        let local = "c service update --timeout 3 --route-add 'http://web.test -> 82' s_web";
+        one.fails(local, "listen at 0.0.0.0")?;
+        stack(81)?;
+        let refusal =
+            "route http://web.test doesn't answer: task s_web.1 listens on port 80, not on 81";
+        one.fails("c deploy --timeout 3 s", refusal)?;
+        contains(
+            &one.ok("! c deploy --timeout 3 s")?,
+            &["unchanged service s_web", refusal],
+        )?;
+
+        let url = hook.url("json");
+        one.ok(&format!("c alert add --after 1s --severity fault {url}"))?;
+        wait_for("an alert has arrived", LIMIT, || {
+            client.get("http://web.test/")?.with_status(502)?;
+            Ok(!hook.requests("json").is_empty())
+        })?;
+        assert_eq!(hook.summary("json", 1)?, "firing route:http://web.test");
+        one.fails("c status --check", "s_web accepts no connection on port 81")?;
+        stack(80)?;
+        one.ok("c deploy s")?;
+        assert_eq!(hook.summary("json", 2)?, "resolved route:http://web.test");
+        Ok(())
+    });
+}
+
 mod long {
     use super::*;
-    use crate::shell::LIMIT;
-    use cluster_tests::wait_for;
 
     /// Returns the summaries of the messages that have this finding.
     fn about(hook: &Webhook, finding: &str) -> Result<Vec<String>> {

@@ -33,7 +33,8 @@ fn taken_ports_are_refused(node: Shell<'_>, worker: Shell<'_>) -> Result<()> {
 }
 
 fn later_deploys(node: Shell<'_>) -> Result<()> {
-    let output = node.deploy(STACK)?;
+    let output = node.ok("c deploy -d s")?;
+    node.prints_soon("c status", "2 of 2 running")?;
     contains(
         &output,
         &["Route: https://shop.test/admin", "clusterctl route ca"],

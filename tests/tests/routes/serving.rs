@@ -27,7 +27,6 @@ services:
     x-routes:
       - {url: 'https://shop.test/api', port: 8000, strip_path: true}
       - {url: 'https://shop.test/api/v2', port: 8000}
-      - {url: 'https://shop.test/closed', port: 8001, wait_timeout: 100ms}
 networks: {front: {}, back: {}}
 secrets: {users: {file: ./users}, chain: {file: ./own.pem}, key: {file: ./own.key}}";
 const PASSWORDS: &str = "echo ann:$(openssl passwd -5 secret) >users";
@@ -170,6 +169,7 @@ fn client_addresses(manager: Shell<'_>, node: Shell<'_>, client: &Client) -> Res
 
 /// `client` sends to node2.
 fn listings(manager: Shell<'_>, client: &Client) -> Result<()> {
+    manager.ok("c service update -d --route-add url=https://shop.test/closed,port=8001,wait_timeout=100ms s_api")?;
     client.wait_for("https://shop.test/closed", 502)?;
     client.get("https://shop.test/api/logged?token=hidden")?;
     let row = |url: &str, fields: &str| {

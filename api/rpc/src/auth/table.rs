@@ -147,6 +147,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/RemoveAlert", Access::Operate),
     ("/clusterd.v1.Control/GetHistory", Access::Read),
     ("/clusterd.v1.Agent/InspectProxy", Access::Manager),
+    ("/clusterd.v1.Agent/TryPorts", Access::Manager),
     ("/clusterd.v1.Agent/ReadProxyLog", Access::Manager),
     ("/clusterd.v1.Agent/ReadHistory", Access::Manager),
     ("/clusterd.v1.Repositories/Open", Access::Manager),

@@ -127,6 +127,7 @@ impl<'a> Row<'a> {
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let request = ListRoutesRequest {
         stack: args.stack.unwrap_or_default(),
+        ..ListRoutesRequest::default()
     };
     let reply = client.control().list_routes(request).await;
     let reply = reply.map_err(explained)?.into_inner();

@@ -383,6 +383,7 @@ impl Common {
             undo,
         };
         wait::services_running(client, &filter, options).await?;
+        wait::routes::answer(client, &filter, options).await?;
         match self.quiet {
             true => Ok(()),
             false => schedule::print_next_runs(client, &filter).await,

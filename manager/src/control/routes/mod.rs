@@ -2,6 +2,7 @@
 
 mod logs;
 mod problems;
+mod trials;
 
 pub use logs::logs;
 pub(crate) use problems::findings;
@@ -87,6 +88,13 @@ pub async fn list(
     let mut reply = control
         .read(|state| rows(control, state, &request.stack))
         .await??;
+    if !request.try_services.is_empty() {
+        reply
+            .routes
+            .retain(|row| request.try_services.contains(&row.service));
+        trials::add_to(control, &mut reply.routes).await;
+        return Ok(reply);
+    }
     if reply.routes.is_empty() {
         return Ok(reply);
     }
@@ -139,6 +147,7 @@ fn rows(control: &Control, state: &State, stack: &str) -> Result<ListRoutesReply
             wanted_tasks: service.map_or(0, |service| state.desired_tasks(service)),
             certificate: own.map(|own| certificates::row(state, &route.host, *own, now)),
             last_error: None,
+            trial: None,
         })
     });
     // The dashboard alone starts no proxy on a worker.

@@ -1,7 +1,8 @@
 //! The account of one request. Dropping it counts and records the request, however that has ended.
 
 use crate::{
-    Failure, active::ActiveRoute, backend::Pool, client::Client, records::set_text, upload::Upload,
+    Failure, Symptom, active::ActiveRoute, backend::Pool, client::Client, records::set_text,
+    upload::Upload,
 };
 use http::{HeaderValue, Method, Uri, header::HOST, request::Parts};
 use std::{
@@ -26,6 +27,8 @@ pub(super) struct Exchange {
     /// Absent until the response begins.
     pub status: Option<u16>,
     pub failure: Option<Failure>,
+    /// Reason why the latest attempt at a back end has failed the request.
+    pub symptom: Option<Symptom>,
     /// Bytes from the client in a tunnel.
     pub tunnel_bytes: u64,
     pub response_bytes: u64,
@@ -45,6 +48,7 @@ impl Exchange {
             pool: None,
             status: None,
             failure: None,
+            symptom: None,
             tunnel_bytes: 0,
             response_bytes: 0,
             client,
@@ -82,6 +86,9 @@ impl Drop for Exchange {
         let request_bytes = self.upload.bytes() + self.tunnel_bytes;
         match route {
             Some(route) => {
+                if let Some(symptom) = self.symptom {
+                    route.health.note_failure(symptom, self.start);
+                }
                 route.counters.count_response(status, now - self.start);
                 route.counters.request_bytes.add(request_bytes);
                 route.counters.response_bytes.add(self.response_bytes);

@@ -1,0 +1,56 @@
+//! Connects to a task's port from inside its namespace.
+
+use super::{Ns, RESOLVER};
+use crate::Result;
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    net::{IpAddr, SocketAddr, TcpStream},
+    path::Path,
+    time::Duration,
+};
+
+/// A connection inside one namespace takes longer only if the listener's queue is full.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Returns `None` unless a connection to `addr` is refused, and then the addresses on which the task listens. Blocks.
+pub(crate) fn try_port(netns: &Path, addr: SocketAddr) -> Result<Option<BTreeSet<SocketAddr>>> {
+    Ns::open(netns)?.run(|| {
+        let connected = TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT);
+        let is_refused =
+            connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
+        Ok(is_refused.then(listeners))
+    })
+}
+
+fn listeners() -> BTreeSet<SocketAddr> {
+    // A kernel without IPv6 lacks the second table.
+    let tables =
+        ["tcp", "tcp6"].map(|table| fs::read_to_string(format!("/proc/thread-self/net/{table}")));
+    let lines = tables.iter().flatten().flat_map(|table| table.lines());
+    lines
+        .filter_map(listener)
+        .filter(|addr| *addr != RESOLVER.into())
+        .collect()
+}
+
+/// Returns the local address in a line of the socket table, if the state is LISTEN.
+fn listener(line: &str) -> Option<SocketAddr> {
+    let mut fields = line.split_whitespace();
+    let (address, port) = fields.nth(1)?.split_once(':')?;
+    fields.nth(1).filter(|state| *state == "0A")?;
+    // The kernel prints each four bytes as a number in the machine's byte order.
+    let mut bytes = Vec::new();
+    for at in (0..address.len()).step_by(8) {
+        bytes.extend(
+            u32::from_str_radix(address.get(at..at + 8)?, 16)
+                .ok()?
+                .to_ne_bytes(),
+        );
+    }
+    let address = match <[u8; 4]>::try_from(&*bytes) {
+        Ok(bytes) => IpAddr::from(bytes),
+        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?).to_canonical(),
+    };
+    Some((address, u16::from_str_radix(port, 16).ok()?).into())
+}

@@ -84,3 +84,24 @@ pub fn bytes(count: u64) -> String {
         _ => format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[unit]),
     }
 }
+
+/// Formats the tasks of a service: `1/2`, `completed`, or `1/1 (2 completed)`. Completed tasks are no longer wanted.
+pub fn task_counts(running: u32, wanted: u32, completed: u32) -> String {
+    match (running, wanted.saturating_sub(completed), completed) {
+        (_, _, 0) => format!("{running}/{wanted}"),
+        (0, 0, _) => "completed".into(),
+        (_, open, _) => format!("{running}/{open} ({completed} completed)"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::task_counts;
+
+    #[test]
+    fn completed_tasks_are_not_counted_as_missing() {
+        assert_eq!(task_counts(0, 1, 0), "0/1");
+        assert_eq!(task_counts(0, 1, 1), "completed");
+        assert_eq!(task_counts(1, 3, 2), "1/1 (2 completed)");
+    }
+}

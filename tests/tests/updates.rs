@@ -122,9 +122,11 @@ fn start_in_order(lab: &Lab) -> Result<()> {
         .find(|line| line.contains("s_migrate"))
         .context("no job")?;
     ensure!(
-        job.contains("replicated job") && job.contains("(1/1 completed)"),
+        job.contains("replicated job") && job.contains(" completed ") && !job.contains("0/1"),
         "{job}"
     );
+    let status = ctl_ok(&node, "status")?;
+    ensure!(status.contains("of 2 running, 1 completed"), "{status}");
     ensure!(
         ctl_ok(&node, "service logs --raw s_migrate")?.contains("migrated"),
         "no log of the job"

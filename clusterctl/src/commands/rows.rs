@@ -150,18 +150,9 @@ impl ServiceRow {
         }
     }
 
-    /// Returns the REPLICAS column, such as `1/2` or `0/1 (1/1 completed)`.
+    /// Returns the REPLICAS column, such as `1/2` or `completed`.
     pub fn replicas(&self) -> String {
-        let Self {
-            running,
-            wanted,
-            completed,
-            ..
-        } = self;
-        match completed {
-            0 => format!("{running}/{wanted}"),
-            _ => format!("{running}/{wanted} ({completed}/{wanted} completed)"),
-        }
+        api::text::task_counts(self.running, self.wanted, self.completed)
     }
 
     /// Returns the image's name, with the start of the deployed build's digest or id.

@@ -149,7 +149,8 @@ fn print(status: &Report) -> Result<()> {
                 ),
                 completed => format!(
                     "{} of {} running, {completed} completed{known}",
-                    status.tasks_running, status.tasks_wanted
+                    status.tasks_running,
+                    status.tasks_wanted.saturating_sub(completed)
                 ),
             },
         ),

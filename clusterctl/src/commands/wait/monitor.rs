@@ -146,12 +146,12 @@ impl<'c> Monitor<'c> {
                 poll.slots.push(slot);
             }
             running += row.running;
-            wanted += row.wanted;
+            wanted += row.wanted.saturating_sub(row.completed);
             let stopping = match poll.stopping.len() - stopping {
                 0 => String::new(),
                 count => format!(", {count} stopping"),
             };
-            counts.push(format!("{name} {}/{}{stopping}", row.running, row.wanted));
+            counts.push(format!("{name} {}{stopping}", row.replicas()));
         }
         self.progress.show(&match counts.len() {
             ..=SHOWN_MAX => counts.join("   "),

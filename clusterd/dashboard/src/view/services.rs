@@ -79,7 +79,7 @@ pub fn table(services: &[&ServiceView]) -> Markup {
                 td {
                     @if spec.schedule.is_some() { span.tag { "scheduled job" } } @else { span.meter {
                         progress class=(state(view).0.class()) value=(view.running + view.completed) max=(view.wanted.max(1)) aria-hidden="true" {}
-                        (view.running) "/" (view.wanted)
+                        (api::text::task_counts(view.running, view.wanted, view.completed))
                         @if spec.mode.replicas().is_none() { span.tag { "global" } }
                     } }
                 }

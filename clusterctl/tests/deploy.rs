@@ -110,6 +110,28 @@ fn files_are_checked_without_clusterd() {
 }
 
 #[test]
+fn a_stack_without_a_name_is_called_after_its_folder() {
+    // The error about the image shows the stack's name.
+    let file = "services: {web: {image: \"${COMPOSE_PROJECT_NAME}/Web\"}}";
+    let folder = folder(&[("_My Shop.2/compose.yml", file), ("_My Shop.2/a/b", "")]);
+    let project = folder.path().join("_My Shop.2");
+    for (here, args) in [
+        (project.join("a"), &["deploy", "--check"][..]),
+        (
+            project.join("a"),
+            &["deploy", "--check", "-c", "../compose.yml"],
+        ),
+        (
+            folder.path().into(),
+            &["deploy", "--check", "-c", "_My Shop.2/compose.yml"],
+        ),
+    ] {
+        let error = text(&run(&here, args, "").stderr);
+        assert!(error.contains("myshop2/Web"), "{args:?}: {error}");
+    }
+}
+
+#[test]
 fn a_missing_file_or_name_is_an_error_with_a_cure() {
     let empty = folder(&[]);
     let output = run(empty.path(), &["deploy", "--check", "-c", "none.yml"], "");

@@ -159,7 +159,9 @@ fn read_services<'n>(
                 report.refuse_with(key, problem, "use another host name or path");
             }
         }
-        builds.extend(read.build);
+        if let Some(build) = read.build {
+            build.add_to(builds);
+        }
         uses_default |= read.default_network;
         depends_on.insert(field.key, read.depends_on);
         spec.services.insert(full, read.service);

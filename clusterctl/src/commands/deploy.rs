@@ -60,7 +60,7 @@ pub struct Args {
     resolve_image: Option<String>,
     #[command(flatten)]
     timeout: wait::TimeoutArg,
-    /// Name of the stack; may be omitted if a Compose file has a name
+    /// Name of the stack [default: the name in the Compose file, or that of its folder]
     #[arg(value_name = "STACK")]
     stack: Option<String>,
 }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 /// An image to build before a stack is deployed.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Build {
-    /// Names of the image. The service runs the first one.
+    /// Names of the image, for all services that share it.
     pub tags: Vec<String>,
     /// Absolute path of the build context.
     pub context: PathBuf,
@@ -30,6 +30,28 @@ pub struct Build {
     pub secrets: BTreeMap<String, PayloadData>,
     pub no_cache: bool,
     pub pull: bool,
+}
+
+impl Build {
+    /// Adds this build to a list. One that differs only in its names gets these names instead.
+    pub(in crate::compose) fn add_to(self, builds: &mut Vec<Self>) {
+        let is_same = |other: &&mut Self| {
+            let tags = other.tags.clone();
+            **other
+                == Self {
+                    tags,
+                    ..self.clone()
+                }
+        };
+        let Some(same) = builds.iter_mut().find(is_same) else {
+            return builds.push(self);
+        };
+        for tag in self.tags {
+            if !same.tags.contains(&tag) {
+                same.tags.push(tag);
+            }
+        }
+    }
 }
 
 /// Reads `build:`, and names the image if the service doesn't. If the image can't be built, a service with `image` runs

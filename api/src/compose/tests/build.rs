@@ -44,3 +44,16 @@ fn a_service_that_cannot_be_built_runs_its_image() {
         assert!(refused(&without_image)[0].contains(reason), "{lines}");
     }
 }
+
+#[test]
+fn an_image_that_services_share_is_built_once() {
+    let text = "
+services:
+  web: {build: app}
+  worker: {build: {context: ./app}}
+  a: {build: app, image: app}
+  b: {build: app, image: app}
+  debug: {build: {context: app, target: debug}}";
+    let tags: Vec<_> = builds(text).iter().map(|it| it.tags.join(" ")).collect();
+    assert_eq!(tags, ["shop-web shop-worker app", "shop-debug"]);
+}

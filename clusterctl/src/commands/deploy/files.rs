@@ -49,7 +49,8 @@ pub struct Stack {
 }
 
 impl FileArgs {
-    /// Reads the files as a stack. Without a name, the stack is called as the files say, or else `fallback`.
+    /// Reads the files as a stack. Without a name, the stack is called as the files say, or after their folder. `fallback` is
+    /// for a check, in which the name doesn't matter and is not printed.
     ///
     /// # Errors
     /// If a Compose file can't be opened, or the stack has no name.
@@ -78,15 +79,20 @@ impl FileArgs {
             None => here.clone(),
         };
         input.base_dir = &folder;
+        let is_chosen = name.is_none() && fallback.is_none();
         let named = name
             .or_else(|| compose::stack_name(&input))
+            .or_else(|| name_of_folder(&folder))
             .or(fallback.map(Into::into));
         let Some(name) = named else {
             bail!(
-                "the stack has no name: add it to the command, or add name: NAME to the Compose file"
+                "the stack has no name, and its folder's can't be one: add a name to the command, or add name: NAME to the Compose file"
             );
         };
         crate::names::check_stack(&name)?;
+        if is_chosen {
+            eprintln!("Stack name: {name}");
+        }
         input.stack = &name;
         let (read, builds) = match compose::read_with_builds(input) {
             Ok((spec, warnings, builds)) => (Ok((spec, warnings)), builds),
@@ -99,6 +105,21 @@ impl FileArgs {
             read,
         })
     }
+}
+
+/// Returns the stack name that Compose derives from a folder: in lower case, and without other characters than a name may have.
+fn name_of_folder(folder: &Path) -> Option<String> {
+    let folder = match folder.file_name() {
+        Some(_) => folder.to_owned(),
+        // The path ends with `..`.
+        None => folder.canonicalize().ok()?,
+    };
+    let mut name = folder.file_name()?.to_string_lossy().to_lowercase();
+    name.retain(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_');
+    let name = name.trim_matches(['-', '_']);
+    crate::names::check_stack(name)
+        .is_ok()
+        .then(|| name.to_owned())
 }
 
 /// Reads a Compose file. Returns it with its name for errors.

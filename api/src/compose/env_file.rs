@@ -153,6 +153,7 @@ fn add_files(
                 }
                 None => Value::Null,
             };
+            loader.report.from_variables.insert(at);
             let node = Node::new(at, value);
             entries.push(Entry {
                 key: variable.name,

@@ -20,6 +20,8 @@ pub(super) struct Report<'a> {
     pub services: BTreeSet<String>,
     /// First misplaced no-break space of each file. It is an error if there are others, and else a warning.
     pub no_break_spaces: BTreeSet<Position>,
+    /// Positions of the values that come from variables or env files.
+    pub from_variables: BTreeSet<Position>,
     errors: Vec<ComposeError>,
     more: usize,
     warnings: Vec<Warning>,
@@ -46,6 +48,7 @@ impl<'a> Report<'a> {
             files: Vec::new(),
             services: BTreeSet::new(),
             no_break_spaces: BTreeSet::new(),
+            from_variables: BTreeSet::new(),
             errors: Vec::new(),
             more: 0,
             warnings: Vec::new(),

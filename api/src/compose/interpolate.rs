@@ -15,6 +15,7 @@
 use super::error::Position;
 use super::field::Report;
 use super::yaml::{Node, Value, join_path, shorten};
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 /// Maximum nesting depth of variables, as in `${A:-${B:-text}}`.
@@ -71,7 +72,12 @@ impl Run<'_, '_> {
     fn node(&mut self, node: &mut Node, at: Position, path: &str, key: &str) {
         match &mut node.value {
             Value::Text(old) if old.contains('$') => match self.value(old, at, path) {
-                Ok(new) => *old = new,
+                Ok((new, has_variable)) => {
+                    *old = new;
+                    if has_variable {
+                        self.report.from_variables.insert(node.at);
+                    }
+                }
                 Err(problem) => {
                     self.report.error(Some(at), path, problem, None);
                     node.value = Value::Broken;
@@ -110,11 +116,12 @@ impl Run<'_, '_> {
         }
     }
 
-    fn value(&mut self, old: &str, at: Position, path: &str) -> Result<String, String> {
-        let mut unset = Vec::new();
+    /// Returns the new text, and whether it uses a variable that is set.
+    fn value(&mut self, old: &str, at: Position, path: &str) -> Result<(String, bool), String> {
+        let (mut unset, has_variable) = (Vec::new(), Cell::new(false));
         let new = text(
             old,
-            self.env,
+            &|name| (self.env)(name).inspect(|_| has_variable.set(true)),
             self.left.saturating_add(old.len()),
             &mut unset,
         )?;
@@ -134,7 +141,7 @@ impl Run<'_, '_> {
         if !unset.is_empty() {
             self.report.unset(at, unset);
         }
-        Ok(new)
+        Ok((new, has_variable.get()))
     }
 }
 

@@ -29,6 +29,7 @@ mod json;
 mod keys;
 mod labels;
 mod load;
+mod marks;
 mod merge;
 mod merge_keys;
 mod names;

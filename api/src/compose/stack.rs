@@ -1,6 +1,5 @@
 //! The top level of the file.
 
-use super::Input;
 use super::field::{Field, Report};
 use super::keys::{self, TOP};
 use super::networks::{self, Networks};
@@ -8,6 +7,7 @@ use super::payloads::{self, Payloads};
 use super::service::{self, Peers, Scope, build::Build, depends_on, deploy};
 use super::volumes::{self, Volumes};
 use super::yaml::Node;
+use super::{Input, marks};
 use crate::model::{DependencyCondition, NetworkSpec, PayloadKind, StackSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,6 +53,7 @@ pub(super) fn read(
     }
     let networks =
         networks.map_or_else(Networks::none, |s| networks::read(report, &s, input.stack));
+    let volumes_node = volumes.as_ref().map(|section| section.node);
     let volumes = volumes.map_or_else(Volumes::none, |s| volumes::read(report, &s, input));
     let read_payloads = |section: &Option<Field<'_>>, kind, report: &mut Report<'_>| match section {
         Some(section) => payloads::read(input, section, kind, report),
@@ -71,7 +72,7 @@ pub(super) fn read(
                 configs: &read_configs,
                 services: &peers,
             };
-            read_services(&scope, &section, report, &mut spec, builds);
+            read_services(&scope, &section, volumes_node, report, &mut spec, builds);
         }
         None => {
             let cure = Some("add services: with at least one service".into());
@@ -124,6 +125,7 @@ fn end_awaited_services(spec: &mut StackSpec) {
 fn read_services<'n>(
     scope: &Scope<'_, 'n>,
     section: &Field<'n>,
+    volumes: Option<&Node>,
     report: &mut Report<'_>,
     spec: &mut StackSpec,
     builds: &mut Vec<Build>,
@@ -148,7 +150,13 @@ fn read_services<'n>(
             );
         }
         let full = scope.full_name(field.key);
-        let read = service::read(scope, &field, &full, report);
+        let mut read = service::read(scope, &field, &full, report);
+        read.service.spec.variables = marks::of_service(
+            field.node,
+            &read.service.spec,
+            volumes,
+            &report.from_variables,
+        );
         for route in &read.service.spec.routes {
             let url = route.url();
             if let Some((other, key)) = urls

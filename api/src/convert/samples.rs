@@ -23,6 +23,7 @@ samples! {
     CopyId: any::<u128>().prop_map(Self),
     Timestamp: any::<i64>().prop_map(Self),
     PayloadData: vec(any::<u8>(), 0..8).prop_map(Self::from),
+    VariableMarks: s().prop_map(Self),
     ServiceMode: prop_oneof![
         any::<u32>().prop_map(|replicas| Self::Replicated { replicas }),
         Just(Self::Global),

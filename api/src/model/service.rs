@@ -3,6 +3,7 @@
 use super::{
     ContainerSpec, Disconnect, JobRuns, JobSchedule, Labels, Meta, NetworkId, PayloadId,
     PayloadRef, Platform, RegistryAuth, Route, ServiceId, TaskAddress, UpdatePolicy, UpdateStatus,
+    VariableMarks,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -106,6 +107,9 @@ pub struct ServiceSpec {
     /// Traces of the last request through Docker's API. In a request, `None` keeps the stored ones.
     #[serde(skip)]
     pub docker_form: Option<DockerForm>,
+    /// Settings whose values come from variables or env files. Equal specs may differ in them.
+    #[serde(skip)]
+    pub variables: VariableMarks,
 }
 
 /// Traces of a request through Docker's API. They have no effect on tasks.

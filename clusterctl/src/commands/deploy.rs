@@ -23,6 +23,7 @@ Examples:
   clusterctl deploy -c flask-redis.yml shop
   clusterctl deploy -c compose.yml -c production.yml --env-file production.env shop
   clusterctl deploy --plan -c flask-redis.yml shop
+  clusterctl deploy --plan --show-values
   clusterctl deploy --pull -c flask-redis.yml shop
   clusterctl deploy --check -c flask-redis.yml
   clusterctl deploy --detach -c - shop < flask-redis.yml")]
@@ -32,6 +33,9 @@ pub struct Args {
     /// Show what would change and how many tasks would restart, without deploying
     #[arg(long, group = "dry_run")]
     plan: bool,
+    /// Show the values that come from variables and env files in the output of --plan
+    #[arg(long, requires = "plan")]
+    show_values: bool,
     /// Check the files without connecting to clusterd
     #[arg(long, group = "dry_run")]
     check: bool,
@@ -112,8 +116,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             dry_run: Some((&spec).into()),
             level: api::model::LEVEL,
             pull,
+            show_values: args.show_values,
         };
-        let planned = client.control().deploy_stack(request).await?.into_inner();
+        let mut planned = client.control().deploy_stack(request).await?.into_inner();
+        if !args.show_values {
+            planned.hide_unchecked_values();
+        }
         if !builds.is_empty() && !args.no_build {
             Progress::start().print(
                 "The plan uses the existing images: those with build: may change in the deploy.",
@@ -133,9 +141,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     project.upload(client).await?;
     let request = DeployStackRequest {
         spec: Some((&spec).into()),
-        dry_run: None,
         level: api::model::LEVEL,
         pull,
+        ..DeployStackRequest::default()
     };
     let done = client.control().deploy_stack(request).await?.into_inner();
     let progress = Progress::start();

@@ -7,6 +7,7 @@
 
 mod changes;
 mod dependents;
+mod hidden;
 mod payloads;
 mod policies;
 mod ports;
@@ -114,7 +115,10 @@ pub fn single(
         networks: plan.networks(&spec, &mut new_id),
         payloads: plan.payloads(&spec, &mut new_id),
     };
-    plan.service(name, service, &ids, &mut new_id);
+    // The marks describe the values of a file, which this change may replace.
+    let mut service = service.clone();
+    service.spec.variables.0 = None;
+    plan.service(name, &service, &ids, &mut new_id);
     plan.finish_routes(state, [name].into_iter());
     if let Some(service) = plan.state.service_by_name(name) {
         plan.problems
@@ -130,6 +134,7 @@ pub fn single(
 pub fn dry_run(
     state: &State,
     spec: &StackSpec,
+    show_values: bool,
     at: Timestamp,
     new_id: impl FnMut() -> u128,
 ) -> Result<DeployStackReply, Refusal> {
@@ -137,9 +142,10 @@ pub fn dry_run(
     room::check(state, &plan.ops)?;
     let changed = [plan.reply.created.as_slice(), &plan.reply.updated].concat();
     plan.reply.notes.extend(warnings::of(&plan.state, &changed));
-    let changes = changes::changes(state, &plan.state, spec, &plan.reply);
+    let changes = changes::changes(state, &plan.state, spec, &plan.reply, show_values);
     Ok(DeployStackReply {
         changes,
+        honours_show_values: true,
         ..plan.reply
     })
 }
@@ -341,6 +347,9 @@ impl Plan {
 
     /// Leaves out or refuses the settings that a manager of an earlier release would forget.
     fn fit_level(&mut self, spec: &mut ServiceSpec) {
+        if self.state.level() < api::model::LEVEL_RELEASES {
+            spec.variables.0 = None;
+        }
         if self.state.level() >= LEVEL_GUARDS {
             return;
         }
@@ -449,6 +458,9 @@ impl Plan {
                 false => &mut self.reply.unchanged,
             };
             list.push(format!("service {name}"));
+            if let Some(op) = hidden::new_marks(there, spec) {
+                self.push(op);
+            }
             return;
         }
         // Deploying the same again resumes an update that has failed.

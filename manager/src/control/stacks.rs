@@ -43,7 +43,8 @@ pub async fn deploy(
         let plan = |state: &State| {
             check_client_level(state, &spec, request.level)?;
             let pinned = images.pinned(state);
-            let mut reply = deploy::dry_run(state, &pinned, now(), rand::random)?;
+            let mut reply =
+                deploy::dry_run(state, &pinned, request.show_values, now(), rand::random)?;
             images.annotate(state, &pinned, &mut reply);
             Ok::<_, Refusal>(reply)
         };

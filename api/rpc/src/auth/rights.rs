@@ -4,8 +4,7 @@ use super::{Principal, effect};
 use api::model::AccountRole;
 use std::fmt;
 
-/// Replaces a value that the caller may not see.
-pub const HIDDEN: &str = "(hidden)";
+pub use api::model::HIDDEN;
 
 /// Consequence of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

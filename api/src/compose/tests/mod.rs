@@ -10,6 +10,7 @@ mod forms;
 mod honoured;
 mod include;
 mod keys;
+mod marks;
 mod mounts;
 mod node_features;
 mod payloads;

@@ -78,7 +78,8 @@ async fn plan_or_deploy(
         level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };
-    let planned = session.write().deploy_stack(request).await?.into_inner();
+    let mut planned = session.write().deploy_stack(request).await?.into_inner();
+    planned.hide_unchecked_values();
     let digest = digest(&spec.name, form.get("file"), &planned.changes);
     let command = parts::command(&text::command(&["deploy", "-c", "compose.yml", &spec.name]));
     if form.get("plan") != digest {

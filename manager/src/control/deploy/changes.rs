@@ -1,7 +1,8 @@
 //! Lists what a deploy changes, with the changed settings and the affected tasks. Pure.
 
+use super::hidden::is_hidden;
 use super::{networks_of_stack, payloads_of_stack, policies};
-use api::model::{PayloadRef, Service, StackSpec, TaskState};
+use api::model::{HIDDEN, PayloadRef, Service, StackSpec, TaskState, VariableMarks};
 use api::proto::stack_change::Action;
 use api::proto::{DeployStackReply, SettingChange, StackChange};
 use api::state::State;
@@ -11,12 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Settings of an object: the value by setting and, for items of a list, by item.
 type Settings = BTreeMap<(String, String), String>;
 
-/// Returns the changes between the states before and after the deploy of `spec`, which had this reply.
+/// Returns the changes between the states before and after the deploy of `spec`, which had this reply. Values from
+/// variables are hidden without `show_values`.
 pub fn changes(
     before: &State,
     after: &State,
     spec: &StackSpec,
     reply: &DeployStackReply,
+    show_values: bool,
 ) -> Vec<StackChange> {
     let mut changes = Vec::new();
     for (action, names) in [
@@ -49,7 +52,28 @@ pub fn changes(
             .iter()
             .map(|name| change(before, after, Action::Removed, name)),
     );
+    for change in changes.iter_mut().filter(|_| !show_values) {
+        let marks = [before, after].map(|state| {
+            let service = state.service_by_name(&change.name);
+            let service = service.filter(|_| change.kind == "service");
+            service
+                .map(|it| it.spec.variables.clone())
+                .unwrap_or_default()
+        });
+        hide(&mut change.settings, &marks);
+    }
     changes
+}
+
+/// Hides the values that come from variables, by the marks of the old and of the new spec.
+pub fn hide(settings: &mut [SettingChange], marks: &[VariableMarks; 2]) {
+    for SettingChange { setting, old, new } in settings {
+        for (value, marks) in [old, new].into_iter().zip(marks) {
+            if value.is_some() && is_hidden(marks, setting) {
+                *value = Some(HIDDEN.into());
+            }
+        }
+    }
 }
 
 /// Returns the change of an object, whose text is its kind and name: `service shop_web`.

@@ -278,7 +278,11 @@ fn a_removed_stack_can_be_deployed_again_while_its_tasks_end() {
 
 /// Returns each change as one line.
 fn dry(state: &State, spec: &StackSpec) -> Vec<String> {
-    let reply = dry_run(state, spec, Timestamp(9), ids()).unwrap();
+    dry_with(state, spec, true)
+}
+
+fn dry_with(state: &State, spec: &StackSpec, show_values: bool) -> Vec<String> {
+    let reply = dry_run(state, spec, show_values, Timestamp(9), ids()).unwrap();
     let show = |change: &api::proto::StackChange| {
         let settings = change.settings.iter().map(|setting| {
             let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "none".into());
@@ -350,6 +354,53 @@ fn a_dry_run_lists_changed_settings_and_affected_tasks() {
     assert_eq!(state.revision(), revision + 3, "a dry run changes nothing");
 }
 
+/// Returns the file with these variables, command and marks for `shop_web`.
+fn with_values(env: &str, command: &str, marks: Option<&str>) -> StackSpec {
+    let mut spec = file();
+    let web = &mut spec.services.get_mut("shop_web").unwrap().spec;
+    web.template.container.env = env.split(' ').map(Into::into).collect();
+    web.template.container.command = Some(vec![command.into()]);
+    web.variables.0 = marks.map(|keys| keys.split(' ').map(Into::into).collect());
+    spec
+}
+
+#[test]
+fn a_dry_run_hides_the_values_of_variables_on_both_sides() {
+    let mut state = with_demo();
+    apply(&mut state, vec![Op::RaiseLevel(api::model::LEVEL)]);
+    deploy(&mut state, &with_values("A=1 B=1 C=1", "x", None), ids());
+    let mut next = with_values("A=2 B=2", "y", Some("environment.A command image scale"));
+    let web = &mut next.services.get_mut("shop_web").unwrap().spec;
+    web.template.container.image = "other".into();
+    web.mode.scale(2);
+    let settings = |state: &State, show_values| {
+        let line = dry_with(state, &next, show_values).remove(0);
+        let line = line.replace("(hidden)", "*");
+        line.split_once(" command=").unwrap().1.to_owned()
+    };
+    // An earlier release has stored no marks.
+    assert_eq!(
+        settings(&state, false),
+        "*>* deploy.replicas=1>* environment.A=*>* environment.B=*>2 environment.C=*>none image=busybox>other"
+    );
+
+    let marked = with_values("A=1 B=1 C=1", "x", Some("environment.A environment.C"));
+    let (ops, reply) = plan(&state, &marked, Timestamp(9), ids()).unwrap();
+    assert_eq!(reply.updated, [""; 0], "marks are no change");
+    apply(&mut state, ops);
+    let web = state.service_by_name("shop_web").unwrap();
+    assert_eq!((&web.previous, &web.update), (&None, &None));
+    assert_eq!(plan(&state, &marked, Timestamp(9), ids()).unwrap().0, []);
+    assert_eq!(
+        settings(&state, false),
+        r#"["x"]>* deploy.replicas=1>* environment.A=*>* environment.B=1>2 environment.C=*>none image=busybox>other"#
+    );
+    assert_eq!(
+        settings(&state, true),
+        r#"["x"]>["y"] deploy.replicas=1>2 environment.A=1>2 environment.B=1>2 environment.C=1>none image=busybox>other"#
+    );
+}
+
 #[test]
 fn a_dry_run_shows_versions_of_secrets_but_no_content() {
     let mut state = with_demo();
@@ -375,7 +426,7 @@ fn a_dry_run_shows_versions_of_secrets_but_no_content() {
     };
     deploy(&mut state, &secret("hunter2"), ids());
     let mut next = 5000;
-    let reply = dry_run(&state, &secret("hunter3"), Timestamp(9), || {
+    let reply = dry_run(&state, &secret("hunter3"), true, Timestamp(9), || {
         next += 1;
         next
     })

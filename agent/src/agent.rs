@@ -141,6 +141,7 @@ impl Agent {
             task_meters: task_meters.clone(),
             history: History::new(&config.state_dir),
             start_queue: StartQueue::new(),
+            attach_requests: Default::default(),
             payloads: Default::default(),
             standby_rounds: Default::default(),
             containers_dir: config.state_dir.join("containers"),

@@ -20,6 +20,7 @@
 mod agent;
 mod agent_service;
 mod assignments;
+mod attach_requests;
 mod cdi;
 mod container;
 mod data_collector;

@@ -1,5 +1,6 @@
 //! Parts of the node that task drivers and the managers' calls share.
 
+use crate::attach_requests::AttachRequests;
 use crate::lease::LeaseHolder;
 use crate::payloads::Payloads;
 use crate::project_files::ProjectFiles;
@@ -32,6 +33,7 @@ pub(crate) struct NodeContext {
     pub task_meters: crate::history::TaskMeters,
     pub history: crate::history::History,
     pub start_queue: StartQueue,
+    pub attach_requests: AttachRequests,
     pub payloads: Payloads,
     pub standby_rounds: crate::data_service::standby::Rounds,
     /// Parent of the tasks' directories.

@@ -2,7 +2,7 @@
 //! the lead.
 
 use crate::backup::BackupScheduler;
-use crate::control::{Control, mover, repositories, spares, standby};
+use crate::control::{Control, mover, one_off, repositories, spares, standby};
 use crate::dispatch::Dispatch;
 use crate::node_notifier;
 use crate::raft_rpc::hand_over;
@@ -115,6 +115,7 @@ async fn lead(
             stop.clone()
         ),
         stop.run_until_cancelled(mover::run(&control)),
+        stop.run_until_cancelled(one_off::collect(&control)),
         stop.run_until_cancelled(spares::run(&control)),
         stop.run_until_cancelled(repositories::schedule::run(&control)),
         stop.run_until_cancelled(repositories::restorer::run(&control)),

@@ -254,6 +254,7 @@ impl Manager {
             logins: Arc::default(),
             moves: Arc::default(),
             restores: Arc::default(),
+            one_offs: Arc::default(),
             standbys: Arc::default(),
             passes: Arc::default(),
             backups: Arc::default(),

@@ -34,6 +34,7 @@ mod metrics;
 mod migrate;
 mod networks;
 mod older_nodes;
+mod one_off;
 mod outage;
 mod packets;
 mod recovery;

@@ -1,5 +1,6 @@
 //! Runs a command in the container of a task, and forwards its input, output and signals.
 
+use super::attach;
 use crate::node_context::NodeContext;
 use crate::task_dir::TaskDir;
 use api::model::{IdError, TaskId};
@@ -19,7 +20,7 @@ const QUEUE_LEN: usize = 64;
 /// Maximum size of the output in one message, in bytes.
 const CHUNK_LEN: usize = 32 * 1024;
 
-type OutputSender = mpsc::Sender<Result<ExecOutput, Status>>;
+pub(super) type OutputSender = mpsc::Sender<Result<ExecOutput, Status>>;
 
 /// Starts the command that the first message of `input` describes. Returns its output, which ends with its exit code.
 pub(super) async fn exec(
@@ -41,10 +42,17 @@ pub(super) async fn exec(
         .target
         .parse()
         .map_err(|e: IdError| Status::invalid_argument(e.to_string()))?;
-    let spec = exec_spec(node, task, start).await?;
     let (tx, rx) = mpsc::channel(QUEUE_LEN);
-    match node.runtime.exec(&task.to_string(), spec).await {
-        Ok(session) => drop(tokio::spawn(forward(session, input, tx))),
+    let started = if start.attach {
+        let size = start.terminal.map(terminal_size).unwrap_or_default();
+        attach::start(node, task, size, input, tx.clone()).await
+    } else {
+        let spec = exec_spec(node, task, start).await?;
+        let session = node.runtime.exec(&task.to_string(), spec).await;
+        session.map(|session| drop(tokio::spawn(forward(session, input, tx.clone()))))
+    };
+    match started {
+        Ok(()) => {}
         // Answered like a shell: with the error on standard error, and the exit code.
         Err(runtime::Error::Start { code, message, .. }) => {
             let text = format!("{message}\n").into_bytes();
@@ -114,7 +122,7 @@ fn set_home(env: &mut Vec<String>, home: &str) {
     }
 }
 
-fn terminal_size(size: proto::TerminalSize) -> TerminalSize {
+pub(super) fn terminal_size(size: proto::TerminalSize) -> TerminalSize {
     TerminalSize {
         rows: u16::try_from(size.rows).unwrap_or(0),
         columns: u16::try_from(size.columns).unwrap_or(0),
@@ -216,7 +224,7 @@ async fn forward_output(
     }
 }
 
-fn message_of(output: Output) -> ExecOutput {
+pub(super) fn message_of(output: Output) -> ExecOutput {
     ExecOutput {
         output: Some(output),
     }

@@ -1,6 +1,7 @@
 //! gRPC service through which managers read the logs of this node's tasks, run commands in their containers, and manage this
 //! node's volumes.
 
+mod attach;
 mod exec;
 mod logs;
 mod ports;

@@ -1,9 +1,10 @@
-//! Start of a prepared container: waits for a lease if the container needs one, and marks the task as started.
+//! Start of a prepared container: waits for a client and a lease if the container needs them, and marks the task as started.
 
 use super::assigned_task::AssignedTask;
 use super::prepare::Prepared;
 use super::saved_end::save_end;
 use super::task_state::{End, Input};
+use crate::attach_requests::AttachRequest;
 use crate::node_context::NodeContext;
 use api::model::{TaskState, Timestamp};
 use runtime::lease::{BootMs, LeaseTerms, boot_ms};
@@ -14,6 +15,7 @@ use tokio::sync::watch;
 
 /// Number of attempts to start a container whose lease expires before the container has started.
 const LEASE_ATTEMPTS: usize = 3;
+const STOPPED: &str = "the managers have stopped the task";
 
 /// A start in progress.
 pub(super) struct Start {
@@ -40,6 +42,7 @@ impl Start {
 
     async fn try_run(&self, mut prepared: Prepared) -> Result<runtime::Started, String> {
         let task = self.assigned.task.id;
+        let client = self.wait_for_client(&mut prepared).await?;
         let mut attempts = 0;
         loop {
             attempts += 1;
@@ -65,8 +68,17 @@ impl Start {
             let held =
                 held.map_err(|error| format!("can't duplicate the DNS server's sockets: {error}"))?;
             let (spec, config) = (prepared.spec.clone(), prepared.config.clone());
-            let error = match self.node.runtime.run(spec, config, held).await {
-                Ok(started) => {
+            let attachments = usize::from(client.is_some());
+            let run = self
+                .node
+                .runtime
+                .run_attached(spec, config, held, attachments);
+            let error = match run.await {
+                Ok((started, mut attachments)) => {
+                    if let Some((client, attachment)) = client.zip(attachments.pop()) {
+                        // The managers remove the task of a client that has disconnected.
+                        let _ = client.reply.send(Ok(attachment));
+                    }
                     self.assigned.announce(&self.node, prepared.facts, started);
                     return Ok(started);
                 }
@@ -75,14 +87,36 @@ impl Start {
             let deadline = prepared.spec.start_deadline;
             let is_late = deadline.is_some_and(|at| boot_ms().is_ok_and(|now| now >= at));
             if !is_late || attempts == LEASE_ATTEMPTS {
-                return Err(error.to_string());
+                let reason = error.to_string();
+                if let Some(client) = client {
+                    let _ = client.reply.send(Err(error));
+                }
+                return Err(reason);
             }
         }
     }
 
+    /// Waits for the client of a one-off task, and fits the container's streams to it. Other tasks have none.
+    async fn wait_for_client(
+        &self,
+        prepared: &mut Prepared,
+    ) -> Result<Option<AttachRequest>, String> {
+        if self.assigned.template.one_off.is_none() {
+            return Ok(None);
+        }
+        prepared.permit = None;
+        let client = tokio::select! {
+            () = until_stopped(self.desired.clone()) => return Err(STOPPED.to_owned()),
+            client = self.node.attach_requests.take(self.assigned.task.id) => client,
+        };
+        prepared.spec.terminal_size = client.terminal_size;
+        prepared.spec.raw_output = true;
+        Ok(Some(client))
+    }
+
     /// Waits for a valid lease, and returns the time before which the container must start.
     async fn wait_for_lease(&self, terms: &LeaseTerms) -> Result<BootMs, String> {
-        let must_stop = || Err("the managers have stopped the task".to_owned());
+        let must_stop = || Err(STOPPED.to_owned());
         let deadline = tokio::select! {
             () = until_stopped(self.desired.clone()) => return must_stop(),
             deadline = self.node.lease.wait_for_start(terms, self.offline) => deadline?,

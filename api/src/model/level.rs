@@ -74,6 +74,9 @@ impl TaskTemplate {
     #[must_use]
     pub fn required_level(&self) -> (u32, &'static str) {
         let spec = &self.container;
+        if self.one_off.is_some() {
+            return (LEVEL_RELEASES, "one-off commands");
+        }
         if let Some(setting) = spec.guards_setting() {
             return (LEVEL_GUARDS, setting);
         }

@@ -297,6 +297,18 @@ pub struct TaskTemplate {
     /// Behaviour when the task's node loses contact with the managers.
     #[proto(default)]
     pub disconnect: Disconnect,
+    /// Present if the task runs a one-off command. Its container starts only once a client is attached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub one_off: Option<OneOff>,
+}
+
+/// Service whose settings a one-off command has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct OneOff {
+    /// Name of the service.
+    pub service: String,
+    /// Stack of the service. The command resolves names like a task of that stack.
+    pub stack: Option<String>,
 }
 
 /// Restarts of a task that ended. By default it always restarts, after 100 ms at first, doubling up to 5 s.

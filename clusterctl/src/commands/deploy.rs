@@ -242,14 +242,7 @@ async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<(
 /// Refuses a setting of this release while a manager runs an earlier one.
 pub(super) async fn check_setting(client: &Client, setting: Option<&str>) -> Result<()> {
     if let Some(setting) = setting {
-        let status = client
-            .control()
-            .get_status(api::proto::GetStatusRequest {})
-            .await?;
-        anyhow::ensure!(
-            status.get_ref().level >= api::model::LEVEL_GUARDS,
-            "{setting}: a manager runs an earlier release; upgrade clusterd on all managers first"
-        );
+        super::level::require(client, api::model::LEVEL_GUARDS, setting).await?;
     }
     Ok(())
 }

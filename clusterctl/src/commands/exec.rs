@@ -7,12 +7,13 @@ use crate::terminal::{self, RawMode};
 use anyhow::{Result, bail};
 use api::proto::exec_input::Input;
 use api::proto::exec_output::Output;
-use api::proto::{ExecInput, ExecStart};
+use api::proto::{ExecInput, ExecOutput, ExecStart};
 use std::io::{IsTerminal, Write};
 use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{SetOnce, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Response, Status, Streaming};
 
 /// Run a command in a running container, on any node
 #[derive(Debug, clap::Args)]
@@ -75,6 +76,7 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
         working_dir: args.workdir.unwrap_or_default(),
         user: args.user.unwrap_or_default(),
         terminal: args.tty.then(terminal::size),
+        attach: false,
     };
     if args.tty && args.interactive && !std::io::stdin().is_terminal() {
         bail!(
@@ -85,15 +87,20 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
         let found = args.node.find(client, &start.target).await?;
         return container::exec::start(&found, &start).await.map(|()| 0);
     }
-    let in_task = run_in_task(client, start.clone(), args.interactive);
+    let call = async |input| client.control().exec(input).await;
+    let in_task = run_in_task(call, start.clone(), args.interactive);
     let in_container = async |found| container::exec::run(&found, &start, args.interactive).await;
     args.node
         .dispatch(client, &start.target, in_task, in_container)
         .await
 }
 
-/// Runs the command through the managers. Reads no input unless they find the task.
-async fn run_in_task(client: &Client, start: ExecStart, interactive: bool) -> Result<u8> {
+/// Runs the command through this call of the managers. Reads no input unless they start it.
+pub(super) async fn run_in_task(
+    call: impl AsyncFnOnce(ReceiverStream<ExecInput>) -> Result<Response<Streaming<ExecOutput>>, Status>,
+    start: ExecStart,
+    interactive: bool,
+) -> Result<u8> {
     let tty = start.terminal.is_some();
     let needs_raw_mode = tty && interactive;
     let (tx, rx) = mpsc::channel(QUEUED_MESSAGES);
@@ -104,8 +111,7 @@ async fn run_in_task(client: &Client, start: ExecStart, interactive: bool) -> Re
     let has_started = SetOnce::new();
     let input = pass_input(tx, interactive, tty, &has_started);
     let output = async {
-        let request = ReceiverStream::new(rx);
-        let mut stream = client.control().exec(request).await?.into_inner();
+        let mut stream = call(ReceiverStream::new(rx)).await?.into_inner();
         has_started.set(())?;
         let _raw_mode = needs_raw_mode.then(RawMode::start).transpose()?;
         let mut code = None;

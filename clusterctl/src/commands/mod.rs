@@ -21,6 +21,7 @@ pub mod init;
 pub mod join;
 pub mod join_token;
 pub mod leave;
+mod level;
 pub mod login;
 pub mod logout;
 pub mod logs;
@@ -128,7 +129,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Build(args) => build::run(&client, args).await?,
         Command::Deploy(args) => deploy::run(&client, args).await?,
         Command::Stack(args) => stack::run(&client, args).await?,
-        Command::Service(args) => service::run(&client, args).await?,
+        Command::Service(args) => return service::run(&client, args).await,
         Command::Rebalance(args) => rebalance::run(&client, args).await?,
         Command::Secret(args) => secret::run(&client, args).await?,
         Command::Config(args) => config::run(&client, args).await?,

@@ -5,6 +5,7 @@ mod compose;
 mod merge;
 mod pretty;
 mod routes;
+mod run;
 pub(super) mod schedule;
 mod settings;
 
@@ -32,7 +33,7 @@ enum Command {
     Update(Box<change::Update>),
     Rollback(change::Rollback),
     Restart(change::Restart),
-    Run(schedule::Run),
+    Run(run::Args),
     /// List services
     #[command(
         visible_alias = "list",
@@ -119,8 +120,8 @@ fn parse_scale(text: &str) -> Result<(String, u32)> {
     Ok((name.to_owned(), count))
 }
 
-pub async fn run(client: &Client, args: Args) -> Result<()> {
-    match args.command {
+pub async fn run(client: &Client, args: Args) -> Result<u8> {
+    let done = match args.command {
         Command::Ls { format, quiet } => {
             ls(client, ListServicesRequest::default(), format.format, quiet).await
         }
@@ -128,7 +129,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Update(args) => change::update(client, *args).await,
         Command::Rollback(args) => change::rollback(client, args).await,
         Command::Restart(args) => change::restart(client, args).await,
-        Command::Run(args) => schedule::run(client, args).await,
+        Command::Run(args) => return run::run(client, args).await,
         Command::Inspect {
             services,
             pretty,
@@ -218,7 +219,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             errors.add(waited.and_then(|()| output::lines(&removed)));
             errors.into_result()
         }
-    }
+    };
+    done.map(|()| 0)
 }
 
 pub(super) async fn fetch(client: &Client, filter: ListServicesRequest) -> Result<Vec<ServiceRow>> {

@@ -1,6 +1,6 @@
 //! Reads and changes of the replicated state, on which all calls are built.
 
-use super::{Control, actor, room};
+use super::{Control, actor, one_off, room};
 use crate::quorum::Quorum;
 use crate::refusal::{Refusal, propose_status};
 use api::model::Timestamp;
@@ -76,7 +76,11 @@ impl Control {
             // Works on a copy, so that entries can be applied meanwhile.
             let state = self.local.handle.read(State::clone);
             let built = build(&state, at);
-            let built = built.and_then(|change| room::check(&state, &change.ops).map(|()| change));
+            let built = built.and_then(|change| {
+                room::check(&state, &change.ops)?;
+                one_off::check_exclusive(&state, &change.ops)?;
+                Ok(change)
+            });
             let actor = actor::op(&state, &self.principal);
             drop(state);
             let Change { mut ops, answer } = match built {

@@ -28,6 +28,26 @@ pub async fn exec(
     control: &Control,
     mut input: Streaming<ExecInput>,
 ) -> Result<ReplyStream<ExecOutput>, Status> {
+    let start = read_start(&mut input).await?;
+    let place = control
+        .read_visible(|state| resolve(state, &start.target, control.worker))
+        .await??;
+    let permission = match control.worker {
+        Some(worker) => Some(permit(control, worker, place.task).await?),
+        None => None,
+    };
+    // The node kills the process once both directions have ended.
+    let until = forbidden(permission.clone());
+    let output = connect(control, place, start, input, until).await?;
+    let output: ReplyStream<ExecOutput> = Box::pin(output);
+    Ok(match permission {
+        Some(permission) => permission.limit(output),
+        None => output,
+    })
+}
+
+/// Returns the first message of a call, which has the command.
+pub(super) async fn read_start(input: &mut Streaming<ExecInput>) -> Result<ExecStart, Status> {
     let first = timeout(BOUND, input.message())
         .await
         .map_err(|_| Status::deadline_exceeded("exec: the request names no command"))??;
@@ -42,13 +62,20 @@ pub async fn exec(
     if start.args.is_empty() {
         return Err(Status::invalid_argument("exec: the command is empty"));
     }
-    let place = control
-        .read_visible(|state| resolve(state, &start.target, control.worker))
-        .await??;
-    let permission = match control.worker {
-        Some(worker) => Some(permit(control, worker, place.task).await?),
-        None => None,
-    };
+    Ok(ExecStart {
+        attach: false,
+        ..start
+    })
+}
+
+/// Starts the process on its node, and returns its output. Forwards the input until `until` completes.
+pub(super) async fn connect(
+    control: &Control,
+    place: Place,
+    start: ExecStart,
+    input: Streaming<ExecInput>,
+    until: impl Future<Output = ()> + Send + 'static,
+) -> Result<Streaming<ExecOutput>, Status> {
     let start = ExecStart {
         target: place.task.to_string(),
         ..start
@@ -58,17 +85,10 @@ pub async fn exec(
     }));
     // An error ends the input. The node notices when the call is dropped.
     let rest = input.filter_map(|message| future::ready(message.ok()));
-    // The node kills the process once both directions have ended.
-    let rest = rest.take_until(forbidden(permission.clone()));
+    let rest = rest.take_until(until);
     let mut client = AgentClient::new(control.local.dialer.node(&place.addr, place.node));
     match timeout(BOUND, client.exec(begin.chain(rest))).await {
-        Ok(Ok(response)) => {
-            let output: ReplyStream<ExecOutput> = Box::pin(response.into_inner());
-            Ok(match permission {
-                Some(permission) => permission.limit(output),
-                None => output,
-            })
-        }
+        Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => {
             let why = match status.code() {
                 Code::Unavailable => reason(&status),
@@ -163,7 +183,7 @@ fn may_enter(
 }
 
 #[derive(Debug)]
-struct Place {
+pub(super) struct Place {
     task: TaskId,
     name: String,
     node: NodeId,
@@ -207,6 +227,12 @@ fn resolve(state: &State, text: &str, worker: Option<NodeId>) -> Result<Place, R
             state.as_str()
         )));
     }
+    place(state, &task)
+}
+
+/// Returns the node of a task.
+pub(super) fn place(state: &State, task: &Task) -> Result<Place, Refusal> {
+    let name = task.name();
     let node = task
         .node
         .and_then(|id| state.nodes().get(&id))

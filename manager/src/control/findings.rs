@@ -101,7 +101,8 @@ pub(super) fn all(control: &Control, state: &State, facts: &ClusterStatus) -> Ve
 /// Returns the findings about services, volumes, routes and alerts.
 fn of_workloads(control: &Control, state: &State, now: Timestamp) -> Vec<Finding> {
     let mut found = Vec::new();
-    for service in lookup::services(state) {
+    // The caller of a one-off command receives its result.
+    for service in lookup::services(state).filter(|it| it.spec.template.one_off.is_none()) {
         found.extend(services::findings(state, service, now));
         found.extend(jobs::findings(service, now));
     }

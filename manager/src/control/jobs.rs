@@ -11,7 +11,12 @@ pub async fn run(control: &Control, request: RunJobRequest) -> Result<proto::Job
     control
         .change(|state, at| {
             let service = lookup::service(state, &request.service)?;
-            let (op, run) = scheduler::run_now(&service, at).map_err(Refusal::first)?;
+            let hint = match service.spec.schedule {
+                Some(_) => "",
+                None => ", and a command after `--` runs with its settings",
+            };
+            let (op, run) = scheduler::run_now(&service, at)
+                .map_err(|reason| Refusal::first(format!("{reason}{hint}")))?;
             Ok(Change {
                 ops: vec![op],
                 answer: (&run).into(),

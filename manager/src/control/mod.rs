@@ -34,6 +34,7 @@ pub(crate) mod metrics;
 mod networks;
 mod node_work;
 mod nodes;
+pub(crate) mod one_off;
 mod payloads;
 mod permission;
 mod powers;
@@ -96,6 +97,7 @@ pub(crate) struct Control {
     pub logins: Arc<logins::Throttle>,
     pub moves: Arc<mover::MoveProgress>,
     pub restores: Arc<repositories::restorer::RestoreProgress>,
+    pub one_offs: Arc<one_off::Calls>,
     pub standbys: Arc<standby::StandbyProgress>,
     pub passes: Arc<crate::metrics::PassCounters>,
     /// Serialises backups: each needs memory for its key derivation, and the scratch store.

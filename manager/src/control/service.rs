@@ -3,8 +3,8 @@
 use super::{
     Control, alerts, backup_stream, backups, ca, caller::while_admitted, certificates, claims,
     cluster, doctor, events, exec, findings, history, images, jobs, logins, logs, networks,
-    node_work, nodes, payloads, rebalance, redact, repositories, restart, roles, routes, services,
-    stack_view, stacks, status, tasks, tunnel, users, volumes, worker_view,
+    node_work, nodes, one_off, payloads, rebalance, redact, repositories, restart, roles, routes,
+    services, stack_view, stacks, status, tasks, tunnel, users, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -18,6 +18,7 @@ macro_rules! delegate {
         impl control_server::Control for Control {
             type LogsStream = ReplyStream<LogRecord>;
             type ExecStream = ReplyStream<ExecOutput>;
+            type RunCommandStream = ReplyStream<ExecOutput>;
             type TunnelStream = ReplyStream<TunnelData>;
             type BackupStream = ReplyStream<BackupOutput>;
             type LocateImageStream = ReplyStream<ImageLocation>;
@@ -107,6 +108,7 @@ delegate! {
     put_service(PutServiceRequest) -> Service = images::review::put_service,
     rollback_service(RollbackServiceRequest) -> Service = services::rollback => redact::service,
     run_job(RunJobRequest) -> JobRun = jobs::run,
+    run_command(Streaming<ExecInput>) -> ReplyStream<ExecOutput> = one_off::run => while_admitted,
     rebalance(RebalanceRequest) -> RebalanceReply = rebalance::rebalance,
     list_tasks(ListTasksRequest) -> ListTasksReply = tasks::list,
     events(EventsRequest) -> ReplyStream<ClusterEvent> = events::events => while_admitted,

@@ -175,7 +175,10 @@ pub fn service_view(service: &Service, network: NetworkId) -> Option<ServiceView
         service: convert::id_bytes(service.id.0),
         names,
         vip: service.vips.get(&network).map(|addr| u32::from(*addr)),
-        stack: service.spec.stack.clone(),
+        stack: match &service.spec.template.one_off {
+            Some(origin) => origin.stack.clone(),
+            None => service.spec.stack.clone(),
+        },
     })
 }
 

@@ -37,7 +37,9 @@ pub fn observe(state: &State) -> Observed<'_> {
         .map(|volume| (volume.name.clone(), (**volume).clone()))
         .collect();
     let mut complete = BTreeMap::new();
-    for service in state.services().values() {
+    // A one-off command uses the copy of its service, and has no slot that returns to it.
+    let services = state.services().values();
+    for service in services.filter(|service| service.spec.template.one_off.is_none()) {
         let tasks = last_users(state, service, has_run);
         let replicas = service.spec.mode.replicas().unwrap_or(0) as usize;
         if replicas > 0 && tasks.len() >= replicas {

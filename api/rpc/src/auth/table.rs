@@ -89,6 +89,8 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Control/PutService", Access::Operate),
     ("/clusterd.v1.Control/RollbackService", Access::Operate),
     ("/clusterd.v1.Control/RunJob", Access::Operate),
+    // Not for workers, unlike `Exec`: the new task could bring another service's secrets to the caller's node.
+    ("/clusterd.v1.Control/RunCommand", Access::Operate),
     ("/clusterd.v1.Control/Rebalance", Access::Operate),
     ("/clusterd.v1.Control/Events", Access::Read),
     ("/clusterd.v1.Control/ListTasks", Access::ReadOwn),

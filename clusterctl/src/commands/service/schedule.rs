@@ -1,4 +1,4 @@
-//! Scheduled jobs: the options of `service create` and `service update`, `service run`, and the texts about runs.
+//! Scheduled jobs: the options of `service create` and `service update`, runs by hand, and the texts about runs.
 
 use super::fetch;
 use crate::client::Client;
@@ -67,40 +67,21 @@ impl ScheduleArgs {
     }
 }
 
-/// Run a scheduled job now, and wait for its result
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-The run follows the job's overlap rule and time limit, and changes no due time.
-
-Examples:
-  clusterctl service run shop_report
-  clusterctl service run --detach --format json shop_report")]
-pub struct Run {
-    /// Exit immediately instead of waiting until the run has ended
-    #[arg(short, long)]
-    detach: bool,
-    #[command(flatten)]
-    format: output::FormatArg,
-    /// Name, id or id prefix
-    #[arg(value_name = "SERVICE")]
-    service: String,
-}
-
-pub async fn run(client: &Client, args: Run) -> Result<()> {
-    let name = &args.service;
+/// Starts a run of a scheduled job, and waits for its result unless `detach` is set.
+pub async fn run(client: &Client, name: &str, detach: bool, format: output::Format) -> Result<()> {
     let request = RunJobRequest {
-        service: name.clone(),
+        service: name.to_owned(),
     };
     let mut run = JobRun::try_from(client.control().run_job(request).await?.into_inner())?;
     let (number, mut progress) = (run.number, Progress::start());
-    while run.is_running() && !args.detach {
+    while run.is_running() && !detach {
         progress.show(&format!(
             "run {number} of job {name}: {}",
             state_of_tasks(client, name, number).await?
         ));
         wait::pause("the run").await?;
         let filter = ListServicesRequest {
-            services: vec![name.clone()],
+            services: vec![name.to_owned()],
             stack: None,
         };
         let runs = fetch(client, filter)
@@ -114,7 +95,7 @@ pub async fn run(client: &Client, args: Run) -> Result<()> {
         run = found.with_context(|| format!("job {name} no longer has run {number}"))?;
     }
     progress.finish();
-    let is_json = args.format.format == output::Format::Json;
+    let is_json = format == output::Format::Json;
     if is_json {
         output::json(&run)?;
     }

@@ -91,6 +91,18 @@ impl TaskDir {
         self.0.join("service")
     }
 
+    /// Returns the file with the number of the task's slot, which names its log after the task's record is gone.
+    #[must_use]
+    pub fn slot(&self) -> PathBuf {
+        self.0.join("slot")
+    }
+
+    /// Returns the file that marks a task that has repeated the failure of its predecessor.
+    #[must_use]
+    pub fn crash_loop_marker(&self) -> PathBuf {
+        self.0.join("crash-loop")
+    }
+
     /// Returns the directory of the files that are mounted over the image's `/etc`. Its path contains `containers/ID`, by
     /// which programs find their container's id in `/proc/self/mountinfo`.
     #[must_use]

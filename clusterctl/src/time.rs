@@ -1,6 +1,7 @@
 //! Parsing and formatting of times and durations.
 
 use anyhow::{Result, bail};
+use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
 pub use api::text::{ago, clock_offset, format_duration, format_timestamp};
@@ -42,13 +43,18 @@ pub fn parse_duration(text: &str) -> Result<std::time::Duration> {
     }
 }
 
-/// Parses a point in time, given as a duration before now (`10m`, `1h30m`) or as a timestamp
-/// (`2026-01-02T03:04:05Z`), into milliseconds since the epoch. An earlier time becomes the epoch.
+/// Parses a point in time, given as a duration before now (`10m`, `1h30m`), as a timestamp (`2026-01-02T03:04:05Z`), or as a
+/// date in this machine's time zone (`2026-01-02`, `2026-01-02 03:04`), into milliseconds since the epoch. An earlier time becomes the epoch.
 ///
 /// # Errors
-/// If the text is neither.
+/// If the text is none of these.
 pub fn parse_time(text: &str, now: Timestamp) -> Result<i64> {
-    if let Ok(at) = text.parse::<Timestamp>() {
+    parse_time_in(text, now, TimeZone::system)
+}
+
+fn parse_time_in(text: &str, now: Timestamp, zone: impl Fn() -> TimeZone) -> Result<i64> {
+    let local = |_| zone().to_timestamp(text.parse()?);
+    if let Ok(at) = text.parse::<Timestamp>().or_else(local) {
         return Ok(at.as_millisecond().max(0));
     }
     match length(text) {
@@ -56,7 +62,7 @@ pub fn parse_time(text: &str, now: Timestamp) -> Result<i64> {
             .checked_sub(back)
             .map_or(0, |at| at.as_millisecond().max(0))),
         _ => bail!(
-            "invalid time {text:?}: use a duration before now (10m, 1h30m) or a timestamp (2026-01-02T03:04:05Z)"
+            "invalid time {text:?}: use a duration before now (10m, 1h30m), a date (2026-01-02) or a timestamp (2026-01-02T03:04:05Z)"
         ),
     }
 }
@@ -119,6 +125,16 @@ mod tests {
             now.as_millisecond()
         );
         assert!(parse_time("yesterday", now).is_err());
+    }
+
+    #[test]
+    fn a_date_without_an_offset_is_local() {
+        let zone = || TimeZone::fixed(jiff::tz::offset(2));
+        let read = |text| parse_time_in(text, Timestamp::MAX, zone).map(format_timestamp);
+        assert_eq!(read("2026-01-02").unwrap(), "2026-01-01T22:00:00Z");
+        assert_eq!(read("2026-01-02 03:04").unwrap(), "2026-01-02T01:04:00Z");
+        assert_eq!(read("2026-01-02T03:04Z").unwrap(), "2026-01-02T03:04:00Z");
+        assert!(read("2026-02-30").is_err());
     }
 
     #[test]

@@ -46,6 +46,13 @@ impl agent_server::Agent for Scripted {
         Ok(Response::new(Box::pin(tokio_stream::iter(records))))
     }
 
+    async fn list_logs(
+        &self,
+        _: Request<ListLogsRequest>,
+    ) -> Result<Response<ListLogsReply>, Status> {
+        Err(Status::unimplemented("as in an earlier release"))
+    }
+
     async fn read_history(
         &self,
         _: Request<AgentHistoryRequest>,
@@ -248,6 +255,7 @@ async fn logs_of_all_nodes_are_ordered_by_time_and_a_dead_node_is_reported() {
     deploy(&boss, 3).await;
     let request = LogsRequest {
         target: "shop_web".into(),
+        with_past_tasks: true,
         ..LogsRequest::default()
     };
     let mut stream = boss.control().logs(request).await.unwrap().into_inner();

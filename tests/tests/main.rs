@@ -49,6 +49,7 @@ mod scheduled_jobs;
 mod secrets;
 mod settings;
 mod shell;
+mod stacks;
 mod updates;
 mod users;
 mod volume_backups;

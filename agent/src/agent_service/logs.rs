@@ -1,14 +1,34 @@
-//! Reads the log of a task.
+//! Lists and reads the logs of tasks.
 
+use crate::ended_logs::{self, Log};
 use crate::node_context::NodeContext;
 use api::convert;
 use api::log_filter::Pattern;
-use api::proto::{AgentLogsRequest, LogRecord};
+use api::proto::{AgentLogsRequest, EndedLog, ListLogsRequest, LogRecord};
 use futures_util::{Stream, StreamExt};
 use jiff::Timestamp;
 use runtime::logs::{LineFilter, LogLine, LogQuery, Position, Stream as OutputStream};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
+
+/// Returns the logs of these services' ended tasks.
+pub(super) fn list(node: &NodeContext, request: &ListLogsRequest) -> Vec<EndedLog> {
+    let dirs = ended_logs::task_dirs(&node.containers_dir).into_iter();
+    let ended = dirs.filter(|(_, dir)| !dir.image_mount().exists());
+    let row = |log: Log| {
+        let service = convert::id_bytes(log.service?.0);
+        request.services.contains(&service).then(|| EndedLog {
+            task: convert::id_bytes(log.task.0),
+            service,
+            slot: log.slot,
+            from: log.from.0,
+            to: log.to.0,
+        })
+    };
+    ended
+        .filter_map(|(task, dir)| row(Log::read(task, &dir)?))
+        .collect()
+}
 
 /// Returns the selected lines of a task's log, marked with the task's name and the node's host name.
 pub(super) async fn logs(

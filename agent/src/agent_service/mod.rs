@@ -17,6 +17,8 @@ use api::proto::{
     AgentLogsRequest, AgentRemoveVolumeRequest, AgentVolumesReply, AgentVolumesRequest, ExecInput,
     ExecOutput, InspectProxyRequest, LogRecord, ProxyLog, ProxyLogRequest, ProxyState,
     RemoveVolumeReply, TryPortsReply, TryPortsRequest,
+    ExecOutput, InspectProxyRequest, ListLogsReply, ListLogsRequest, LogRecord, ProxyLog,
+    ProxyLogRequest, ProxyState, RemoveVolumeReply,
 };
 use std::pin::Pin;
 use std::sync::Arc;
@@ -50,6 +52,14 @@ impl agent_server::Agent for AgentService {
         let mut response = Response::<Self::LogsStream>::new(Box::pin(records));
         response.metadata_mut().insert(FILTERED_HEADER, 1.into());
         Ok(response)
+    }
+
+    async fn list_logs(
+        &self,
+        request: Request<ListLogsRequest>,
+    ) -> Result<Response<ListLogsReply>, Status> {
+        let logs = rpc::blocking(|| logs::list(&self.node, request.get_ref()));
+        Ok(Response::new(ListLogsReply { logs }))
     }
 
     async fn read_history(

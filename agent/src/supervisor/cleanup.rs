@@ -1,25 +1,16 @@
 //! Removal of tasks from the node: containers, mounts, directories and logs.
 
+use crate::ended_logs::{self, Log, task_dirs};
 use crate::node_context::NodeContext;
 use crate::owner::Owner;
 use crate::secret_files;
 use crate::task_dir::TaskDir;
 use crate::volumes::Volumes;
 use api::model::{CRASH_LOOP_MS, ServiceId, TaskId};
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
-
-/// Time for which logs of ended tasks are kept, except those of scheduled jobs.
-const LOG_AGE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
-/// Number of ended tasks per service whose logs are kept. The repetitions of crash loops count separately, so that they don't
-/// displace the first failure.
-const LOGS_PER_SERVICE: usize = 20;
-/// File that marks the directory of a task that repeated a failure.
-const CRASH_LOOP_MARKER: &str = "crash-loop";
+use std::time::Duration;
 
 /// Marks a restarted task that has just ended as a repetition, unless it ran for long. Call it before saving the end.
 pub(super) fn mark_crash_loop(node: &NodeContext, task: TaskId) {
@@ -28,7 +19,7 @@ pub(super) fn mark_crash_loop(node: &NodeContext, task: TaskId) {
     let is_short = |run: Duration| run < Duration::from_millis(CRASH_LOOP_MS);
     if started.is_ok_and(|at| at.elapsed().is_ok_and(is_short)) {
         // Without the marker, the log only counts among the others.
-        let _ = fs::write(dir.path().join(CRASH_LOOP_MARKER), "");
+        let _ = fs::write(dir.crash_loop_marker(), "");
     }
 }
 
@@ -125,14 +116,8 @@ pub(super) async fn remove_container(node: &NodeContext, id: &str) {
 
 /// Removes what remains of tasks for which `keep` returns false: mounts that a crash has left, and old logs.
 pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) -> bool) {
-    let mut logs: BTreeMap<(String, bool), Vec<(SystemTime, TaskId)>> = BTreeMap::new();
-    let retained = node.volumes.retention().list();
-    let is_scheduled = |dir: &TaskDir| {
-        service_of(dir)
-            .parse()
-            .is_ok_and(|id| retained.scheduled_jobs.contains(&id))
-    };
-    for (task, dir) in task_dirs(node) {
+    let mut logs = Vec::new();
+    for (task, dir) in task_dirs(&node.containers_dir) {
         if keep(task) {
             continue;
         }
@@ -148,26 +133,14 @@ pub(super) async fn collect_garbage(node: &NodeContext, keep: impl Fn(TaskId) ->
             tracing::warn!(%task, %problems, "can't remove what remains of an ended task");
             continue;
         }
-        let written = fs::metadata(dir.log()).and_then(|m| m.modified());
-        match written {
-            Ok(modified)
-                if modified.elapsed().unwrap_or_default() < LOG_AGE_MAX || is_scheduled(&dir) =>
-            {
-                logs.entry((
-                    service_of(&dir),
-                    dir.path().join(CRASH_LOOP_MARKER).exists(),
-                ))
-                .or_default()
-                .push((modified, task));
-            }
-            _ => remove_task_dir(node, task),
+        match Log::read(task, &dir) {
+            Some(log) => logs.push(log),
+            None => remove_task_dir(node, task),
         }
     }
-    for of_service in logs.values_mut() {
-        of_service.sort_by_key(|(modified, _)| Reverse(*modified));
-        for (_, task) in of_service.iter().skip(LOGS_PER_SERVICE) {
-            remove_task_dir(node, *task);
-        }
+    let retained = node.volumes.retention().list();
+    for task in ended_logs::expired(logs, &retained.scheduled_jobs, rpc::now()) {
+        remove_task_dir(node, task);
     }
 }
 
@@ -183,7 +156,7 @@ pub(super) fn remove_dir_without_log(node: &NodeContext, task: TaskId) {
 
 /// Removes the logs of a service's ended tasks, after the service was removed.
 pub(super) fn remove_service_logs(node: &NodeContext, service: ServiceId) {
-    for (task, dir) in task_dirs(node) {
+    for (task, dir) in task_dirs(&node.containers_dir) {
         if service_of(&dir) != service.to_string() || dir.image_mount().exists() {
             continue;
         }
@@ -209,14 +182,4 @@ fn remove_dir(dir: &Path) {
     if let Err(error) = fs::remove_dir_all(dir) {
         tracing::warn!(dir = %dir.display(), %error, "can't remove the directory");
     }
-}
-
-fn task_dirs(node: &NodeContext) -> Vec<(TaskId, TaskDir)> {
-    let Ok(entries) = fs::read_dir(&node.containers_dir) else {
-        return Vec::new();
-    };
-    entries
-        .filter_map(|entry| Owner::of_folder(entry.ok()?.file_name().to_str()?)?.task())
-        .map(|task| (task, node.task_dir(task)))
-        .collect()
 }

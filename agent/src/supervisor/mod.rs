@@ -48,6 +48,8 @@ const REMOVE_TIMEOUT: Duration = Duration::from_secs(20);
 struct DriverHandle {
     desired: watch::Sender<TaskState>,
     service: ServiceId,
+    /// False once the service or its stack is removed.
+    keeps_logs: bool,
     /// Milliseconds between the container's stop signal and its kill.
     stop_grace_ms: u64,
     join: JoinHandle<()>,
@@ -164,7 +166,8 @@ impl Supervisor {
         for assigned in assigned_tasks(desired) {
             let id = assigned.task.id;
             assigned_ids.insert(id);
-            if let Some(driver) = self.drivers.get(&id) {
+            if let Some(driver) = self.drivers.get_mut(&id) {
+                driver.keeps_logs = assigned.keeps_logs;
                 driver.raise_desired(assigned.task.desired);
             } else if !self.ended.contains(&id) {
                 self.spawn(assigned, InitialState::New);
@@ -210,7 +213,7 @@ impl Supervisor {
                 .drivers
                 .values()
                 .any(|other| other.service == driver.service);
-            if was_removed && is_last {
+            if was_removed && is_last && !driver.keeps_logs {
                 cleanup::remove_service_logs(&self.node, driver.service);
             }
         }
@@ -279,12 +282,13 @@ impl Supervisor {
     fn spawn(&mut self, assigned: AssignedTask, initial: InitialState) {
         let (desired, changes) = watch::channel(assigned.task.desired);
         let (id, service) = (assigned.task.id, assigned.task.service);
-        let stop_grace_ms = assigned.stop_grace_ms();
+        let (stop_grace_ms, keeps_logs) = (assigned.stop_grace_ms(), assigned.keeps_logs);
         let (node, stop) = (self.node.clone(), self.stop.clone());
         let join = tokio::spawn(driver::drive(node, assigned, initial, changes, stop));
         let handle = DriverHandle {
             desired,
             service,
+            keeps_logs,
             stop_grace_ms,
             join,
         };

@@ -1,5 +1,6 @@
-//! `clusterctl service logs`
+//! `clusterctl service logs` and `clusterctl stack logs`
 
+use super::level;
 use super::reconnect::reconnect;
 use crate::client::Client;
 use crate::time::parse_time;
@@ -16,11 +17,13 @@ use tonic::Status;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 If a node's logs can't be fetched, a message names the node and the exit code is 1.
+The logs of ended tasks stay for a week. --tail without --since, --until or --grep covers only the tasks of `service ps`.
 
 Examples:
   clusterctl service logs shop_web
   clusterctl service logs -f --tail 20 -t shop_web.1
   clusterctl service logs --since 10m shop_redis
+  clusterctl service logs --since 2026-01-02 --until 2026-01-03 shop_redis
   clusterctl service logs --grep '(?i)error|timeout' --tail 5 shop_web")]
 pub struct Args {
     #[command(flatten)]
@@ -33,7 +36,26 @@ pub struct Args {
     target: String,
 }
 
-// Options that `logs` and `service logs` share.
+/// Fetch the logs of all services of a stack
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+With --follow, services and tasks that appear later are included. Otherwise the same as `service logs`.
+
+Examples:
+  clusterctl stack logs -f --tail 20 shop
+  clusterctl stack logs --since 2026-01-02 --grep Traceback shop")]
+pub struct StackArgs {
+    #[command(flatten)]
+    selection: Selection,
+    /// Omit the task and node in front of each line
+    #[arg(long)]
+    raw: bool,
+    /// Name of the stack
+    #[arg(value_name = "STACK")]
+    stack: String,
+}
+
+// Options that `logs`, `service logs` and `stack logs` share.
 #[derive(Debug, clap::Args)]
 pub struct Selection {
     /// Follow log output
@@ -42,10 +64,10 @@ pub struct Selection {
     /// Number of lines to show from the end of each log
     #[arg(short = 'n', long, value_name = "LINES")]
     pub tail: Option<u64>,
-    /// Show logs since a timestamp (2026-01-02T03:04:05Z) or a duration before now (10m)
+    /// Show logs since a local date (2026-01-02), a timestamp (2026-01-02T03:04:05Z) or a duration before now (10m)
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
-    /// Show logs before a timestamp or a duration before now
+    /// Show logs before a date, a timestamp or a duration before now
     #[arg(long, value_name = "TIME")]
     pub until: Option<String>,
     /// Show timestamps
@@ -64,18 +86,43 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     print(client, &args.target, &args.selection, args.raw).await
 }
 
+pub async fn run_stack(client: &Client, args: StackArgs) -> Result<()> {
+    level::require(client, api::model::LEVEL_RELEASES, "logs of a stack").await?;
+    let target = LogsRequest {
+        target: args.stack,
+        is_stack: true,
+        ..LogsRequest::default()
+    };
+    print_target(client, target, &args.selection, args.raw).await
+}
+
 /// Prints the logs of a service or task. `raw` omits the task and node in front of each line.
 pub async fn print(client: &Client, target: &str, args: &Selection, raw: bool) -> Result<()> {
+    let target = LogsRequest {
+        target: target.to_owned(),
+        ..LogsRequest::default()
+    };
+    print_target(client, target, args, raw).await
+}
+
+async fn print_target(
+    client: &Client,
+    target: LogsRequest,
+    args: &Selection,
+    raw: bool,
+) -> Result<()> {
+    let is_search = args.since.is_some() || args.until.is_some() || args.grep.is_some();
     let now = jiff::Timestamp::now();
     let time = |text: &Option<String>| text.as_deref().map(|t| parse_time(t, now)).transpose();
     let mut request = LogsRequest {
-        target: target.to_owned(),
         follow: args.follow,
         tail: args.tail,
         since: time(&args.since)?,
         until: time(&args.until)?,
-        resume: Vec::new(),
         grep: args.grep.clone().unwrap_or_default(),
+        // The last lines of each task of a week would bury those of the current ones.
+        with_past_tasks: is_search || args.tail.is_none(),
+        ..target
     };
     let pattern = Pattern::new(&request.grep)?;
     let mut printer = Printer::new(args.timestamps, raw);

@@ -3,7 +3,7 @@
 mod labelled;
 
 use super::rows::{StackRow, convert_rows};
-use super::{Errors, deploy, service, tasks, wait};
+use super::{Errors, deploy, logs, service, tasks, wait};
 use crate::client::Client;
 use crate::output::{self, FormatArg};
 use anyhow::{Result, bail};
@@ -48,6 +48,7 @@ Examples:
         #[arg(value_name = "STACK")]
         stack: String,
     },
+    Logs(logs::StackArgs),
     /// List the services in a stack
     #[command(after_help = "\
 Examples:
@@ -130,6 +131,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             };
             listing.show(client, vec![request]).await
         }
+        Command::Logs(args) => logs::run_stack(client, args).await,
         Command::Services { format, stack } => {
             check_exists(client, &stack).await?;
             let filter = ListServicesRequest {

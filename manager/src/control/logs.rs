@@ -1,24 +1,27 @@
-//! Log of a service or a task, collected from all nodes that have a part of it.
+//! Log of a stack, a service or a task, collected from all nodes that have a part of it.
 //!
 //! One task owns each call. It has one source per task of the cluster, each read by a future of its own through a
-//! bounded queue (see `log_source`), merges them, and stops them when the reader disconnects.
+//! bounded queue (see `log_source`), merges them, and stops them when the reader disconnects. The log of a past task is
+//! opened only when the merge reaches its beginning, since a node may have more of them than it can read at once.
 
 use super::Control;
 use super::log_source::{LogSource, Place, place};
 use super::lookup::{self, Target};
 use super::merge::{Merge, Step};
+use super::past_logs::{self, PastLog};
 use super::worker_view::until_strict;
 use crate::ReplyStream;
 use crate::refusal::Refusal;
 use api::convert;
 use api::log_filter::{FILTERED_HEADER, Pattern};
-use api::model::{ServiceId, TaskId};
+use api::model::{Service, ServiceId, Task, TaskId};
 use api::proto::{AgentLogsRequest, LogRecord, LogsRequest};
 use api::state::{Event, State};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
 use raft_store::{WatchEvent, Watcher};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -36,6 +39,8 @@ const PATIENCE_ALL: Duration = Duration::from_secs(6);
 const PATIENCE_FOLLOW: Duration = Duration::from_millis(150);
 /// Maximum number of tasks whose logs one call reads at the same time.
 const SOURCES: usize = 1_000;
+/// Number of the source whose items are the past logs.
+const PAST: usize = usize::MAX;
 
 pub async fn logs(
     control: &Control,
@@ -44,15 +49,23 @@ pub async fn logs(
     let pattern = Pattern::new(&request.grep).map_err(|e| Refusal::invalid(e.to_string()))?;
     // Subscribed before the state is read, so that no new task is missed.
     let watcher = request.follow.then(|| control.local.handle.watch());
-    let (service, places) = control
-        .read_visible(|state| resolve(state, &request.target))
+    let (scope, places) = control
+        .read_visible(|state| resolve(state, &request))
         .await??;
+    let past = match scope.as_ref().filter(|_| request.with_past_tasks) {
+        Some(scope) => {
+            let services = control.local.handle.read(|state| scope.services(state));
+            past_logs::find(control, &services, &request).await
+        }
+        None => Vec::new(),
+    };
     let (tx, rx) = mpsc::channel(QUEUE);
     let gather = Gather {
         control: control.clone(),
         request,
         pattern,
-        service,
+        scope,
+        past,
         known: BTreeSet::new(),
         sources: BTreeMap::new(),
         next_source: 0,
@@ -79,15 +92,56 @@ pub fn response(records: ReplyStream<LogRecord>) -> Response<ReplyStream<LogReco
     response
 }
 
-/// Returns the tasks whose logs are available, and the service to follow if the target is one.
-fn resolve(state: &State, target: &str) -> Result<(Option<ServiceId>, Vec<Place>), Refusal> {
-    match lookup::target(state, target)? {
-        Target::Service(service) => {
-            let places = state
-                .tasks_of_service(service.id)
-                .filter_map(|task| place(state, task));
-            Ok((Some(service.id), places.take(SOURCES).collect()))
+/// Services whose tasks a call reads, also those that appear later.
+enum Scope {
+    Service(ServiceId),
+    Stack(String),
+}
+
+impl Scope {
+    fn services(&self, state: &State) -> Vec<ServiceId> {
+        match self {
+            Self::Service(id) => vec![*id],
+            Self::Stack(name) => state.services_of_stack(name).map(|it| it.id).collect(),
         }
+    }
+
+    fn tasks<'a>(&self, state: &'a State) -> impl Iterator<Item = &'a Arc<Task>> + use<'a> {
+        let services = self.services(state).into_iter();
+        services.flat_map(|id| state.tasks_of_service(id))
+    }
+
+    fn contains(&self, service: &Service) -> bool {
+        match self {
+            Self::Service(id) => service.id == *id,
+            Self::Stack(name) => service.spec.stack.as_ref() == Some(name),
+        }
+    }
+
+    /// Returns true while further tasks may appear, or the last ones end.
+    fn exists(&self, state: &State) -> bool {
+        let is_stored = match self {
+            Self::Service(id) => state.services().contains_key(id),
+            Self::Stack(name) => state.stacks().contains_key(name.as_str()),
+        };
+        is_stored || self.tasks(state).next().is_some()
+    }
+}
+
+/// Returns the tasks whose logs are available, and the services to follow unless the target is a task.
+fn resolve(state: &State, request: &LogsRequest) -> Result<(Option<Scope>, Vec<Place>), Refusal> {
+    let all = |scope: Scope| {
+        let places = scope.tasks(state).filter_map(|task| place(state, task));
+        let places = places.take(SOURCES).collect();
+        Ok((Some(scope), places))
+    };
+    if request.is_stack {
+        return all(Scope::Stack(
+            lookup::stack(state, &request.target)?.name.clone(),
+        ));
+    }
+    match lookup::target(state, &request.target)? {
+        Target::Service(service) => all(Scope::Service(service.id)),
         Target::Task(task) => match place(state, &task) {
             Some(place) => Ok((None, vec![place])),
             None => Err(Refusal::first(format!(
@@ -106,11 +160,19 @@ fn resolve(state: &State, target: &str) -> Result<(Option<ServiceId>, Vec<Place>
 
 type Source = mpsc::Receiver<LogRecord>;
 
+enum Item {
+    Record(LogRecord),
+    /// The log of a past task begins.
+    Past(Place),
+}
+
 struct Gather {
     control: Control,
     request: LogsRequest,
     pattern: Option<Pattern>,
-    service: Option<ServiceId>,
+    scope: Option<Scope>,
+    /// Logs that are not open yet, the newest first.
+    past: Vec<PastLog>,
     known: BTreeSet<TaskId>,
     sources: BTreeMap<usize, Source>,
     next_source: usize,
@@ -130,10 +192,16 @@ impl Gather {
         for place in places {
             self.add(&mut merge, place, self.request.tail);
         }
-        let mut watcher = watcher.filter(|_| self.service.is_some());
+        merge.add(PAST, Instant::now());
+        self.queue_past(&mut merge);
+        let mut watcher = watcher.filter(|_| self.scope.is_some());
         loop {
             match merge.step(Instant::now()) {
-                Step::Emit(record) => {
+                Step::Emit(Item::Past(place)) => {
+                    self.add(&mut merge, place, self.request.tail);
+                    self.queue_past(&mut merge);
+                }
+                Step::Emit(Item::Record(record)) => {
                     if self.out.send(Ok(record)).await.is_err() {
                         return;
                     }
@@ -141,7 +209,7 @@ impl Gather {
                 }
                 Step::End if watcher.is_none() => return,
                 Step::End => {
-                    if !self.service_is_there() {
+                    if !self.scope_exists() {
                         return;
                     }
                     self.wait(&mut merge, None, &mut watcher).await;
@@ -157,7 +225,7 @@ impl Gather {
     /// Waits for a record, a new task, or the given time.
     async fn wait(
         &mut self,
-        merge: &mut Merge<LogRecord>,
+        merge: &mut Merge<Item>,
         until: Option<Instant>,
         watcher: &mut Option<Watcher>,
     ) {
@@ -206,7 +274,9 @@ impl Gather {
             }
         };
         match came {
-            Came::Record(id, Some(record)) => merge.give(id, record.at_ns, record, Instant::now()),
+            Came::Record(id, Some(record)) => {
+                merge.give(id, record.at_ns, Item::Record(record), Instant::now())
+            }
             Came::Record(id, None) => {
                 self.sources.remove(&id);
                 merge.end(id);
@@ -222,26 +292,35 @@ impl Gather {
         }
     }
 
+    fn queue_past(&mut self, merge: &mut Merge<Item>) {
+        match self.past.pop() {
+            Some(log) => merge.give(PAST, log.from_ns, Item::Past(log.place), Instant::now()),
+            None => merge.end(PAST),
+        }
+    }
+
     fn concerns(&self, event: &Event) -> bool {
+        let Some(scope) = &self.scope else {
+            return false;
+        };
         match event {
-            Event::Task(_, _, Some(task)) => Some(task.service) == self.service,
-            Event::Service(id, _, None) => Some(*id) == self.service,
+            Event::Task(_, _, Some(task)) => self.control.local.handle.read(|state| {
+                let service = state.services().get(&task.service);
+                service.is_some_and(|service| scope.contains(service))
+            }),
             _ => false,
         }
     }
 
-    fn service_is_there(&self) -> bool {
-        self.control.local.handle.read(|state| {
-            self.service.is_some_and(|id| {
-                state.services().contains_key(&id) || state.tasks_of_service(id).next().is_some()
-            })
-        })
+    fn scope_exists(&self) -> bool {
+        let exists = |scope: &Scope| self.control.local.handle.read(|state| scope.exists(state));
+        self.scope.as_ref().is_some_and(exists)
     }
 
-    fn look_again(&mut self, merge: &mut Merge<LogRecord>) {
-        let Some(service) = self.service else { return };
+    fn look_again(&mut self, merge: &mut Merge<Item>) {
+        let Some(scope) = &self.scope else { return };
         let (known, new): (_, Vec<Place>) = self.control.local.handle.read(|state| {
-            let tasks = || state.tasks_of_service(service);
+            let tasks = || scope.tasks(state);
             // A followed service may replace any number of tasks over time.
             let known: BTreeSet<TaskId> = tasks()
                 .map(|task| task.id)
@@ -260,7 +339,7 @@ impl Gather {
         }
     }
 
-    fn add(&mut self, merge: &mut Merge<LogRecord>, place: Place, tail: Option<u64>) {
+    fn add(&mut self, merge: &mut Merge<Item>, place: Place, tail: Option<u64>) {
         let is_visible = self.control.may_see(place.node);
         if !is_visible || self.sources.len() >= SOURCES || !self.known.insert(place.task) {
             return;

@@ -35,6 +35,7 @@ mod networks;
 mod node_work;
 mod nodes;
 pub(crate) mod one_off;
+mod past_logs;
 mod payloads;
 mod permission;
 mod powers;

@@ -28,10 +28,8 @@ pub fn is_assigned(task: &Task, node: NodeId) -> bool {
 /// Returns the task as its node receives it, or `None` if its template was deleted.
 pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
     let template = state.template(task)?;
-    let spec = state
-        .services()
-        .get(&task.service)
-        .map(|service| &service.spec);
+    let service = state.services().get(&task.service);
+    let spec = service.map(|service| &service.spec);
     let stack = spec.and_then(|spec| spec.stack.clone());
     let awaits = |on: &Dependency| {
         on.condition == DependencyCondition::Healthy && on.service == *task.service_name
@@ -47,6 +45,7 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
         stack,
         is_awaited,
         has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
+        keeps_logs: service.is_some_and(|service| state.removed_stack(service).is_none()),
     })
 }
 

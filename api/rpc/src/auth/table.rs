@@ -39,6 +39,7 @@ pub const TABLE: &[(&str, Access)] = &[
     ("/clusterd.v1.Ca/Renew", Access::Renew),
     ("/clusterd.v1.Dispatch/Session", Access::Node),
     ("/clusterd.v1.Agent/Logs", Access::Manager),
+    ("/clusterd.v1.Agent/ListLogs", Access::Manager),
     ("/clusterd.v1.Agent/Exec", Access::Manager),
     ("/clusterd.v1.Agent/ListVolumes", Access::Manager),
     ("/clusterd.v1.Agent/RemoveVolume", Access::Manager),

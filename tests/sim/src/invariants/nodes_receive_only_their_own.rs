@@ -22,6 +22,8 @@ pub fn comparable(desired: &Desired) -> Desired {
         assigned.stack = None;
         // These matter only at a task's start, so their changes are not sent.
         (assigned.is_awaited, assigned.has_dependencies) = (false, false);
+        // This one is sent with the change that ends the task.
+        assigned.keeps_logs = false;
         if let Some(task) = &mut assigned.task {
             (task.status, task.meta) = (None, None);
         }

@@ -41,11 +41,13 @@ pub enum Bug {
     SuccessorNotAwaited,
     /// The volumes of a removed node are forgotten, so their tasks start empty elsewhere.
     RemovedNodeHoldsNothing,
+    /// Each new task gets the service's current revision, also one that is known to fail.
+    NoWayBack,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::AddressLeaked,
         Self::AddressLeasedTwice,
         Self::StatusMovesBack,
@@ -63,6 +65,7 @@ impl Bug {
         Self::UpdateUnlimited,
         Self::SuccessorNotAwaited,
         Self::RemovedNodeHoldsNothing,
+        Self::NoWayBack,
     ];
 }
 

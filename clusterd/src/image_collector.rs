@@ -1,4 +1,6 @@
-//! Removes unused images that exceed the cache's size, periodically.
+//! Periodically removes the builds of deploys that no release needs, and unused images that exceed the cache's size.
+
+mod deploy_builds;
 
 use engine::Engine;
 use images::{CacheLimit, Store};
@@ -29,13 +31,20 @@ fn collect(store: &Store, engine: &Engine, bytes_max: u64) -> images::Result<()>
         grace: GRACE,
         now: SystemTime::now(),
     };
-    let pruned = store.collect(&engine.images_in_use(), &limit)?;
-    for id in pruned.removed.iter().filter_map(|removed| removed.deleted) {
-        let id = id.to_string();
-        tracing::info!(
-            image = id,
-            "removed an unused image to stay within --image-cache-gb"
-        );
+    let in_use = engine.images_in_use();
+    let builds = deploy_builds::collect(store, &in_use)?.removed;
+    let cached = store.collect(&in_use, &limit)?.removed;
+    let builds = builds
+        .iter()
+        .map(|it| (it, "that an earlier deploy has built"));
+    let cached = cached
+        .iter()
+        .map(|it| (it, "to stay within --image-cache-gb"));
+    for (removed, why) in builds.chain(cached) {
+        let Some(id) = removed.deleted.map(|id| id.to_string()) else {
+            continue;
+        };
+        tracing::info!(image = id, "removed an unused image {why}");
         engine
             .events()
             .publish("image", "delete", &id, &[("name", &id)]);

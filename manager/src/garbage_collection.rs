@@ -49,7 +49,7 @@ pub fn given_up(state: &State) -> Vec<Op> {
         .collect()
 }
 
-/// Removes stacks' networks that no current or previous configuration uses and on which no task, not even an ending one,
+/// Removes stacks' networks that no service or release uses and on which no task, not even an ending one,
 /// holds an address. Networks created by hand stay.
 #[must_use]
 pub fn networks(state: &State) -> Vec<Op> {
@@ -62,10 +62,8 @@ pub fn networks(state: &State) -> Vec<Op> {
         return Vec::new();
     }
     let used: BTreeSet<NetworkId> = state
-        .services()
-        .values()
-        .flat_map(|service| service.templates())
-        .flat_map(|template| template.networks.iter().map(|on| on.network))
+        .kept_specs()
+        .flat_map(|spec| spec.template.networks.iter().map(|on| on.network))
         .collect();
     let is_empty = |network: &Network| {
         state
@@ -77,7 +75,7 @@ pub fn networks(state: &State) -> Vec<Op> {
         .collect()
 }
 
-/// Removes versions of stacks' secrets and configs that no current or previous configuration and no running task uses.
+/// Removes versions of stacks' secrets and configs that no service, release or running task uses.
 /// Secrets and configs created by hand stay.
 #[must_use]
 pub fn payloads(state: &State) -> Vec<Op> {
@@ -90,9 +88,7 @@ pub fn payloads(state: &State) -> Vec<Op> {
         return Vec::new();
     }
     let used: BTreeSet<PayloadId> = state
-        .services()
-        .values()
-        .flat_map(|service| std::iter::once(&service.spec).chain(service.previous.as_deref()))
+        .kept_specs()
         .flat_map(|spec| spec.payload_ids())
         .collect();
     own.filter(|payload| {

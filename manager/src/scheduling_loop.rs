@@ -7,7 +7,7 @@
 
 use crate::garbage_collection;
 use crate::metrics::PassCounters;
-use api::model::{TaskState, Timestamp};
+use api::model::{RecordContent, RecordKind, Release, ReleaseResult, TaskState, Timestamp};
 use api::state::{Event, State, Transaction};
 use futures_util::{StreamExt, stream};
 use raft_store::{Handle, LeaderTerm, ProposeError, WatchEvent, Watcher};
@@ -152,7 +152,11 @@ pub fn matters(event: &Event) -> bool {
         // No decision waits for these objects, and they are removed together with their users.
         Event::Template(..) | Event::Network(..) | Event::Payload(..) | Event::Stack(..) => false,
         Event::Repository(..) | Event::Actor(_) | Event::Work(_) => false,
-        Event::Record(key, ..) => key.kind == api::model::RecordKind::RouteSettings,
+        Event::Record(key, _, new) => {
+            let release = new.as_ref().and_then(|new| Release::of(&new.body));
+            key.kind == RecordKind::RouteSettings
+                || release.is_some_and(|release| release.result == ReleaseResult::Deploying)
+        }
         Event::Level(..)
         | Event::Volume(..)
         | Event::Cluster(..)

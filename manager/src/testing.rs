@@ -55,6 +55,7 @@ pub fn service(id: u128, name: &str) -> Service {
         },
         template_revision: 0,
         previous: None,
+        proven: None,
         runs: None,
         update: None,
         vips: BTreeMap::new(),

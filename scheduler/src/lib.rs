@@ -11,7 +11,7 @@
 //! Invariants, each with a test:
 //! - `State::apply` accepts every transaction that a pass proposes;
 //! - a second pass at the same time, over the state that the first one made, proposes nothing, except after a change of a
-//!   service's update status, of a job's runs or of a volume, and after the removal of a prefetch;
+//!   service's update status, of a job's runs, of a release or of a volume, and after the removal of a prefetch;
 //! - a slot has one task on a node at a time, unless its successor starts first or runs may overlap. Prefetches and tasks on nodes that are down don't count, except those of exclusive
 //!   services whose lease may still run;
 //! - no address, port or VNI has two holders;
@@ -24,6 +24,7 @@ pub mod forecast;
 mod orchestrate;
 mod place;
 pub mod rebalance;
+pub mod releases;
 pub mod routes;
 mod view;
 pub mod volumes;
@@ -31,9 +32,7 @@ pub mod volumes;
 #[cfg(test)]
 mod tests;
 
-use api::model::{
-    LEVEL, LEVEL_VOLUMES, NodeId, Role, Service, ServiceMode, Task, Timestamp, UpdateState,
-};
+use api::model::{LEVEL, LEVEL_VOLUMES, NodeId, Role, Service, ServiceMode, Task, Timestamp};
 use api::state::{Op, State, Transaction};
 use batch::Batch;
 use orchestrate::TaskRequest;
@@ -65,15 +64,18 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
     let mut batch = Batch::new(now, ops_max);
     let mut plans = orchestrate::plans(&view, now);
     let (rebalance, rebalance_at) = rebalance::automatic(state, now);
+    let (results, results_at) = releases::advance(state, now);
     let mut observed = volumes::observe(state);
     let standby_at = volumes::standby::assign(&view, &mut observed, now);
     let next = plans
         .iter()
         .filter_map(|plan| plan.next)
         .chain(rebalance_at)
+        .chain(results_at)
         .chain(standby_at)
         .min();
     batch.add_each(rebalance);
+    batch.add_each(results);
     batch.add_each(raised_level(state).map(Op::RaiseLevel));
     let mut changed = volumes::changes(state, &observed, now);
     for moved in volumes::moves::advance(state, &observed) {
@@ -191,17 +193,7 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<(String, 
                 slot: on.task.slot,
                 ..TaskRequest::default()
             };
-            let update = tasks.service.update.as_ref();
-            let paused =
-                update.filter(|update| !on.is_current && update.state == UpdateState::Paused);
-            let failing = paused.map(|update| {
-                let name = &spec.name;
-                format!(
-                    "its update is paused ({}); run `clusterctl service rollback {name}` first",
-                    update.message
-                )
-            });
-            let reason = placer.refusals(tasks).of(&mut placer, &request).or(failing);
+            let reason = placer.refusal(tasks, &request);
             stopped.extend(reason.map(|reason| (on.task.name(), reason)));
         }
     }
@@ -209,7 +201,7 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<(String, 
     stopped
 }
 
-/// Returns why a pass would find no node for a task. None if the task has a node, needs none, or would get one.
+/// Returns why a pass would find no node for a task with its revision. None if the task has a node, needs none, or would get one.
 #[must_use]
 pub fn explain(state: &State, task: &Task) -> Option<String> {
     if task.node.is_some() || !view::is_live(task) {
@@ -229,6 +221,10 @@ pub fn explain(state: &State, task: &Task) -> Option<String> {
         slot: task.slot,
         ..TaskRequest::default()
     });
+    let proven = state.fallback(tasks.service);
+    let proven = proven.filter(|it| it.template_revision == task.template_revision);
+    let service = proven.unwrap_or(tasks.service);
     let mut placer = Placer::new(&view, volumes::observe(state), Timestamp::default());
-    placer.refusals(tasks).of(&mut placer, &request)
+    let mut refusals = placer.refusals(view::ServiceTasks { service, ..tasks });
+    refusals.of(&mut placer, &request)
 }

@@ -48,7 +48,8 @@ pub fn networks(state: &State) -> BTreeSet<NetworkId> {
             task.template_revision != service.template_revision && !task.status.state.is_ended()
         });
         let earlier = earlier.filter_map(|task| state.template(task).map(|template| &**template));
-        let templates = earlier.chain([&service.spec.template]);
+        let proven = state.fallback(service).map(|proven| &proven.spec.template);
+        let templates = earlier.chain(proven).chain([&service.spec.template]);
         ids.extend(templates.filter_map(|template| Some(state.route_network(template)?.id)));
     }
     ids

@@ -6,8 +6,7 @@
 use crate::companions;
 use crate::place::{ConstraintFilter, accepts_tasks};
 use api::model::{
-    Availability, MountSource, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId,
-    TaskState, UpdateState,
+    Availability, MountSource, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
 };
 use api::state::State;
 use std::cmp::Reverse;
@@ -229,8 +228,8 @@ impl<'a> ClusterView<'a> {
     }
 
     /// Gives up the absent tasks of services that have no ready task left and write no files: waiting would only prolong
-    /// their outage. An outdated task of a paused update is kept, since its successors are known to fail. So is the task
-    /// of a scheduled job, which serves nobody.
+    /// their outage. An outdated task of a paused update is kept if its successors would have the revision that fails. So is
+    /// the task of a scheduled job, which serves nobody.
     fn give_up_last_tasks(&mut self) {
         let state = self.state;
         let is_away = |t: &TaskView<'_>| t.condition == Some(Condition::Away);
@@ -239,11 +238,9 @@ impl<'a> ClusterView<'a> {
                 continue;
             }
             for view in own.iter_mut() {
-                let update = state
-                    .services()
-                    .get(&view.task.service)
-                    .and_then(|s| s.update.as_ref());
-                let is_paused = update.is_some_and(|update| update.state == UpdateState::Paused);
+                let service = state.services().get(&view.task.service);
+                let is_paused =
+                    service.is_some_and(|it| it.paused().is_some() && state.fallback(it).is_none());
                 if is_away(view)
                     && view.key.1 == 0
                     && (view.is_current || !is_paused)
@@ -264,7 +261,8 @@ impl<'a> ClusterView<'a> {
             let first = self.tasks.partition_point(|t| t.key.0 < index);
             let own = self.tasks.iter_mut().skip(first);
             for view in own.take_while(|t| t.key.0 == index) {
-                if view.is_current
+                let template = self.state.template(view.task);
+                if template.is_some_and(|own| own.host_service() == Some(hosts.service))
                     && view.condition == Some(Condition::Ready)
                     && is_live(view.task)
                     && !view.task.is_prefetch()

@@ -15,10 +15,8 @@ use api::log_filter::FILTERED_HEADER;
 use api::proto::agent_server;
 use api::proto::{
     AgentLogsRequest, AgentRemoveVolumeRequest, AgentVolumesReply, AgentVolumesRequest, ExecInput,
-    ExecOutput, InspectProxyRequest, LogRecord, ProxyLog, ProxyLogRequest, ProxyState,
-    RemoveVolumeReply, TryPortsReply, TryPortsRequest,
     ExecOutput, InspectProxyRequest, ListLogsReply, ListLogsRequest, LogRecord, ProxyLog,
-    ProxyLogRequest, ProxyState, RemoveVolumeReply,
+    ProxyLogRequest, ProxyState, RemoveVolumeReply, TryPortsReply, TryPortsRequest,
 };
 use std::pin::Pin;
 use std::sync::Arc;

@@ -110,7 +110,8 @@ fn warn_name(input: &Input<'_>, section: &Field<'_>, report: &mut Report<'_>) {
 }
 
 /// Makes jobs of the services that others wait for to complete, such as migrations: otherwise they would start again.
-fn end_awaited_services(spec: &mut StackSpec) {
+/// `unset` are the services without a restart setting.
+fn end_awaited_services(spec: &mut StackSpec, unset: &BTreeSet<String>) {
     let services = spec.services.values();
     let dependencies = services.flat_map(|service| &service.spec.depends_on);
     let awaited = dependencies.filter(|on| on.condition == DependencyCondition::Completed);
@@ -118,6 +119,7 @@ fn end_awaited_services(spec: &mut StackSpec) {
     for name in names {
         if let Some(service) = spec.services.get_mut(&name) {
             deploy::end_on_success(&mut service.spec);
+            service.spec.gives_up = unset.contains(&name);
         }
     }
 }
@@ -141,6 +143,7 @@ fn read_services<'n>(
     let mut uses_default = false;
     let mut urls = BTreeMap::new();
     let mut depends_on = BTreeMap::new();
+    let mut without_restart = BTreeSet::new();
     for field in services {
         if !seen.insert(field.key.to_lowercase()) {
             report.refuse_with(
@@ -172,6 +175,9 @@ fn read_services<'n>(
         }
         uses_default |= read.default_network;
         depends_on.insert(field.key, read.depends_on);
+        if !read.has_restart {
+            without_restart.insert(full.clone());
+        }
         spec.services.insert(full, read.service);
     }
     depends_on::refuse_circles(&depends_on, report);
@@ -185,7 +191,7 @@ fn read_services<'n>(
             );
         }
     }
-    end_awaited_services(spec);
+    end_awaited_services(spec, &without_restart);
     if uses_default && !scope.networks.has("default") {
         let name = scope.networks.full_name("default", scope.input.stack);
         if scope.networks.is_taken(&name) {

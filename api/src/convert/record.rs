@@ -14,6 +14,7 @@ impl From<&Record> for proto::Record {
             RecordBody::Issuer(body) => Body::Issuer((&**body).into()),
             RecordBody::Account(body) => Body::Account((&**body).into()),
             RecordBody::Alert(body) => Body::Alert((&**body).into()),
+            RecordBody::Release(body) => Body::Release((&**body).into()),
         };
         Self {
             name: record.name.clone(),
@@ -35,6 +36,7 @@ impl TryFrom<proto::Record> for Record {
             Some(Body::Issuer(body)) => RecordBody::Issuer(Box::new(body.try_into()?)),
             Some(Body::Account(body)) => RecordBody::Account(Box::new(body.try_into()?)),
             Some(Body::Alert(body)) => RecordBody::Alert(Box::new(body.try_into()?)),
+            Some(Body::Release(body)) => RecordBody::Release(Box::new(body.try_into()?)),
             None => return Err(ConvertError::new("Record", "body", Problem::Absent)),
         };
         Ok(Self {

@@ -101,6 +101,7 @@ samples! {
         s().prop_map(Self::Issuer),
         s().prop_map(Self::Account),
         s().prop_map(Self::Alert),
+        s().prop_map(Self::Release),
     ],
     Record: (s(), s(), s()).prop_map(|(name, meta, body)| Self { name, meta, body }),
     Op: op(),

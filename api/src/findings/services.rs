@@ -46,11 +46,12 @@ pub fn is_slow_start(since: Timestamp, now: Timestamp) -> bool {
 }
 
 /// Returns the finding about an update that is stuck, is paused or was rolled back. `tasks` are the service's tasks, and
-/// `is_outdated` is true for those with an earlier configuration.
+/// `is_outdated` is true for those with an earlier configuration. `is_of_bad_release`: a rollback of the stack is the cure.
 pub fn of_update(
     service: &Service,
     tasks: &[&Task],
     is_outdated: impl Fn(&Task) -> bool,
+    is_of_bad_release: bool,
     now: Timestamp,
 ) -> Option<Finding> {
     let (name, update) = (&service.spec.name, service.update.as_ref()?);
@@ -61,11 +62,7 @@ pub fn of_update(
         |task: &&Task| task.desired <= TaskState::Running && !task.status.state.is_ended();
     let live = tasks.iter().copied().filter(is_live);
     let (earlier, current): (Vec<&Task>, Vec<&Task>) = live.partition(|task| is_outdated(task));
-    let is_paused = matches!(
-        update.state,
-        UpdateState::Paused | UpdateState::RollbackPaused
-    );
-    let obstacle = match is_paused {
+    let obstacle = match service.paused().is_some() {
         true => Some(update.message.clone()),
         false if earlier.is_empty() || update.state.has_ended() => None,
         false => current.iter().find_map(|task| obstacle(task, now)),
@@ -74,18 +71,21 @@ pub fn of_update(
     let deploy_again =
         format!("see `clusterctl service logs {name}`, correct the service and deploy again");
     if let Some(reason) = obstacle {
-        let (change, cure) = match update.state.is_rollback() {
-            true => ("rollback", deploy_again),
-            false => (
-                "update",
-                format!("correct the cause, or run `clusterctl service rollback {name}`"),
-            ),
+        let rollback = match &service.spec.stack {
+            Some(stack) if is_of_bad_release => format!("clusterctl stack rollback {stack}"),
+            _ => format!("clusterctl service rollback {name}"),
         };
-        let effect = match earlier.is_empty() {
-            true => "is paused",
-            false => "waits, and its earlier tasks are not restarted if they end",
+        let is_rollback = update.state.is_rollback();
+        let cure = match (is_rollback || service.previous.is_none(), update.is_final) {
+            (true, _) => deploy_again,
+            (false, true) => format!("{deploy_again}, or run `{rollback}`"),
+            (false, false) => format!("correct the cause, or run `{rollback}`"),
         };
-        let cause = format!("the {change} of service {name} {effect}: {reason}");
+        let change = if is_rollback { "rollback" } else { "update" };
+        let cause = format!(
+            "the {change} of service {name} {}: {reason}",
+            update_effect(service, !earlier.is_empty())
+        );
         return Some(object.finding(Severity::Warning, Kind::Update, cause, cure));
     }
     let (severity, tense) = match update.state {
@@ -112,4 +112,19 @@ fn obstacle(task: &Task, now: Timestamp) -> Option<String> {
         "" => format!("task {} is still {}", task.name(), status.state.as_str()),
         message => message.to_owned(),
     })
+}
+
+/// Returns the state of an update that doesn't go on, as the rest of a sentence about it. `has_earlier`: tasks with an earlier
+/// configuration run.
+#[must_use]
+pub fn update_effect(service: &Service, has_earlier: bool) -> &'static str {
+    match (service.is_halted(), has_earlier) {
+        _ if !service.may_return_all() => {
+            "has failed, and doesn't go back by itself because the new version may have changed its data"
+        }
+        (true, _) if service.spec.job => "has failed, and the job is not tried again",
+        (true, _) => "has failed, and its tasks return to the last configuration that worked",
+        (false, true) => "waits, and its earlier tasks run on",
+        (false, false) => "is paused",
+    }
 }

@@ -20,6 +20,33 @@ pub struct Mount {
     pub options: MountOptions,
 }
 
+/// Folders with the devices, sockets and state of a running system.
+const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
+
+/// Returns true for a path of the node that holds no data of a service, such as a socket.
+#[must_use]
+pub fn is_system_path(path: &str) -> bool {
+    let mut folders = SYSTEM_PATHS.iter();
+    path == "/"
+        || path.ends_with(".sock")
+        || folders.any(|folder| std::path::Path::new(path).starts_with(folder))
+}
+
+impl Mount {
+    /// Returns true if a task can change files here that outlast it.
+    #[must_use]
+    pub fn is_writable_data(&self) -> bool {
+        !self.read_only
+            && match &self.source {
+                MountSource::Volume(_) | MountSource::Anonymous => true,
+                MountSource::Bind(path) => {
+                    self.project_kind() != ProjectKind::Copied && !is_system_path(path)
+                }
+                MountSource::Tmpfs(_) => false,
+            }
+    }
+}
+
 /// Source of a [`Mount`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

@@ -1,6 +1,6 @@
 //! Records: small objects that have a name and are replaced as a whole. They share one table.
 
-use super::{Account, Alert, Certificate, Issuer, Meta, RouteSettings};
+use super::{Account, Alert, Certificate, Issuer, Meta, Release, RouteSettings};
 use crate::wire::Proto;
 
 /// A record. All need [`LEVEL_GUARDS`](super::LEVEL_GUARDS).
@@ -43,6 +43,7 @@ pub enum RecordKind {
     Issuer,
     Account,
     Alert,
+    Release,
 }
 
 impl RecordKind {
@@ -55,6 +56,7 @@ impl RecordKind {
             Self::Issuer => "issuer",
             Self::Account => "user",
             Self::Alert => "alert",
+            Self::Release => "release",
         }
     }
 }
@@ -106,4 +108,4 @@ macro_rules! contents {
     };
 }
 
-contents!(RouteSettings, Certificate, Issuer, Account, Alert);
+contents!(RouteSettings, Certificate, Issuer, Account, Alert, Release);

@@ -1,13 +1,13 @@
 //! Services: a container description, and how many tasks run it.
 
 use super::{
-    ContainerSpec, Disconnect, JobRuns, JobSchedule, Labels, Meta, NetworkId, PayloadId,
-    PayloadRef, Platform, RegistryAuth, Route, ServiceId, TaskAddress, UpdatePolicy, UpdateStatus,
-    VariableMarks,
+    ContainerSpec, Disconnect, FailureAction, JobRuns, JobSchedule, Labels, Meta, NetworkId,
+    PayloadId, PayloadRef, Platform, RegistryAuth, Route, ServiceId, TaskAddress, UpdatePolicy,
+    UpdateState, UpdateStatus, VariableMarks,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 /// A service of the cluster.
@@ -23,9 +23,12 @@ pub struct Service {
     pub template_revision: u64,
     /// Virtual address on each network; empty in `dnsrr` mode.
     pub vips: BTreeMap<NetworkId, Ipv4Addr>,
-    /// Configuration before the last change, for a rollback.
+    /// Configuration for a rollback: the one before the last change, or the last one that worked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<Box<ServiceSpec>>,
+    /// Present from a change of the template until the new one has worked. Slots may return to `previous` meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proven: Option<Proven>,
     /// Progress of the last update; absent if the service was never updated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub update: Option<UpdateStatus>,
@@ -34,11 +37,86 @@ pub struct Service {
     pub runs: Option<JobRuns>,
 }
 
+/// The last revision of a service that worked.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct Proven {
+    /// Revision of its template.
+    pub revision: u64,
+    /// Slots in which a later revision has started with write access to their data.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub written: BTreeSet<u32>,
+}
+
 impl Service {
+    /// Returns the current configuration, and the previous one if there is one.
+    pub fn specs(&self) -> impl Iterator<Item = &ServiceSpec> {
+        std::iter::once(&self.spec).chain(self.previous.as_deref())
+    }
+
     /// Returns the current template, and the previous one if there is one.
     pub fn templates(&self) -> impl Iterator<Item = &TaskTemplate> {
-        let specs = std::iter::once(&self.spec).chain(self.previous.as_deref());
-        specs.map(|spec| &spec.template)
+        self.specs().map(|spec| &spec.template)
+    }
+
+    /// Returns the state of the update or rollback if that is paused.
+    #[must_use]
+    pub fn paused(&self) -> Option<&UpdateStatus> {
+        let is_paused = |update: &&UpdateStatus| {
+            matches!(
+                update.state,
+                UpdateState::Paused | UpdateState::RollbackPaused
+            )
+        };
+        self.update.as_ref().filter(is_paused)
+    }
+
+    /// Returns true if the configuration is not tried again until the service is deployed or restarted.
+    #[must_use]
+    pub fn is_halted(&self) -> bool {
+        self.update.as_ref().is_some_and(|update| update.is_final)
+    }
+
+    /// Returns true for a job that the rollback of its stack has restored without running it.
+    #[must_use]
+    pub fn is_skipped(&self) -> bool {
+        self.spec.job && self.is_halted() && self.paused().is_none()
+    }
+
+    /// Returns false if only a user may return a slot to the last revision that worked: a later one may have changed its data.
+    #[must_use]
+    pub fn may_return(&self, slot: u32) -> bool {
+        let is_written = |proven: &Proven| proven.written.contains(&slot);
+        self.spec.update.failure_action == FailureAction::Rollback
+            || !self.proven.as_ref().is_some_and(is_written)
+    }
+
+    /// Returns true if [`Self::may_return`] holds for all slots.
+    #[must_use]
+    pub fn may_return_all(&self) -> bool {
+        let mut written = self.proven.iter().flat_map(|proven| &proven.written);
+        written.all(|slot| self.may_return(*slot))
+    }
+}
+
+impl TaskTemplate {
+    /// Returns true if two templates differ at most in the number of restarts.
+    #[must_use]
+    pub fn has_same_settings(&self, other: &Self) -> bool {
+        let Self {
+            container,
+            restart,
+            placement,
+            network_mode,
+            networks,
+            payloads,
+            force: _,
+            disconnect,
+            one_off,
+        } = self;
+        (container, restart, placement) == (&other.container, &other.restart, &other.placement)
+            && (network_mode, networks) == (&other.network_mode, &other.networks)
+            && (payloads, disconnect, one_off)
+                == (&other.payloads, &other.disconnect, &other.one_off)
     }
 }
 
@@ -91,6 +169,10 @@ pub struct ServiceSpec {
     /// Runs each task until it succeeds, and not again.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub job: bool,
+    /// Stops retrying the job once its failure has failed its release. Set for a job that others wait for, and that has no
+    /// restart setting. Not a part of the template, so that it repeats no job.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub gives_up: bool,
     /// Times at which the job runs; absent for a job that runs once for each configuration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<JobSchedule>,

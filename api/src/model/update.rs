@@ -54,7 +54,7 @@ impl UpdatePolicy {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
 #[serde(rename_all = "kebab-case")]
 pub enum FailureAction {
-    /// Replaces no further task until the failed ones have recovered.
+    /// Replaces no further task, and returns the failed slots to the last revision that worked.
     #[default]
     Pause,
     /// Replaces the other tasks all the same.
@@ -111,6 +111,10 @@ pub struct UpdateStatus {
     /// Tasks that a rebalance moves, sorted by slot. Empty in other updates, and after the end.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<TaskMove>,
+    /// The configuration is not tried again until the service is deployed or restarted: slots return to the last revision that
+    /// worked, and a job gets no further task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_final: bool,
 }
 
 /// Step of a rebalance.
@@ -131,7 +135,7 @@ pub enum UpdateState {
     /// Tasks are being replaced.
     #[default]
     Updating,
-    /// New tasks have failed. No further task is replaced until they have recovered.
+    /// New tasks have failed, and no further task is replaced.
     Paused,
     /// All tasks have the current configuration.
     Completed,

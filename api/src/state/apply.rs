@@ -5,14 +5,15 @@ mod networks;
 mod payloads;
 mod records;
 mod repositories;
+mod revisions;
 mod routes;
 mod tasks;
 mod volumes;
 
 use super::{ApplyError, ErrorKind, Event, Holder, Op, State, Transaction};
 use crate::model::{
-    JobRuns, Meta, NetworkId, Node, NodeId, Role, Service, ServiceId, ServiceSpec, Stack, Task,
-    TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
+    JobRuns, LEVEL_RELEASES, Meta, NetworkId, Node, NodeId, Role, Service, ServiceId, ServiceSpec,
+    Stack, Task, TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -211,7 +212,7 @@ impl Run<'_> {
                 }
                 let event = self.state.set_stack(&name, None);
                 self.events.push(event);
-                Ok(())
+                self.remove_releases(&name)
             }
             Op::CreateTask(task) => self.create_task(*task),
             Op::AssignTask {
@@ -252,6 +253,9 @@ impl Run<'_> {
                 let old = self.state.level;
                 self.state.level = old.max(level);
                 self.events.push(Event::Level(old, self.state.level));
+                if old < LEVEL_RELEASES && level >= LEVEL_RELEASES {
+                    self.find_proven_revisions();
+                }
                 Ok(())
             }
             Op::PutVolume(volume) => self.put_volume(*volume),
@@ -372,26 +376,6 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns true if a rollback should still return to the configuration before the current update: that update is open,
-    /// and none of its tasks are ready, or the change concerns no task.
-    fn keeps_previous(
-        &self,
-        old: &Service,
-        spec: &ServiceSpec,
-        update: Option<&UpdateStatus>,
-    ) -> bool {
-        let is_forward =
-            |update: &UpdateStatus| !update.state.has_ended() && !update.state.is_rollback();
-        let is_rollback = update.is_some_and(|update| update.state.is_rollback());
-        if is_rollback || old.previous.is_none() || !old.update.as_ref().is_some_and(is_forward) {
-            return false;
-        }
-        let mut tasks = self.state.tasks_of_service(old.id);
-        let is_proven =
-            tasks.any(|task| self.state.is_ready(task) && self.state.is_current(old, task));
-        spec.template == old.spec.template || !is_proven
-    }
-
     fn update_service(
         &mut self,
         id: ServiceId,
@@ -435,10 +419,7 @@ impl Run<'_> {
             started_at: self.at,
             ..UpdateStatus::default()
         };
-        let previous = match spec == old.spec || self.keeps_previous(&old, &spec, update.as_ref()) {
-            true => old.previous.clone(),
-            false => Some(Box::new(old.spec.clone())),
-        };
+        let (previous, proven) = self.way_back(&old, &spec, update.as_ref());
         let new = Service {
             id,
             meta: self.changed_meta(old.meta),
@@ -447,6 +428,7 @@ impl Run<'_> {
             template_revision,
             vips,
             previous,
+            proven,
             update: match update {
                 None if changed => Some(started()),
                 None => old.update.clone(),
@@ -457,6 +439,9 @@ impl Run<'_> {
         self.events.push(event);
         if changed {
             self.drop_template(id, old.template_revision);
+        }
+        if let Some(proven) = &old.proven {
+            self.drop_template(id, proven.revision);
         }
         Ok(())
     }
@@ -474,6 +459,9 @@ impl Run<'_> {
             });
         }
         self.drop_template(id, service.template_revision);
+        if let Some(proven) = &service.proven {
+            self.drop_template(id, proven.revision);
+        }
         Ok(())
     }
 
@@ -483,13 +471,11 @@ impl Run<'_> {
         self.events.push(event);
     }
 
-    /// Removes a revision of a template if it is neither current nor in use by a task.
+    /// Removes a revision of a template unless it is current, the last that worked, or in use by a task.
     fn drop_template(&mut self, service: ServiceId, revision: u64) {
-        let current = self
-            .state
-            .services
-            .get(&service)
-            .is_some_and(|s| s.template_revision == revision);
+        let current = self.state.services.get(&service).is_some_and(|s| {
+            s.template_revision == revision || s.proven.iter().any(|it| it.revision == revision)
+        });
         let key = (service, revision);
         #[cfg(feature = "sabotage")]
         if !current && crate::sabotage::has(crate::sabotage::Bug::VersionForgotten) {

@@ -41,6 +41,8 @@ pub(super) struct Indexes {
     pub services_by_stack: Table<Arc<str>, OrdSet<ServiceId>>,
     /// Services whose current or previous settings give power over a node.
     pub services_with_power: OrdSet<ServiceId>,
+    /// Services as they are with the last revision that worked, while a later one has not.
+    pub proven_services: Table<ServiceId, Arc<Service>>,
     /// Secrets and configs by name and version.
     pub payload_names: Table<(PayloadKey, u32), PayloadId>,
     /// Used addresses by network.
@@ -175,6 +177,8 @@ impl State {
 
     pub(super) fn set_service(&mut self, id: ServiceId, new: Option<Arc<Service>>) -> Event {
         let old = replace(&mut self.services, id, new.clone());
+        let proven = new.as_deref().and_then(super::revisions::as_proven);
+        replace(&mut self.indexes.proven_services, id, proven.map(Arc::new));
         if let Some(old) = &old {
             self.indexes.service_names.remove(old.spec.name.as_str());
             self.indexes.services_with_power.remove(&id);

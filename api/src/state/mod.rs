@@ -16,6 +16,7 @@ mod index;
 mod lease;
 mod query;
 mod records;
+mod revisions;
 mod routes;
 mod transaction;
 
@@ -51,7 +52,7 @@ pub struct State {
     stacks: Table<Arc<str>, Arc<Stack>>,
     payloads: Table<PayloadId, Arc<Payload>>,
     tasks: Table<TaskId, Arc<Task>>,
-    /// Templates by service and revision: the current ones, and those that a task still refers to.
+    /// Templates by service and revision: the current ones, the last ones that worked, and those that a task still refers to.
     templates: Table<(ServiceId, u64), Arc<TaskTemplate>>,
     volumes: Table<Arc<str>, Arc<ClusterVolume>>,
     repositories: Table<Arc<str>, Arc<Repository>>,

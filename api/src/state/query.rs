@@ -66,9 +66,12 @@ impl State {
     }
 
     /// Returns the number of tasks that a service should run now. For a global service, these are its slots on nodes that
-    /// are neither down nor drained. A scheduled job has none between its runs.
+    /// are neither down nor drained. A scheduled job has none between its runs, and a skipped job none at all.
     #[must_use]
     pub fn desired_tasks(&self, service: &Service) -> u32 {
+        if service.is_skipped() {
+            return 0;
+        }
         let runs = match (&service.spec.schedule, &service.runs) {
             (Some(_), Some(runs)) => u32::try_from(runs.running().count()).unwrap_or(u32::MAX),
             _ => 1,

@@ -1,7 +1,7 @@
 //! Queries on records, and the operations that change them.
 
 use super::{Op, State};
-use crate::model::{Meta, Record, RecordContent, RecordKey};
+use crate::model::{Meta, Record, RecordContent, RecordKey, Release};
 
 /// A record whose content has a known type.
 #[derive(Debug)]
@@ -40,6 +40,17 @@ impl State {
     pub fn records<'a, T: RecordContent + 'a>(&'a self) -> impl Iterator<Item = Stored<'a, T>> {
         let from_first = self.records.range(key::<T>("")..);
         from_first.map_while(|(_, record)| stored(record))
+    }
+
+    /// Returns the releases of a stack, the newest first.
+    pub fn releases<'a>(
+        &'a self,
+        stack: &str,
+    ) -> impl DoubleEndedIterator<Item = Stored<'a, Release>> + use<'a> {
+        // `0` follows `/` in ASCII.
+        let [first, end] = ['/', '0'].map(|next| key::<Release>(&format!("{stack}{next}")));
+        let records = self.records.range(first..end).rev();
+        records.filter_map(|(_, record)| stored(record))
     }
 
     /// Returns the operation that creates or replaces a record. It fails if the record changes before.

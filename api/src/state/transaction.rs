@@ -116,7 +116,7 @@ pub enum Op {
     RemoveService(ServiceId),
     /// Creates a stack or replaces it.
     PutStack(Stack),
-    /// Removes the stack's own entry, not its services and other objects.
+    /// Removes the stack's own entry and its releases, not its services and other objects.
     RemoveStack(String),
     /// Creates a task, with or without a node.
     CreateTask(Box<Task>),

@@ -2,7 +2,8 @@
 
 pub mod check;
 mod files;
-mod plan;
+pub mod notices;
+pub mod plan;
 mod project;
 
 use super::{build, wait};
@@ -11,8 +12,14 @@ use crate::credentials::RegistryAuthArg;
 use crate::output::{self, Format};
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
-use api::proto::{DeployStackRequest, ListServicesRequest, ListTasksRequest};
+use api::model::DEPLOY_BUILD_LABEL;
+use api::proto::{
+    DeployStackReply, DeployStackRequest, ListServicesRequest, ListTasksRequest, ReleaseResult,
+    ReleaseRow, ReportRoutesRequest,
+};
+use notices::Notices;
 use std::time::Duration;
+use wait::routes::Unanswered;
 
 /// Deploy a new stack from Compose files, or update an existing stack
 #[derive(Debug, clap::Args)]
@@ -24,6 +31,7 @@ Examples:
   clusterctl deploy -c compose.yml -c production.yml --env-file production.env shop
   clusterctl deploy --plan -c flask-redis.yml shop
   clusterctl deploy --plan --show-values
+  clusterctl deploy -m 'Add the checkout page' -c flask-redis.yml shop
   clusterctl deploy --pull -c flask-redis.yml shop
   clusterctl deploy --check -c flask-redis.yml
   clusterctl deploy --detach -c - shop < flask-redis.yml")]
@@ -42,6 +50,9 @@ pub struct Args {
     /// Format of the output of --plan or --check
     #[arg(long, value_enum, value_name = "FORMAT", requires = "dry_run")]
     format: Option<Format>,
+    /// Describe the release, for `clusterctl stack history`
+    #[arg(short, long, value_name = "TEXT")]
+    message: Option<String>,
     /// Exit immediately instead of waiting until all tasks run
     #[arg(short, long)]
     detach: bool,
@@ -92,13 +103,17 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let files::Stack {
         name, read, builds, ..
     } = args.files.read(args.stack, None)?;
-    let mut spec = match read {
-        Ok((spec, warnings)) => {
-            check::warn(&warnings);
-            spec
-        }
+    let (mut spec, warnings) = match read {
+        Ok(read) => read,
         Err(errors) => bail!(check::error_text(&errors, "; nothing was deployed")),
     };
+    let mut notices = match args.plan {
+        true => Notices::default(),
+        false => Notices::of_stack(client, &name).await,
+    };
+    for warning in warnings {
+        notices.print(&format!("warning: {warning}"));
+    }
     args.registry_auth
         .attach(spec.services.values_mut().map(|service| &mut service.spec));
     check_level(client, &spec).await?;
@@ -117,6 +132,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             level: api::model::LEVEL,
             pull,
             show_values: args.show_values,
+            ..DeployStackRequest::default()
         };
         let mut planned = client.control().deploy_stack(request).await?.into_inner();
         if !args.show_values {
@@ -132,10 +148,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         }
         return plan::show(&planned.changes, args.format.unwrap_or_default());
     }
-    for image in builds.iter().filter(|_| !args.no_build) {
+    for mut image in builds.into_iter().filter(|_| !args.no_build) {
+        let label = (DEPLOY_BUILD_LABEL.into(), image.tags.join(" "));
+        image.labels.extend([label]);
         let names = output::join(&image.tags);
         Progress::start().print(&format!("building image {names}"));
-        let built = build::send(&client.engine(None), image, false).await;
+        let built = build::send(&client.engine(None), &image, false).await;
         built.with_context(|| format!("can't build {names}, so nothing was deployed"))?;
     }
     project.upload(client).await?;
@@ -143,27 +161,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         spec: Some((&spec).into()),
         level: api::model::LEVEL,
         pull,
+        message: args.message.unwrap_or_default(),
+        notices: notices.digests(&project.notes),
         ..DeployStackRequest::default()
     };
     let done = client.control().deploy_stack(request).await?.into_inner();
-    let progress = Progress::start();
-    for (what, names) in [
-        ("created", &done.created),
-        ("updated", &done.updated),
-        ("removed", &done.removed),
-        ("unchanged", &done.unchanged),
-    ] {
-        for object in names {
-            progress.print(&format!("{what} {object}"));
-        }
-    }
-    for url in &done.urls {
-        progress.print(&format!("Route: {url}"));
-    }
-    for note in project.notes.iter().chain(&done.notes) {
-        progress.print(note);
-    }
-    drop(progress);
+    report(&done, &project.notes, notices);
     let filter = ListServicesRequest {
         stack: Some(name.clone()),
         ..ListServicesRequest::default()
@@ -178,17 +181,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     if args.detach {
         return output::line(format!("Stack {name} is being deployed."));
     }
-    // Covers unchanged services too: tasks that an earlier deploy started may still fail.
-    let wait = wait::WaitOptions {
-        timeout: args.timeout,
-        stable_time: STABLE_TIME,
-        await_surplus: false,
-        await_jobs: args.wait_jobs,
-        is_quiet: false,
-        undo: &format!("`clusterctl stack rm {name}` removes the stack"),
-    };
-    wait::services_running(client, &filter, wait).await?;
-    wait::routes::answer(client, &filter, wait).await?;
+    wait_for_stack(client, &name, &done, args.timeout, args.wait_jobs).await?;
     note_slot_data(client, &name, done.notes).await;
     let done = if args.wait_jobs {
         "run or have completed"
@@ -196,6 +189,86 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         "run"
     };
     output::line(format!("Stack {name} is deployed: all tasks {done}."))
+}
+
+/// Prints the changes and remarks of a deploy or a rollback. `own` are the client's remarks.
+pub(super) fn report(done: &DeployStackReply, own: &[String], mut notices: Notices) {
+    let progress = Progress::start();
+    for (what, names) in [
+        ("created", &done.created),
+        ("updated", &done.updated),
+        ("removed", &done.removed),
+        ("unchanged", &done.unchanged),
+    ] {
+        for object in names {
+            progress.print(&format!("{what} {object}"));
+        }
+    }
+    for url in &done.urls {
+        progress.print(&format!("Route: {url}"));
+    }
+    if let Some(number) = done.release {
+        progress.print(&format!("Release: {number}"));
+    }
+    drop(progress);
+    own.iter()
+        .chain(&done.notes)
+        .for_each(|note| notices.print(note));
+    notices.finish();
+}
+
+/// Waits until all services of a stack work. Covers unchanged ones too: tasks that an earlier deploy started may still fail.
+pub(super) async fn wait_for_stack(
+    client: &Client,
+    name: &str,
+    done: &DeployStackReply,
+    timeout: wait::TimeoutArg,
+    await_jobs: bool,
+) -> Result<()> {
+    let filter = ListServicesRequest {
+        stack: Some(name.to_owned()),
+        ..ListServicesRequest::default()
+    };
+    let history = super::stack::history::fetch(client, name).await;
+    let history = history.unwrap_or_default();
+    let newest = history.releases.first().map(ReleaseRow::result);
+    let is_suspect = done.release.is_some() || newest != Some(ReleaseResult::Succeeded);
+    let rollback = history.rollback_to.filter(|_| is_suspect);
+    let rollback = rollback.map(|_| format!("clusterctl stack rollback {name}"));
+    let wait = wait::WaitOptions {
+        timeout,
+        stable_time: STABLE_TIME,
+        await_surplus: false,
+        await_jobs,
+        await_update: true,
+        stack_rollback: rollback.as_deref(),
+        is_quiet: false,
+        undo: &format!("`clusterctl stack rm {name}` removes the stack"),
+    };
+    wait::services_running(client, &filter, wait).await?;
+    let answered = wait::routes::answer(client, &filter, wait).await;
+    let report = match &answered {
+        Err(error) => done.release.zip(
+            error
+                .downcast_ref()
+                .map(|it: &Unanswered| Some(it.cause.clone())),
+        ),
+        Ok(()) => {
+            let failed = history.releases.first();
+            let failed = failed.filter(|newest| newest.result() == ReleaseResult::Failed);
+            failed.map(|failed| (failed.number, None))
+        }
+    };
+    if let Some((number, failure)) = report {
+        let request = ReportRoutesRequest {
+            stack: name.to_owned(),
+            number,
+            failure,
+        };
+        // The outcome of the deploy stands without it.
+        drop(client.control().report_routes(request).await);
+    }
+    answered
 }
 
 /// Names the volumes of the tasks' images, which only their nodes have read. Leaves out remarks that were `printed`.

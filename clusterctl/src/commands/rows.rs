@@ -101,6 +101,12 @@ pub struct ServiceRow {
     /// Tasks that ended successfully and will not run again.
     pub completed: u32,
     pub networks: Vec<String>,
+    /// Release that the configuration belongs to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<u32>,
+    /// Releases of the ready tasks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub running_releases: Vec<u32>,
     /// Newest run of a scheduled job that has a result.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_run: Option<JobRun>,
@@ -134,6 +140,8 @@ impl TryFrom<proto::ServiceRow> for ServiceRow {
             running: row.running,
             wanted: row.wanted,
             completed: row.completed,
+            release: row.release,
+            running_releases: row.running_releases,
             networks: row.networks,
         })
     }
@@ -199,6 +207,9 @@ pub struct TaskRow {
     /// True if the task runs an earlier configuration of its service. Absent from managers of an earlier release.
     #[serde(skip)]
     pub outdated: Option<bool>,
+    /// Release that the task's configuration belongs to.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<u32>,
 }
 
 impl TryFrom<proto::TaskRow> for TaskRow {
@@ -215,6 +226,7 @@ impl TryFrom<proto::TaskRow> for TaskRow {
             hostname,
             task,
             outdated: row.outdated,
+            release: row.release,
         })
     }
 }

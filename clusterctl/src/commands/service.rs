@@ -189,6 +189,8 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
                     stable_time: Duration::ZERO,
                     await_surplus: true,
                     await_jobs: false,
+                    await_update: false,
+                    stack_rollback: None,
                     is_quiet: false,
                     undo: "another `clusterctl service scale` undoes the change",
                 };
@@ -252,6 +254,10 @@ pub async fn ls(
     let mut header = vec![
         "ID", "NAME", "MODE", "REPLICAS", "IMAGE", "NETWORKS", "PORTS",
     ];
+    let has_releases = rows.iter().any(|row| row.release.is_some());
+    if has_releases {
+        header.push("RELEASE");
+    }
     let has_jobs = rows.iter().any(|row| row.service.spec.schedule.is_some());
     if has_jobs {
         header.extend(["LAST RUN", "NEXT RUN"]);
@@ -267,6 +273,12 @@ pub async fn ls(
             output::join(&row.networks),
             row.ports(),
         ];
+        if has_releases {
+            columns.push(api::model::releases_text(
+                &row.running_releases,
+                row.release,
+            ));
+        }
         if has_jobs {
             columns.extend([
                 schedule::last_run(&row.service, now),

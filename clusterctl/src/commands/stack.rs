@@ -1,6 +1,8 @@
 //! `clusterctl stack`
 
+pub mod history;
 mod labelled;
+mod rollback;
 
 use super::rows::{StackRow, convert_rows};
 use super::{Errors, deploy, logs, service, tasks, wait};
@@ -49,6 +51,9 @@ Examples:
         stack: String,
     },
     Logs(logs::StackArgs),
+    History(history::Args),
+    Diff(history::DiffArgs),
+    Rollback(rollback::Args),
     /// List the services in a stack
     #[command(after_help = "\
 Examples:
@@ -132,6 +137,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             listing.show(client, vec![request]).await
         }
         Command::Logs(args) => logs::run_stack(client, args).await,
+        Command::History(args) => history::run(client, args).await,
+        Command::Diff(args) => history::diff(client, args).await,
+        Command::Rollback(args) => rollback::run(client, args).await,
         Command::Services { format, stack } => {
             check_exists(client, &stack).await?;
             let filter = ListServicesRequest {

@@ -149,9 +149,10 @@ fn print(
             (earlier, row)
         })
         .collect();
-    let header = [
+    let mut header = vec![
         "ID", "NAME", "IMAGE", "NODE", "DESIRED", "CURRENT", "ERROR", "PORTS",
     ];
+    header.extend(rows.iter().find_map(|row| row.release).map(|_| "RELEASE"));
     let lines: Vec<Line> = marked
         .iter()
         .map(|(earlier, row)| {
@@ -162,14 +163,16 @@ fn print(
             line(*earlier, row, ports, is_lost, full, now)
         })
         .collect();
-    output::list(Format::Table, &lines, &header, |line| line.0.to_vec())
+    output::list(Format::Table, &lines, &header, |line| {
+        line.0[..header.len()].to_vec()
+    })
 }
 
 /// Number of characters shown of an earlier task's error.
 const EARLIER_ERROR_WIDTH: usize = 40;
 
 #[derive(serde::Serialize)]
-struct Line([String; 8]);
+struct Line([String; 9]);
 
 fn line(
     earlier: bool,
@@ -234,6 +237,7 @@ fn line(
         } else {
             ports
         },
+        output::join(row.release),
     ])
 }
 

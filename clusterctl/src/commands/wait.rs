@@ -61,6 +61,10 @@ pub struct WaitOptions<'a> {
     pub await_surplus: bool,
     /// Also wait until all jobs have completed.
     pub await_jobs: bool,
+    /// Also wait until all tasks have the current configuration, and have been watched for failures.
+    pub await_update: bool,
+    /// Command that rolls the whole stack back, if it has a release that worked.
+    pub stack_rollback: Option<&'a str>,
     /// Print errors only.
     pub is_quiet: bool,
     /// Advice for error messages: the command that undoes the change.
@@ -124,7 +128,7 @@ async fn until_running(
                 Some((since, before)) if before == running => since,
                 _ => Instant::now(),
             };
-            if since.elapsed() >= stable_time {
+            if since.elapsed() >= stable_time && !poll.is_watched {
                 return Ok(());
             }
             settled = Some((since, running));
@@ -134,7 +138,7 @@ async fn until_running(
         let has_stalled = stall.observe(poll.slots(), Instant::now()) >= stall::TIMEOUT;
         let is_pointless = has_stalled && poll.stopping.is_empty() && timeout.is_none();
         if is_pointless || begin.elapsed() >= timeout.unwrap_or(RUNNING_TIMEOUT) {
-            return monitor.give_up(poll, begin.elapsed(), wait.undo);
+            return monitor.give_up(poll, begin.elapsed());
         }
         pause("the change").await?;
     }

@@ -14,7 +14,8 @@ pub fn op(state: &State, principal: &Principal) -> Option<Op> {
     is_readable.then(|| text(state, principal))?.map(Op::Actor)
 }
 
-fn text(state: &State, principal: &Principal) -> Option<String> {
+/// Returns the text that names a user, or `None` for the cluster's own work.
+pub fn text(state: &State, principal: &Principal) -> Option<String> {
     let user = match (&principal.user, &principal.login) {
         (User::Node | User::Anonymous, _) => return None,
         (User::Account(name), _) => return Some(format!("{} (dashboard user)", printable(name))),

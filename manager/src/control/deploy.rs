@@ -11,11 +11,16 @@ mod hidden;
 mod payloads;
 mod policies;
 mod ports;
+mod release;
+mod rollback;
 mod route_ports;
 mod routes;
 mod stack_networks;
 mod warnings;
 
+pub(super) use changes::between_releases;
+pub use release::Author;
+pub use rollback::{Rollback, rollback};
 pub(super) use route_ports::{check_ports_free, check_route_ports, unchecked as unchecked_ports};
 pub(super) use routes::{host_port_conflict, notes as route_notes};
 
@@ -25,7 +30,7 @@ use crate::refusal::Refusal;
 use api::model::{
     EndpointMode, LEVEL_GUARDS, Network, NetworkAttachment, NetworkId, Payload, PayloadId,
     PayloadKey, PayloadRef, Protocol, Service, ServiceId, ServiceSpec, Stack, StackService,
-    StackSpec, TaskAddress, Timestamp, UpdateState, UpdateStatus,
+    StackSpec, TaskAddress, Timestamp, UpdateStatus,
 };
 use api::proto::DeployStackReply;
 use api::state::{Op, State, Transaction};
@@ -42,6 +47,8 @@ struct Plan {
     is_new: bool,
     /// Services that an operation of the plan has taken routes or ports from.
     released: BTreeSet<ServiceId>,
+    /// A paused update is tried again even if other settings of its service change.
+    resumes: bool,
 }
 
 /// Returns the transaction that makes the stack match the file. It is empty if nothing has changed.
@@ -51,10 +58,12 @@ struct Plan {
 pub fn plan(
     state: &State,
     spec: &StackSpec,
+    author: &Author,
     at: Timestamp,
     new_id: impl FnMut() -> u128,
 ) -> Result<(Vec<Op>, DeployStackReply), Refusal> {
     let mut plan = build(state, spec, at, new_id)?;
+    plan.record(state, &spec.name, author);
     // The tasks of a new service give their reasons themselves.
     plan.reply
         .notes
@@ -167,6 +176,7 @@ fn build(
     }
     let is_new = !state.stacks().contains_key(spec.name.as_str());
     let mut plan = Plan::new(state, at, is_new);
+    plan.resumes = true;
     plan.stack(spec);
     plan.removals(spec);
     let ids = Ids {
@@ -205,6 +215,7 @@ impl Plan {
             reply: DeployStackReply::default(),
             is_new,
             released: BTreeSet::new(),
+            resumes: false,
         }
     }
 
@@ -331,7 +342,7 @@ impl Plan {
             return;
         }
         match self.state.service_by_name(name).cloned() {
-            None => self.new_service(spec, ServiceId(new_id())),
+            None => self.new_service(spec, ServiceId(new_id()), None),
             Some(there) if there.spec.stack != spec.stack => {
                 let owner = there.spec.stack.as_ref().map_or_else(
                     || "belongs to no stack".to_owned(),
@@ -348,7 +359,7 @@ impl Plan {
     /// Leaves out or refuses the settings that a manager of an earlier release would forget.
     fn fit_level(&mut self, spec: &mut ServiceSpec) {
         if self.state.level() < api::model::LEVEL_RELEASES {
-            spec.variables.0 = None;
+            (spec.variables.0, spec.gives_up) = (None, false);
         }
         if self.state.level() >= LEVEL_GUARDS {
             return;
@@ -364,7 +375,7 @@ impl Plan {
         }
     }
 
-    fn new_service(&mut self, mut spec: ServiceSpec, id: ServiceId) {
+    fn new_service(&mut self, mut spec: ServiceSpec, id: ServiceId, update: Option<UpdateStatus>) {
         let name = spec.name.clone();
         if let Err(problem) = ports::choose(&self.state, &mut spec, None) {
             self.problems.push(problem);
@@ -379,8 +390,9 @@ impl Plan {
                     spec,
                     template_revision: 0,
                     previous: None,
+                    proven: None,
                     runs: None,
-                    update: None,
+                    update,
                     vips,
                 };
                 if self.push(Op::CreateService(Box::new(service))) {
@@ -429,6 +441,7 @@ impl Plan {
         if spec.template != there.spec.template {
             // Managers of an earlier release don't know all settings. This one shows them that the tasks change.
             spec.template.force = there.spec.template.force + 1;
+            keep_proven_tasks(there, &mut spec);
         }
         let is_other = |wanted: &TaskAddress| there.vips.get(&wanted.network) != Some(&wanted.addr);
         let note = match spec.addresses.iter().any(is_other) {
@@ -443,12 +456,7 @@ impl Plan {
             return;
         }
         // A service that is left of the removed stack is updated in any case, so that the scheduler doesn't remove it.
-        let is_paused = there.update.as_ref().is_some_and(|update| {
-            matches!(
-                update.state,
-                UpdateState::Paused | UpdateState::RollbackPaused
-            )
-        });
+        let is_paused = there.paused().is_some();
         let docker_form = std::mem::replace(&mut spec.docker_form, there.spec.docker_form.clone());
         let is_same = spec == there.spec;
         spec.docker_form = docker_form.or(spec.docker_form);
@@ -468,7 +476,12 @@ impl Plan {
             started_at: self.at,
             ..UpdateStatus::default()
         };
-        let update = (is_same && is_paused).then_some(resumed);
+        let is_resumed = (is_paused && (is_same || self.resumes))
+            || (there.is_skipped() && (!spec.job || self.is_new));
+        if is_resumed && spec.job && spec.template == there.spec.template {
+            spec.template.force += 1;
+        }
+        let update = is_resumed.then_some(resumed);
         match vips(&self.state, &spec, &there.vips) {
             Ok(vips) => {
                 let at_revision = there.meta.revision;
@@ -490,6 +503,16 @@ impl Plan {
             }
             Err(refusal) => self.problems.push(refusal.text),
         }
+    }
+}
+
+/// Lets a service that returns to the settings that last worked keep the tasks that still have them.
+fn keep_proven_tasks(there: &Service, spec: &mut ServiceSpec) {
+    let proven = there.previous.as_deref().filter(|_| there.proven.is_some());
+    if let Some(proven) = proven.filter(|it| it.template.has_same_settings(&spec.template))
+        && !there.spec.template.has_same_settings(&spec.template)
+    {
+        spec.template.force = proven.template.force;
     }
 }
 

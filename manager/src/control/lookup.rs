@@ -1,7 +1,10 @@
 //! Lookup of objects by name, id or id prefix. Errors suggest the most similar name.
 
+use super::cluster::OLD_MANAGER;
 use crate::refusal::Refusal;
-use api::model::{Network, Node, Payload, PayloadKind, Service, Stack, Task};
+use api::model::{
+    LEVEL_RELEASES, Network, Node, Payload, PayloadKind, Release, Service, Stack, Task,
+};
 use api::state::{Lookup, State};
 use std::sync::Arc;
 
@@ -179,6 +182,49 @@ fn slips(a: &str, b: &str) -> usize {
         before = std::mem::replace(&mut last, row);
     }
     last.last().copied().unwrap_or(0)
+}
+
+/// Returns a release of a stack.
+pub fn release<'a>(state: &'a State, name: &str, number: u32) -> Result<&'a Release, Refusal> {
+    let mut kept = releases(state, name)?.into_iter();
+    kept.find(|it| it.number == number).ok_or_else(|| {
+        Refusal::not_found(format!(
+            "stack {name} keeps no release {number}; see `clusterctl stack history {name}`"
+        ))
+    })
+}
+
+/// Returns the releases of a stack, the newest first. There is at least one.
+pub fn releases<'a>(state: &'a State, name: &str) -> Result<Vec<&'a Release>, Refusal> {
+    stack(state, name)?;
+    let kept: Vec<_> = state.releases(name).map(|it| it.content).collect();
+    match kept.is_empty() {
+        false => Ok(kept),
+        true if state.level() < LEVEL_RELEASES => Err(Refusal::first(format!(
+            "stack {name} has no releases: {OLD_MANAGER}"
+        ))),
+        true => Err(Refusal::first(format!(
+            "stack {name} has no releases until `clusterctl deploy` changes it; `clusterctl service rollback SERVICE` \
+             undoes the last change of one service"
+        ))),
+    }
+}
+
+/// Returns the release that a rollback restores: number `to`, or the last one that worked.
+pub fn rollback_target<'a>(
+    state: &'a State,
+    name: &str,
+    to: Option<u32>,
+) -> Result<&'a Release, Refusal> {
+    if let Some(number) = to {
+        return release(state, name, number);
+    }
+    releases(state, name)?;
+    state.rollback_target(name).ok_or_else(|| {
+        Refusal::first(format!(
+            "stack {name} has no earlier release that worked; choose one of `clusterctl stack history {name}` with --to"
+        ))
+    })
 }
 
 #[cfg(test)]

@@ -41,6 +41,7 @@ mod permission;
 mod powers;
 mod rebalance;
 mod redact;
+mod releases;
 pub(crate) mod repositories;
 mod restart;
 mod roles;
@@ -61,7 +62,7 @@ mod volumes;
 mod worker_view;
 
 pub(crate) use change::Change;
-pub use deploy::plan;
+pub use deploy::{Author, Rollback, plan, rollback};
 pub use services::scaling;
 pub use stacks::removal;
 pub(crate) use turns::Turns;

@@ -3,8 +3,8 @@
 use super::{
     Control, alerts, backup_stream, backups, ca, caller::while_admitted, certificates, claims,
     cluster, doctor, events, exec, findings, history, images, jobs, logins, logs, networks,
-    node_work, nodes, one_off, payloads, rebalance, redact, repositories, restart, roles, routes,
-    services, stack_view, stacks, status, tasks, tunnel, users, volumes, worker_view,
+    node_work, nodes, one_off, payloads, rebalance, redact, releases, repositories, restart, roles,
+    routes, services, stack_view, stacks, status, tasks, tunnel, users, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -101,6 +101,10 @@ delegate! {
     remove_network(RemoveNetworkRequest) -> RemoveNetworkReply = networks::remove,
     list_stacks(ListStacksRequest) -> ListStacksReply = stacks::list => stack_view::stacks,
     deploy_stack(DeployStackRequest) -> DeployStackReply = images::review::deploy_stack,
+    list_releases(ListReleasesRequest) -> ListReleasesReply = releases::list,
+    compare_releases(CompareReleasesRequest) -> CompareReleasesReply = releases::compare,
+    report_routes(ReportRoutesRequest) -> Done = releases::report_routes,
+    rollback_stack(RollbackStackRequest) -> DeployStackReply = releases::rollback,
     remove_stack(RemoveStackRequest) -> RemoveStackReply = stacks::remove,
     list_services(ListServicesRequest) -> ListServicesReply = services::list => redact::services,
     scale_service(ScaleServiceRequest) -> Service = services::scale => redact::service,

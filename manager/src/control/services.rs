@@ -13,6 +13,7 @@ use api::proto::{
 use api::state::{Op, State, Transaction};
 use bytes::Bytes;
 use rpc::now;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;
 
@@ -41,10 +42,14 @@ pub async fn list(
 }
 
 fn row(state: &State, service: &api::model::Service) -> ServiceRow {
-    let running = state
-        .tasks_of_service(service.id)
-        .filter(|task| state.is_ready(task))
-        .count();
+    let ready = || {
+        let tasks = state.tasks_of_service(service.id);
+        tasks.filter(|task| state.is_ready(task))
+    };
+    let running = ready().count();
+    let by_revision: BTreeMap<_, _> = ready().map(|it| (it.template_revision, it)).collect();
+    let releases = by_revision.into_values();
+    let releases = releases.filter_map(|task| state.release_of(service, state.template(task)?));
     let name = |on: &api::model::NetworkAttachment| {
         state
             .networks()
@@ -57,6 +62,8 @@ fn row(state: &State, service: &api::model::Service) -> ServiceRow {
         running: u32::try_from(running).unwrap_or(u32::MAX),
         wanted: state.desired_tasks(service),
         networks: service.spec.template.networks.iter().map(name).collect(),
+        release: state.release_of(service, &service.spec.template),
+        running_releases: BTreeSet::from_iter(releases).into_iter().collect(),
         completed: shortage::completed(state, service, now()),
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{Control, lookup, redact};
 use api::convert;
-use api::model::Network;
+use api::model::{Network, Record, RecordContent};
 use api::proto::{
     ClusterStatus, ListNodesReply, ListStacksReply, ListVolumesReply, NodeDescription, VolumeRow,
 };
@@ -13,7 +13,7 @@ use api::state::{State, Tables};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Returns a state with all nodes, and with the services, tasks and networks of these stacks.
+/// Returns a state with all nodes, and with the services, tasks, networks and releases of these stacks.
 pub fn view(state: &State, stacks: &[String]) -> State {
     let services = stacks
         .iter()
@@ -47,10 +47,19 @@ pub fn view(state: &State, stacks: &[String]) -> State {
             network.containers.clear();
             Arc::new(network)
         });
+    let releases = stacks.iter().flat_map(|stack| state.releases(stack));
+    let releases = releases.map(|stored| {
+        Arc::new(Record {
+            name: stored.name.to_owned(),
+            meta: stored.meta,
+            body: stored.content.clone().into_body(),
+        })
+    });
     let stacks = stacks
         .iter()
         .filter_map(|name| state.stacks().get(name.as_str()));
     State::from_tables(Tables {
+        records: releases.collect(),
         revision: state.revision(),
         level: state.level(),
         nodes: state.nodes().values().cloned().collect(),

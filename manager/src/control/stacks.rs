@@ -2,7 +2,7 @@
 
 use super::deploy_images::Resolved;
 use super::services::task_ids;
-use super::{Change, Control, deploy, lookup};
+use super::{Change, Control, actor, deploy, lookup};
 use crate::refusal::Refusal;
 use api::model::{LEVEL_GUARDS, ServiceMode, StackSpec};
 use api::proto::{
@@ -64,7 +64,12 @@ pub async fn deploy(
         .change_stack(&spec.name, |state, at| {
             check_client_level(state, &spec, request.level)?;
             let pinned = images.pinned(state);
-            let plan = || deploy::plan(state, &pinned, at, rand::random);
+            let author = deploy::Author {
+                user: actor::text(state, &control.principal).unwrap_or_default(),
+                message: request.message.clone(),
+                notices: request.notices.clone(),
+            };
+            let plan = || deploy::plan(state, &pinned, &author, at, rand::random);
             let (ops, mut answer) = match spec.services.len() {
                 ..=SMALL => plan(),
                 _ => blocking(plan),

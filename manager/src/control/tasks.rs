@@ -106,6 +106,7 @@ fn row(state: &State, task: &Task) -> TaskRow {
             .map(|node| node.description.hostname.clone())
             .unwrap_or_default(),
         outdated: owner.map(|service| !state.is_current(service, task)),
+        release: owner.and_then(|service| state.release_of(service, state.template(task)?)),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::view::receives_traffic;
 use api::convert;
-use api::model::{Node, Service, Task};
+use api::model::{IngressPort, Node, Service, Task};
 use api::proto::{Ingress, IngressRoute, IngressTask};
 use api::state::{Event, State};
 use std::sync::Arc;
@@ -12,8 +12,10 @@ pub fn concerns(event: &Event, state: &State) -> bool {
     match event {
         Event::Service(_, old, new) => {
             let ports = |service: &Option<Arc<Service>>| {
-                let service = service.as_ref();
-                service.map_or(Vec::new(), |service| service.spec.ingress_ports.clone())
+                let service = service
+                    .as_ref()
+                    .filter(|it| !it.spec.ingress_ports.is_empty())?;
+                Some((service.spec.ingress_ports.clone(), service.proven.is_some()))
             };
             ports(old) != ports(new)
         }
@@ -45,29 +47,40 @@ pub fn table(state: &State) -> Ingress {
         }
         let live = state.tasks_of_service(service.id);
         let live = live.filter(|task| task.node.is_some() && !task.status.state.is_ended());
-        let (ready, others): (Vec<_>, Vec<_>) =
-            live.partition(|task| receives_traffic(state, task));
-        let others = others.iter().map(|task| convert::id_bytes(task.id.0));
-        let others: Vec<_> = others.collect();
-        let tasks: Vec<IngressTask> = ready
-            .into_iter()
-            .filter_map(|task| {
-                let node = state.nodes().get(&task.node?)?;
-                Some(IngressTask {
-                    task: convert::id_bytes(task.id.0),
-                    node: node.addr.into(),
-                })
-            })
-            .collect();
-        routes.extend(service.spec.ingress_ports.iter().map(|port| IngressRoute {
-            port: Some(port.into()),
-            tasks: tasks.clone(),
-            others: others.clone(),
-        }));
+        let live: Vec<&Task> = live.map(AsRef::as_ref).collect();
+        let ports = service.spec.ingress_ports.iter();
+        routes.extend(ports.map(|port| route(state, service, port, &live)));
     }
     let nodes = match routes.is_empty() {
         true => Vec::new(),
         false => state.nodes().values().map(|n| n.addr.into()).collect(),
     };
     Ingress { nodes, routes }
+}
+
+/// Returns a port with its tasks. It has one target, so while an update changes that, it leads to the tasks of one revision.
+fn route(state: &State, service: &Service, port: &IngressPort, live: &[&Task]) -> IngressRoute {
+    let earlier = service.previous.iter().filter(|_| service.proven.is_some());
+    let mut earlier = earlier.flat_map(|previous| &previous.ingress_ports);
+    let earlier = earlier.find(|earlier| {
+        (earlier.protocol, earlier.published) == (port.protocol, port.published)
+            && earlier.target != port.target
+    });
+    let is_new = |task: &Task| state.is_current(service, task);
+    let has_new = (live.iter()).any(|task| is_new(task) && receives_traffic(state, task));
+    let (ready, others): (Vec<&Task>, Vec<&Task>) = live.iter().partition(|task| {
+        receives_traffic(state, task) && (earlier.is_none() || is_new(task) == has_new)
+    });
+    let target = earlier.filter(|_| !has_new).unwrap_or(port).target;
+    let ready = ready.into_iter().filter_map(|task| {
+        Some(IngressTask {
+            task: convert::id_bytes(task.id.0),
+            node: state.nodes().get(&task.node?)?.addr.into(),
+        })
+    });
+    IngressRoute {
+        port: Some((&IngressPort { target, ..*port }).into()),
+        tasks: ready.collect(),
+        others: (others.iter().map(|task| convert::id_bytes(task.id.0))).collect(),
+    }
 }

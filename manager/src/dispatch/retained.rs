@@ -1,6 +1,6 @@
 //! Volumes and images that each node with a session must keep. Pure.
 
-use api::model::{NodeId, Retained, Service};
+use api::model::{NodeId, RecordKind, Retained, Service};
 use api::proto;
 use api::state::{Event, State};
 use scheduler::volumes::{image_key, retained};
@@ -42,6 +42,7 @@ impl RetainedLists {
         };
         match event {
             Event::Volume(..) | Event::Service(_, _, None) | Event::Stack(_, _, None) => true,
+            Event::Record(key, _, None) => key.kind == RecordKind::Release,
             Event::Stack(_, Some(old), Some(new)) => old.policies != new.policies,
             // The services of a removed stack count again when it returns.
             Event::Stack(_, None, Some(stack)) => {

@@ -193,7 +193,7 @@ pub(crate) fn backend(
     let held = task.addresses.iter().find(|held| held.network == network)?;
     // An update may change the image and its port together.
     let earlier = service.previous.as_deref().filter(|previous| {
-        task.template_revision != service.template_revision && previous.template == **template
+        !state.is_current(service, task) && previous.template.has_same_settings(template)
     });
     let is_same = |other: &&Route| {
         other.redirect.is_none() && (&other.host, &other.path) == (&route.host, &route.path)

@@ -3,8 +3,8 @@
 use super::{records, settings, standbys};
 use api::convert;
 use api::model::{
-    Availability, ClusterVolume, CopyState, Node, NodeState, Role, Service, Task, TaskState,
-    Timestamp, UpdateState, VolumeCopy,
+    Availability, ClusterVolume, CopyState, Node, NodeState, RecordContent, Release, Role, Service,
+    Task, TaskState, Timestamp, UpdateState, VolumeCopy,
 };
 use api::proto::ClusterEvent;
 use api::state::{Event, State};
@@ -139,6 +139,7 @@ fn either<'a, T>(old: &'a Option<T>, new: &'a Option<T>) -> Option<&'a T> {
 fn stack_of<'a>(state: &'a State, change: &'a Event) -> Option<&'a str> {
     match change {
         Event::Stack(name, ..) => Some(name),
+        Event::Record(_, _, new) => Some(&Release::of(&new.as_ref()?.body)?.stack),
         Event::Service(_, old, new) => either(old, new)?.spec.stack.as_deref(),
         Event::Network(_, old, new) => either(old, new)?.spec.stack.as_deref(),
         Event::Payload(_, old, new) => either(old, new)?.spec.stack.as_deref(),

@@ -4,7 +4,7 @@ use super::describe::existence;
 use super::settings;
 use api::model::{
     Account, AccountRole, Alert, Certificate, Record, RecordContent, RecordKey, RecordKind,
-    RouteSettings, Timestamp,
+    Release, RouteSettings, Timestamp,
 };
 use api::proto::ClusterEvent;
 
@@ -29,12 +29,30 @@ pub(super) fn describe(
             (action, kind.unwrap_or_default().to_owned())
         }),
         RecordKind::Issuer => None,
+        RecordKind::Release => return release(content(old), content(new)?),
     };
     change.map(|(action, message)| ClusterEvent {
         kind: key.kind.as_str().into(),
         action: action.into(),
         name: key.name.clone(),
         message,
+        ..ClusterEvent::default()
+    })
+}
+
+fn release(old: Option<&Release>, new: &Release) -> Option<ClusterEvent> {
+    let (action, detail) = match (old, new.restores) {
+        (Some(old), _) if old.result == new.result => return None,
+        (Some(_), _) => (new.result.as_str(), new.reason.clone()),
+        (None, Some(number)) => ("started", format!("rollback to release {number}")),
+        (None, None) => ("started", new.message.clone()),
+    };
+    let colon = if detail.is_empty() { "" } else { ": " };
+    Some(ClusterEvent {
+        kind: RecordKind::Release.as_str().into(),
+        action: action.into(),
+        name: new.stack.clone(),
+        message: format!("release {}{colon}{detail}", new.number),
         ..ClusterEvent::default()
     })
 }

@@ -69,6 +69,8 @@ impl<'a> Causes<'a> {
         let service = || self.state.service_by_name(&object.name);
         match (object.kind, found.kind) {
             (_, Kind::NodeDown | Kind::NoSession) => None,
+            // One node alone doesn't cost the quorum, and nothing matters more.
+            (_, Kind::Quorum) if found.severity == Severity::Fault => None,
             // A node whose peer is lost has a problem of its own.
             (SubjectKind::Node, _) => self.lost.get(object.id.as_str()).copied(),
             (_, Kind::TasksMissing | Kind::Starting) => {
@@ -199,7 +201,11 @@ mod tests {
             (fault(&paused, Kind::TasksMissing), "paused"),
             (fault(&paused, Kind::Update), ""),
             (fault(&node2, Kind::ManagerUnreachable), "node2"),
-            (with_peer(fault(&Subject::cluster(), Kind::Quorum)), "node2"),
+            (with_peer(fault(&Subject::cluster(), Kind::Quorum)), ""),
+            (
+                with_peer(fault(&Subject::cluster(), Kind::Failover)),
+                "node2",
+            ),
             (
                 with_peer(fault(&Subject::node(NodeId(1), "node1"), Kind::PortClosed)),
                 "",

@@ -43,7 +43,8 @@ pub fn findings(state: &State, service: &Service, now: Timestamp) -> Vec<Finding
         let tasks = state.tasks_of_service(service.id);
         let tasks: Vec<&Task> = tasks.map(|task| &**task).collect();
         let is_outdated = |task: &Task| !state.is_current(service, task);
-        found.extend(of_update(service, &tasks, is_outdated, now));
+        let is_bad = state.is_of_bad_release(service);
+        found.extend(of_update(service, &tasks, is_outdated, is_bad, now));
     }
     found
 }

@@ -11,7 +11,7 @@
 //! ```
 
 use super::plan::{Plan, TaskRequest};
-use super::{history, slot};
+use super::{history, revision, slot};
 use crate::place::ConstraintFilter;
 use crate::view::{ClusterView, ServiceTasks, Slot, TaskView, is_live};
 use api::model::{Availability, NodeState, TaskState, Timestamp};
@@ -86,7 +86,7 @@ pub(super) fn plan<'v, 'a>(
             && slot
                 .tasks
                 .iter()
-                .any(|t| !t.is_current && t.task.is_ready());
+                .any(|t| !t.is_current && (t.task.is_ready() || run.plan.fallback.is_some()));
         if !(fits(index) || stays(&slot, index) || is_irreplaceable) || !taken.insert(index) {
             let blocking = slot.tasks.iter().filter(|t| t.blocks_slot());
             stopping.extend(blocking.filter_map(|t| t.node));
@@ -183,9 +183,8 @@ impl<'a> Run<'_, 'a> {
     /// Requests the first task of a node.
     fn add(&mut self, slot: u32, node: u32) {
         self.plan.requests.push(TaskRequest {
-            slot,
             node: Some(node),
-            ..TaskRequest::default()
+            ..revision::first_request(slot, &self.plan)
         });
     }
 

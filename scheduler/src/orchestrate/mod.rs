@@ -10,6 +10,7 @@ mod jobs;
 mod plan;
 mod replicated;
 mod restart;
+mod revision;
 mod rollback;
 mod runs;
 mod scheduled;
@@ -25,7 +26,7 @@ pub use rollback::rollback;
 pub use runs::run_now;
 pub(crate) use slot::has_completed;
 pub(crate) use teardown::finished_stacks;
-pub(crate) use update::{Placed, starts_first};
+pub(crate) use update::{Placed, reason, starts_first, waits_for_failure};
 
 /// Plans all services.
 pub(crate) fn plans<'v, 'a>(view: &'v ClusterView<'a>, now: Timestamp) -> Vec<Plan<'v, 'a>> {
@@ -47,6 +48,12 @@ pub(crate) fn plan<'v, 'a>(
     );
     let mut plan = match &service.service.spec.schedule {
         Some(schedule) => scheduled::plan(view, service, schedule, history, now),
+        None if service.service.spec.job
+            && service.service.is_halted()
+            && service.service.spec.mode.replicas() != Some(0) =>
+        {
+            jobs::halted(view.state, service)
+        }
         None => plan_mode(view, service, history, now),
     };
     update::advance(view.state, &mut plan, now);

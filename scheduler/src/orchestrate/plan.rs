@@ -1,5 +1,6 @@
 //! The result of orchestrating one service: changes of its tasks, and requests for new ones.
 
+use super::revision::Fallback;
 use super::update::RollingUpdate;
 use crate::view::{ServiceTasks, TaskView, is_live};
 use api::model::{Dependency, Task, TaskId, TaskState, Timestamp};
@@ -15,6 +16,21 @@ pub(crate) struct Outgoing<'a> {
     pub starts_first: bool,
     /// True if the task ends even without a successor, because its node is drained.
     pub must_leave: bool,
+}
+
+/// A revision for a slot's next task, with the slot's history of that revision.
+#[derive(Default)]
+pub(crate) struct Attempt {
+    /// True for the last revision that worked, and false for the service's current one.
+    pub is_proven: bool,
+    /// Number of restarts before the new task.
+    pub restarts: u32,
+    /// Nodes that rejected the slot's last tasks, for example because they lack the image; the last one first. Chosen only
+    /// if no other fits.
+    pub rejected_by: Vec<u32>,
+    /// Node that keeps files of the slot's earlier tasks, has fetched the image, or is the target of a rebalance. Chosen if it
+    /// fits.
+    pub preferred: Option<u32>,
 }
 
 /// A request for a node, for a new task or for one that waits.
@@ -35,14 +51,10 @@ pub(crate) struct TaskRequest<'a> {
     pub replaces: Option<Outgoing<'a>>,
     /// Dependency that the slot waits for after an outage.
     pub awaits: Option<&'a Dependency>,
-    /// Number of restarts before the new task.
-    pub restarts: u32,
-    /// Nodes that rejected the slot's last tasks, for example because they lack the image; the last one first. Chosen only
-    /// if no other fits.
-    pub rejected_by: Vec<u32>,
-    /// Node that keeps files of the slot's earlier tasks, has fetched the image, or is the target of a rebalance. Chosen if it
-    /// fits.
-    pub preferred: Option<u32>,
+    /// Revision of the new task.
+    pub attempt: Attempt,
+    /// The other revision, which the task gets if no node can run the first one now.
+    pub alternative: Option<Attempt>,
     /// True if the slot's task stays on its node, which is down, unless another node fits.
     pub optional: bool,
     /// Changes of the slot's earlier tasks, to be committed together with the new one.
@@ -54,10 +66,22 @@ pub(crate) struct TaskRequest<'a> {
     pub not_before: Timestamp,
 }
 
+impl TaskRequest<'_> {
+    /// Exchanges the revision with its alternative. Returns false if there is none.
+    pub fn swap(&mut self) -> bool {
+        let other = self.alternative.as_mut();
+        other
+            .map(|other| std::mem::swap(other, &mut self.attempt))
+            .is_some()
+    }
+}
+
 /// The result of a pass over one service.
 pub(crate) struct Plan<'v, 'a> {
     pub state: &'a State,
     pub service: ServiceTasks<'v, 'a>,
+    /// The last revision that worked, while the current one has not.
+    pub fallback: Option<Fallback<'a>>,
     /// Independent changes of existing tasks.
     pub ops: Vec<Op>,
     /// Requests for nodes, the most urgent first: replacements, then waiting tasks, then additional ones.
@@ -74,6 +98,7 @@ impl<'v, 'a> Plan<'v, 'a> {
         Self {
             state,
             service,
+            fallback: Fallback::of(state, service.service),
             ops: Vec::new(),
             requests: Vec::new(),
             vacated: Vec::new(),

@@ -4,8 +4,8 @@
 //! has completed, keeps its number.
 
 use super::jobs::Turns;
-use super::plan::{Plan, TaskRequest};
-use super::{history, slot};
+use super::plan::Plan;
+use super::{history, revision, slot};
 use crate::view::{Condition, ServiceTasks, Slot, TaskView, is_live};
 use api::model::{TaskState, Timestamp};
 use api::state::State;
@@ -38,7 +38,9 @@ pub(super) fn plan<'v, 'a>(
     plan.requests
         .sort_by_key(|request| (request.pending.is_some(), request.slot));
     let missing = missing_slots(&service, replicas).into_iter();
-    plan.requests.extend(missing.take_while(|_| turns.take()));
+    for slot in missing.take_while(|_| turns.take()) {
+        plan.requests.push(revision::first_request(slot, &plan));
+    }
     plan
 }
 
@@ -132,9 +134,9 @@ fn excess_slots(service: &ServiceTasks<'_, '_>, replicas: u32) -> BTreeSet<u32> 
     chosen
 }
 
-/// Requests tasks for the lowest free slot numbers until the service has all replicas. A number whose removed task may
+/// Returns the lowest free slot numbers with which the service has all replicas. A number whose removed task may
 /// still run is taken into account, but gets its task in a later pass.
-fn missing_slots<'a>(service: &ServiceTasks<'_, 'a>, replicas: u32) -> Vec<TaskRequest<'a>> {
+fn missing_slots(service: &ServiceTasks<'_, '_>, replicas: u32) -> Vec<u32> {
     let mut used = BTreeSet::new();
     let mut blocked = BTreeSet::new();
     for slot in service.slots() {
@@ -148,9 +150,5 @@ fn missing_slots<'a>(service: &ServiceTasks<'_, 'a>, replicas: u32) -> Vec<TaskR
     let free = (1..=u32::MAX).filter(|number| !used.contains(number));
     free.take(replicas.saturating_sub(used.len()))
         .filter(|number| !blocked.contains(number))
-        .map(|slot| TaskRequest {
-            slot,
-            ..TaskRequest::default()
-        })
         .collect()
 }

@@ -4,7 +4,7 @@
 //! changing its desired state to shutdown; the task's `updated_at` is then the time of its end.
 
 use api::model::{
-    CRASH_LOOP_MS, RestartCondition, RestartPolicy, Service, Task, TaskState, Timestamp,
+    CRASH_LOOP_MS, RestartCondition, RestartPolicy, ServiceSpec, Task, TaskState, Timestamp,
 };
 
 /// Delay before the first restart, ms. Doubles with each quick end.
@@ -29,7 +29,7 @@ pub(super) enum Restart {
 pub(super) struct TaskEnd<'a> {
     pub task: &'a Task,
     /// Time of the end by the leader's clock.
-    at: Timestamp,
+    pub at: Timestamp,
     /// True if the task ran its service's current configuration.
     is_current: bool,
     /// False if the task was asked to end, or ended with its machine or lease.
@@ -100,11 +100,11 @@ impl<'a> TaskEnd<'a> {
 }
 
 /// Decides on the restart after the last end in a slot. `ends` are all that are known, the newest first.
-pub(super) fn decide(service: &Service, ends: &[TaskEnd<'_>], now: Timestamp) -> Restart {
+pub(super) fn decide(spec: &ServiceSpec, ends: &[TaskEnd<'_>], now: Timestamp) -> Restart {
     let Some((last, earlier)) = ends.split_first() else {
         return Restart::Now;
     };
-    let policy = &service.spec.template.restart;
+    let policy = &spec.template.restart;
     if !last.by_itself || !last.is_current {
         return Restart::Now;
     }
@@ -112,7 +112,7 @@ pub(super) fn decide(service: &Service, ends: &[TaskEnd<'_>], now: Timestamp) ->
     let is_allowed = match policy.condition {
         RestartCondition::None => false,
         RestartCondition::OnFailure => failed,
-        RestartCondition::Any => failed || !service.spec.job,
+        RestartCondition::Any => failed || !spec.job,
     };
     // The window ends with the last end, not now: exhausted attempts stay exhausted.
     let attempts = || {

@@ -177,7 +177,7 @@ pub(super) fn outcome<'v, 'a>(
         return is_over.then_some(Outcome::Failed(tried));
     }
     TaskEnd::of(last.task, true, false, now)?;
-    let restart = restart::decide(service, &slot::ends(slot.tasks, false, now), now);
+    let restart = restart::decide(&service.spec, &slot::ends(slot.tasks, false, now), now);
     matches!(restart, Restart::Never { .. }).then_some(Outcome::Failed(last))
 }
 

@@ -8,10 +8,12 @@
 //!             │   or drain with start-first ──> runs until its successor is possible: see `successor`
 //!             └── ended by itself ────────────> successor now, later or never: see `restart`
 //! ```
+//!
+//! During an update, [`super::revision`] chooses the revision of a successor.
 
-use super::plan::{Plan, TaskRequest, shut_down};
+use super::plan::{Attempt, Plan, TaskRequest, shut_down};
 use super::restart::{self, Restart, TaskEnd};
-use super::{dependencies, scheduled, successor};
+use super::{dependencies, revision, scheduled, successor};
 use crate::view::{Condition, Slot, TaskView, is_live};
 use api::model::{Service, Task, TaskState, Timestamp};
 use api::state::{Op, State};
@@ -44,7 +46,7 @@ pub(crate) fn has_completed(
         .filter_map(|task| TaskEnd::of(task, state.is_current(service, task), false, now));
     let ends: Vec<TaskEnd<'_>> = ends.collect();
     matches!(
-        restart::decide(service, &ends, now),
+        restart::decide(&service.spec, &ends, now),
         Restart::Never { failed: false }
     )
 }
@@ -107,12 +109,13 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
     let mut request = TaskRequest {
         slot: slot.number,
         is_update,
-        preferred: prefetch
-            .and_then(|t| t.node)
-            .or_else(|| successor::target(slot.number, plan))
-            .or_else(|| node_with_files(slot)),
-        rejected_by: rejected_by(slot),
-        restarts: restarts(slot),
+        attempt: Attempt {
+            preferred: prefetch
+                .and_then(|t| t.node)
+                .or_else(|| successor::target(slot.number, plan))
+                .or_else(|| node_with_files(slot)),
+            ..attempt(slot)
+        },
         ..TaskRequest::default()
     };
     if current.is_none_or(|current| current.condition.is_none())
@@ -124,6 +127,17 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
         plan.wake_at(until);
     }
     request.on_start = returning.and_then(|task| plan.end(task, TaskState::Shutdown));
+    let is_vacant = !is_blocked && current.is_none_or(|current| current.condition.is_none());
+    if let Some(fallback) = plan.fallback.filter(|it| is_vacant && it.admits(slot)) {
+        match current.or(returning) {
+            Some(_) => plan.ops.append(&mut ops),
+            None => request.ops = ops,
+        }
+        request.pending = current.map(|current| current.task);
+        request.optional = current.is_none() && returning.is_some_and(|it| it.is_current);
+        request.not_before = last_created_at(slot);
+        return revision::plan_slot(slot, fallback, request, now, plan);
+    }
     if let Some(current) = current {
         plan.ops.append(&mut ops);
         if outgoing.is_some() {
@@ -169,7 +183,7 @@ fn plan_restart<'a>(
     // The restart policy applies only if the last task ended, not if its node was lost.
     let last = slot.tasks.first();
     let restart = match last.and_then(|last| TaskEnd::of(last.task, last.is_current, false, now)) {
-        Some(_) => restart::decide(plan.service.service, &ends, now),
+        Some(_) => restart::decide(&plan.service.service.spec, &ends, now),
         None => Restart::Now,
     };
     if let Restart::Now = restart {
@@ -198,6 +212,15 @@ fn plan_restart<'a>(
     false
 }
 
+/// Returns the slot's history of the current revision.
+pub(super) fn attempt(slot: &Slot<'_, '_>) -> Attempt {
+    Attempt {
+        restarts: restarts(slot),
+        rejected_by: rejected_by(slot),
+        ..Attempt::default()
+    }
+}
+
 /// Returns the nodes that rejected the slot's last tasks, if these had the current version. The last one comes first.
 fn rejected_by(slot: &Slot<'_, '_>) -> Vec<u32> {
     let tasks = slot.tasks.iter().filter(|t| t.node.is_some());
@@ -210,7 +233,7 @@ fn rejected_by(slot: &Slot<'_, '_>) -> Vec<u32> {
 }
 
 /// Returns the node of the last task that has left files for its successor.
-fn node_with_files(slot: &Slot<'_, '_>) -> Option<u32> {
+pub(super) fn node_with_files(slot: &Slot<'_, '_>) -> Option<u32> {
     slot.tasks
         .iter()
         .find(|t| !t.task.status.slot_data.is_empty())?
@@ -223,11 +246,24 @@ fn last_created_at(slot: &Slot<'_, '_>) -> Timestamp {
 }
 
 /// Returns the slot's newest task that has or had a node, apart from prefetches.
-fn last_on_node<'v, 'a>(slot: &Slot<'v, 'a>) -> Option<&'v TaskView<'a>> {
+pub(super) fn last_on_node<'v, 'a>(slot: &Slot<'v, 'a>) -> Option<&'v TaskView<'a>> {
     let mut tasks = slot.tasks.iter();
     tasks.find(|t| {
         t.condition.is_some() && !t.task.is_prefetch() && t.task.status.state != TaskState::Orphaned
     })
+}
+
+/// Returns the slot's newest task that a node has accepted, apart from prefetches.
+pub(super) fn last_started<'v, 'a>(slot: &Slot<'v, 'a>) -> Option<&'v TaskView<'a>> {
+    let mut tasks = slot.tasks.iter();
+    tasks.find(|t| {
+        t.condition.is_some() && !t.task.is_prefetch() && t.task.status.state != TaskState::Rejected
+    })
+}
+
+/// Returns true if a task was stopped although its node is ready.
+pub(super) fn was_stopped(task: &TaskView<'_>) -> bool {
+    task.task.status.state == TaskState::Shutdown && task.condition == Some(Condition::Ready)
 }
 
 /// Returns the number of restarts before the slot's next task.
@@ -243,11 +279,8 @@ fn restarts(slot: &Slot<'_, '_>) -> u32 {
 /// Returns true if the slot's last task on a node was stopped for an update or a rebalance. False if it failed, or if its
 /// node was lost or drained.
 fn was_stopped_for_update(slot: &Slot<'_, '_>, plan: &Plan<'_, '_>) -> bool {
-    last_on_node(slot).is_some_and(|t| {
-        (!t.is_current || plan.update.moves(t.task))
-            && t.task.status.state == TaskState::Shutdown
-            && t.condition == Some(Condition::Ready)
-    })
+    last_on_node(slot)
+        .is_some_and(|t| (!t.is_current || plan.update.moves(t.task)) && was_stopped(t))
 }
 
 fn had_been_ready(slot: &Slot<'_, '_>) -> bool {
@@ -260,14 +293,14 @@ fn had_been_ready(slot: &Slot<'_, '_>) -> bool {
 fn current_task<'v, 'a>(slot: &Slot<'v, 'a>, plan: &Plan<'_, '_>) -> Option<&'v TaskView<'a>> {
     #[cfg(feature = "sabotage")]
     if api::sabotage::has(api::sabotage::Bug::SuccessorNotAwaited) {
-        return slot.tasks.iter().find(|t| may_stay(t));
+        return slot.tasks.iter().find(|t| may_stay(t, plan));
     }
     let live = slot.tasks.iter().enumerate();
-    live.filter(|(_, t)| may_stay(t) || successor::is_draining(t, plan))
+    live.filter(|(_, t)| may_stay(t, plan) || successor::is_draining(t, plan))
         .max_by_key(|(age, t)| {
             let is_ready = t.task.is_ready();
             let serves = is_ready && t.condition != Some(Condition::Away);
-            let is_wanted = is_ready && !successor::is_outgoing(t, plan);
+            let is_wanted = is_ready && !successor::is_outgoing(t, plan) && !is_abandoned(t, plan);
             (
                 serves,
                 is_ready,
@@ -279,17 +312,22 @@ fn current_task<'v, 'a>(slot: &Slot<'v, 'a>, plan: &Plan<'_, '_>) -> Option<&'v 
         .map(|(_, task)| task)
 }
 
-fn may_stay(task: &TaskView<'_>) -> bool {
+/// Returns true if a task has a revision that has failed for good, in a slot that returns from it.
+fn is_abandoned(task: &TaskView<'_>, plan: &Plan<'_, '_>) -> bool {
+    task.is_current && plan.fallback.is_some_and(|it| it.abandons(task.task.slot))
+}
+
+fn may_stay(task: &TaskView<'_>, plan: &Plan<'_, '_>) -> bool {
     use Condition::{Away, Ready, Unknown};
     is_live(task.task)
         && !task.task.is_prefetch()
         && match task.condition {
-            None => task.is_current,
+            None => task.is_current || plan.fallback.is_some_and(|it| it.has_returned(task)),
             Some(condition) => matches!(condition, Ready | Unknown | Away),
         }
 }
 
-fn is_usable_prefetch(task: &TaskView<'_>) -> bool {
+pub(super) fn is_usable_prefetch(task: &TaskView<'_>) -> bool {
     task.task.is_prefetch() && task.is_current && task.condition == Some(Condition::Ready)
 }
 
@@ -301,7 +339,7 @@ fn incoming_task<'v, 'a>(
 ) -> Option<&'v TaskView<'a>> {
     let may_overlap = |t: &TaskView<'_>| plan.update.starts_first() || t.condition.is_none();
     let mut others = slot.tasks.iter().filter(|t| t.task.id != outgoing.task.id);
-    others.find(|t| is_usable_prefetch(t) || (t.is_current && may_stay(t) && may_overlap(t)))
+    others.find(|t| is_usable_prefetch(t) || (t.is_current && may_stay(t, plan) && may_overlap(t)))
 }
 
 /// Returns a task that may return with its node, which is down. Unless another node fits, the task stays: a new one on the
@@ -324,6 +362,10 @@ fn plan_current<'a>(
     if is_blocked {
         plan.update.block();
     }
+    let is_awaited = match current.is_current {
+        true => !is_abandoned(current, plan),
+        false => plan.fallback.is_some_and(|it| it.keeps(current)),
+    };
     match current.condition {
         // The slot's earlier task has to end first.
         None if is_blocked => {}
@@ -333,13 +375,10 @@ fn plan_current<'a>(
         }),
         // The task serves nobody now, so an update takes no further one.
         Some(Condition::Away) => plan.update.block(),
-        Some(_) if current.is_current => {
-            if !task.is_ready() {
-                plan.update.block();
-            }
-        }
+        Some(_) if task.is_ready() => {}
+        Some(_) if is_awaited => plan.update.block(),
         Some(Condition::Unknown) => {}
-        // An outdated task that is not ready serves nobody: it is replaced without waiting for its turn.
+        // Any other task that is not ready serves nobody: it is replaced without waiting for its turn.
         Some(_) => {
             let op = plan.end(current, TaskState::Shutdown);
             plan.ops.extend(op);

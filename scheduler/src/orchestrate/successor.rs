@@ -13,7 +13,8 @@ use super::plan::{Outgoing, Plan, TaskRequest, shut_down};
 use super::restart::{self, Restart, TaskEnd};
 use crate::view::{Condition, Slot, TaskView, suits};
 use crate::volumes::is_held;
-use api::model::{ServiceMode, TaskState, Timestamp};
+use api::model::{LEVEL_GUARDS, Node, ServiceMode, TaskState, Timestamp};
+use std::sync::Arc;
 
 /// The tasks of a slot during a replacement.
 pub(super) struct Handover<'v, 'a> {
@@ -27,15 +28,18 @@ pub(super) struct Handover<'v, 'a> {
 /// Returns true if a task is ready and has to be replaced.
 pub(super) fn is_outgoing(task: &TaskView<'_>, plan: &Plan<'_, '_>) -> bool {
     let is_moving = || plan.update.moves(task.task) && target(task.task.slot, plan).is_some();
-    task.task.is_ready() && (!task.is_current || is_moving() || is_draining(task, plan))
+    let is_replaced = !task.is_current && !plan.service.service.is_halted();
+    task.task.is_ready() && (is_replaced || is_moving() || is_draining(task, plan))
 }
 
 /// Returns true if a task on a drained node serves until its successor is ready. A task with data can't: no other node has it.
+/// Nor can a task during a paused update, whose successor has an earlier revision.
 pub(super) fn is_draining(task: &TaskView<'_>, plan: &Plan<'_, '_>) -> bool {
     task.condition == Some(Condition::Drained)
         && task.task.is_ready()
         && plan.update.starts_first()
         && !is_held(plan.service.service)
+        && (plan.fallback.is_none() || plan.service.service.paused().is_none())
 }
 
 /// Returns the node to which a rebalance moves a slot, as long as that node suits.
@@ -126,8 +130,15 @@ fn attempt<'a>(
         .collect();
     let unrecorded = attempts.iter().filter(|end| end.is_unrecorded());
     let records = unrecorded.map(|end| shut_down(end.task.id));
-    match restart::decide(service, &attempts, now) {
-        Restart::Now if attempts.is_empty() && !must_leave => plan.update.add_outdated(request),
+    // The rejections that have paused the update may be older than a task that has returned to the slot.
+    let is_rejected = |t: &TaskView<'_>| t.is_current && t.task.status.state == TaskState::Rejected;
+    let has_prefetches = |node: &Arc<Node>| node.description.level >= LEVEL_GUARDS;
+    let is_retry = !attempts.is_empty()
+        || (service.paused().is_some()
+            && slot.tasks.iter().any(is_rejected)
+            && plan.state.nodes().values().all(has_prefetches));
+    match restart::decide(&service.spec, &attempts, now) {
+        Restart::Now if !is_retry && !must_leave => plan.update.add_outdated(request),
         // A new attempt doesn't wait for its turn: its success ends a pause of the update.
         Restart::Now => plan.requests.push(TaskRequest {
             ops: records.collect(),

@@ -3,14 +3,15 @@
 //! The progress follows from the tasks: a slot is being updated while it is between two tasks, or while its new task isn't
 //! ready, or has been ready for less than the delay. At most `parallelism` slots are. So a version that fails
 //! costs the service these tasks, not more. The service's update status records what users should know, that a failed update
-//! is being rolled back, and the moves of a rebalance, which is an update without a new configuration.
+//! is being rolled back or has failed for good, and the moves of a rebalance, which is an update without a new configuration.
 
 use super::plan::{Plan, TaskRequest};
 use super::rollback::automatic_rollback;
+use super::{dependencies, jobs, slot};
 use crate::view::{Slot, TaskView, is_live};
 use api::model::{
-    FailureAction, REBALANCE_STOPPED, RestartCondition, STOPPED_FIRST, Service, Task, TaskMove,
-    TaskState, Timestamp, UpdateOrder, UpdatePolicy, UpdateState, UpdateStatus,
+    FailureAction, LEVEL_RELEASES, REBALANCE_STOPPED, RestartCondition, STOPPED_FIRST, Service,
+    Task, TaskMove, TaskState, Timestamp, UpdateOrder, UpdatePolicy, UpdateState, UpdateStatus,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -172,6 +173,58 @@ struct Progress<'a> {
     next: Option<Timestamp>,
     /// False while a new task is being watched for failures.
     is_settled: bool,
+    /// True if a new task is ready or has completed.
+    has_worked: bool,
+    /// A failure that has cost its slot the task, in a slot that can return to the last revision that worked.
+    fatal: Option<&'a TaskView<'a>>,
+}
+
+/// Reason to pause an update.
+pub(super) struct Failure {
+    pub reason: String,
+    /// True if the configuration is not tried again.
+    pub is_final: bool,
+}
+
+/// Returns the failure of a service that the update waits for.
+fn dependency_failure(state: &State, service: &Service) -> Option<Failure> {
+    let name = &dependencies::awaited(state, service)?.service;
+    state.service_by_name(name)?.paused()?;
+    Some(Failure {
+        reason: format!("it waits for service {name}, which has failed"),
+        is_final: false,
+    })
+}
+
+/// Returns a reason to pause an update whose service needs no task now, as after scaling to 0, if its new tasks have not worked.
+/// Its completion would drop the last revision that did.
+fn interruption(plan: &Plan<'_, '_>) -> Option<Failure> {
+    let service = plan.service.service;
+    if service.proven.is_none() || plan.state.desired_tasks(service) > 0 {
+        return None;
+    }
+    let own = plan.service.tasks.iter().filter(|t| t.is_current);
+    // The task of a global service that only tells why no node suits is no attempt.
+    let mut own = own
+        .filter(|t| t.task.desired != TaskState::Pending)
+        .peekable();
+    let is_untried = own.peek().is_none();
+    let reason = match service.paused() {
+        Some(paused) => paused.message.clone(),
+        None if is_untried || own.any(|t| t.task.status.state == TaskState::Running) => {
+            return None;
+        }
+        None => "its tasks were stopped before a new one had worked".to_owned(),
+    };
+    Some(Failure {
+        reason,
+        is_final: false,
+    })
+}
+
+/// Returns true if a service waits for another one that has failed.
+pub(crate) fn waits_for_failure(state: &State, service: &Service) -> bool {
+    dependency_failure(state, service).is_some()
 }
 
 /// Chooses the tasks to replace, and records progress, failures and rollbacks.
@@ -182,9 +235,17 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
         .as_ref()
         .filter(|known| !known.state.has_ended());
     let has_outdated = !plan.update.outdated.is_empty();
-    if (known.is_none() && !has_outdated) || state.removed_stack(service).is_some() {
+    if service.is_halted() || state.removed_stack(service).is_some() {
+        plan.update.outdated.clear();
         return;
     }
+    let mut held_up = jobs::failure(plan, now);
+    if known.is_none() && !has_outdated && held_up.is_none() {
+        return;
+    }
+    held_up = held_up
+        .or_else(|| dependency_failure(state, service))
+        .or_else(|| interruption(plan));
     let status = known.cloned().unwrap_or_else(|| UpdateStatus {
         started_at: service.meta.updated_at,
         ..UpdateStatus::default()
@@ -205,6 +266,8 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
     let is_complete = !has_outdated
         && plan.update.in_progress == 0
         && progress.is_settled
+        // Until then the last revision that worked is needed.
+        && (progress.has_worked || service.proven.is_none() || state.desired_tasks(service) == 0)
         && !plan.requests.iter().any(waits);
     let is_rollback = status.state.is_rollback();
     let is_unmoved = |step: &TaskMove| {
@@ -216,7 +279,15 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
     if failure.is_none() || policy.failure_action == FailureAction::Continue {
         plan.update.accepted_failures = u32::try_from(progress.failures.len()).unwrap_or(u32::MAX);
     }
-    let next = match failure.map(|failure| (policy.failure_action, reason(failure))) {
+    let fatal = progress.fatal.filter(|_| failure.is_some());
+    let mut is_final = fatal.is_some();
+    let failure = fatal.as_ref().or(failure);
+    let mut failure = failure.map(|failure| (policy.failure_action, reason(failure.task)));
+    if let Some(held_up) = held_up.filter(|_| failure.is_none() && status.moves.is_empty()) {
+        is_final = held_up.is_final && state.level() >= LEVEL_RELEASES;
+        failure = Some((FailureAction::Pause, held_up.reason));
+    }
+    let next = match failure {
         // The configuration is not at fault, so there is nothing to roll back or to correct.
         Some((_, reason)) if !status.moves.is_empty() => {
             plan.update.outdated.clear();
@@ -239,7 +310,10 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 }
                 Err(problem) => {
                     let message = format!("{reason}; it can't be rolled back: {problem}");
-                    with(status.clone(), UpdateState::Paused, message)
+                    UpdateStatus {
+                        is_final,
+                        ..with(status.clone(), UpdateState::Paused, message)
+                    }
                 }
             }
         }
@@ -249,7 +323,13 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 true => UpdateState::RollbackPaused,
                 false => UpdateState::Paused,
             };
-            with(status.clone(), paused, reason)
+            if is_final {
+                plan.requests.clear();
+            }
+            UpdateStatus {
+                is_final,
+                ..with(status.clone(), paused, reason)
+            }
         }
         _ if is_complete && status.moves.iter().any(is_unmoved) => {
             let message = format!(
@@ -336,6 +416,9 @@ where
         let ready = serving.find(|t| is_live(t.task) && t.task.is_ready());
         // The last change of a task that runs is that it became ready.
         let since = ready.map(|t| t.task.meta.updated_at);
+        let has_completed =
+            |t: &TaskView<'_>| t.is_current && t.task.status.state == TaskState::Complete;
+        progress.has_worked |= ready.is_some() || slot.tasks.iter().any(has_completed);
         let is_over = |ms: u64| {
             let since = since.unwrap_or_default();
             // A leader whose clock was ahead recorded a time in the future.
@@ -359,11 +442,21 @@ where
             wake(policy.monitor_ms);
             progress.is_settled = false;
         }
-        progress
-            .failures
-            .extend(last_failure(&slot, plan.service.service, started_at));
+        let failure = last_failure(&slot, plan.service.service, started_at);
+        progress.failures.extend(failure);
+        let returns = plan.fallback.is_some() && plan.service.service.may_return(slot.number);
+        let fatal = failure.filter(|failure| returns && is_fatal(&slot, failure));
+        progress.fatal = progress.fatal.or(fatal);
     }
     progress
+}
+
+/// Returns true if another attempt would cost the slot its task again. A rejection costs nothing while the old task runs on.
+fn is_fatal(slot: &Slot<'_, '_>, failure: &TaskView<'_>) -> bool {
+    let is_before = |old: &TaskView<'_>| old.task.meta.revision <= failure.task.meta.revision;
+    failure.task.status.state != TaskState::Rejected
+        || slot::last_started(slot)
+            .is_some_and(|old| !old.is_current && slot::was_stopped(old) && is_before(old))
 }
 
 /// Returns the last failure of a slot's new tasks. That a node refuses a task counts only if it has done so before, or if many
@@ -397,8 +490,7 @@ fn last_failure<'v, 'a>(
 }
 
 /// Returns the reason for a pause or a rollback.
-fn reason(failure: &TaskView<'_>) -> String {
-    let task = failure.task;
+pub(crate) fn reason(task: &Task) -> String {
     let why = match (task.status.message.as_str(), task.status.exit_code) {
         ("", Some(code)) => format!("exit code {code}"),
         ("", None) => task.status.state.as_str().to_owned(),

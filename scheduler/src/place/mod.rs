@@ -21,7 +21,7 @@ mod volumes;
 use crate::allocate::{Addresses, Ports};
 use crate::batch::Batch;
 use crate::orchestrate::{Outgoing, Placed, Plan, TaskRequest, dependencies, shut_down};
-use crate::view::ClusterView;
+use crate::view::{ClusterView, ServiceTasks};
 use crate::volumes::Observed;
 use api::model::{
     GenericResource, Meta, Service, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp,
@@ -61,7 +61,12 @@ pub(crate) struct Placer<'v, 'a> {
 
 /// Placement of one service's tasks in progress.
 struct Run<'r, 'v, 'a> {
+    /// Search for the revision of the request in hand.
     search: Search<'v, 'a>,
+    /// Search for the other revision, while slots may return to the last one that worked.
+    other: Option<Search<'v, 'a>>,
+    /// True while `search` is for the last revision that worked.
+    is_proven: bool,
     name: Arc<str>,
     /// True while the service waits for a dependency.
     waits: bool,
@@ -69,6 +74,21 @@ struct Run<'r, 'v, 'a> {
     unplaced: Vec<TaskRequest<'a>>,
     ids: &'r mut dyn FnMut() -> u128,
     batch: &'r mut Batch,
+}
+
+impl Run<'_, '_, '_> {
+    /// Selects the search for a revision.
+    fn select(&mut self, is_proven: bool) {
+        if let Some(other) = self.other.as_mut().filter(|_| is_proven != self.is_proven) {
+            std::mem::swap(other, &mut self.search);
+            self.is_proven = is_proven;
+        }
+    }
+
+    /// Returns true if a request has to wait, whether or not a node suits.
+    fn holds_up(&self, request: &TaskRequest<'_>) -> bool {
+        (self.waits && !request.attempt.is_proven) || request.is_idle || request.awaits.is_some()
+    }
 }
 
 impl<'v, 'a> Placer<'v, 'a> {
@@ -105,8 +125,14 @@ impl<'v, 'a> Placer<'v, 'a> {
             return;
         }
         let service = plan.service.service;
+        let proven = plan.fallback.map(|fallback| ServiceTasks {
+            service: fallback.proven,
+            ..plan.service
+        });
         let mut run = Run {
             search: Search::new(self, plan.service, &plan.vacated),
+            other: proven.map(|proven| Search::beside(self, proven)),
+            is_proven: false,
             name: service.spec.name.as_str().into(),
             waits: dependencies::awaited(self.view.state, service).is_some(),
             placed: Placed::default(),
@@ -120,22 +146,39 @@ impl<'v, 'a> Placer<'v, 'a> {
         for request in plan.update.next_to_replace(run.placed) {
             self.serve(&mut run, request);
         }
-        let refusals = run.search.finish(self);
-        if !run.unplaced.is_empty() {
-            self.unplaced.push((refusals, run.unplaced));
+        run.select(false);
+        let (proven, current) = (run.unplaced.into_iter()).partition(|it| it.attempt.is_proven);
+        let searches = std::iter::once(run.search).chain(run.other);
+        for (search, unplaced) in searches.zip::<[Vec<_>; 2]>([current, proven]) {
+            let refusals = search.finish(self);
+            if !unplaced.is_empty() {
+                self.unplaced.push((refusals, unplaced));
+            }
         }
     }
 
-    fn serve(&mut self, run: &mut Run<'_, 'v, 'a>, request: TaskRequest<'a>) {
-        let waits = run.waits || request.is_idle || request.awaits.is_some();
-        let outgoing = request.replaces;
-        if !waits
-            && outgoing.is_none_or(|outgoing| outgoing.starts_first)
-            && let Some(node) = self.find(&mut run.search, &request, None)
-        {
+    /// Returns a node that can start a request's task now, and selects the search for its revision.
+    fn find_now(&mut self, run: &mut Run<'_, 'v, 'a>, request: &TaskRequest<'a>) -> Option<u32> {
+        run.select(request.attempt.is_proven);
+        let is_free = request.replaces.is_none_or(|it| it.starts_first);
+        (is_free && !run.holds_up(request))
+            .then(|| self.find(&mut run.search, request, None))
+            .flatten()
+    }
+
+    fn serve(&mut self, run: &mut Run<'_, 'v, 'a>, mut request: TaskRequest<'a>) {
+        let mut found = self.find_now(run, &request);
+        if found.is_none() && request.swap() {
+            found = self.find_now(run, &request);
+            if found.is_none() {
+                request.swap();
+            }
+        }
+        if let Some(node) = found {
             run.placed.count += 1;
             return self.start(run, request, node);
         }
+        let (waits, outgoing) = (run.holds_up(&request), request.replaces);
         let after_stop = match outgoing {
             Some(outgoing) if outgoing.must_leave => Some((outgoing, None)),
             Some(outgoing) if !waits => {
@@ -162,6 +205,9 @@ impl<'v, 'a> Placer<'v, 'a> {
             return;
         };
         let addresses = self.take(&mut run.search, &run.name, request.slot, index);
+        if let Some(other) = &mut run.other {
+            other.note(node, index);
+        }
         let resources = self.reserve(&run.search, index);
         let needs = &run.search.needs;
         let host = needs
@@ -179,8 +225,12 @@ impl<'v, 'a> Placer<'v, 'a> {
         let mut ops = request.ops;
         ops.extend(request.on_start);
         let pending = match request.pending {
-            // Its creation time would be that of before the host, and an assignment has no resources.
-            Some(pending) if host.is_some() || !task.resources.is_empty() => {
+            // Its creation time would be that of before the host, and an assignment has no resources or revision.
+            Some(pending)
+                if host.is_some()
+                    || !task.resources.is_empty()
+                    || pending.template_revision != task.template_revision =>
+            {
                 ops.push(Op::RemoveTask(pending.id));
                 None
             }
@@ -287,7 +337,11 @@ impl<'v, 'a> Placer<'v, 'a> {
         for (mut refusals, requests) in std::mem::take(&mut self.unplaced) {
             let service = refusals.service();
             let name: Arc<str> = service.spec.name.as_str().into();
-            for request in requests.into_iter().filter(|request| !request.optional) {
+            for mut request in requests.into_iter().filter(|request| !request.optional) {
+                let is_other =
+                    |task: &mut &Task| task.template_revision != service.template_revision;
+                let replaced = request.pending.take_if(is_other);
+                request.ops.extend(replaced.map(|it| Op::RemoveTask(it.id)));
                 let reason = refusals.of(&mut self, &request).unwrap_or_default();
                 let status = self.status(TaskState::Pending, reason);
                 let op = match request.pending {
@@ -361,7 +415,7 @@ fn new_task(
         service_name: name.clone(),
         slot: request.slot,
         run: request.run,
-        restarts: request.restarts,
+        restarts: request.attempt.restarts,
         template_revision: service.template_revision,
         node: None,
         desired: TaskState::Running,

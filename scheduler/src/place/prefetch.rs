@@ -6,13 +6,14 @@ use api::model::{LEVEL_GUARDS, Node, PullPolicy, TaskState, TaskTemplate};
 use api::state::State;
 
 /// Returns true unless the node runs a task with the same image and files, and the successor needs no promise of ports or
-/// resources. Earlier releases would start a prefetch like any other task, so they get none.
+/// resources, and the update is not paused. Earlier releases would start a prefetch like any other task, so they get none.
 pub(super) fn is_needed(state: &State, tasks: &ServiceTasks<'_, '_>, node: &Node) -> bool {
     if state.level().min(node.description.level) < LEVEL_GUARDS {
         return false;
     }
     let wanted = &tasks.service.spec.template;
-    if !tasks.service.spec.ports.is_empty() || !Amounts::of(wanted).is_zero() {
+    let needs_promise = !tasks.service.spec.ports.is_empty() || !Amounts::of(wanted).is_zero();
+    if needs_promise || tasks.service.paused().is_some() {
         return true;
     }
     let mut running = tasks

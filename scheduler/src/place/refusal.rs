@@ -28,10 +28,41 @@ impl<'v, 'a> Placer<'v, 'a> {
 
     /// Returns why a node couldn't run a service's task even if it had the data, such as `is drained`.
     pub fn obstacle(&mut self, tasks: ServiceTasks<'v, 'a>, node: u32) -> Option<String> {
-        let mut needs = Needs::new(self, &tasks);
-        // The other service's task moves too.
-        needs.hosts = None;
-        self.unfit(&needs, node).map(|unfit| unfit.clause(&needs))
+        self.reason_of_all(tasks, |placer, tasks| {
+            let mut needs = Needs::new(placer, &tasks);
+            // The other service's task moves too.
+            needs.hosts = None;
+            placer.unfit(&needs, node).map(|unfit| unfit.clause(&needs))
+        })
+    }
+
+    /// Returns why a request would find no node with any revision that its slot may get.
+    pub fn refusal(
+        &mut self,
+        tasks: ServiceTasks<'v, 'a>,
+        request: &TaskRequest<'a>,
+    ) -> Option<String> {
+        self.reason_of_all(tasks, |placer, tasks| {
+            placer.refusals(tasks).of(placer, request)
+        })
+    }
+
+    /// Returns the reason against a service's tasks, unless one of the revisions that they may get has none.
+    fn reason_of_all(
+        &mut self,
+        tasks: ServiceTasks<'v, 'a>,
+        mut reason: impl FnMut(&mut Self, ServiceTasks<'v, 'a>) -> Option<String>,
+    ) -> Option<String> {
+        let waits =
+            tasks.service.paused().is_some() || tasks.tasks.iter().any(|t| t.task.node.is_none());
+        let fallback = self.view.state.fallback(tasks.service);
+        let Some(service) = fallback.filter(|_| waits && tasks.service.may_return_all()) else {
+            return reason(self, tasks);
+        };
+        if !tasks.service.is_halted() {
+            reason(self, tasks)?;
+        }
+        reason(self, ServiceTasks { service, ..tasks })
     }
 
     fn hostname(&self, node: u32) -> String {

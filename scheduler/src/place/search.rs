@@ -9,6 +9,7 @@ use super::spread::{Candidate, Spread};
 use crate::orchestrate::{Outgoing, TaskRequest};
 use crate::view::{ServiceTasks, is_live};
 use crate::volumes::SlotRef;
+use api::model::NodeId;
 
 /// Number of refusals in a row after which a task leaves the node with its volumes without a name.
 const PREFERRED_REFUSALS_MAX: usize = 5;
@@ -36,6 +37,11 @@ impl<'v, 'a> Search<'v, 'a> {
                 *count = count.saturating_sub(1);
             }
         }
+        Self::beside(placer, tasks)
+    }
+
+    /// Begins a search for another revision of the service whose search is in progress.
+    pub fn beside(placer: &Placer<'v, 'a>, tasks: ServiceTasks<'v, 'a>) -> Self {
         Self {
             needs: Needs::new(placer, &tasks),
             claims: Claims::new(placer.view, &placer.volumes, &tasks),
@@ -59,6 +65,15 @@ impl<'v, 'a> Search<'v, 'a> {
         }
         // Its order assumes that loads only grow.
         self.spread = None;
+    }
+
+    /// Notes that a task of the service's other revision goes to a node.
+    pub fn note(&mut self, id: NodeId, node: u32) {
+        self.needs.place(node);
+        self.spread = None;
+        if let Some(claims) = &mut self.claims {
+            claims.place(id);
+        }
     }
 
     /// Notes that a slot's task goes to a node.
@@ -134,6 +149,7 @@ impl<'v, 'a> Placer<'v, 'a> {
         let needs = &search.needs;
         let refusals = |node: &u32| {
             request
+                .attempt
                 .rejected_by
                 .iter()
                 .filter(|other| *other == node)
@@ -146,7 +162,7 @@ impl<'v, 'a> Placer<'v, 'a> {
                 .filter(|node| refusals(node) == 0)
                 .collect()
         };
-        let mut preferred = match request.preferred {
+        let mut preferred = match request.attempt.preferred {
             Some(node) => vec![node],
             None => self.volumes.nodes_of_slot(needs.service.id, request.slot),
         };
@@ -163,7 +179,7 @@ impl<'v, 'a> Placer<'v, 'a> {
                 let found = [preferred, untried(&near)]
                     .iter()
                     .find_map(|nodes| self.best(needs, nodes));
-                found.or_else(|| self.find_any(search, &request.rejected_by))
+                found.or_else(|| self.find_any(search, &request.attempt.rejected_by))
             }
         }
     }

@@ -222,6 +222,7 @@ impl TestCluster {
             spec,
             template_revision: 0,
             previous: None,
+            proven: None,
             runs: None,
             update: None,
             vips: BTreeMap::new(),
@@ -328,8 +329,16 @@ impl TestCluster {
         {
             return self.pass();
         }
+        // A slot that the first pass has removed no longer claims its data, so a pending task may have another reason.
+        let is_removal = |op: &Op| matches!(op, Op::RemoveTask(_));
+        let is_reason = |op: &Op| matches!(op, Op::SetTaskStatus { .. });
+        let mut then = again.transactions.iter().flat_map(|t| &t.ops).peekable();
+        let mut first = decision.transactions.iter().flat_map(|t| &t.ops);
+        if then.peek().is_some() && then.all(is_reason) && first.any(is_removal) {
+            return self.pass();
+        }
         // A slot that the first pass has cleared no longer counts as being updated, so the next successor may start, or
-        // another old task may end.
+        // another old task may end. Or a pending task gives way to one of the other revision.
         let is_updated = |task: &Task| {
             let service = self.state.services().get(&task.service);
             let update = service.and_then(|service| service.update.as_ref());
@@ -337,7 +346,7 @@ impl TestCluster {
         };
         let is_successor = |op: &Op| match op {
             Op::CreateTask(task) => is_updated(task),
-            Op::SetTaskDesired { id, .. } => self
+            Op::SetTaskDesired { id, .. } | Op::AssignTask { id, .. } | Op::RemoveTask(id) => self
                 .state
                 .tasks()
                 .get(id)
@@ -350,7 +359,7 @@ impl TestCluster {
         }
         assert!(
             again.transactions.is_empty(),
-            "after {decision:?}, a second pass decides this: {again:?}"
+            "after {decision:?},\na second pass decides this: {again:?}"
         );
         // A task that the first pass has stopped needs no attention any more.
         let is_later = |next| decision.next.is_some_and(|first| first <= next);

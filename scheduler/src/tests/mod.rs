@@ -23,6 +23,7 @@ mod rebalance;
 mod resources;
 mod restarts;
 mod restores;
+mod revisions;
 mod scaling;
 mod schedules;
 mod standbys;

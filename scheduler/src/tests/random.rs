@@ -453,12 +453,19 @@ fn check_settled(run: &Run, history: u32) {
             "{}: {slots:#?}",
             service.spec.name
         );
+        // Slots may have returned to the last revision that worked.
+        let specs = || {
+            service
+                .specs()
+                .take(1 + usize::from(service.proven.is_some()))
+        };
         let restart = &service.spec.template.restart;
-        if restart.condition == RestartCondition::Any && restart.max_attempts.is_none() {
+        let always = |spec: &ServiceSpec| spec.template.restart.condition == RestartCondition::Any;
+        if specs().all(always) && restart.max_attempts.is_none() {
             assert_eq!(finished, 0, "{} has slots without tasks", service.spec.name);
         }
         // Only published ports, the small network and reservations limit the number of tasks.
-        if service.spec.ports.is_empty() && ![2, RESERVING].contains(&id.0) {
+        if specs().all(|spec| spec.ports.is_empty()) && ![2, RESERVING].contains(&id.0) {
             assert_eq!(waiting, 0, "{} has tasks without a node", service.spec.name);
         }
         // For the backoff, the attempts and the first failure.

@@ -68,7 +68,7 @@ fn a_failing_version_replaces_only_one_task() {
 }
 
 #[test]
-fn a_version_that_fails_without_restart_replaces_only_one_task() {
+fn a_version_that_fails_without_restart_gives_its_slot_back() {
     let mut cluster = TestCluster::with_nodes(2);
     let service = cluster.service(1, 3, |_| {});
     cluster.settle();
@@ -85,8 +85,9 @@ fn a_version_that_fails_without_restart_replaces_only_one_task() {
         .unwrap();
     cluster.report(new.id, TaskState::Failed);
     cluster.settle();
-    assert_eq!(versions(&cluster, service), (0, 2));
+    assert_eq!(versions(&cluster, service), (0, 3));
     cluster.update(service, |spec| {
+        spec.template.force += 1;
         spec.template.restart = RestartPolicy::default()
     });
     cluster.settle();
@@ -185,7 +186,7 @@ fn tasks_that_are_not_ready_are_updated_at_once() {
 }
 
 #[test]
-fn an_outdated_task_on_a_node_that_is_down_is_replaced_by_the_new_version() {
+fn an_outdated_task_on_a_node_that_is_down_is_replaced_and_then_updated() {
     let mut cluster = TestCluster::with_nodes(2);
     let service = cluster.service(1, 2, |_| {});
     cluster.settle();
@@ -198,7 +199,7 @@ fn an_outdated_task_on_a_node_that_is_down_is_replaced_by_the_new_version() {
         .unwrap();
     cluster.set_node(stopping.node.unwrap(), NodeState::Down);
     cluster.pass();
-    assert_eq!(versions(&cluster, service), (1, 1));
+    assert_eq!(versions(&cluster, service), (0, 2));
     cluster.settle();
     assert_eq!(versions(&cluster, service), (2, 0));
 }
@@ -335,30 +336,27 @@ fn the_delay_runs_between_two_replacements() {
 }
 
 #[test]
-fn a_failed_update_pauses_until_its_tasks_recover() {
-    for (order, untouched) in [(UpdateOrder::StopFirst, 2), (UpdateOrder::StartFirst, 3)] {
-        let (mut cluster, service) = updated_by(UpdatePolicy {
-            order,
-            ..UpdatePolicy::default()
-        });
-        cluster.update(service, |spec| spec.template.container.image = "new".into());
-        for _ in 0..5 {
-            let next = cluster.pass().next;
-            cluster.now = next.unwrap_or(cluster.now);
-            run_only(&mut cluster, |_| false);
-        }
-        cluster.pass();
-        let (state, message) = update_state(&cluster, service);
-        assert_eq!(state, UpdateState::Paused);
-        assert_eq!(message, "task svc1.1 failed: failed");
-        assert_eq!(versions(&cluster, service).1, untouched, "{order:?}");
-        cluster.settle();
-        assert_eq!(versions(&cluster, service), (3, 0));
-        assert_eq!(
-            update_state(&cluster, service),
-            (UpdateState::Completed, String::new())
-        );
+fn a_failed_update_of_a_slot_with_data_pauses_until_its_task_recovers() {
+    let mut cluster = TestCluster::with_nodes(3);
+    let service = cluster.service(1, 3, super::revisions::with_volume);
+    cluster.settle();
+    cluster.update(service, |spec| spec.template.container.image = "new".into());
+    for _ in 0..5 {
+        let next = cluster.pass().next;
+        cluster.now = next.unwrap_or(cluster.now);
+        run_only(&mut cluster, |_| false);
     }
+    cluster.pass();
+    let (state, message) = update_state(&cluster, service);
+    assert_eq!(state, UpdateState::Paused);
+    assert_eq!(message, "task svc1.1 failed: failed");
+    assert_eq!(versions(&cluster, service).1, 2);
+    cluster.settle();
+    assert_eq!(versions(&cluster, service), (3, 0));
+    assert_eq!(
+        update_state(&cluster, service),
+        (UpdateState::Completed, String::new())
+    );
 }
 
 #[test]

@@ -2,7 +2,8 @@
 
 use super::mounts::{SlotRef, has_data};
 use api::model::{
-    ClusterVolume, CopyState, MountSource, Service, TaskState, VolumeCopy, is_folder, split_slot,
+    ClusterVolume, CopyState, MountSource, Service, ServiceId, TaskState, VolumeCopy, is_folder,
+    split_slot,
 };
 use api::state::State;
 use api::template::is_template;
@@ -14,7 +15,7 @@ pub struct Demand<'a> {
     pub(super) services: BTreeMap<String, Vec<&'a Service>>,
     /// Paths on which the placement of a task depends.
     pub(super) paths: BTreeSet<String>,
-    /// Volumes that only previous configurations mount.
+    /// Volumes that only previous configurations and releases mount.
     pub for_rollback: BTreeSet<String>,
 }
 
@@ -30,26 +31,20 @@ impl<'a> Demand<'a> {
                 }
             }
         }
-        for service in state
-            .services()
-            .values()
-            .filter(|service| state.removed_stack(service).is_none())
-        {
-            let Some(previous) = service
-                .previous
-                .as_ref()
-                .filter(|previous| has_data(&previous.template))
-            else {
+        let services = state.services().values();
+        let services = services.filter(|service| state.removed_stack(service).is_none());
+        let previous = services.filter_map(|service| service.previous.as_deref());
+        for previous in previous.chain(state.released_specs()) {
+            if !has_data(&previous.template) {
                 continue;
-            };
+            }
+            let id = state
+                .service_by_name(&previous.name)
+                .map(|service| service.id);
             let slots = 1..=previous.mode.replicas().unwrap_or(1).max(1);
-            let names = slots
-                .flat_map(|number| {
-                    SlotRef::new(service, number)
-                        .with(&previous.template)
-                        .data()
-                })
-                .map(|data| data.name);
+            let slots =
+                slots.map(|number| SlotRef::of_spec(id.unwrap_or(ServiceId(0)), previous, number));
+            let names = slots.flat_map(SlotRef::data).map(|data| data.name);
             demand.for_rollback.extend(
                 names.filter(|name| !is_folder(name) && !demand.services.contains_key(name)),
             );

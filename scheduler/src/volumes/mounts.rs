@@ -1,17 +1,14 @@
 //! Volumes and folders that a slot mounts.
 
 use api::model::{
-    DockerFolder, Mount, MountSource, Node, PathKind, ProjectKind, Service, ServiceId, Task,
-    TaskTemplate, is_folder,
+    DockerFolder, Mount, MountSource, Node, PathKind, ProjectKind, Service, ServiceId, ServiceSpec,
+    Task, TaskTemplate, is_folder, is_system_path,
 };
 use api::state::State;
 use api::template::{self, TemplateValues};
-use std::path::Path;
 
 /// Types of file systems on a device of the node. Volumes of other types, such as `nfs`, are not bound to a node.
 const LOCAL_TYPES: [&str; 6] = ["", "btrfs", "ext3", "ext4", "xfs", "zfs"];
-/// Folders with the devices, sockets and state of a running system.
-const SYSTEM_PATHS: [&str; 5] = ["/dev", "/proc", "/run", "/sys", "/var/run"];
 
 /// A volume or a path of the node that a slot mounts.
 #[derive(Debug, Clone)]
@@ -54,13 +51,9 @@ fn source(mount: &Mount) -> Option<&str> {
         MountSource::Bind(_) if mount.project_kind() != ProjectKind::Copied => mount.bind_root()?,
         _ => return None,
     };
-    let is_system = path == "/"
-        || path.ends_with(".sock")
+    let is_system = is_system_path(path)
         // A dockerd in a container keeps its data in the root.
-        || DockerFolder::at(path).is_some_and(|folder| folder != DockerFolder::Root || mount.read_only)
-        || SYSTEM_PATHS
-            .iter()
-            .any(|system| Path::new(path).starts_with(system));
+        || DockerFolder::at(path).is_some_and(|folder| folder != DockerFolder::Root || mount.read_only);
     (is_folder(path) && !is_system).then_some(path)
 }
 
@@ -98,11 +91,16 @@ impl<'a> SlotRef<'a> {
     /// Returns a slot with the service's current template.
     #[must_use]
     pub fn new(service: &'a Service, number: u32) -> Self {
+        Self::of_spec(service.id, &service.spec, number)
+    }
+
+    /// Returns a slot with any configuration of a service.
+    pub(super) fn of_spec(id: ServiceId, spec: &'a ServiceSpec, number: u32) -> Self {
         Self {
-            id: service.id,
-            service: &service.spec.name,
+            id,
+            service: &spec.name,
             number,
-            template: &service.spec.template,
+            template: &spec.template,
         }
     }
 
@@ -115,11 +113,6 @@ impl<'a> SlotRef<'a> {
             number: task.slot,
             template: state.template(task)?,
         })
-    }
-
-    /// Returns the same slot with another template.
-    pub(super) fn with(self, template: &'a TaskTemplate) -> Self {
-        Self { template, ..self }
     }
 
     /// Returns the slot's name, such as `shop_db.1`.

@@ -209,13 +209,6 @@ fn check_nodes(
                 "service {name} can't run on node {target}, which {clause}; change that first, or choose another node"
             ));
         }
-        let mut tasks = state.tasks_of_service(service.id);
-        if tasks.any(|task| task.is_running() && !state.is_current(service, task)) {
-            return Err(format!(
-                "the update of service {name} is not finished, so its task might not start again; wait for the update, or run \
-                 `clusterctl service rollback {name}`"
-            ));
-        }
     }
     for path in &group.paths {
         let kind = |node: &Node| node.description.paths.get(path).copied();

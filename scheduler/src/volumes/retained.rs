@@ -43,8 +43,9 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
             .map(|service| service.id)
             .collect(),
         images: services()
-            .flat_map(|service| service.templates())
-            .map(|template| image_key(&template.container).to_owned())
+            .flat_map(|service| service.specs())
+            .chain(state.released_specs())
+            .map(|spec| image_key(&spec.template.container).to_owned())
             .collect(),
         paths: demand
             .paths

@@ -11,13 +11,15 @@ pub fn effect(path: &str) -> Effect {
         Some(
             "GetStatus" | "ListNodes" | "ListStacks" | "ListServices" | "ListTasks"
             | "ListNetworks" | "ListVolumes" | "ListRoutes" | "ListFindings" | "Events" | "Logs"
-            | "GetHistory",
+            | "GetHistory" | "ListReleases",
         ) => Effect::View,
         Some(
             "InspectCluster" | "GetCa" | "ListBlobs" | "ListBackups" | "ListRepositories"
             | "ListSnapshots" | "GetMove" | "GetRestore" | "RouteLogs",
         ) => Effect::Survey,
-        Some("ScaleService" | "RestartService" | "RollbackService") => Effect::Maintain,
+        Some("ScaleService" | "RestartService" | "RollbackService" | "RollbackStack") => {
+            Effect::Maintain
+        }
         _ => match (access(path), path.rsplit('/').next()) {
             (Some(Access::Read | Access::ReadOwn), _)
             | (Some(Access::Local), Some("GetInfo" | "ListImages" | "Diagnose")) => Effect::Read,

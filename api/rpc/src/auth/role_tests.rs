@@ -4,11 +4,11 @@ use super::tests::{MANAGER, all_methods, peer};
 use super::*;
 use api::model::AccountRole;
 
-const OF_OWN_STACKS: &str = "Events GetHistory GetStatus ListFindings ListNetworks ListNodes ListRoutes \
+const OF_OWN_STACKS: &str = "Events GetHistory GetStatus ListFindings ListNetworks ListNodes ListReleases ListRoutes \
     ListServices ListStacks ListTasks ListVolumes Logs";
 const OF_THE_CLUSTER: &str = "GetCa GetMove GetRestore InspectCluster ListBackups ListBlobs \
     ListRepositories ListSnapshots RouteLogs";
-const OF_OPERATORS: &str = "RestartService RollbackService ScaleService";
+const OF_OPERATORS: &str = "RestartService RollbackService RollbackStack ScaleService";
 
 #[test]
 fn every_role_may_call_exactly_its_list() {

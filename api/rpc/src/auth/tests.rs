@@ -96,7 +96,7 @@ fn expected(path: &str) -> [bool; 5] {
         }
         ("Repositories", "UseFolder") => [false, true, true, false, false],
         ("Repositories", _) => [false, false, true, false, false],
-        ("Control", "GetRestore") => [false, true, true, true, true],
+        ("Control", "GetRestore" | "CompareReleases") => [false, true, true, true, true],
         ("Control", "ListSnapshots" | "ListUsers" | "ListAlerts") => {
             [false, false, true, true, true]
         }
@@ -298,6 +298,7 @@ fn a_read_only_principal_only_reads_by_any_way_in() {
             "Get",
             "List",
             "Inspect",
+            "Compare",
             "Events",
             "Logs",
             "RouteLogs",

@@ -61,6 +61,8 @@ pub(super) struct Read<'n> {
     pub service: StackService,
     /// True if the service joins the stack's default network.
     pub default_network: bool,
+    /// True if the service sets `restart` or `deploy.restart_policy`.
+    pub has_restart: bool,
     pub depends_on: Dependencies<'n>,
     /// The key `x-routes`.
     pub routes: Option<Field<'n>>,
@@ -218,7 +220,13 @@ pub(super) fn read<'n>(
     spec.depends_on = depends_on.iter().map(dependency).collect();
     spec.depends_on.sort();
     order_files(&mut files, &spec, field, report);
+    let policy = field.get("deploy").and_then(|it| it.get("restart_policy"));
+    let mut restarts = field
+        .get("restart")
+        .into_iter()
+        .chain(policy.map(|it| &it.node));
     Read {
+        has_restart: restarts.any(|node| !node.value.is_null()),
         service: StackService {
             networks: joined.names,
             addresses: joined.addresses,

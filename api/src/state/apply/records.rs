@@ -1,7 +1,7 @@
 //! Operations on records.
 
 use super::{Outcome, Run, missing, same_revision};
-use crate::model::{Record, RecordKey};
+use crate::model::{Record, RecordKey, RecordKind};
 use std::sync::Arc;
 
 impl Run<'_> {
@@ -17,6 +17,15 @@ impl Run<'_> {
         let event = self.state.set_record(key, Some(Arc::new(record)));
         self.events.push(event);
         Ok(())
+    }
+
+    pub(super) fn remove_releases(&mut self, stack: &str) -> Outcome {
+        let keys = self.state.releases(stack).map(|release| RecordKey {
+            kind: RecordKind::Release,
+            name: release.name.to_owned(),
+        });
+        let keys: Vec<RecordKey> = keys.collect();
+        keys.into_iter().try_for_each(|key| self.remove_record(key))
     }
 
     pub(super) fn remove_record(&mut self, key: RecordKey) -> Outcome {

@@ -129,10 +129,12 @@ impl Run<'_> {
         {
             return;
         }
-        self.set_task(Task {
+        let task = Task {
             status,
             ..(*old).clone()
-        });
+        };
+        self.note_writes(&task);
+        self.set_task(task);
     }
 
     pub(super) fn remove_task(&mut self, id: TaskId) -> Outcome {

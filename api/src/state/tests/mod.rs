@@ -135,6 +135,7 @@ pub(super) fn service(id: u128, spec: ServiceSpec, vips: BTreeMap<NetworkId, Ipv
         spec,
         template_revision: 0,
         previous: None,
+        proven: None,
         runs: None,
         update: None,
         vips,

@@ -46,6 +46,17 @@ pub fn show(changes: &[StackChange], format: Format) -> Result<()> {
     output::lines(&text(changes))
 }
 
+/// Prints the differences between two releases, without a summary.
+///
+/// # Errors
+/// If stdout can't be written.
+pub fn show_difference(changes: &[StackChange], format: Format) -> Result<()> {
+    match format {
+        Format::Json => show(changes, format),
+        _ => output::lines(&diff(changes)),
+    }
+}
+
 fn row(change: &StackChange) -> Row<'_> {
     Row {
         kind: &change.kind,
@@ -67,7 +78,7 @@ fn setting(change: &SettingChange) -> Setting<'_> {
 }
 
 /// Returns the changes as a diff: each object with its old settings after `-` and its new ones after `+`.
-fn text(changes: &[StackChange]) -> Vec<String> {
+fn diff(changes: &[StackChange]) -> Vec<String> {
     let mut lines = Vec::new();
     for change in changes {
         let tasks: Vec<String> = [
@@ -104,6 +115,12 @@ fn text(changes: &[StackChange]) -> Vec<String> {
             }
         }
     }
+    lines
+}
+
+/// Returns the diff with a summary.
+fn text(changes: &[StackChange]) -> Vec<String> {
+    let mut lines = diff(changes);
     let counts = |wanted| {
         changes
             .iter()

@@ -379,6 +379,8 @@ impl Common {
             stable_time: Duration::from_secs(1),
             await_surplus: false,
             await_jobs: false,
+            await_update: true,
+            stack_rollback: None,
             is_quiet: self.quiet,
             undo,
         };

@@ -76,6 +76,7 @@ async fn of_updates(client: &Client) -> Result<Vec<Finding>> {
             service,
             &tasks,
             |task| outdated.contains(&task.id),
+            false,
             now(),
         ));
     }

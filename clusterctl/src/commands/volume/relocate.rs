@@ -173,6 +173,8 @@ pub async fn follow(
             stable_time: Duration::ZERO,
             await_surplus: false,
             await_jobs: false,
+            await_update: false,
+            stack_rollback: None,
             is_quiet: false,
             undo,
         };

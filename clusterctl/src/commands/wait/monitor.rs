@@ -8,7 +8,10 @@ use crate::commands::tasks::{down_nodes, error_text, fetch};
 use crate::output::few;
 use crate::progress::Progress;
 use anyhow::{Result, bail};
-use api::model::{DependencyCondition, STOPPED_FIRST, TaskId, TaskState, UpdateState};
+use api::findings::update_effect;
+use api::model::{
+    DependencyCondition, FailureAction, STOPPED_FIRST, TaskId, TaskState, UpdateState,
+};
 use api::proto::{ListTasksRequest, LogsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -27,6 +30,8 @@ pub struct Poll {
     pub waiting: Vec<String>,
     /// Descriptions of surplus tasks that have not stopped yet.
     pub stopping: Vec<String>,
+    /// True while new tasks are ready, but a failure would still undo their update.
+    pub is_watched: bool,
     /// The newest tasks of services with missing tasks: name, state, error.
     slots: Vec<(String, TaskState, String)>,
 }
@@ -42,15 +47,14 @@ impl Poll {
 /// Polls services, and remembers which errors are already printed.
 pub struct Monitor<'c> {
     client: &'c Client,
-    /// Also wait until surplus tasks have stopped.
-    await_surplus: bool,
-    /// Also wait until all jobs have completed.
-    await_jobs: bool,
+    options: WaitOptions<'c>,
     progress: Progress,
     /// The last task that failed: name and id.
     failed: Option<(String, TaskId)>,
-    /// Services whose update has been observed, and the start of its pause.
-    updating: BTreeMap<String, Option<Instant>>,
+    /// Services whose update has been observed.
+    updating: BTreeSet<String>,
+    /// Time at which each update was first seen paused.
+    paused: BTreeMap<String, Instant>,
     /// The last error of each slot.
     errors: BTreeMap<String, String>,
     /// Services for which the advice to read their logs is printed.
@@ -84,18 +88,18 @@ fn is_awaited_job(row: &ServiceRow, services: &[ServiceRow]) -> bool {
 }
 
 impl<'c> Monitor<'c> {
-    pub fn new(client: &'c Client, wait: WaitOptions<'_>) -> Self {
+    pub fn new(client: &'c Client, wait: WaitOptions<'c>) -> Self {
         let progress = match wait.is_quiet {
             true => Progress::quiet(),
             false => Progress::start(),
         };
         Self {
             client,
-            await_surplus: wait.await_surplus,
-            await_jobs: wait.await_jobs,
+            options: wait,
             progress,
             failed: None,
-            updating: BTreeMap::new(),
+            updating: BTreeSet::new(),
+            paused: BTreeMap::new(),
             errors: BTreeMap::new(),
             logs_advised: BTreeSet::new(),
             idle: BTreeSet::new(),
@@ -118,23 +122,31 @@ impl<'c> Monitor<'c> {
     pub async fn poll(&mut self, services: &[ServiceRow]) -> Result<Poll> {
         let (mut poll, mut counts) = (Poll::default(), Vec::new());
         let (mut running, mut wanted) = (0, 0);
+        if self.options.await_update {
+            // Those that have failed themselves come before those that wait for them.
+            let mut rows: Vec<&ServiceRow> = services.iter().collect();
+            rows.sort_by_key(|row| (!row.service.is_halted(), !row.service.spec.job));
+            for row in rows {
+                self.check_update(row).await?;
+                poll.is_watched |= row.service.proven.is_some();
+            }
+        }
         for row in services {
             let name = &row.service.spec.name;
-            self.check_update(row)?;
             let stopping = poll.stopping.len();
             // After an update, the running tasks may still be those of the earlier version: check them, too.
             let was_updated = row.service.meta.created_at != row.service.meta.updated_at;
             let is_done = match service_needs_tasks(row) {
-                true if self.await_jobs && row.service.spec.job => {
+                true if self.options.await_jobs && row.service.spec.job => {
                     self.is_done(row, &mut poll).await? && row.completed >= row.wanted
                 }
                 false => self.has_reason(row).await?,
-                true if self.await_surplus || row.running < row.wanted || was_updated => {
+                true if self.options.await_surplus || row.running < row.wanted || was_updated => {
                     self.is_done(row, &mut poll).await?
                 }
                 true => true,
             };
-            if is_awaited_job(row, services) {
+            if is_awaited_job(row, services) && !row.service.spec.gives_up {
                 self.check_job(row).await?;
             }
             if !is_done {
@@ -154,6 +166,9 @@ impl<'c> Monitor<'c> {
             counts.push(format!("{name} {}{stopping}", row.replicas()));
         }
         self.progress.show(&match counts.len() {
+            _ if poll.is_watched && poll.waiting.is_empty() && running >= wanted => {
+                "watching the new tasks for failures".to_owned()
+            }
             ..=SHOWN_MAX => counts.join("   "),
             _ if poll.waiting.is_empty() => format!("{running}/{wanted} tasks run"),
             _ => {
@@ -165,32 +180,29 @@ impl<'c> Monitor<'c> {
     }
 
     /// Fails if the update of a service is stuck or was undone since the start of the wait.
-    fn check_update(&mut self, row: &ServiceRow) -> Result<()> {
+    async fn check_update(&mut self, row: &ServiceRow) -> Result<()> {
         let name = &row.service.spec.name;
         let Some(update) = &row.service.update else {
             return Ok(());
         };
         let why = &update.message;
         if why == STOPPED_FIRST
-            && self.updating.contains_key(name)
+            && self.updating.contains(name)
             && self.reordered.insert(name.clone())
         {
             self.progress.print(&format!("{name}: {why}"));
         }
         match update.state {
-            UpdateState::Updating => drop(self.updating.insert(name.clone(), None)),
-            UpdateState::Paused => {
-                let since = self.updating.entry(name.clone()).or_default();
-                // An update goes on by itself if the failed tasks recover.
-                if since.get_or_insert_with(Instant::now).elapsed() >= super::stall::TIMEOUT {
-                    bail!(
-                        "the update of {name} is paused, and the other tasks keep the configuration before until they end: {why}; correct the \
-                         service and deploy again, or run `clusterctl service rollback {name}`"
-                    );
-                }
+            UpdateState::Updating => {
+                self.updating.insert(name.clone());
+                self.paused.remove(name);
+            }
+            UpdateState::Paused => self.check_pause(row, why).await?,
+            UpdateState::RollbackPaused if !self.updating.contains(name) => {
+                self.check_pause(row, why).await?;
             }
             UpdateState::RollingBack | UpdateState::RolledBack | UpdateState::RollbackPaused
-                if self.updating.contains_key(name) =>
+                if self.updating.contains(name) =>
             {
                 bail!(
                     "the update of {name} has failed, and its configuration before is in use again: {why}"
@@ -201,20 +213,61 @@ impl<'c> Monitor<'c> {
         Ok(())
     }
 
-    /// Fails if a job that others wait for keeps failing. Its first failures are tolerated: its database may still be starting.
-    async fn check_job(&mut self, row: &ServiceRow) -> Result<()> {
-        let name = &row.service.spec.name;
+    /// Fails if an update has failed for good and its slots have returned, or if it stays paused.
+    async fn check_pause(&mut self, row: &ServiceRow, why: &str) -> Result<()> {
+        let (service, name) = (&row.service, &row.service.spec.name);
+        let change = match service.update.iter().any(|it| it.state.is_rollback()) {
+            true => "rollback",
+            false => "update",
+        };
+        let effect = update_effect(service, self.outdated.contains(name));
+        let text = format!("the {change} of {name} {effect}: {why}");
+        let rollback = self.rollback(name);
+        if !self.paused.contains_key(name) && !service.may_return_all() {
+            self.progress.print(&format!("{text}; {rollback}"));
+        }
+        let since = self.paused.entry(name.clone()).or_insert_with(Instant::now);
+        let is_over = service.is_halted() && (service.spec.job || row.running >= row.wanted);
+        // Any other update goes on by itself if the failed tasks recover.
+        if !is_over && since.elapsed() < super::stall::TIMEOUT {
+            return Ok(());
+        }
+        let failed = self.last_failure(row).await?;
+        self.failed = failed.map(|last| (last.name, last.task.id));
+        match service.previous.is_some() || self.options.stack_rollback.is_some() {
+            true => bail!("{text}; correct the cause and deploy again, or {rollback}"),
+            false => bail!("{text}; correct the cause and deploy again"),
+        }
+    }
+
+    /// Returns the advice to undo a service's update.
+    fn rollback(&self, service: &str) -> String {
+        let own = format!("clusterctl service rollback {service}");
+        format!(
+            "go back with `{}`",
+            self.options.stack_rollback.unwrap_or(&own)
+        )
+    }
+
+    /// Returns a task with a service's current configuration whose program has ended.
+    async fn last_failure(&self, row: &ServiceRow) -> Result<Option<TaskRow>> {
         let request = ListTasksRequest {
             service: Some(row.service.id.to_string()),
             ..ListTasksRequest::default()
         };
-        let tasks = fetch(self.client, request).await?;
-        let has_failed = |row: &&TaskRow| {
-            row.outdated != Some(true)
-                && row.task.status.state == TaskState::Failed
-                && row.task.has_exited()
+        let has_failed = |it: &TaskRow| {
+            it.outdated != Some(true)
+                && it.task.has_exited()
+                && (it.task.status.state == TaskState::Failed || !row.service.spec.job)
         };
-        let Some(last) = tasks.iter().find(has_failed) else {
+        let tasks = fetch(self.client, request).await?;
+        Ok(tasks.into_iter().find(has_failed))
+    }
+
+    /// Fails if a job that others wait for keeps failing. Its first failures are tolerated: its database may still be starting.
+    async fn check_job(&mut self, row: &ServiceRow) -> Result<()> {
+        let name = &row.service.spec.name;
+        let Some(last) = self.last_failure(row).await? else {
             return Ok(());
         };
         let is_new = self
@@ -226,8 +279,7 @@ impl<'c> Monitor<'c> {
             .failing_jobs
             .entry(name.clone())
             .or_insert_with(Instant::now);
-        let is_retrying = tasks.iter().any(|row| !row.task.status.state.is_ended());
-        if since.elapsed() >= super::stall::TIMEOUT && (is_new || !is_retrying) {
+        if since.elapsed() >= super::stall::TIMEOUT && (is_new || row.running == 0) {
             bail!(
                 "job {name} keeps failing: {}; services that wait for it keep their current tasks, if they have any; the cluster \
                  keeps trying until you correct the job and deploy again",
@@ -297,7 +349,7 @@ impl<'c> Monitor<'c> {
             ..ListTasksRequest::default()
         };
         let all = fetch(self.client, request).await?;
-        let stopping = match self.await_surplus {
+        let stopping = match self.options.await_surplus {
             true => stopping(self.client, &all, row.wanted).await?,
             false => Vec::new(),
         };
@@ -318,7 +370,7 @@ impl<'c> Monitor<'c> {
             let down = down_nodes(self.client).await?;
             earlier.retain(|t| t.task.node.is_none_or(|node| !down.contains(&node)));
         }
-        let has_earlier_task = !earlier.is_empty();
+        let has_earlier_task = !earlier.is_empty() && self.options.await_update;
         match earlier.iter().any(|row| row.task.is_ready()) {
             true => self.outdated.insert(service.spec.name.clone()),
             false => self.outdated.remove(&service.spec.name),
@@ -329,8 +381,12 @@ impl<'c> Monitor<'c> {
         let newest = newest(&tasks);
         self.print_errors(&service.spec.name, &newest);
         let (done, failed) = ended_for_good(&service.spec.template.restart, &tasks);
-        if let Some(task) = failed {
-            bail!("{}", failed_for_good(task));
+        let goes_on = service.spec.update.failure_action == FailureAction::Continue;
+        // Otherwise the failure ends the update, and the slot returns.
+        if let Some(task) = failed.filter(|_| service.proven.is_none() || goes_on) {
+            let undo = self.options.stack_rollback.map(|_| self.rollback(""));
+            let undo = undo.map(|undo| format!(", or {undo}")).unwrap_or_default();
+            bail!("{}{undo}", failed_for_good(task));
         }
         poll.slots.extend(newest.into_iter().map(|row| {
             let state = row.task.status.state;
@@ -379,11 +435,11 @@ impl<'c> Monitor<'c> {
         }
     }
 
-    /// Ends the wait after the timeout. `undo` names the command that undoes the change.
+    /// Ends the wait after the timeout.
     ///
     /// # Errors
     /// If services don't match their configuration, or tasks have failed recently.
-    pub fn give_up(&self, poll: Poll, after: Duration, undo: &str) -> Result<()> {
+    pub fn give_up(&self, poll: Poll, after: Duration) -> Result<()> {
         let mut waiting = poll.waiting;
         if waiting.is_empty() {
             if !self.has_failed {
@@ -399,15 +455,11 @@ impl<'c> Monitor<'c> {
         reasons.extend(poll.stopping);
         if !self.outdated.is_empty() {
             let names = few(self.outdated.iter().map(String::as_str));
-            reasons.push(format!(
-                "the earlier tasks of {names} keep running, but none is restarted if it ends"
-            ));
+            reasons.push(format!("the earlier tasks of {names} keep running"));
         }
-        let undo = match self.outdated.first() {
-            Some(name) => {
-                &format!("`clusterctl service rollback {name}` returns to their configuration")
-            }
-            None => undo,
+        let undo = match (self.outdated.first(), self.options.stack_rollback) {
+            (None, None) => self.options.undo.to_owned(),
+            (name, _) => format!("or {}", self.rollback(name.map_or("", String::as_str))),
         };
         let example = waiting.first().map_or("SERVICE", String::as_str);
         let logs = match self.logs_advised.is_empty() {

@@ -14,6 +14,14 @@ use std::time::{Duration, Instant};
 /// Time after which the reason for the wait is shown. Most programs listen sooner.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// Error of a wait for a route.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}; {cure}")]
+pub struct Unanswered {
+    pub cause: String,
+    cure: String,
+}
+
 /// A route that doesn't answer yet.
 struct Obstacle {
     cause: String,
@@ -82,7 +90,14 @@ pub async fn answer(
                 true => others,
                 false => format!(" (nor {} {others})", plural(urls.len() - 1, "does", "do")),
             };
-            bail!("route {url} doesn't answer{others}: {cause}; {cure}");
+            let back = wait
+                .stack_rollback
+                .map(|command| format!(", or go back with `{command}`"));
+            let back = back.unwrap_or_default();
+            bail!(Unanswered {
+                cause: format!("route {url} doesn't answer{others}: {cause}"),
+                cure: cure + &back,
+            });
         }
         if begin.elapsed() >= PATIENCE {
             progress.show(&format!("waiting for route {url}: {cause}"));

@@ -55,8 +55,7 @@ pub fn failed_for_good(row: &TaskRow) -> String {
     let why = error_text(&row.task);
     format!(
         "task {name} has {} and its restart_policy allows no restart: {why}; for its output, run \
-         `clusterctl service logs {service}`; change the Compose file and deploy again; services that wait for it \
-         return to their earlier configuration with `clusterctl service rollback`",
+         `clusterctl service logs {service}`; change the Compose file and deploy again",
         row.task.status.state.as_str()
     )
 }

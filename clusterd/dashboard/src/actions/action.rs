@@ -9,6 +9,8 @@ pub(super) enum Verb {
     Scale,
     Restart,
     Rollback,
+    /// Rollback of a stack.
+    Release,
     Drain,
     Activate,
     Move,
@@ -16,10 +18,11 @@ pub(super) enum Verb {
 }
 
 impl Verb {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Scale,
         Self::Restart,
         Self::Rollback,
+        Self::Release,
         Self::Drain,
         Self::Activate,
         Self::Move,
@@ -32,6 +35,7 @@ impl Verb {
             Self::Scale => "scale",
             Self::Restart => "restart",
             Self::Rollback => "rollback",
+            Self::Release => "release",
             Self::Drain => "drain",
             Self::Activate => "activate",
             Self::Move => "move",
@@ -43,11 +47,11 @@ impl Verb {
 #[derive(Debug)]
 pub(super) struct Action {
     pub verb: Verb,
-    /// Service, node or volume.
+    /// Service, stack, node or volume.
     pub name: String,
     /// Node of a volume's copy.
     pub from: String,
-    /// The user's choice: a number of tasks, the target of a move, or a repository.
+    /// The user's choice: a number of tasks, a release, the target of a move, or a repository.
     pub value: String,
 }
 
@@ -76,6 +80,11 @@ impl Action {
         })
     }
 
+    pub fn release(&self) -> Result<u32, Status> {
+        let invalid = |_| Status::invalid_argument("the request names no release; reload the page");
+        self.value.parse().map_err(invalid)
+    }
+
     /// Returns the command line with the same effect.
     pub fn command(&self) -> String {
         let (name, from, value) = (self.name.as_str(), self.from.as_str(), self.value.as_str());
@@ -83,6 +92,7 @@ impl Action {
             Verb::Scale => text::command(&["service", "scale", &format!("{name}={value}")]),
             Verb::Restart => text::command(&["service", "restart", name]),
             Verb::Rollback => text::command(&["service", "rollback", name]),
+            Verb::Release => text::command(&["stack", "rollback", "--to", value, name]),
             Verb::Drain => text::command(&["node", "drain", name]),
             Verb::Activate => text::command(&["node", "update", "--availability", "active", name]),
             Verb::Move => text::command(&["volume", "move", "--from", from, name, value]),

@@ -3,7 +3,7 @@
 use super::action::{Action, Verb};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
-use crate::view::text;
+use crate::view::{releases, text};
 use api::proto::{ListRepositoriesRequest, PlanDrainRequest};
 use maud::{Markup, html};
 use tonic::Status;
@@ -27,6 +27,7 @@ pub(super) async fn render(session: &Session, mut action: Action) -> Result<Mark
             is_destructive: true,
         },
         Verb::Rollback => rollback(session, &action).await?,
+        Verb::Release => release(session, &action).await?,
         Verb::Drain => drain(session, &action).await?,
         Verb::Activate => Question {
             label: "Activate",
@@ -83,11 +84,40 @@ async fn scale(session: &Session, action: &mut Action) -> Result<Question, Statu
 async fn rollback(session: &Session, action: &Action) -> Result<Question, Status> {
     let service = session.service(&action.name).await?.service;
     let body = html! {
-        p { "The service returns to its configuration before the last change. Tasks that differ from it are replaced." }
+        p { "The service returns to its configuration before the last change, or to the last one that worked. Tasks that differ from it are replaced." }
         @if let Some(previous) = &service.previous {
             @let images = (&service.spec.template.container.image, &previous.template.container.image);
             @if images.0 != images.1 { p { "Image: " code { (images.0) } " → " code { (images.1) } } }
         }
+    };
+    Ok(Question {
+        label: "Roll back",
+        body,
+        is_destructive: true,
+    })
+}
+
+async fn release(session: &Session, action: &Action) -> Result<Question, Status> {
+    let (number, kept) = (
+        action.release()?,
+        session.releases(&action.name).await?.releases,
+    );
+    let target = kept.iter().find(|it| it.number == number).ok_or_else(|| {
+        Status::not_found(format!(
+            "release {number} is no longer kept; reload the page"
+        ))
+    })?;
+    let images = target.new_images(kept.first());
+    let body = html! {
+        input type="hidden" name="value" value=(number);
+        p {
+            "Services, jobs and routes return to " strong { "release " (number) } " " (releases::badge(target))
+            ", deployed " (text::ago(target.at))
+            @if !target.user.is_empty() { " by " (target.user) }
+            @if !target.message.is_empty() { ": " (target.message) }
+        }
+        @if !images.is_empty() { p { "Images: " code { (images.join(", ")) } } }
+        p { "Volumes keep their data, and migrations don't run again." }
     };
     Ok(Question {
         label: "Roll back",

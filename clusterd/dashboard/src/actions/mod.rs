@@ -16,7 +16,7 @@ use crate::view::text;
 use action::{Action, Verb};
 use api::proto::{
     Availability, BackUpVolumeRequest, RestartServiceRequest, RollbackServiceRequest,
-    ScaleServiceRequest, UpdateNodeRequest, VolumePlace,
+    RollbackStackRequest, ScaleServiceRequest, UpdateNodeRequest, VolumePlace,
 };
 use http::StatusCode;
 use maud::html;
@@ -73,6 +73,16 @@ async fn call(session: &Session, action: &Action) -> Result<String, Status> {
                 })
                 .await?;
             format!("Rolling {name} back.")
+        }
+        Verb::Release => {
+            let number = action.release()?;
+            let request = RollbackStackRequest {
+                stack: name.clone(),
+                to: Some(number),
+                ..RollbackStackRequest::default()
+            };
+            client.rollback_stack(request).await?;
+            format!("Rolling {name} back to release {number}.")
         }
         Verb::Drain => {
             client

@@ -3,7 +3,10 @@
 use crate::session::{Session, unreadable};
 use crate::view::parts::Tone;
 use api::model::{Availability, Finding, Node, NodeId, NodeState, Service, Task};
-use api::proto::{ListFindingsRequest, ListNodesRequest, ListServicesRequest, ListTasksRequest};
+use api::proto::{
+    ListFindingsRequest, ListNodesRequest, ListReleasesReply, ListReleasesRequest,
+    ListServicesRequest, ListTasksRequest,
+};
 use std::collections::BTreeSet;
 use tonic::{Code, Status};
 
@@ -13,6 +16,7 @@ pub struct TaskView {
     pub hostname: String,
     pub image: String,
     pub is_outdated: bool,
+    pub release: Option<u32>,
 }
 
 pub struct ServiceView {
@@ -20,6 +24,8 @@ pub struct ServiceView {
     pub running: u32,
     pub wanted: u32,
     pub completed: u32,
+    /// Release that runs, with the wanted one if that differs. Empty without releases.
+    pub releases: String,
     pub networks: Vec<String>,
 }
 
@@ -119,6 +125,15 @@ impl Session {
         Ok(Nodes { all, down })
     }
 
+    pub async fn releases(&self, stack: &str) -> Result<ListReleasesReply, Status> {
+        let stack = stack.to_owned();
+        let reply = self
+            .read()
+            .list_releases(ListReleasesRequest { stack })
+            .await;
+        Ok(reply?.into_inner())
+    }
+
     pub async fn tasks(&self, request: ListTasksRequest) -> Result<Vec<TaskView>, Status> {
         let rows = self.read().list_tasks(request).await?.into_inner().tasks;
         let views = rows.into_iter().map(|row| {
@@ -127,6 +142,7 @@ impl Session {
                 hostname: row.node,
                 image: row.image,
                 is_outdated: row.outdated.unwrap_or_default(),
+                release: row.release,
             })
         });
         views.collect()
@@ -145,6 +161,7 @@ impl Session {
                 running: row.running,
                 wanted: row.wanted,
                 completed: row.completed,
+                releases: api::model::releases_text(&row.running_releases, row.release),
                 networks: row.networks,
             })
         });

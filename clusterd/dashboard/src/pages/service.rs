@@ -120,6 +120,7 @@ fn settings(view: &ServiceView) -> Markup {
     let content = html! {
         dl {
             (property("Image", [&container.image]))
+            (property("Release", Some(&view.releases).filter(|text| !text.is_empty())))
             (property("Command", container.command.as_deref().map(text::quoted)))
             (property("Mode", [spec.mode.as_str()]))
             @if !spec.routes.is_empty() {

@@ -4,7 +4,7 @@ use super::data::ServiceView;
 use super::{Address, Page};
 use crate::fields::link;
 use crate::session::Session;
-use crate::view::{findings, parts, services, tasks, text};
+use crate::view::{findings, parts, releases, services, tasks, text};
 use api::proto::{ListServicesRequest, ListTasksRequest};
 use maud::{Markup, html};
 use std::collections::BTreeMap;
@@ -52,7 +52,13 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
         session.nodes(Vec::new()),
         session.findings(|finding| finding.object.stack == name),
     )?;
+    // A leader of an earlier version has none.
+    let history = session.releases(name).await.unwrap_or_default();
+    let may_roll_back = session.may("RollbackStack");
     let buttons = html! {
+        @if let Some(number) = history.rollback_to.filter(|_| may_roll_back) {
+            (releases::rollback(&format!("Roll back to release {number}"), name, number))
+        }
         a.button href=(link("events", &[("search", name)])) { "Events" }
         @if session.may("DeployStack") { a.button href=(Page::Deploy.url_of(name)) { "Deploy again" } }
     };
@@ -62,5 +68,6 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
         (findings::card(&found.unwrap_or_default()))
         (parts::card("services", "Services", &services::table(&members.iter().collect::<Vec<_>>())))
         (tasks::card(address, &own, &nodes))
+        (releases::card(name, &history, may_roll_back))
     })
 }

@@ -83,7 +83,10 @@ pub fn table(services: &[&ServiceView]) -> Markup {
                         @if spec.mode.replicas().is_none() { span.tag { "global" } }
                     } }
                 }
-                td.image { (spec.template.container.image) }
+                td.image {
+                    (spec.template.container.image)
+                    @if !view.releases.is_empty() { " " span.tag { "release " (view.releases) } }
+                }
                 td {
                     @for route in &spec.routes { div { (route_link(&route.url())) } }
                     @for port in ports(spec) { div { (port) } }

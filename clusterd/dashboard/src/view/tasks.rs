@@ -101,7 +101,11 @@ fn row(view: &TaskView, is_node_down: bool) -> Markup {
             }
             td { @if let Some(node) = task.node { a href=(Page::Node.url_of(&node.to_string())) { (view.hostname) } } }
             td { (text::ago(status.at.0)) }
-            td.image { (view.image) @if view.is_outdated && !is_ended { " " span.tag { "outdated" } } }
+            td.image {
+                (view.image)
+                @if let Some(number) = view.release { " " span.tag { "release " (number) } }
+                @if view.is_outdated && !is_ended { " " span.tag { "outdated" } }
+            }
             td.reason { @if !reason.is_empty() { (parts::prose(&reason)) } }
         }
     }
@@ -139,6 +143,7 @@ mod tests {
             hostname: String::new(),
             image: "<b>".into(),
             is_outdated: false,
+            release: None,
         }
     }
 

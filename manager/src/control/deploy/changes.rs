@@ -2,7 +2,10 @@
 
 use super::hidden::is_hidden;
 use super::{networks_of_stack, payloads_of_stack, policies};
-use api::model::{HIDDEN, PayloadRef, Service, StackSpec, TaskState, VariableMarks};
+use crate::control::shortage;
+use api::model::{
+    HIDDEN, PayloadRef, Release, Service, ServiceSpec, StackSpec, TaskState, VariableMarks,
+};
 use api::proto::stack_change::Action;
 use api::proto::{DeployStackReply, SettingChange, StackChange};
 use api::state::State;
@@ -89,8 +92,8 @@ fn change(before: &State, after: &State, action: Action, text: &str) -> StackCha
         let (old, new) = (before.service_by_name(name), after.service_by_name(name));
         count_tasks(before, old.map(|s| &**s), new.map(|s| &**s), &mut change);
         let [old, new] = [(before, old), (after, new)].map(|(state, it)| match (it, action) {
-            (Some(it), Action::Changed) => service(state, it),
-            (Some(it), Action::Created | Action::Removed) => routes(state, it),
+            (Some(it), Action::Changed) => service(state, &it.spec),
+            (Some(it), Action::Created | Action::Removed) => routes(state, &it.spec),
             _ => Settings::new(),
         });
         change.settings = difference(&old, &new);
@@ -98,6 +101,38 @@ fn change(before: &State, after: &State, action: Action, text: &str) -> StackCha
         change.settings = difference(&payload(before, text), &payload(after, text));
     }
     change
+}
+
+/// Returns the services that differ between two releases.
+pub fn between_releases(
+    state: &State,
+    from: &Release,
+    to: &Release,
+    show_values: bool,
+) -> Vec<StackChange> {
+    let specs = from.services.iter().chain(&to.services);
+    let names: BTreeSet<&String> = specs.map(|spec| &spec.name).collect();
+    let changes = names.into_iter().filter_map(|name| {
+        let (action, old, new) = match (from.service(name), to.service(name)) {
+            (Some(old), Some(new)) => (Action::Changed, service(state, old), service(state, new)),
+            (Some(old), None) => (Action::Removed, routes(state, old), Settings::new()),
+            (None, new) => (Action::Created, Settings::new(), routes(state, new?)),
+        };
+        let mut settings = difference(&old, &new);
+        if !show_values {
+            let marks =
+                [from, to].map(|release| release.service(name).map(|it| it.variables.clone()));
+            hide(&mut settings, &marks.map(Option::unwrap_or_default));
+        }
+        (action != Action::Changed || !settings.is_empty()).then(|| StackChange {
+            kind: "service".into(),
+            name: name.clone(),
+            action: action.into(),
+            settings,
+            ..StackChange::default()
+        })
+    });
+    changes.collect()
 }
 
 fn count_tasks(
@@ -109,6 +144,9 @@ fn count_tasks(
     // A change of a scheduled job starts no task, and only 0 replicas stop a run.
     let is_scheduled = |service: &Service| service.spec.schedule.is_some();
     if new.is_some_and(|new| new.spec.due_times().is_some()) && old.is_none_or(is_scheduled) {
+        return;
+    }
+    if new.is_some_and(Service::is_skipped) {
         return;
     }
     let is_live = |task: &&std::sync::Arc<api::model::Task>| {
@@ -126,10 +164,21 @@ fn count_tasks(
     if let (Some(old), Some(new)) = (old, new)
         && old.template_revision != new.template_revision
     {
-        change.tasks_restarted = live.min(wanted);
+        // After a failed update, tasks may still have the configuration that returns.
+        let tasks = before.tasks_of_service(old.id).filter(is_live);
+        let staying = tasks.filter(|task| before.is_current(new, task)).count();
+        let staying = u32::try_from(staying).unwrap_or(u32::MAX);
+        change.tasks_restarted = live.min(wanted).saturating_sub(staying);
     }
     change.tasks_stopped = live.saturating_sub(wanted);
-    change.tasks_started = wanted.saturating_sub(live);
+    // A completed task is not repeated while its configuration stays.
+    let completed = match (old, new) {
+        (Some(old), Some(new)) if old.template_revision == new.template_revision => {
+            shortage::completed(before, old, new.meta.updated_at)
+        }
+        _ => 0,
+    };
+    change.tasks_started = wanted.saturating_sub(live).saturating_sub(completed);
 }
 
 fn difference(old: &Settings, new: &Settings) -> Vec<SettingChange> {
@@ -173,9 +222,9 @@ fn policy(state: &State, stack: &str, volume: &str) -> Settings {
 }
 
 /// Returns the routes of a service, with the versions of their secrets.
-fn routes(state: &State, service: &Service) -> Settings {
+fn routes(state: &State, spec: &ServiceSpec) -> Settings {
     let mut settings = Settings::new();
-    for mut route in service.spec.routes.iter().cloned() {
+    for mut route in spec.routes.iter().cloned() {
         for secret in route.secrets_mut() {
             let payload = secret.payload.and_then(|id| state.payloads().get(&id));
             if let Some(payload) = payload.filter(|payload| payload.version > 0) {
@@ -189,10 +238,12 @@ fn routes(state: &State, service: &Service) -> Settings {
 }
 
 /// Returns the settings of a service by their Compose keys.
-fn service(state: &State, service: &Service) -> Settings {
-    let mut spec = service.spec.clone();
-    let mut settings = routes(state, service);
+fn service(state: &State, spec: &ServiceSpec) -> Settings {
+    let mut settings = routes(state, spec);
+    let mut spec = spec.clone();
     spec.routes.clear();
+    // It follows from other settings.
+    spec.gives_up = false;
     if let Some(image) = spec.template.container.pinned_image.take() {
         settings.insert(("image.id".into(), String::new()), image.id);
     }

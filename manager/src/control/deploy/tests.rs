@@ -60,7 +60,7 @@ fn with_demo() -> State {
 }
 
 fn deploy(state: &mut State, spec: &StackSpec, ids: impl FnMut() -> u128) -> DeployStackReply {
-    let (ops, reply) = plan(state, spec, Timestamp(5), ids).unwrap();
+    let (ops, reply) = plan(state, spec, &Default::default(), Timestamp(5), ids).unwrap();
     if !ops.is_empty() {
         apply(state, ops);
     }
@@ -83,7 +83,7 @@ fn a_stack_is_created_completely_and_an_unchanged_file_changes_nothing() {
     assert_eq!(redis.vips.len(), 2);
     assert_eq!(state.stacks()["shop"].volumes, ["shop_data"]);
 
-    let (ops, reply) = plan(&state, &file(), Timestamp(6), ids()).unwrap();
+    let (ops, reply) = plan(&state, &file(), &Default::default(), Timestamp(6), ids()).unwrap();
     assert_eq!(ops, []);
     assert_eq!(
         reply.unchanged,
@@ -117,7 +117,7 @@ fn a_service_restarts_with_one_that_it_depends_on_and_may_change_itself() {
     // Applies all operations at one revision, as managers do.
     deploy(&mut state, &changed, ids());
     assert_eq!(force(&state), (before + 1, Some(2)));
-    let (ops, _) = plan(&state, &changed, Timestamp(6), ids()).unwrap();
+    let (ops, _) = plan(&state, &changed, &Default::default(), Timestamp(6), ids()).unwrap();
     assert_eq!(ops, []);
 }
 
@@ -144,7 +144,14 @@ fn only_changed_services_are_updated_and_missing_ones_removed() {
 
 #[test]
 fn a_missing_external_network_is_reported_and_nothing_is_created() {
-    let refusal = plan(&cluster_state(), &file(), Timestamp(5), ids()).unwrap_err();
+    let refusal = plan(
+        &cluster_state(),
+        &file(),
+        &Default::default(),
+        Timestamp(5),
+        ids(),
+    )
+    .unwrap_err();
     assert_eq!(refusal.code, Code::FailedPrecondition);
     assert_eq!(
         refusal.text,
@@ -198,6 +205,7 @@ fn objects_of_other_stacks_are_refused_and_all_problems_reported() {
         spec: foreign,
         template_revision: 0,
         previous: None,
+        proven: None,
         runs: None,
         update: None,
         vips: BTreeMap::new(),
@@ -208,7 +216,9 @@ fn objects_of_other_stacks_are_refused_and_all_problems_reported() {
     spec.networks.get_mut("shop_back").unwrap().internal = true;
     spec.services
         .extend([self::service("shop", "db", &["demo"])]);
-    let text = plan(&state, &spec, Timestamp(7), ids()).unwrap_err().text;
+    let text = plan(&state, &spec, &Default::default(), Timestamp(7), ids())
+        .unwrap_err()
+        .text;
     assert!(
         text.contains(
             "network shop_back can't be changed after its creation (internal false to true)"
@@ -237,7 +247,14 @@ fn all_problems_of_a_file_are_reported() {
         .unwrap()
         .networks
         .insert("elsewhere".into(), vec![]);
-    let refusal = plan(&with_demo(), &spec, Timestamp(7), ids()).unwrap_err();
+    let refusal = plan(
+        &with_demo(),
+        &spec,
+        &Default::default(),
+        Timestamp(7),
+        ids(),
+    )
+    .unwrap_err();
     assert_eq!(refusal.code, Code::InvalidArgument);
     assert_eq!(refusal.text.lines().count(), 2, "{}", refusal.text);
 }
@@ -385,12 +402,17 @@ fn a_dry_run_hides_the_values_of_variables_on_both_sides() {
     );
 
     let marked = with_values("A=1 B=1 C=1", "x", Some("environment.A environment.C"));
-    let (ops, reply) = plan(&state, &marked, Timestamp(9), ids()).unwrap();
+    let (ops, reply) = plan(&state, &marked, &Default::default(), Timestamp(9), ids()).unwrap();
     assert_eq!(reply.updated, [""; 0], "marks are no change");
     apply(&mut state, ops);
     let web = state.service_by_name("shop_web").unwrap();
     assert_eq!((&web.previous, &web.update), (&None, &None));
-    assert_eq!(plan(&state, &marked, Timestamp(9), ids()).unwrap().0, []);
+    assert_eq!(
+        plan(&state, &marked, &Default::default(), Timestamp(9), ids())
+            .unwrap()
+            .0,
+        []
+    );
     assert_eq!(
         settings(&state, false),
         r#"["x"]>* deploy.replicas=1>* environment.A=*>* environment.B=1>2 environment.C=*>none image=busybox>other"#

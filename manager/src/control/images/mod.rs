@@ -17,7 +17,7 @@ mod shared_call;
 mod survey;
 
 pub(super) use locate::locate;
-pub(super) use pins::Pins;
+pub(super) use pins::{Pins, credentials};
 pub(super) use resolve::resolve;
 
 /// Lookups and pulls in progress.

@@ -43,7 +43,7 @@ pub async fn put_service(
 }
 
 /// Returns a note for each service that doesn't get a worker's newer image.
-async fn review(control: &Control, specs: &[&ServiceSpec]) -> Result<Vec<String>, Refusal> {
+pub async fn review(control: &Control, specs: &[&ServiceSpec]) -> Result<Vec<String>, Refusal> {
     let state = control.local.handle.read(State::clone);
     let may_differ = |spec: &&ServiceSpec| {
         spec.template.power().is_some() || powers::volumes(&spec.template).next().is_some()

@@ -29,7 +29,7 @@ pub fn create(
     if state.level() < LEVEL_RELEASES {
         return Err(Refusal::first(format!("one-off commands: {OLD_MANAGER}")));
     }
-    let source = &service.spec;
+    let source = state.working_spec(service);
     if source.template.disconnect.exclusive {
         check_stopped(state, service)?;
     }
@@ -56,6 +56,7 @@ pub fn create(
         template_revision: 0,
         vips: BTreeMap::new(),
         previous: None,
+        proven: None,
         update: None,
         runs: None,
     })

@@ -98,16 +98,18 @@ async fn seal(control: &Control, maker: &Arc<Maker>, passphrase: &str) -> Result
 
 fn content(maker: &Maker, keep: u32) -> StateContent {
     let state = State::from_tables(maker.tables.clone());
-    let templates = state.services().values().flat_map(|it| it.templates());
-    let digests = BTreeSet::from_iter(templates.flat_map(|it| it.project_digests()));
-    let images = spares::unpublished(&state).into_values().map(|container| {
-        (&ContainerSpec {
-            image: container.image.clone(),
-            pinned_image: container.pinned_image.clone(),
-            ..ContainerSpec::default()
-        })
-            .into()
-    });
+    let templates = || state.services().values().flat_map(|it| it.templates());
+    let digests = BTreeSet::from_iter(templates().flat_map(|it| it.project_digests()));
+    let images = spares::unpublished(templates())
+        .into_values()
+        .map(|container| {
+            (&ContainerSpec {
+                image: container.image.clone(),
+                pinned_image: container.pinned_image.clone(),
+                ..ContainerSpec::default()
+            })
+                .into()
+        });
     let mut earlier = state.cluster().into_iter().flat_map(|it| &it.recovery.made);
     StateContent {
         cluster: super::snapshots::cluster_of(&state),

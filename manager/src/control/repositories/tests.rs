@@ -65,7 +65,7 @@ fn cluster(homes: &[u128]) -> State {
     let mut spec = file(None);
     let service = spec.services.get_mut("s_db").unwrap();
     service.spec.mode.scale(homes.len().try_into().unwrap());
-    let (ops, _) = deploy::plan(&state, &spec, NOW, || 1).unwrap();
+    let (ops, _) = deploy::plan(&state, &spec, &Default::default(), NOW, || 1).unwrap();
     apply(&mut state, ops);
     for (node, slot) in homes.iter().zip(1..) {
         running(&mut state, *node, 1, slot, *node);
@@ -194,11 +194,20 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
         unprotected.cause.ends_with(": data, logs"),
         "{unprotected:?}"
     );
-    let unknown = deploy::plan(&state, &file(hourly("far")), NOW, || 2).unwrap_err();
+    let unknown =
+        deploy::plan(&state, &file(hourly("far")), &Default::default(), NOW, || 2).unwrap_err();
     assert!(unknown.text.contains("no repository \"far\""), "{unknown}");
 
-    let (ops, reply) = deploy::plan(&state, &file(hourly("near")), NOW, || 2).unwrap();
-    assert!(matches!(ops[..], [Op::PutStack(_)]));
+    let (ops, reply) = deploy::plan(
+        &state,
+        &file(hourly("near")),
+        &Default::default(),
+        NOW,
+        || 2,
+    )
+    .unwrap();
+    let is_other = |op: &Op| !matches!(op, Op::PutStack(_) | Op::PutRecord(..));
+    assert!(!ops.iter().any(is_other), "{ops:?}");
     assert_eq!(reply.created, ["volume-policy data"]);
     apply(&mut state, ops);
     assert_eq!(state.repository_users("near"), ["volume data"]);
@@ -222,7 +231,7 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     let findings = health::findings(&Volumes::of(&state), NOW);
     assert!(findings[0].text().contains("runs an earlier release"));
 
-    let (ops, reply) = deploy::plan(&state, &file(None), NOW, || 2).unwrap();
+    let (ops, reply) = deploy::plan(&state, &file(None), &Default::default(), NOW, || 2).unwrap();
     assert_eq!(reply.removed, ["volume-policy data"]);
     apply(&mut state, ops);
     apply(&mut state, vec![Op::RemoveRepository("near".into())]);
@@ -268,9 +277,15 @@ fn the_volume_of_a_plugin_is_refused_or_left_out() {
         restore(&state, &[snapshot("aa", 1, "")], |_| {})
             .unwrap_err()
             .text,
-        deploy::plan(&state, &file(hourly("near")), NOW, || 2)
-            .unwrap_err()
-            .text,
+        deploy::plan(
+            &state,
+            &file(hourly("near")),
+            &Default::default(),
+            NOW,
+            || 2,
+        )
+        .unwrap_err()
+        .text,
     ];
     for text in refusals {
         assert!(text.contains("the plugin nas keeps the files"), "{text}");

@@ -142,10 +142,7 @@ fn needed(state: &State) -> Needed {
         .copied()
         .chain(tasks().map(|task| task.service))
         .collect();
-    let of_services = state
-        .services()
-        .values()
-        .flat_map(|service| service.templates());
+    let of_services = state.kept_specs().map(|spec| &spec.template);
     let templates =
         of_services.chain(tasks().filter_map(|task| state.template(task).map(AsRef::as_ref)));
     let digests: BTreeSet<&str> = templates

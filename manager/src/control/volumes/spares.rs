@@ -3,7 +3,7 @@
 use super::{changed, data_client, failed_on, files};
 use crate::control::images::origin::{Trust, tagged_at};
 use crate::control::{Control, are_workers_strict};
-use api::model::{ContainerSpec, LEVEL_VOLUMES, Node, NodeState, Role};
+use api::model::{ContainerSpec, LEVEL_VOLUMES, Node, NodeState, Role, TaskTemplate};
 use api::proto::{self, FilesRequest};
 use api::state::{Event, State};
 use scheduler::volumes::image_key;
@@ -43,12 +43,9 @@ pub(crate) async fn run(control: &Control) {
         let mut watcher = control.local.handle.watch();
         let state = control.local.handle.read(State::clone);
         if state.nodes().len() >= COPIES {
-            let templates = state
-                .services()
-                .values()
-                .flat_map(|service| service.templates());
-            let digests: BTreeSet<String> = templates
-                .flat_map(|template| template.project_digests())
+            let digests: BTreeSet<String> = state
+                .kept_specs()
+                .flat_map(|spec| spec.template.project_digests())
                 .map(str::to_owned)
                 .collect();
             for (digest, holders) in files::holders(control, &state, Vec::from_iter(digests)).await
@@ -130,11 +127,9 @@ pub(super) async fn fetch_image(
 }
 
 /// Returns a container for each image that may be in no registry.
-pub(crate) fn unpublished(state: &State) -> BTreeMap<&str, &ContainerSpec> {
-    let templates = state
-        .services()
-        .values()
-        .flat_map(|service| service.templates());
+pub(crate) fn unpublished<'a>(
+    templates: impl Iterator<Item = &'a TaskTemplate>,
+) -> BTreeMap<&'a str, &'a ContainerSpec> {
     let containers = templates.map(|template| &template.container);
     let containers = containers.filter(|container| {
         container
@@ -148,7 +143,7 @@ pub(crate) fn unpublished(state: &State) -> BTreeMap<&str, &ContainerSpec> {
 }
 
 async fn copy_images(control: &Control, state: &State) {
-    let wanted = unpublished(state);
+    let wanted = unpublished(state.kept_specs().map(|spec| &spec.template));
     if wanted.is_empty() {
         return;
     }

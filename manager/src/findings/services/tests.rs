@@ -273,7 +273,7 @@ fn an_update_is_a_finding_while_it_is_stuck_or_paused() {
     scene.add(1, TaskState::Preparing, "").desired = TaskState::Ready;
     scene.has(&[]);
     scene.report(TaskState::Pending, "no suitable node");
-    let waits = "warning update: the update of service web waits, and its earlier tasks are not restarted if they end: ";
+    let waits = "warning update: the update of service web waits, and its earlier tasks run on: ";
     scene.has(&[&format!("{waits}no suitable node")]);
     scene.report(TaskState::Rejected, "no image");
     scene.update(UpdateState::Paused, "task web.1 failed: no image");

@@ -67,7 +67,7 @@ fn deploy(state: &mut State, spec: &StackSpec) -> DeployStackReply {
         next += 1;
         next
     };
-    let (ops, reply) = plan(state, spec, Timestamp(5), ids).expect("taken");
+    let (ops, reply) = plan(state, spec, &Default::default(), Timestamp(5), ids).expect("taken");
     if !ops.is_empty() {
         apply(state, ops);
     }
@@ -75,7 +75,8 @@ fn deploy(state: &mut State, spec: &StackSpec) -> DeployStackReply {
 }
 
 fn refused(state: &State, spec: &StackSpec) -> (Code, String) {
-    let refusal = plan(state, spec, Timestamp(5), || 99).expect_err("has to be refused");
+    let refusal =
+        plan(state, spec, &Default::default(), Timestamp(5), || 99).expect_err("has to be refused");
     (refusal.code, refusal.text)
 }
 
@@ -129,7 +130,14 @@ fn payloads_are_created_once_and_an_unchanged_file_changes_nothing() {
         ["secret shop_password", "service shop_web"],
         "what nobody uses is not made"
     );
-    let (ops, reply) = plan(&state, &file("old"), Timestamp(6), || 99).expect("taken");
+    let (ops, reply) = plan(
+        &state,
+        &file("old"),
+        &Default::default(),
+        Timestamp(6),
+        || 99,
+    )
+    .expect("taken");
     assert_eq!(ops, []);
     assert_eq!(
         reply.unchanged,

@@ -38,7 +38,7 @@ fn file(stack: &str, services: &[&str], rest: &str) -> StackSpec {
 }
 
 fn deploy_file(state: &mut State, spec: &StackSpec) -> Result<DeployStackReply, String> {
-    let planned = plan(state, spec, Timestamp(5), rand::random);
+    let planned = plan(state, spec, &Default::default(), Timestamp(5), rand::random);
     let (ops, reply) = planned.map_err(|refusal| refusal.text)?;
     if !ops.is_empty() {
         apply(state, ops);

@@ -67,7 +67,8 @@ impl Known {
     /// Without what a node is not told again: its own reports, and the stack of a service that is gone.
     pub fn normal(mut self) -> Self {
         for assigned in self.tasks.values_mut() {
-            assigned.stack = None;
+            // These are sent with the change that ends the task.
+            (assigned.stack, assigned.keeps_logs) = (None, false);
             let task = assigned.task.as_mut().unwrap();
             (task.status, task.meta) = (None, None);
         }

@@ -1,0 +1,156 @@
+//! Queries on the revisions of services, and on the releases that they belong to.
+
+use super::State;
+use crate::model::{
+    DependencyCondition, Mount, MountSource, Release, ReleaseResult, RestartCondition, Service,
+    ServiceSpec, Task, TaskState, TaskTemplate, Timestamp, UpdateState,
+};
+use std::sync::Arc;
+
+/// Returns a service as it is with the last revision that worked. Its tasks wait for no other service.
+pub(super) fn as_proven(service: &Service) -> Option<Service> {
+    let (proven, previous) = (service.proven.as_ref()?, service.previous.as_deref()?);
+    Some(Service {
+        id: service.id,
+        meta: service.meta,
+        spec: ServiceSpec {
+            mode: service.spec.mode,
+            depends_on: Vec::new(),
+            ..previous.clone()
+        },
+        template_revision: proven.revision,
+        vips: service.vips.clone(),
+        previous: None,
+        proven: None,
+        update: None,
+        runs: None,
+    })
+}
+
+impl State {
+    /// Returns a service as it is with the last revision that worked, if it has a later one that has not worked yet. `None`
+    /// also if no task of that revision may start: something that it needs is gone, or its data has passed to another service.
+    #[must_use]
+    pub fn fallback(&self, service: &Service) -> Option<&Arc<Service>> {
+        service.proven.as_ref()?;
+        let proven = self.indexes.proven_services.get(&service.id)?;
+        let template = &proven.spec.template;
+        let mounts = |of: &Service, data: &Mount| {
+            let mut mounts = of.spec.template.container.mounts.iter();
+            mounts.any(|mount| mount.source == data.source)
+        };
+        let has_passed = |data: &Mount| {
+            data.is_writable_data()
+                && data.source != MountSource::Anonymous
+                && !mounts(service, data)
+                && self.services.values().any(|other| mounts(other, data))
+        };
+        let (mut networks, mut files) = (template.networks.iter(), template.payloads.iter());
+        (networks.all(|on| self.networks.contains_key(&on.network))
+            && files.all(|file| self.payloads.contains_key(&file.payload))
+            && !template.container.mounts.iter().any(has_passed))
+        .then_some(proven)
+    }
+
+    /// Returns the configuration that a service's next task gets if no rollout is in progress.
+    #[must_use]
+    pub fn working_spec<'a>(&'a self, service: &'a Service) -> &'a ServiceSpec {
+        let has_returned = service.paused().is_some() && service.may_return_all();
+        let proven = self.fallback(service).filter(|_| has_returned);
+        proven.map_or(&service.spec, |proven| &proven.spec)
+    }
+
+    /// Returns true if a service's current revision has worked, as far as is known at the moment of its next change. A task
+    /// that is still being watched counts unless it is a restart.
+    #[must_use]
+    pub fn has_worked(&self, service: &Service, now: Timestamp) -> bool {
+        let (spec, monitor_ms) = (&service.spec, service.spec.update.monitor_ms);
+        let tasks = self.tasks_of_service(service.id);
+        let tasks = tasks.filter(|task| task.desired < TaskState::Remove);
+        let (own, earlier): (Vec<_>, Vec<_>) = tasks.partition(|t| self.is_current(service, t));
+        let has_worked = |task: &Task| match task.status.ready_ms {
+            _ if task.status.state == TaskState::Running => {
+                task.restarts == 0 || now.since_ms(task.meta.updated_at) >= monitor_ms
+            }
+            _ if task.status.state == TaskState::Complete && task.has_exited() => {
+                spec.template.restart.condition != RestartCondition::Any
+            }
+            ready_ms => ready_ms.is_some_and(|ms| ms >= monitor_ms),
+        };
+        if service.proven.is_some() {
+            return service.paused().is_none()
+                && !earlier.iter().any(|task| task.is_running())
+                && own.iter().any(|task| has_worked(task));
+        }
+        // The task history may no longer show it. The update of a job completes before the job has run.
+        let is_known = service
+            .update
+            .as_ref()
+            .is_some_and(|update| match update.state {
+                UpdateState::Completed => !spec.job,
+                state => state.is_rollback() && service.paused().is_none(),
+            });
+        own.is_empty() || is_known || own.iter().any(|task| has_worked(task))
+    }
+
+    /// Returns true if another service of its stack waits for a job to complete.
+    #[must_use]
+    pub fn is_awaited_job(&self, job: &Service) -> bool {
+        let stack = job.spec.stack.iter().filter(|_| job.spec.job);
+        let others = stack.flat_map(|stack| self.services_of_stack(stack));
+        let mut dependencies = others.flat_map(|other| &other.spec.depends_on);
+        dependencies
+            .any(|on| on.condition == DependencyCondition::Completed && on.service == job.spec.name)
+    }
+
+    /// Returns the number of the newest release that gives a service this template.
+    #[must_use]
+    pub fn release_of(&self, service: &Service, template: &TaskTemplate) -> Option<u32> {
+        let mut releases = self.releases(service.spec.stack.as_deref()?);
+        let found = releases.find(|release| release.content.has(&service.spec.name, template))?;
+        Some(found.content.number)
+    }
+
+    /// Returns the last release that worked before the current one. After a rollback, that is a release before the restored
+    /// one: the user has left those in between.
+    #[must_use]
+    pub fn rollback_target(&self, stack: &str) -> Option<&Release> {
+        let mut releases = self.releases(stack).map(|stored| stored.content);
+        let current = releases.next()?;
+        let restored = current.restores;
+        let mut before = restored.filter(|_| current.result != ReleaseResult::Failed);
+        releases.find(|release| {
+            if before == Some(release.number) {
+                before = release.restores.or(before);
+            }
+            release.result == ReleaseResult::Succeeded
+                && before.is_none_or(|before| release.number < before)
+        })
+    }
+
+    /// Returns true if a service has the configuration of a release that has not worked, and an earlier one has.
+    #[must_use]
+    pub fn is_of_bad_release(&self, service: &Service) -> bool {
+        let spec = &service.spec;
+        spec.stack.as_deref().is_some_and(|stack| {
+            let is_bad = |release: &Release| {
+                release.result != ReleaseResult::Succeeded
+                    && release.has(&spec.name, &spec.template)
+            };
+            let newest = self.releases(stack).next();
+            newest.is_some_and(|it| is_bad(it.content)) && self.rollback_target(stack).is_some()
+        })
+    }
+
+    /// Returns all configurations that run or that a rollback can restore. The objects and files that they refer to are kept.
+    pub fn kept_specs(&self) -> impl Iterator<Item = &ServiceSpec> {
+        let of_services = self.services.values().flat_map(|service| service.specs());
+        of_services.chain(self.released_specs())
+    }
+
+    /// Returns the configurations of all releases.
+    pub fn released_specs(&self) -> impl Iterator<Item = &ServiceSpec> {
+        let releases = self.records::<Release>();
+        releases.flat_map(|release| &release.content.services)
+    }
+}

@@ -1,0 +1,56 @@
+//! Notices of a deploy. Those that the stack's last deploy has printed are only counted.
+
+use crate::client::Client;
+use crate::commands::stack::history;
+use crate::output::plural;
+use crate::progress::Progress;
+use api::model::notice_digest;
+
+/// Notices of one command.
+#[derive(Default)]
+pub struct Notices {
+    /// Digests of the last deploy's notices.
+    known: Vec<u64>,
+    /// Digests of this command's notices.
+    own: Vec<u64>,
+}
+
+impl Notices {
+    /// Fetches the notices of a stack's last deploy. Without an answer, as for a new stack, all are printed.
+    pub async fn of_stack(client: &Client, stack: &str) -> Self {
+        let history = history::fetch(client, stack).await;
+        Self {
+            known: history.unwrap_or_default().notices,
+            own: Vec::new(),
+        }
+    }
+
+    /// Prints a notice unless it is known.
+    pub fn print(&mut self, notice: &str) {
+        let digest = notice_digest(notice);
+        self.own.push(digest);
+        if !self.known.contains(&digest) {
+            Progress::start().print(notice);
+        }
+    }
+
+    /// Returns the digests of the notices so far, and of further ones.
+    pub fn digests(&self, further: &[String]) -> Vec<u64> {
+        let further = further.iter().map(|notice| notice_digest(notice));
+        self.own.iter().copied().chain(further).collect()
+    }
+
+    /// Prints the number of notices that were left out.
+    pub fn finish(self) {
+        let count = self.own.iter().filter(|it| self.known.contains(it)).count();
+        if count > 0 {
+            let (noun, pronoun) = (
+                plural(count, "notice", "notices"),
+                plural(count, "it", "them"),
+            );
+            Progress::start().print(&format!(
+                "{count} {noun} as in the last deploy; `clusterctl deploy --plan` shows {pronoun}"
+            ));
+        }
+    }
+}

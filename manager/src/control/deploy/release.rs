@@ -1,0 +1,107 @@
+//! Records a deploy or a rollback as a release of its stack, and removes old releases. Pure.
+
+use super::Plan;
+use api::model::{
+    LEVEL_RELEASES, RELEASES_KEPT, Release, ReleaseResult, ServiceSpec, notice_digest, release_text,
+};
+use api::state::{Op, State};
+use scheduler::releases::{closed, works};
+
+/// Maximum number of notices that a release remembers.
+const NOTICES_MAX: usize = 500;
+
+/// Origin of a release.
+#[derive(Debug, Default)]
+pub struct Author {
+    /// User, as in events.
+    pub user: String,
+    /// Description by the user.
+    pub message: String,
+    /// Digests of the notices that the client has printed itself.
+    pub notices: Vec<u64>,
+}
+
+fn specs(state: &State, stack: &str) -> Vec<ServiceSpec> {
+    let services = state.services_of_stack(stack);
+    let mut specs: Vec<_> = services.map(|service| service.spec.clone()).collect();
+    specs.sort_by(|a, b| a.name.cmp(&b.name));
+    specs
+}
+
+impl Plan {
+    /// Adds a release if the plan changes the stack. `before` is the state without the plan.
+    pub(super) fn record(&mut self, before: &State, stack: &str, author: &Author) {
+        if before.level() < LEVEL_RELEASES {
+            return;
+        }
+        let own = self.reply.notes.iter().map(|note| notice_digest(note));
+        let notices = own.chain(author.notices.iter().copied());
+        let notices = notices.take(NOTICES_MAX).collect();
+        let last = before.releases(stack).next().map(|last| last.content);
+        let reply = &self.reply;
+        let lists = [&reply.created, &reply.updated, &reply.removed];
+        // Without a release, the next rollback would have the same target.
+        let moves_back = (reply.restores.zip(last))
+            .is_some_and(|(to, last)| last.number != to && last.restores != Some(to));
+        if lists.iter().all(|list| list.is_empty()) && !moves_back {
+            let last = last.filter(|last| last.notices != notices).cloned();
+            let noted = last.map(|last| put(before, Release { notices, ..last }));
+            return self.ops.extend(noted);
+        }
+        let found = Release {
+            stack: stack.to_owned(),
+            number: last.map_or(0, |last| last.number) + 1,
+            message: "the stack as other commands had left it".into(),
+            services: specs(before, stack),
+            ..Release::default()
+        };
+        // Such as Docker's client, `service update`, or an earlier version of clusterd.
+        let is_unrecorded = last.is_none_or(|last| {
+            let is_known = |spec: &ServiceSpec| last.has(&spec.name, &spec.template);
+            last.result == ReleaseResult::Succeeded && !found.services.iter().all(is_known)
+        });
+        let earlier = if is_unrecorded { Some(&found) } else { last };
+        let earlier = earlier.filter(|_| !self.is_new);
+        let earlier = earlier.and_then(|earlier| closed(before, earlier, self.at));
+        let number = earlier.as_ref().or(last).map_or(0, |it| it.number) + 1;
+        // Its result decides which configuration of a job a rollback restores.
+        if let Some(earlier) = earlier
+            && self.push(put(before, earlier))
+        {
+            self.ops.rotate_right(1);
+        }
+        let mut release = Release {
+            stack: stack.to_owned(),
+            number,
+            user: author.user.clone(),
+            message: release_text(&author.message),
+            restores: self.reply.restores,
+            services: specs(&self.state, stack),
+            notices,
+            ..Release::default()
+        };
+        if works(&self.state, &release, self.at) {
+            release.result = ReleaseResult::Succeeded;
+        }
+        self.push(put(before, release));
+        self.reply.release = Some(number);
+        self.ops.extend(surplus(&self.state, stack));
+    }
+}
+
+fn put(state: &State, release: Release) -> Op {
+    state.put_record(&release.record_name(), release)
+}
+
+/// Returns the removals of a stack's old releases, except that of the last one that worked.
+fn surplus(state: &State, stack: &str) -> Vec<Op> {
+    let mut earlier = state.releases(stack).skip(1).map(|stored| stored.content);
+    let worked = earlier.find(|release| release.result == ReleaseResult::Succeeded);
+    let old = state.releases(stack).skip(RELEASES_KEPT);
+    old.filter(|old| worked.is_none_or(|worked| worked.number != old.content.number))
+        .map(|old| Op::remove_record::<Release>(old.name))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -180,6 +180,23 @@ shown node2 clusterctl exec shop_web.1 getent hosts redis
 shown node1 clusterctl service scale shop_redis=2
 shown node1 clusterctl service ls
 
+title "A release that ends at once fails, and the page counts on"
+bold "node1\$ cat vagrant/examples/broken.yml"
+grep -v '^#' vagrant/examples/broken.yml
+shown node1 clusterctl service scale shop_redis=1
+broken=(clusterctl deploy -m "A typo" -c vagrant/examples/flask-redis.yml -c vagrant/examples/broken.yml shop)
+bold "node1\$ ${broken[*]}"
+answer=$(timeout 330 lab run node1 -- "${broken[@]}" 2>&1) && fail "the broken release was deployed: $answer"
+printf '%s\n' "$answer"
+grep -q Traceback <<<"$answer" || fail "the deploy shows no traceback"
+bold "\$ curl http://$node1:5000/"
+answer=$(curl -fsS --max-time 10 --retry 30 --retry-delay 1 --retry-all-errors "http://$node1:5000/" 2>/dev/null) ||
+    fail "the page does not answer"
+grep "I have been seen $((last + 1)) times" <<<"$answer" || fail "it does not count on after $last: $answer"
+shown node1 clusterctl service ls
+shown node1 clusterctl stack history shop
+shown node1 clusterctl stack rollback shop
+
 title "One line adds HTTPS, on both nodes"
 bold "node1\$ cat vagrant/examples/https.yml"
 grep -v '^#' vagrant/examples/https.yml

@@ -40,6 +40,7 @@ mod packets;
 mod recovery;
 mod refusals;
 mod released;
+mod releases;
 mod remote;
 mod restart;
 mod roles;

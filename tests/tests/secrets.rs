@@ -188,8 +188,7 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
 
     start_without_managers(&manager, &user)?;
 
-    // New content creates a new version and replaces the task. The earlier version is kept for a rollback, until the
-    // service changes again.
+    // New content creates a new version and replaces the task. The earlier version is kept with its release.
     let before = task(&manager)?.0;
     fs::write(&password, NEW)?;
     deploy()?;
@@ -197,11 +196,10 @@ fn scenario(lab: &Lab, dir: &Path) -> Result<()> {
         Ok(inside(&manager, &["cat", "/run/secrets/password"])? == NEW)
     })?;
     assert_ne!(task(&manager)?.0, before);
-    assert!(listed(&manager)?.contains(&("s_password".into(), Some(1))));
     ctl(&manager, &["service", "restart", "s_t"])?;
-    wait_for("the earlier version is removed", LIMIT, || {
-        Ok(listed(&manager)? == [("given".into(), None), ("s_password".into(), Some(2))])
-    })?;
+    for version in [1, 2] {
+        assert!(listed(&manager)?.contains(&("s_password".into(), Some(version))));
+    }
 
     ctl(&manager, &["stack", "rm", "s"])?;
     wait_for("the stack's secrets are removed", LIMIT, || {

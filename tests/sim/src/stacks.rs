@@ -9,7 +9,7 @@ use api::model::{
     UpdatePolicy,
 };
 use api::state::{Op, State};
-use manager::decisions::plan;
+use manager::decisions::{Author, Rollback, plan, rollback};
 use std::collections::BTreeMap;
 
 /// Placeholder of a task's slot.
@@ -48,13 +48,22 @@ pub fn volumes(template: &TaskTemplate, slot: u32) -> Vec<String> {
     template.container.mounts.iter().filter_map(name).collect()
 }
 
-/// Returns the changes that deploy a random version of one of three stacks. None if the deploy is refused.
+/// Returns the changes that deploy a random version of one of three stacks, or that roll it back. None if that is refused.
 #[must_use]
 pub fn deploy(state: &State, random: &mut Random, at: Timestamp) -> Option<Vec<Op>> {
     let spec = stack(random);
-    plan(state, &spec, at, || random.id())
-        .ok()
-        .map(|(ops, _)| ops)
+    let author = Author::default();
+    let planned = match state.rollback_target(&spec.name).is_some() && random.chance(25) {
+        true => {
+            let request = Rollback {
+                stack: &spec.name,
+                ..Rollback::default()
+            };
+            rollback(state, &request, &author, at, || random.id())
+        }
+        false => plan(state, &spec, &author, at, || random.id()),
+    };
+    planned.ok().map(|(ops, _)| ops)
 }
 
 fn stack(random: &mut Random) -> StackSpec {

@@ -43,6 +43,7 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
         .chain(own)
         .chain(ports::ROWS)
         .chain(routes::ROWS)
+        .chain(super::releases::ROWS)
         .chain(volumes::ROWS)
         .chain(backups::ROWS)
         .chain(failover::ROWS)
@@ -332,6 +333,7 @@ mod tests {
                 &services::ROWS[..],
                 &ports::ROWS[..],
                 &routes::ROWS[..],
+                &crate::bench::releases::ROWS[..],
                 &volumes::ROWS[..],
                 &backups::ROWS[..],
                 &failover::ROWS[..],

@@ -21,6 +21,7 @@ pub mod memory;
 pub mod net;
 pub mod ours;
 pub mod ports;
+pub mod releases;
 pub mod resolve;
 pub mod routes;
 pub mod scale;

@@ -118,6 +118,8 @@ fn run(cli: &Cli) -> Result<()> {
                 "port-change" => changes::measure(&bin_dir),
                 "routes" => routes::measure(&bin_dir),
                 "route-requests" => routes::failed_requests(&bin_dir),
+                "bad-releases" => cluster_tests::bench::releases::bad(&bin_dir),
+                "many-releases" => cluster_tests::bench::releases::many(&bin_dir),
                 "history" => cluster_tests::bench::history::measure(&bin_dir),
                 "dashboard" => cluster_tests::bench::dashboard::measure(&bin_dir),
                 "floor-100" => floor::measure(),

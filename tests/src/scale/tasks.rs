@@ -83,6 +83,7 @@ fn service(number: u32, replicas: u32) -> Op {
         },
         template_revision: 0,
         previous: None,
+        proven: None,
         runs: None,
         update: None,
         vips: BTreeMap::new(),

@@ -163,6 +163,27 @@ fn updates_keep_what_the_user_does(manager: Shell<'_>, browser: &mut Browser) ->
     manager.prints("c service ls", "3/3")
 }
 
+fn a_stack_is_rolled_back_to_a_named_release(
+    manager: Shell<'_>,
+    browser: &mut Browser,
+) -> Result<()> {
+    for version in [1, 2] {
+        let settings =
+            format!("environment: [V={version}], deploy: {{update_config: {{monitor: 1ms}}}}");
+        manager.write(&format!("services: {{app: {{<<: *idle, {settings}}}}}"))?;
+        manager.ok(&format!("c deploy -m '{MARKUP}' r"))?;
+    }
+    browser.open("stack?name=r")?;
+    browser.shows("#release-2", MARKUP)?;
+    browser.click("#heading", "Roll back to release 1")?;
+    browser.shows("dialog .command", "clusterctl stack rollback --to 1 r")?;
+    browser.click("dialog", "Roll back")?;
+    browser.shows("#release-3", "rollback to 1")?;
+    browser.shows("#service-r_app", "release 3")?;
+    manager.prints_soon("c exec r_app env", "V=1")?;
+    manager.ok("c stack rm r").map(drop)
+}
+
 fn a_backup_outlives_its_page(manager: Shell<'_>, browser: &mut Browser) -> Result<()> {
     manager.ok("c repository create --generate-key spare /mnt/backups")?;
     browser.open("volumes")?;
@@ -197,6 +218,7 @@ fn the_link_opens_a_live_dashboard_once() {
         a_pasted_file_is_deployed_after_its_plan(manager, &mut browser)?;
         markup_stays_text(manager, &mut browser)?;
         updates_keep_what_the_user_does(manager, &mut browser)?;
+        a_stack_is_rolled_back_to_a_named_release(manager, &mut browser)?;
         a_backup_outlives_its_page(manager, &mut browser)?;
         tasks_move_on_the_screen(lab, &mut browser)?;
         ensure!(browser.faults.is_empty(), "{:#?}", browser.faults);

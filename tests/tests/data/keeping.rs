@@ -46,13 +46,11 @@ fn no_prune_removes_what_a_stopped_service_needs_even_without_a_manager() {
         manager.prints_soon("c service scale s_db=1", "")?;
         manager.prints(READ, "precious")?;
 
-        // A move would stop the task, and its successor couldn't start.
+        // A move stops the task. The update can't start, so the revision that worked does.
         manager.write(&DB.replace("*idle,", "*idle, image: '127.0.0.1:1/db',"))?;
-        manager.fails(
-            "c deploy -d s; c volume move s_data node1",
-            "is not finished",
-        )?;
-        manager.ok("c service rollback s_db")?;
+        manager.prints("c deploy -d s; c volume move s_data node1", "s_db 1/1")?;
+        manager.prints(READ, "precious")?;
+        manager.ok("c service rollback s_db; c volume move s_data node2")?;
 
         manager.deploy("services: {db: *idle}")?;
         worker.ok("docker volume prune -af")?;

@@ -44,6 +44,7 @@ fn a_standby_follows_moves_and_takes_over_from_a_lost_node() {
         manager.prints("c volume ls", "old)")?;
 
         // Rounds send deltas, and write nothing to the log.
+        manager.prints_soon("c stack history s", "succeeded")?;
         let revision = "c volume sync s_data >/dev/null; c status --format json | jq '.. | .revision? // empty' | head -1";
         let before = manager.ok(revision)?;
         manager.prints(

@@ -81,7 +81,13 @@ fn nodes(world: &World, state: &State) -> Option<String> {
 /// Returns true if a slot may stay without a running task: its last task has ended, and the restart policy allows no
 /// other.
 fn is_finished(state: &State, service: &Service, tasks: &[&Task]) -> bool {
-    let restart = &service.spec.template.restart;
+    let proven = state.fallback(service).filter(|_| service.is_halted());
+    let ends = |service: &Service| {
+        let restart = &service.spec.template.restart;
+        restart.condition != RestartCondition::Any
+            || restart.max_attempts.is_some()
+            || service.spec.job
+    };
     let newest = |ended: bool| {
         let tasks = tasks
             .iter()
@@ -93,9 +99,10 @@ fn is_finished(state: &State, service: &Service, tasks: &[&Task]) -> bool {
     let has_ended = |task: &&Task| task.status.state.is_ended() || is_replaced(task);
     tasks.iter().all(has_ended)
         && newest(true) >= newest(false)
-        && (restart.condition != RestartCondition::Any
-            || restart.max_attempts.is_some()
-            || service.spec.job)
+        && match proven {
+            Some(proven) if tasks.iter().all(|task| service.may_return(task.slot)) => ends(proven),
+            _ => ends(service),
+        }
 }
 
 /// Returns true if a task's node is down. The state of the task is then unknown.
@@ -154,6 +161,13 @@ fn is_on_active_node(state: &State, tasks: &[&Task]) -> bool {
 fn service(world: &World, state: &State, service: &Service) -> Option<String> {
     let replicas = state.desired_tasks(service);
     let name = &service.spec.name;
+    // A job that a rollback doesn't run keeps the history of its slots.
+    if service.is_skipped() {
+        let waits = state
+            .tasks_of_service(service.id)
+            .any(|task| task.node.is_none());
+        return waits.then(|| format!("the skipped job {name} has a task without a node"));
+    }
     let mut slots: BTreeMap<u32, Vec<&Task>> = BTreeMap::new();
     let is_unreachable =
         |task: &Task| task.desired == TaskState::Remove && is_node_down(state, task);

@@ -6,6 +6,7 @@ mod containers_keep_running;
 pub mod converges;
 mod everything_is_bounded;
 mod exclusive_slots_run_once;
+mod failed_releases_cost_no_capacity;
 mod healthy_nodes_stay_up;
 mod nodes_receive_only_their_own;
 mod one_leader_per_term;
@@ -65,6 +66,7 @@ pub fn all(managers: usize) -> Vec<Box<dyn Invariant>> {
         Box::new(healthy_nodes_stay_up::State::default()),
         Box::new(containers_keep_running::State),
         Box::new(updates_keep_services_up::State),
+        Box::new(failed_releases_cost_no_capacity::State::default()),
         Box::new(tasks_find_their_data::State::default()),
         Box::new(standbys_never_write_twice::State::default()),
         Box::new(standbys_are_whole::State),

@@ -25,23 +25,23 @@ impl Invariant for State {
         };
         let mut pass = Pass::default();
         for op in decision.transactions.iter().flat_map(|t| &t.ops) {
-            let (service, node, ports) = match op {
+            let (task, node, ports) = match op {
                 // A prefetch takes nothing from its node.
                 Op::CreateTask(task) if task.is_prefetch() => continue,
-                Op::CreateTask(task) => (task.service, task.node, &task.ports),
+                Op::CreateTask(task) => (&**task, task.node, &task.ports),
                 Op::AssignTask {
                     id, node, ports, ..
                 } => {
                     let Some(task) = state.tasks().get(id) else {
                         continue;
                     };
-                    (task.service, Some(*node), ports)
+                    (&**task, Some(*node), ports)
                 }
                 _ => continue,
             };
             if let Some(node) = node {
-                check_placement(state, service, node, ports, &mut pass)?;
-                check_demands(state, service, node, &mut pass)?;
+                check_placement(state, task, node, ports, &mut pass)?;
+                check_demands(state, task, node, &mut pass)?;
             }
         }
         Ok(())
@@ -56,15 +56,17 @@ struct Pass {
     global: BTreeSet<(ServiceId, NodeId)>,
 }
 
+/// Returns a task's service with the settings of the task's revision.
+fn service_of<'a>(state: &'a Cluster, task: &Task) -> Option<&'a Service> {
+    let service = state.services().get(&task.service)?;
+    let proven = state.fallback(service);
+    let proven = proven.filter(|it| it.template_revision == task.template_revision);
+    Some(proven.unwrap_or(service))
+}
+
 /// Checks the memory and the mode of a service.
-fn check_demands(
-    state: &Cluster,
-    service: ServiceId,
-    id: NodeId,
-    pass: &mut Pass,
-) -> Result<(), String> {
-    let (Some(node), Some(service)) = (state.nodes().get(&id), state.services().get(&service))
-    else {
+fn check_demands(state: &Cluster, task: &Task, id: NodeId, pass: &mut Pass) -> Result<(), String> {
+    let (Some(node), Some(service)) = (state.nodes().get(&id), service_of(state, task)) else {
         return Ok(());
     };
     let name = &service.spec.name;
@@ -97,13 +99,12 @@ fn check_demands(
 
 fn check_placement(
     state: &Cluster,
-    service: ServiceId,
+    task: &Task,
     id: NodeId,
     ports: &[PublishedPort],
     pass: &mut Pass,
 ) -> Result<(), String> {
-    let (Some(node), Some(service)) = (state.nodes().get(&id), state.services().get(&service))
-    else {
+    let (Some(node), Some(service)) = (state.nodes().get(&id), service_of(state, task)) else {
         return Err(format!(
             "a task is placed on node {id}, which does not exist"
         ));
@@ -123,7 +124,9 @@ fn check_placement(
         ));
     }
     let mut tasks = state.tasks_of_service(service.id);
-    if !tasks.any(|task| task.node.is_some())
+    let is_proven = state.services()[&service.id].template_revision != task.template_revision;
+    if !is_proven
+        && !tasks.any(|task| task.node.is_some())
         && let Some(other) = missing_dependency(state, service)
     {
         return Err(format!("{name} starts before {other}, which it depends on"));

@@ -62,7 +62,13 @@ impl World {
         changes.extend(self.remove_copies(host, &state));
         work.steps += 1;
         if work.steps % DEPLOY_STEPS == 5 && !self.repaired && state.cluster().is_some() {
-            let planned = plan(&state, &database.stack(self.now), now, || self.random.id());
+            let planned = plan(
+                &state,
+                &database.stack(self.now),
+                &Default::default(),
+                now,
+                || self.random.id(),
+            );
             changes.extend(planned.ok().map(|(ops, _)| ops));
         }
         self.later(host, STEP_MS, Timer::Standbys { term, work });

@@ -1,10 +1,7 @@
 //! An acknowledged write is missing only after the loss of a node or a restore, and only if it is later than the instant
 //! that the cluster has stated.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 
@@ -43,7 +40,7 @@ pub fn note_promotion(cluster: &mut Cluster<'_>) -> Result<()> {
         return Ok(());
     };
     let instant_ms = promotion.taken_at_ms;
-    if mem::replace(&mut cluster.promoted_ms, Some(instant_ms)) != Some(instant_ms) {
+    if cluster.promoted_ms.replace(instant_ms) != Some(instant_ms) {
         let (from, instant) = (promotion.from, time(instant_ms));
         (cluster.print)(&format!("   failover from {from} to the copy of {instant}"));
         if cluster.may_fail_over {

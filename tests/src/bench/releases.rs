@@ -175,12 +175,12 @@ pub fn many(bin_dir: &Path) -> Result<Vec<Figure>> {
         shell(&lab, &format!("touch -d '2 hours ago' {files}/*"))?.checked()?;
         let is_collected = || {
             let images = number(&lab, "clusterctl images -q | sort -u | wc -l")?;
-            Ok(images <= 11.0 && number(&lab, &format!("ls {files} | wc -l"))? <= 10.0)
+            // Beside ten builds: the base image, and the named build of the removed services, which stays for an hour.
+            Ok(images <= 12.0 && number(&lab, &format!("ls {files} | wc -l"))? <= 10.0)
         };
         wait_for("ten builds and project files are left", LIMIT, is_collected)?;
         let daemon = lab.node(1).clusterd()?.context("clusterd has ended")?;
-        let state =
-            "clusterctl backup create --generate-key --force state >/dev/null 2>&1; wc -c <state";
+        let state = "clusterctl backup --generate-key --force state >/dev/null 2>&1; wc -c <state";
         let disk = |folders: &str| {
             number(
                 &lab,

@@ -43,7 +43,7 @@ pub fn suffer<'a>(cluster: &mut Cluster<'a>, fault: Fault, node: Node<'a>) -> Re
         FaultKind::KilledDaemon => {}
         FaultKind::FullDisk => drop(node.run_ok(["rm", "/srv/filler", "/srv/filler2"])?),
     }
-    // As systemd does.
+    // Restart a daemon that has ended, as systemd does.
     if node.clusterd()?.is_none() {
         node.start()?;
     }

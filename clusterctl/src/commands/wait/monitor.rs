@@ -123,7 +123,7 @@ impl<'c> Monitor<'c> {
         let (mut poll, mut counts) = (Poll::default(), Vec::new());
         let (mut running, mut wanted) = (0, 0);
         if self.options.await_update {
-            // Those that have failed themselves come before those that wait for them.
+            // Report failed services before the services that wait for them.
             let mut rows: Vec<&ServiceRow> = services.iter().collect();
             rows.sort_by_key(|row| (!row.service.is_halted(), !row.service.spec.job));
             for row in rows {

@@ -80,7 +80,7 @@ fn template_of(source: &ServiceSpec, start: &ExecStart) -> TaskTemplate {
     container.command = Some(start.args.clone());
     container.tty = start.terminal.is_some();
     container.stdin_open = true;
-    // As process 1, most programs would ignore Ctrl-C.
+    // An init process passes Ctrl-C on. Most programs ignore it when they are process 1.
     container.init = true;
     container.healthcheck = Some(HealthCheck {
         test: vec!["NONE".into()],

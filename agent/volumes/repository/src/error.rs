@@ -35,6 +35,8 @@ pub enum ErrorKind {
     Storage,
     /// A file that is saved or restored can't be read or written.
     Files,
+    /// The target of a restore lacks room.
+    NoSpace,
     /// The child process ended without a result.
     Crashed,
 }

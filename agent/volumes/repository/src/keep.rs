@@ -95,6 +95,7 @@ mod tests {
             files: 0,
             bytes: 0,
             bytes_added: 0,
+            sizes: [].into(),
         };
         times.into_iter().enumerate().map(snapshot).collect()
     }

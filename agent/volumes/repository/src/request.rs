@@ -88,7 +88,9 @@ operations! {
     Backup -> Saved,
     List -> Vec<Snapshot>,
     Restore -> Restored,
+    ReadFile -> Restored,
     Forget -> Forgotten,
+    Prune -> Pruned,
     Check -> Checked,
 }
 
@@ -105,15 +107,19 @@ pub struct Opened {
     pub created: bool,
     /// The key of the repository's files. It doesn't reveal the passphrase.
     pub key: Secret,
+    /// The bucket's region, if the server named another one than [`Access::region`]. Else empty.
+    pub region: String,
 }
 
-/// Saves folders as one snapshot. The folders must not change meanwhile.
+/// Saves folders or a stream as one snapshot. The folders must not change meanwhile.
 ///
 /// A file is read unless the latest snapshot of the same cluster, group and host has it with the
 /// same inode, size, mtime and ctime.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Backup {
+    /// Empty if there is a stream.
     pub folders: Vec<Folder>,
+    pub stream: Option<Stream>,
     pub cluster: String,
     /// Names the series of snapshots that [`Forget`] thins out.
     pub group: String,
@@ -135,11 +141,26 @@ pub struct Folder {
     pub index: Option<PathBuf>,
 }
 
+/// The output of a program, saved as one file.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Stream {
+    /// A FIFO. The caller keeps it open for writing from before the run until a report of
+    /// [`Phase::Saving`] or the end of the run.
+    pub source: PathBuf,
+    /// A file that the caller creates after the program has succeeded, and before it closes the
+    /// FIFO. Without the file, the backup fails.
+    pub complete: PathBuf,
+    /// Absolute path of the file in the snapshot, such as `/dumps/shop_db`.
+    pub path: String,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Saved {
     pub snapshot: Snapshot,
     /// Files that were new or changed.
     pub files_read: u64,
+    /// Damage of the repository that doesn't affect this snapshot.
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,6 +179,15 @@ pub struct Snapshot {
     pub bytes: u64,
     /// Growth of the repository, after deduplication and compression.
     pub bytes_added: u64,
+    /// By path. Empty in a snapshot with several paths from restic or an earlier release.
+    pub sizes: BTreeMap<String, Size>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Size {
+    /// Entries that are no folders.
+    pub files: u64,
+    pub bytes: u64,
 }
 
 /// Lists the snapshots that match all given fields, oldest first. Leaves out damaged ones, so that
@@ -177,6 +207,16 @@ pub struct Restore {
     pub snapshot: String,
     pub path: String,
     /// An empty folder. It gets the owner and mode of the saved folder.
+    pub target: PathBuf,
+}
+
+/// Writes the verified content of one file of a snapshot to a FIFO.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ReadFile {
+    /// An ID, or the unambiguous start of one.
+    pub snapshot: String,
+    pub path: String,
+    /// A FIFO that the caller has open for reading and writing.
     pub target: PathBuf,
 }
 
@@ -218,6 +258,25 @@ pub struct Forgotten {
     pub removed: Vec<String>,
     pub kept: u64,
     pub pruned: bool,
+    /// Path and ID of each snapshot that stays only because the path lost most of its data after it.
+    pub held: Vec<(String, String)>,
+}
+
+/// Removes snapshots, and then deletes unused data. Works in a full folder too.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Prune {
+    /// IDs, or their unambiguous starts.
+    pub remove: Vec<String>,
+    /// Also reads all data, repairs the index, and removes the snapshots that can't be restored.
+    pub remove_damaged: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pruned {
+    pub removed: Vec<String>,
+    /// Size of the repository's data.
+    pub bytes_before: u64,
+    pub bytes_after: u64,
 }
 
 /// Checks that all snapshots are complete.

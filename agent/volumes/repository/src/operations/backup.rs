@@ -43,6 +43,7 @@ pub(super) fn backup(session: Session, mut request: Backup) -> Result<Saved> {
     Ok(Saved {
         snapshot: describe(&file),
         files_read,
+        warnings: Vec::new(),
     })
 }
 

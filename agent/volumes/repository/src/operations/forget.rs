@@ -44,6 +44,7 @@ pub(super) fn forget(session: &Session, request: &Forget) -> Result<Forgotten> {
     Ok(Forgotten {
         kept: (series.len() - removed.len()) as u64,
         removed,
+        held: Vec::new(),
         pruned: request.prune && prune(session)?,
     })
 }

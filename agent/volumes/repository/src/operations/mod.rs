@@ -72,6 +72,9 @@ pub fn perform(
         AnyOperation::Restore(restore) => json(restore::restore(session, &restore)?),
         AnyOperation::Forget(forget) => json(forget::forget(&session, &forget)?),
         AnyOperation::Check(check) => json(check::check(&session, &check)?),
+        AnyOperation::ReadFile(_) | AnyOperation::Prune(_) => {
+            Err(ErrorKind::Invalid.error("unsupported operation"))
+        }
     }?;
     locks.release();
     Ok(output)

@@ -65,7 +65,15 @@ pub fn open(
         )));
     }
     let key = Secret(serde_json::to_string(&repository.key()).expect("a key is valid JSON"));
-    Ok((repository, Opened { id, created, key }))
+    Ok((
+        repository,
+        Opened {
+            id,
+            created,
+            key,
+            region: String::new(),
+        },
+    ))
 }
 
 fn decode_key(text: &Secret) -> Option<MasterKey> {

@@ -82,5 +82,6 @@ pub fn describe(file: &SnapshotFile) -> Snapshot {
         files: summary.total_files_processed,
         bytes: summary.total_bytes_processed,
         bytes_added: summary.data_added_packed,
+        sizes: [].into(),
     }
 }

@@ -92,6 +92,7 @@ impl Fixture {
     pub fn backup(&self) -> Backup {
         Backup {
             folders: vec![folder(&self.source, "/volumes/db")],
+            stream: None,
             cluster: "one".into(),
             group: "shop_db".into(),
             host: "node1".into(),

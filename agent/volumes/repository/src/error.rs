@@ -56,6 +56,17 @@ pub fn damaged(problem: impl std::fmt::Display) -> Error {
     ))
 }
 
+/// For damage that [`crate::Prune`] cures. The caller replaces NAME with the repository's name.
+pub fn lost(problem: impl std::fmt::Display) -> Error {
+    ErrorKind::Damaged.error(format!(
+        "the repository has lost data: {problem}; remove the damaged snapshots with `clusterctl repository prune --damaged NAME`"
+    ))
+}
+
+/// The cure for a full storage.
+pub const FREE_SPACE: &str =
+    "free space there, or delete snapshots and unused data with `clusterctl repository prune NAME`";
+
 /// For errors that name their file.
 pub fn files(error: io::Error) -> Error {
     ErrorKind::Files.error(error.to_string())

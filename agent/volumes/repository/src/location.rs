@@ -90,6 +90,19 @@ impl Bucket {
             _ => "us-east-1",
         }
     }
+
+    /// AWS's host without a region serves only the buckets in `us-east-1`.
+    pub(crate) fn endpoint_in(&self, region: &str) -> String {
+        match self.host == "s3.amazonaws.com" && region != "us-east-1" {
+            true => self.endpoint.replace("//s3.", &format!("//s3.{region}.")),
+            false => self.endpoint.clone(),
+        }
+    }
+
+    pub(crate) fn is_loopback(&self) -> bool {
+        let address = self.host.trim_matches(['[', ']']).parse::<IpAddr>();
+        self.host == "localhost" || address.is_ok_and(|address| address.is_loopback())
+    }
 }
 
 /// Returns true for the addresses at which clouds hand out a machine's credentials.
@@ -135,6 +148,12 @@ mod tests {
         let region = |text| bucket(text).default_region().to_owned();
         assert_eq!(region("s3:s3.eu-west-1.example.test/b"), "eu-west-1");
         assert_eq!(region("s3:s3.home.example.test/b"), "us-east-1");
+        let endpoint = |text| bucket(text).endpoint_in("eu-west-1");
+        assert_eq!(
+            endpoint("s3:s3.amazonaws.com/b"),
+            "https://s3.eu-west-1.amazonaws.com"
+        );
+        assert_eq!(endpoint("s3:s3.example.test/b"), "https://s3.example.test");
     }
 
     #[test]

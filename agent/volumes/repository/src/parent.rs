@@ -17,6 +17,7 @@ pub const ARGUMENT: &str = "repository";
 pub const THIS_PROGRAM: &str = "/proc/self/exe";
 
 const STDERR_BYTES_MAX: u64 = 2000;
+const PROXY_VARIABLES: [&str; 4] = ["HTTPS_PROXY", "HTTP_PROXY", "ALL_PROXY", "NO_PROXY"];
 
 /// A line of the child's output.
 #[derive(Serialize, Deserialize)]
@@ -47,12 +48,14 @@ pub async fn run<O: Operation>(
         .map_err(|error| ErrorKind::Invalid.error(format!("invalid request: {error}")))?;
     line.push(b'\n');
 
-    let roots = ["SSL_CERT_FILE", "SSL_CERT_DIR"].into_iter();
+    let proxies = PROXY_VARIABLES.map(|name| [name.to_owned(), name.to_lowercase()]);
+    let roots = ["SSL_CERT_FILE", "SSL_CERT_DIR"].map(str::to_owned);
+    let inherited = proxies.into_iter().flatten().chain(roots);
     let mut child = Command::new(program.as_ref())
         .arg0("clusterd")
         .arg(ARGUMENT)
         .env_clear()
-        .envs(roots.filter_map(|name| Some((name, std::env::var_os(name)?))))
+        .envs(inherited.filter_map(|name| std::env::var_os(&name).map(|value| (name, value))))
         // rustic_core writes times with the local offset, which would make equal trees differ.
         .env("TZ", "UTC0")
         // A Ctrl-C in the parent's terminal must leave the child time to remove its lock.

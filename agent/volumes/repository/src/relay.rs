@@ -36,12 +36,14 @@ enum Call {
     Write(String),
     Remove(String),
     RemoveDrafts,
+    Room,
 }
 
 #[derive(Default, Serialize, Deserialize)]
 struct Answer {
     files: Vec<Stored>,
     is_missing: bool,
+    room: Option<u64>,
 }
 
 fn send(output: impl Write, header: &impl Serialize, body: &[Bytes]) -> io::Result<()> {
@@ -99,6 +101,7 @@ fn perform(
         Call::Write(path) => folder.write(allowed(&path, true)?, vec![body])?,
         Call::Remove(path) => folder.remove(allowed(&path, true)?)?,
         Call::RemoveDrafts => folder.remove_drafts()?,
+        Call::Room => answer.room = folder.room(),
     }
     Ok(answer)
 }
@@ -190,6 +193,11 @@ impl Store for Relay {
     fn remove_drafts(&self) -> Result<()> {
         self.call(&Call::RemoveDrafts, &[]).map(drop)
     }
+
+    /// An earlier release closes the connection at this call.
+    fn room(&self) -> Option<u64> {
+        self.call(&Call::Room, &[]).ok()?.0.room
+    }
 }
 
 #[cfg(test)]
@@ -219,6 +227,7 @@ mod tests {
             Ok(Some("bc".into()))
         );
         assert_eq!(relay.list("data").unwrap()[0].bytes, 4);
+        assert!(relay.room().is_some());
         relay.remove("data/0a/0a1b").unwrap();
         assert_eq!(relay.read("data/0a/0a1b", None), Ok(None));
         for path in ["../socket", "data/../../x", "/x", "", "tmp/0a"] {

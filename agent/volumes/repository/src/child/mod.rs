@@ -25,6 +25,9 @@ const RELEASE_TIME: Duration = Duration::from_secs(4);
 
 /// Performs the request on the standard input. Must be called before the process has a second thread.
 pub fn main() -> ExitCode {
+    // `restic unlock` sends this signal to test whether the holder of a lock is alive.
+    // SAFETY: installs no handler.
+    unsafe { libc::signal(libc::SIGHUP, libc::SIG_IGN) };
     limits::apply();
     failure::catch_warnings_and_panics();
     let (message, code) = match supervise() {

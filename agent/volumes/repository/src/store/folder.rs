@@ -13,11 +13,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::{CONFIG, Store, Stored};
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, FREE_SPACE, Result};
 
 const DRAFTS: &str = "tmp";
-/// A younger draft may be the lock of a running process.
+/// A draft that is both younger and smaller may be the lock of a running process.
 const DRAFT_AGE_MIN: Duration = Duration::from_hours(1);
+const DRAFT_BYTES_MIN: u64 = 1024;
 
 pub struct Folder {
     pub root: PathBuf,
@@ -26,17 +27,22 @@ pub struct Folder {
 impl Folder {
     fn error(&self, verb: &str, path: &Path, error: &io::Error) -> Error {
         let (kind, cure) = match error.kind() {
-            io::ErrorKind::NotFound => (ErrorKind::NoRepository, "; is its disk mounted?"),
+            io::ErrorKind::NotFound => (ErrorKind::NoRepository, "is its disk mounted?"),
             io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-                (ErrorKind::Denied, "; make the folder writable for root")
+                (ErrorKind::Denied, "make the folder writable for root")
             }
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
-                (ErrorKind::Storage, "; free space there")
+                (ErrorKind::Storage, FREE_SPACE)
             }
             _ => (ErrorKind::Storage, ""),
         };
         let path = path.strip_prefix(&self.root).unwrap_or(path);
         let root = self.root.display();
+        let cure = if cure.is_empty() {
+            String::new()
+        } else {
+            format!("; {cure}")
+        };
         kind.error(match path.as_os_str().is_empty() {
             true => format!("can't {verb} the repository's folder {root}: {error}{cure}"),
             false => format!("can't {verb} {path:?} in the repository {root}: {error}{cure}"),
@@ -130,11 +136,18 @@ impl Store for Folder {
     fn remove_drafts(&self) -> Result<()> {
         for draft in self.list(DRAFTS)? {
             let is_own = draft.name.len() == 32 && u128::from_str_radix(&draft.name, 16).is_ok();
-            if is_own && (draft.modified.elapsed()).is_ok_and(|age| age > DRAFT_AGE_MIN) {
+            let is_old = (draft.modified.elapsed()).is_ok_and(|age| age > DRAFT_AGE_MIN);
+            if is_own && (is_old || draft.bytes > DRAFT_BYTES_MIN) {
                 self.remove(&format!("{DRAFTS}/{}", draft.name))?;
             }
         }
         Ok(())
+    }
+
+    fn room(&self) -> Option<u64> {
+        let stat = nix::sys::statvfs::statvfs(&self.root).ok()?;
+        // Some network file systems report no size.
+        (stat.blocks() > 0).then(|| stat.blocks_available() * stat.fragment_size())
     }
 }
 

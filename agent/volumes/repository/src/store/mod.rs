@@ -4,6 +4,8 @@ pub mod folder;
 mod s3;
 mod s3_client;
 mod s3_errors;
+mod s3_transport;
+mod verifier;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -38,8 +40,16 @@ pub trait Store: Send + Sync {
     fn write(&self, path: &str, parts: Vec<Bytes>) -> Result<()>;
     /// Succeeds if the file is missing.
     fn remove(&self, path: &str) -> Result<()>;
-    /// Removes the remains of interrupted writes.
+    /// Removes the remains of interrupted writes. Needs the exclusive lock.
     fn remove_drafts(&self) -> Result<()>;
+    /// Returns the free bytes, if they are known.
+    fn room(&self) -> Option<u64> {
+        None
+    }
+    /// Returns the region, if the server has named another one than the request.
+    fn found_region(&self) -> Option<String> {
+        None
+    }
 }
 
 pub fn open(access: &Access) -> Result<Arc<dyn Store>> {

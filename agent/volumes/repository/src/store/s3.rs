@@ -1,6 +1,7 @@
 //! A repository in a bucket of S3.
 
 use std::ops::Range;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -12,24 +13,23 @@ use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutPayload};
 use tokio::runtime::Runtime;
 
 use super::s3_errors::{self, Failure};
-use super::{CONFIG, Store, Stored, s3_client};
+use super::{Store, Stored, s3_client};
 use crate::error::{ErrorKind, Result};
 use crate::location::Bucket;
 use crate::request::Access;
 
 /// Time for retries until the server has answered once. A wrong location fails quickly.
 const FIRST_RETRY_TIME: Duration = Duration::from_secs(2);
+/// Counts from the first failure of a request.
 const RETRY_TIME: Duration = Duration::from_mins(4);
 const BACKOFF_MAX: Duration = Duration::from_secs(15);
-/// A request may take this long, plus the time for its data at the slowest rate.
-const REQUEST_TIME: Duration = Duration::from_secs(30);
-const BYTES_PER_SECOND_MIN: u64 = 16 << 10;
-/// Assumed size of a listing or a whole file.
-const UNKNOWN_BYTES: u64 = 32 << 20;
 
 pub struct S3 {
     bucket: Bucket,
+    access: Access,
     client: AmazonS3,
+    /// The region that the server has named, and the client for it.
+    found: OnceLock<(String, AmazonS3)>,
     runtime: Runtime,
     has_answered: AtomicBool,
 }
@@ -43,6 +43,8 @@ impl S3 {
             .map_err(|error| ErrorKind::Crashed.error(format!("can't start threads: {error}")))?;
         Ok(Self {
             client: s3_client::new(&bucket, access)?,
+            access: access.clone(),
+            found: OnceLock::new(),
             bucket,
             runtime,
             has_answered: AtomicBool::new(false),
@@ -53,29 +55,39 @@ impl S3 {
         Path::from(format!("{}/{path}", self.bucket.prefix))
     }
 
-    /// Sends a request that transfers about `bytes`, with retries. Returns `None` for a missing file.
+    /// Sends a request, with retries. Returns `None` for a missing file.
     fn send<T>(
         &self,
-        bytes: u64,
-        request: impl AsyncFn() -> object_store::Result<T>,
+        request: impl AsyncFn(&AmazonS3) -> object_store::Result<T>,
     ) -> Result<Option<T>> {
-        let limit = REQUEST_TIME + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN);
         let retry_time = match self.has_answered.load(Ordering::Relaxed) {
             true => RETRY_TIME,
             false => FIRST_RETRY_TIME,
         };
-        let start = Instant::now();
+        let mut first_failure = None;
         let mut backoff = Duration::from_millis(200);
         let answer = loop {
-            let attempt = async { tokio::time::timeout(limit, request()).await };
-            let failure = match self.runtime.block_on(attempt) {
-                Ok(Ok(answer)) => break Some(answer),
-                Ok(Err(error)) => s3_errors::classify(&self.bucket, &error),
-                Err(_) => s3_errors::of_connection(&self.bucket, "the request timed out"),
+            let found = self.found.get();
+            let client = found.map_or(&self.client, |(_, client)| client);
+            let failure = match self.runtime.block_on(request(client)) {
+                Ok(answer) => break Some(answer),
+                Err(error) => s3_errors::classify(&self.bucket, &error),
             };
+            let failing = first_failure.get_or_insert_with(Instant::now).elapsed();
             match failure {
                 Failure::NoSuchFile => break None,
-                Failure::Temporary(_) if start.elapsed() < retry_time => {
+                Failure::OtherRegion(region) if found.is_none() => {
+                    let access = Access {
+                        region,
+                        ..self.access.clone()
+                    };
+                    let client = s3_client::new(&self.bucket, &access)?;
+                    let _ = self.found.set((access.region, client));
+                }
+                Failure::OtherRegion(region) => {
+                    return Err(s3_errors::wrong_region(&self.bucket, &region));
+                }
+                Failure::Temporary(_) if failing < retry_time => {
                     std::thread::sleep(backoff);
                     backoff = (backoff * 2).min(BACKOFF_MAX);
                 }
@@ -103,8 +115,8 @@ impl Store for S3 {
 
     fn list(&self, folder: &str) -> Result<Vec<Stored>> {
         let prefix = self.key(folder);
-        let listing = self.send(UNKNOWN_BYTES, async || {
-            let files = self.client.list(Some(&prefix)).map_ok(|object| Stored {
+        let listing = self.send(async |client| {
+            let files = client.list(Some(&prefix)).map_ok(|object| Stored {
                 name: object.location.filename().unwrap_or_default().to_owned(),
                 bytes: object.size,
                 modified: object.last_modified.into(),
@@ -115,32 +127,29 @@ impl Store for S3 {
     }
 
     fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
-        let bytes = match &range {
-            Some(range) => range.end - range.start,
-            None if path == CONFIG || path.starts_with("locks/") => 0,
-            None => UNKNOWN_BYTES,
-        };
         let key = self.key(path);
-        self.send(bytes, async || {
+        self.send(async |client| {
             let options = GetOptions::new().with_range(range.clone());
-            self.client.get_opts(&key, options).await?.bytes().await
+            client.get_opts(&key, options).await?.bytes().await
         })
     }
 
     fn write(&self, path: &str, parts: Vec<Bytes>) -> Result<()> {
         let (key, payload) = (self.key(path), PutPayload::from_iter(parts));
-        let written = self.send(payload.content_length() as u64, async || {
-            self.client.put(&key, payload.clone()).await
-        });
+        let written = self.send(async |client| client.put(&key, payload.clone()).await);
         self.require(written?).map(drop)
     }
 
     fn remove(&self, path: &str) -> Result<()> {
         let key = self.key(path);
-        (self.send(0, async || self.client.delete(&key).await)).map(drop)
+        (self.send(async |client| client.delete(&key).await)).map(drop)
     }
 
     fn remove_drafts(&self) -> Result<()> {
         Ok(())
+    }
+
+    fn found_region(&self) -> Option<String> {
+        self.found.get().map(|(region, _)| region.clone())
     }
 }

@@ -1,21 +1,19 @@
-//! The client for S3. It uses only the given keys, and connects only to the given host.
+//! The client for S3. It uses only the given keys, and connects only to the given host or a proxy.
 
 use std::net::ToSocketAddrs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use object_store::RetryConfig;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService,
-};
-use object_store::{ClientOptions, RetryConfig};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::{StatusCode, header};
+use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
+use super::s3_transport::Transport;
+use super::verifier::Trusted;
 use crate::error::{Error, ErrorKind, Result};
 use crate::location::{Bucket, is_metadata_address};
 use crate::request::Access;
@@ -38,17 +36,20 @@ pub fn new(bucket: &Bucket, access: &Access) -> Result<AmazonS3> {
             "the access key or the region has an invalid character",
         ));
     }
-    let client = reqwest::Client::builder()
+    let mut builder = reqwest::Client::builder();
+    if bucket.is_loopback() {
+        builder = builder.no_proxy();
+    }
+    let client = builder
         .user_agent(concat!("clusterd/", env!("CARGO_PKG_VERSION")))
         .connect_timeout(CONNECT_TIMEOUT)
         .redirect(reqwest::redirect::Policy::none())
-        .no_proxy()
         .dns_resolver(Arc::new(Resolver))
         .tls_backend_preconfigured(tls(bucket, &access.ca)?)
         .build()
         .map_err(invalid)?;
     AmazonS3Builder::new()
-        .with_endpoint(&bucket.endpoint)
+        .with_endpoint(bucket.endpoint_in(region))
         .with_bucket_name(&bucket.name)
         .with_region(region)
         // Without keys, the library would request some from the instance metadata address.
@@ -59,7 +60,10 @@ pub fn new(bucket: &Bucket, access: &Access) -> Result<AmazonS3> {
             max_retries: 0,
             ..RetryConfig::default()
         })
-        .with_http_connector(Connector(client))
+        .with_http_connector(Transport {
+            client,
+            region: region.to_owned(),
+        })
         .build()
         .map_err(invalid)
 }
@@ -69,51 +73,30 @@ fn invalid(problem: impl ToString) -> Error {
 }
 
 fn tls(bucket: &Bucket, ca: &str) -> Result<ClientConfig> {
-    let mut roots = RootCertStore::empty();
-    if !ca.is_empty() {
-        let certificates = CertificateDer::pem_slice_iter(ca.as_bytes()).map_while(Result::ok);
-        if roots.add_parsable_certificates(certificates).0 == 0 {
-            return Err(invalid("the CA is not a certificate in PEM format"));
-        }
-    } else if bucket.endpoint.starts_with("https:") {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(invalid)?;
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
-}
-
-#[derive(Debug, Clone)]
-struct Connector(reqwest::Client);
-
-impl HttpConnector for Connector {
-    fn connect(&self, _options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
+    let mut roots = RootCertStore::empty();
+    if ca.is_empty() {
+        if bucket.endpoint.starts_with("https:") {
+            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        }
+        return Ok(builder.with_root_certificates(roots).with_no_client_auth());
     }
-}
-
-impl HttpService for Connector {
-    /// Accepts a range with the status 200, as `rclone serve s3` sends it. The library still checks the range itself.
-    fn call<'own, 'call>(
-        &'own self,
-        request: HttpRequest,
-    ) -> BoxFuture<'call, Result<HttpResponse, HttpError>>
-    where
-        'own: 'call,
-        Self: 'call,
-    {
-        Box::pin(async move {
-            let mut response = HttpService::call(&self.0, request).await?;
-            if response.status() == StatusCode::OK
-                && response.headers().contains_key(header::CONTENT_RANGE)
-            {
-                *response.status_mut() = StatusCode::PARTIAL_CONTENT;
-            }
-            Ok(response)
-        })
-    }
+    let certificates = CertificateDer::pem_slice_iter(ca.as_bytes()).map_while(Result::ok);
+    let certificates: Vec<_> = certificates.collect();
+    roots.add_parsable_certificates(certificates.iter().cloned());
+    let chains = (WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build())
+        .map_err(|_| invalid("the CA is not a certificate in PEM format"))?;
+    let verifier = Arc::new(Trusted {
+        certificates,
+        chains,
+    });
+    Ok((builder
+        .dangerous()
+        .with_custom_certificate_verifier(verifier))
+    .with_no_client_auth())
 }
 
 /// The system's resolver, without link-local and instance metadata addresses.

@@ -6,11 +6,16 @@ use std::error::Error as StdError;
 
 use object_store::client::HttpError;
 
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, FREE_SPACE};
 use crate::location::Bucket;
+
+#[derive(Debug, thiserror::Error)]
+#[error("the bucket is in the region {0}")]
+pub struct OtherRegion(pub String);
 
 pub enum Failure {
     NoSuchFile,
+    OtherRegion(String),
     /// A retry may succeed.
     Temporary(Error),
     Permanent(Error),
@@ -18,6 +23,9 @@ pub enum Failure {
 
 pub fn classify(bucket: &Bucket, error: &object_store::Error) -> Failure {
     let causes = || std::iter::successors(Some(error as &dyn StdError), |&error| error.source());
+    if let Some(OtherRegion(region)) = causes().find_map(|cause| cause.downcast_ref()) {
+        return Failure::OtherRegion(region.clone());
+    }
     if causes().any(|cause| cause.is::<HttpError>()) {
         let cause = causes().last().map(ToString::to_string);
         return of_connection(bucket, &cause.unwrap_or_default());
@@ -25,7 +33,7 @@ pub fn classify(bucket: &Bucket, error: &object_store::Error) -> Failure {
     of_response(bucket, &error.to_string())
 }
 
-pub fn of_connection(bucket: &Bucket, cause: &str) -> Failure {
+fn of_connection(bucket: &Bucket, cause: &str) -> Failure {
     let error = |cure| {
         let endpoint = &bucket.endpoint;
         ErrorKind::Unreachable.error(format!("can't reach {endpoint}: {cause}; {cure}"))
@@ -35,7 +43,9 @@ pub fn of_connection(bucket: &Bucket, cause: &str) -> Failure {
             "give the server's CA with the repository, and check the host's name and this node's clock",
         ));
     }
-    Failure::Temporary(error("check the location, the network and the server"))
+    Failure::Temporary(error(
+        "check the location, the network, the server, and any proxy in HTTPS_PROXY or HTTP_PROXY",
+    ))
 }
 
 fn of_response(bucket: &Bucket, text: &str) -> Failure {
@@ -62,11 +72,7 @@ fn of_response(bucket: &Bucket, text: &str) -> Failure {
             format!("the clocks of this node and {endpoint} differ too much: set the node's clock"),
         ),
         _ if is_redirect || matches!(code, "AuthorizationHeaderMalformed" | "InvalidRegion") => {
-            let region = element(text, "Region").unwrap_or("another region");
-            (
-                ErrorKind::Invalid,
-                format!("the bucket {name} is in {region}: give that region and its host"),
-            )
+            return Failure::Permanent(wrong_region(bucket, "another region"));
         }
         (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") | (401, _) => (
             ErrorKind::Denied,
@@ -80,6 +86,10 @@ fn of_response(bucket: &Bucket, text: &str) -> Failure {
                 "{endpoint} denies access ({answer}): the keys must allow listing, reading, writing and deleting in the bucket {name}"
             ),
         ),
+        (507, _) => (
+            ErrorKind::Storage,
+            format!("{endpoint} is full ({answer}): {FREE_SPACE}"),
+        ),
         _ => (
             ErrorKind::Storage,
             format!(
@@ -87,15 +97,26 @@ fn of_response(bucket: &Bucket, text: &str) -> Failure {
             ),
         ),
     };
-    let is_temporary = matches!(status, 408 | 429 | 500 | 502..=504) || code == "RequestTimeout";
+    let is_temporary = matches!(status, 408 | 429 | 500 | 502..=504 | 508..)
+        || matches!(
+            code,
+            "RequestTimeout" | "IncompleteBody" | "BadDigest" | "OperationAborted"
+        );
     match is_temporary {
         true => Failure::Temporary(kind.error(message)),
         false => Failure::Permanent(kind.error(message)),
     }
 }
 
+pub fn wrong_region(bucket: &Bucket, region: &str) -> Error {
+    let name = &bucket.name;
+    ErrorKind::Invalid.error(format!(
+        "the bucket {name} is in {region}: give that region and its host"
+    ))
+}
+
 /// Returns the content of an XML element that is one short word.
-fn element<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+pub fn element<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     let (content, _) = text.split_once(&format!("<{name}>"))?.1.split_once('<')?;
     (content.len() <= 64 && content.chars().all(|c| c.is_ascii_graphic())).then_some(content)
 }

@@ -4,13 +4,14 @@
 //! change waits for them, so that no index refers to a pack that isn't stored.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
 use rustic_core::{BytesList, FileType, Id, ReadBackend, RusticError, RusticResult, WriteBackend};
 
 use crate::child::failure::{self, for_rustic};
+use crate::cipher::id_of;
 use crate::error::{ErrorKind, Result};
 use crate::lock::Locks;
 use crate::store::{CONFIG, Store};
@@ -24,6 +25,9 @@ pub struct Backend {
     locks: Arc<Locks>,
     uploads: Mutex<VecDeque<JoinHandle<()>>>,
     tree_packs: Mutex<HashMap<Id, Bytes>>,
+    /// Replaces the stored file `config`.
+    pub config: OnceLock<Bytes>,
+    index: Mutex<HashMap<Id, Bytes>>,
 }
 
 pub fn path_of(kind: FileType, id: &Id) -> String {
@@ -42,6 +46,33 @@ impl Backend {
             locks,
             uploads: Mutex::default(),
             tree_packs: Mutex::default(),
+            config: OnceLock::new(),
+            index: Mutex::default(),
+        }
+    }
+
+    /// Sets the content that the next reading of each of these index files returns.
+    pub fn replace_index(&self, files: HashMap<Id, Bytes>) {
+        *self.index.lock().expect("a panic ends the process") = files;
+    }
+
+    /// Writes a file under the hash of its content.
+    pub fn save(&self, kind: FileType, content: Bytes) -> Result<Id> {
+        let id = id_of(&content);
+        self.permit(kind)?;
+        self.store.write(&path_of(kind, &id), vec![content])?;
+        Ok(id)
+    }
+
+    fn read(&self, kind: FileType, id: &Id) -> RusticResult<Option<Bytes>> {
+        let replaced = match kind {
+            FileType::Config => self.config.get().cloned(),
+            FileType::Index => (self.index.lock().expect("a panic ends the process")).remove(id),
+            _ => None,
+        };
+        match replaced {
+            None => (self.store.read(&path_of(kind, id), None)).map_err(for_rustic),
+            replaced => Ok(replaced),
         }
     }
 
@@ -91,7 +122,7 @@ impl Backend {
     }
 }
 
-/// Isn't recorded as a failure: a check continues after it.
+/// Isn't recorded as a failure: a backup continues without its parent.
 fn missing(kind: FileType, id: &Id) -> Box<RusticError> {
     let message = format!("the file {} is missing or too short", path_of(kind, id));
     RusticError::new(rustic_core::ErrorKind::Backend, message)
@@ -104,7 +135,7 @@ impl ReadBackend for Backend {
 
     fn list_with_size(&self, kind: FileType) -> RusticResult<Vec<(Id, u32)>> {
         if kind == FileType::Config {
-            let config = self.store.read(CONFIG, None).map_err(for_rustic)?;
+            let config = self.read(kind, &Id::default())?;
             let sized = |config: Bytes| (Id::default(), config.len() as u32);
             return Ok(config.map(sized).into_iter().collect());
         }
@@ -117,8 +148,7 @@ impl ReadBackend for Backend {
     }
 
     fn read_full(&self, kind: FileType, id: &Id) -> RusticResult<Bytes> {
-        let content = self.store.read(&path_of(kind, id), None);
-        (content.map_err(for_rustic)?).ok_or_else(|| missing(kind, id))
+        self.read(kind, id)?.ok_or_else(|| missing(kind, id))
     }
 
     fn read_partial(
@@ -153,12 +183,17 @@ impl WriteBackend for Backend {
         _is_tree: bool,
         content: BytesList,
     ) -> RusticResult<()> {
+        // A backup completes its snapshot, and then saves it itself.
+        if kind == FileType::Snapshot {
+            return Ok(());
+        }
         self.write(kind, id, content.into_vec()).map_err(for_rustic)
     }
 
     fn remove(&self, kind: FileType, id: &Id, _is_tree: bool) -> RusticResult<()> {
         (self.permit(kind))
             .and_then(|()| self.store.remove(&path_of(kind, id)))
+            .and_then(|()| self.locks.fill())
             .map_err(for_rustic)
     }
 }

@@ -6,7 +6,7 @@ use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
-use crate::request::{Keep, Snapshot};
+use crate::request::{Keep, Size, Snapshot};
 
 /// Returns the same value for all times of one hour, day, week, month or year.
 type Period = fn(DateTime) -> (i16, i16, i8);
@@ -57,6 +57,24 @@ pub fn expired<'a>(series: &'a [Snapshot], keep: Keep, zone: &TimeZone) -> Vec<&
     (others.filter(|(index, _)| !kept.contains(index)))
         .map(|(_, snapshot)| snapshot)
         .collect()
+}
+
+/// Returns the snapshot that has to stay because `path` now has less than half of its files or
+/// bytes. That is the one that is `held` already, or else the previous one.
+///
+/// Each backup records the result, because in a thinned series a slow decline looks sudden too.
+pub fn before_loss<'a>(
+    series: &'a [Snapshot],
+    held: Option<&String>,
+    path: &str,
+    now: Size,
+) -> Option<&'a Snapshot> {
+    let held = series.iter().find(|old| Some(&old.id) == held);
+    let previous = (series.iter()).rfind(|old| old.paths.iter().any(|own| own == path));
+    let is_larger = |old: &Size| {
+        old.bytes > now.bytes.saturating_mul(2) || old.files > now.files.saturating_mul(2)
+    };
+    (held.into_iter().chain(previous)).find(|old| old.sizes.get(path).is_some_and(is_larger))
 }
 
 #[cfg(test)]

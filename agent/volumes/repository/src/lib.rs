@@ -4,8 +4,8 @@
 //! cancelled, panics on some failures, and only logs others. The child reads the request from its
 //! standard input, writes progress and result as lines of JSON, and ends when its input closes.
 //!
-//! rustic_core writes snapshots, prunes and checks. This crate adds what it lacks: the storage,
-//! restic's locks, and a restore that treats the repository as untrusted.
+//! rustic_core saves files and prunes. This crate adds what it lacks: the storage, restic's locks,
+//! the handling of lost data, and a restore that treats the repository as untrusted.
 
 mod backend;
 mod child;

@@ -3,6 +3,9 @@
 //! A process writes its lock first and then reads the others, so of two conflicting processes at
 //! least one backs off. The holder replaces its lock each minute, and stops writing well before
 //! others consider the lock stale. Ages are measured by the storage's clock alone.
+//!
+//! On a full disk, an exclusive lock is an empty file. restic ignores such a lock, but can't write
+//! its own either. So the lock gets its content as soon as a removal has made room.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -28,7 +31,7 @@ const STALE_AGE: Duration = Duration::from_mins(10);
 const RESTIC_STALE_AGE: Duration = Duration::from_mins(30);
 /// A listing can miss both names of a lock that is being replaced, so there are two.
 const LISTING_PAUSE: Duration = Duration::from_millis(50);
-const FILE_BYTES_MAX: usize = 64 << 10;
+const FILE_BYTES_MAX: u64 = 64 << 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
@@ -52,6 +55,7 @@ struct Held {
     name: String,
     mode: Mode,
     cipher: Cipher,
+    is_empty: bool,
 }
 
 /// The lock of this process, if it has one.
@@ -125,10 +129,12 @@ impl Locks {
                     continue;
                 };
                 // An unreadable lock may be of any kind.
-                let other = decode(cipher, &content).unwrap_or(LockFile {
-                    exclusive: true,
-                    ..LockFile::default()
-                });
+                let other = cipher
+                    .open_file(&content, FILE_BYTES_MAX)
+                    .unwrap_or(LockFile {
+                        exclusive: true,
+                        ..LockFile::default()
+                    });
                 if other.is_stale(now.duration_since(file.modified).unwrap_or_default()) {
                     self.store.remove(&path)?;
                 } else if other.exclusive || mode == Mode::Exclusive {
@@ -149,17 +155,32 @@ impl Locks {
             pid: Pid::this().as_raw(),
             pid_space: pid_space(),
         };
-        let content = cipher.encrypt(&serde_json::to_vec(&file).expect("a lock is valid JSON"));
+        let content = cipher.seal_file(&file);
         let name = id_of(&content).to_hex().to_string();
         let start = since_boot();
-        (self.store).write(&format!("locks/{name}"), vec![content.into()])?;
+        let path = format!("locks/{name}");
+        let is_empty = match self.store.write(&path, vec![content]) {
+            Err(error) if error.kind == ErrorKind::Storage && mode == Mode::Exclusive => {
+                self.store.write(&path, Vec::new()).map(|()| true)
+            }
+            result => result.map(|()| false),
+        }?;
         self.check()?;
         *self.written.lock().expect("a panic ends the process") = Some(start);
         Ok(Held {
             name,
             mode,
             cipher: cipher.clone(),
+            is_empty,
         })
+    }
+
+    /// Tries to replace an empty lock.
+    pub fn fill(&self) -> Result<()> {
+        let held = self.held.lock().expect("a panic ends the process");
+        let is_empty = held.as_ref().is_some_and(|held| held.is_empty);
+        drop(held);
+        if is_empty { self.refresh() } else { Ok(()) }
     }
 
     fn refresh(&self) -> Result<()> {
@@ -223,15 +244,6 @@ impl LockFile {
 fn lost() -> Error {
     ErrorKind::Locked
         .error("another process has removed this operation's lock from the repository: try again")
-}
-
-fn decode(cipher: &Cipher, content: &[u8]) -> Option<LockFile> {
-    let plain = cipher.decrypt(content)?;
-    let json = match plain.split_first()? {
-        (2, compressed) => zstd::bulk::decompress(compressed, FILE_BYTES_MAX).ok()?,
-        _ => plain,
-    };
-    serde_json::from_slice(&json).ok()
 }
 
 fn pid_space() -> String {

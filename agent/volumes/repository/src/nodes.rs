@@ -86,6 +86,20 @@ pub fn ancestor(name: &OsStr) -> Node {
     Node::new_node(name, NodeType::Dir, meta)
 }
 
+/// Returns the file for a stream. Its size is an upper bound.
+pub fn stream(name: &OsStr, time: Timestamp) -> Node {
+    let meta = Metadata {
+        mode: Some(0o600),
+        mtime: Some(time),
+        atime: Some(time),
+        ctime: Some(time),
+        size: u64::MAX,
+        links: 1,
+        ..Metadata::default()
+    };
+    Node::new_node(name, NodeType::File, meta)
+}
+
 /// Returns `None` for a socket.
 pub fn to_entry(path: Vec<u8>, node: &Node) -> Option<Entry> {
     let meta = &node.meta;

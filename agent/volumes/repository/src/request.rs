@@ -191,7 +191,7 @@ pub struct Size {
 }
 
 /// Lists the snapshots that match all given fields, oldest first. Leaves out damaged ones, so that
-/// they don't block the restore of others; a check and a prune fail at them.
+/// they don't block the restore of others; a check names them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct List {
     pub cluster: Option<String>,
@@ -228,7 +228,7 @@ pub struct Restored {
 }
 
 /// Removes the snapshots of one cluster and group that no rule keeps. The newest snapshot of each
-/// path always stays.
+/// path always stays. So do the newest one that can be restored, and those in [`Forgotten::held`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Forget {
     pub cluster: String,

@@ -14,6 +14,7 @@ use crate::error::{Error, ErrorKind, Result, damaged};
 
 static FIRST: OnceLock<Error> = OnceLock::new();
 static WARNINGS_FAIL: AtomicBool = AtomicBool::new(true);
+static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
 /// Records a failure, and returns the first one.
 pub fn record(error: Error) -> Error {
@@ -35,9 +36,12 @@ pub fn check() -> Result<()> {
     FIRST.get().cloned().map_or(Ok(()), Err)
 }
 
-/// For a check, which returns its findings and also logs them.
-pub fn allow_warnings() {
+/// Runs `work`, and also returns whether rustic_core has logged a warning meanwhile.
+pub fn tolerate_warnings<T>(work: impl FnOnce() -> T) -> (T, bool) {
     WARNINGS_FAIL.store(false, Ordering::SeqCst);
+    let result = work();
+    WARNINGS_FAIL.store(true, Ordering::SeqCst);
+    (result, HAS_WARNED.swap(false, Ordering::SeqCst))
 }
 
 pub fn catch_warnings_and_panics() {
@@ -53,14 +57,17 @@ struct Warnings;
 
 impl log::Log for Warnings {
     fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
-        metadata.target().starts_with("rustic_core") && WARNINGS_FAIL.load(Ordering::SeqCst)
+        metadata.target().starts_with("rustic_core")
     }
 
     fn log(&self, warning: &log::Record<'_>) {
         let text = warning.args().to_string();
         // A clock that is set back harms no backup.
         if self.enabled(warning.metadata()) && !text.starts_with("couldn't get elapsed time") {
-            record(damaged(text));
+            match WARNINGS_FAIL.load(Ordering::SeqCst) {
+                true => drop(record(damaged(text))),
+                false => HAS_WARNED.store(true, Ordering::SeqCst),
+            }
         }
     }
 

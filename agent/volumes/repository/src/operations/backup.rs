@@ -1,50 +1,120 @@
-//! Saves folders as one snapshot.
+//! Saves folders or a stream as one snapshot.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use rustic_core::BackupOptions;
-use rustic_core::repofile::SnapshotFile;
+use rustic_core::repofile::{BlobType, IndexFile, SnapshotFile};
+use rustic_core::{BackupOptions, FileType, Id, TreeId};
 
-use super::Session;
-use super::snapshots::{self, CLUSTER_TAG, GROUP_TAG, describe};
+use super::index::{self, Index, Verify};
+use super::snapshots::{CLUSTER_TAG, GROUP_TAG, RECORD_KEY, Record, Series, describe};
 use super::source::Source;
-use crate::child::progress;
-use crate::error::{ErrorKind, Result};
-use crate::request::{Backup, Folder, Phase, Saved};
+use super::{Session, blobs};
+use crate::child::{failure, progress};
+use crate::error::{ErrorKind, Result, damaged, lost};
+use crate::keep;
+use crate::request::{Backup, Phase, Saved, Size};
 
 const METADATA_BYTES_MAX: usize = 1 << 20;
 
-pub(super) fn backup(session: Session, mut request: Backup) -> Result<Saved> {
+pub(super) fn backup(session: &Session, mut request: Backup) -> Result<Saved> {
     // Trees are written in the order of their names.
     (request.folders).sort_by(|a, b| Path::new(&a.path).cmp(Path::new(&b.path)));
-    check_paths(&request.folders)?;
-    let file = snapshot_file(&request)?;
+    let paths = checked_paths(&request)?;
+    let draft = snapshot_file(&request)?;
+    let source = Source::open(&request, draft.time.timestamp())?;
     session.lock()?;
     progress::begin(Phase::Saving);
 
-    let readable = snapshots::read_all(&session)?.into_iter().flatten();
-    let parent = (readable.map(|file| describe(&file)))
-        .filter(|old| old.cluster == request.cluster && old.group == request.group)
-        .filter(|old| old.host == request.host)
-        .max_by_key(|old| old.time);
-    let mut options = BackupOptions::default();
-    options.parent_opts.force = parent.is_none();
-    options.parent_opts.parents = parent.into_iter().map(|parent| parent.id).collect();
-    // rustic_core 0.13 has this option reversed: it compares inodes only if the option is set.
-    options.parent_opts.ignore_inode = true;
+    let series = Series::read(session, &request.cluster, &request.group)?;
+    let archive = |parent: Option<String>, verify| -> Result<_> {
+        let mut options = BackupOptions::default();
+        options.parent_opts.force = parent.is_none();
+        options.parent_opts.parents = parent.into_iter().collect();
+        // rustic_core 0.13 has this option reversed: it compares inodes only if the option is set.
+        options.parent_opts.ignore_inode = true;
+        let is_damaged = !index::survey(session, verify)?.is_empty();
+        let repository = session.reopen()?.to_indexed_ids()?;
+        Ok((
+            repository.archive(&options, &source, draft.clone(), &paths)?,
+            is_damaged,
+        ))
+    };
+    let parent = (series.snapshots.iter()).rfind(|old| old.host == request.host);
+    let (mut file, is_damaged) = match parent.filter(|_| request.stream.is_none()) {
+        None => archive(None, Verify::Doubles)?,
+        Some(parent) => {
+            match failure::tolerate_warnings(|| archive(Some(parent.id.clone()), Verify::Doubles)) {
+                // The parent is incomplete, and rustic_core may have referred to its missing trees.
+                (Ok(_), true) => {
+                    failure::check()?;
+                    progress::begin(Phase::Saving);
+                    (archive(None, Verify::Trees)?.0, true)
+                }
+                (result, _) => result?,
+            }
+        }
+    };
 
-    let folders = request.folders;
-    let paths: Vec<_> = folders.iter().map(|one| PathBuf::from(&one.path)).collect();
-    let repository = session.repository.to_indexed_ids()?;
-    let file = repository.archive(&options, &Source { folders }, file, &paths)?;
-    let files_read = (file.summary.as_ref()).map_or(0, |all| all.files_new + all.files_changed);
+    let summary = file.summary.clone().unwrap_or_default();
+    let mut sizes = source.sizes();
+    if let Some(stream) = request.stream {
+        let bytes = summary.total_bytes_processed;
+        file.tree = with_size(session, file.tree, bytes)?;
+        sizes.insert(stream.path, Size { files: 1, bytes });
+    }
+    let mut held = BTreeMap::new();
+    for (path, &size) in &sizes {
+        let old = keep::before_loss(&series.snapshots, series.held.get(path), path, size);
+        held.extend(old.map(|old| (path.clone(), old.id.clone())));
+    }
+    let record = serde_json::to_string(&Record { sizes, held }).expect("valid JSON");
+    request.metadata.insert(RECORD_KEY.to_owned(), record);
+    file.description = serde_json::to_string(&request.metadata).ok();
+    // A file doesn't contain its own ID.
+    file.id = Id::default().into();
+    let content = session.cipher.seal_file(&file);
+    file.id = session.backend.save(FileType::Snapshot, content)?.into();
+    let warning = || lost("this snapshot is complete, but older ones may not be").message;
     Ok(Saved {
         snapshot: describe(&file),
-        files_read,
-        warnings: Vec::new(),
+        files_read: summary.files_new + summary.files_changed,
+        warnings: is_damaged.then(warning).into_iter().collect(),
     })
+}
+
+/// Saves the trees of a stream again with the file's size, which rustic_core needs in advance.
+fn with_size(session: &Session, root: TreeId, bytes: u64) -> Result<TreeId> {
+    let index = Index::load(session, Verify::Doubles)?;
+    // Each tree has one node.
+    let (mut trees, mut next) = (Vec::new(), Some(root));
+    while let Some(id) = next {
+        let tree = index.tree(&id)?;
+        next = tree.nodes[0].subtree;
+        trees.push(tree);
+    }
+    let mut sealed = Vec::new();
+    for mut tree in trees.into_iter().rev() {
+        match next {
+            None => tree.nodes[0].meta.size = bytes,
+            below => tree.nodes[0].subtree = below,
+        }
+        let (json, id) = tree.serialize().map_err(damaged)?;
+        sealed.push((*id, session.cipher.encrypt(&json).into(), None));
+        next = Some(id);
+    }
+    let file = IndexFile {
+        packs: vec![blobs::write_pack(
+            session,
+            BlobType::Tree,
+            sealed.into_iter(),
+        )?],
+        ..IndexFile::default()
+    };
+    (session.backend).save(FileType::Index, session.cipher.seal_file(&file))?;
+    Ok(next.expect("the root is a tree"))
 }
 
 fn snapshot_file(request: &Backup) -> Result<SnapshotFile> {
@@ -66,7 +136,6 @@ fn snapshot_file(request: &Backup) -> Result<SnapshotFile> {
         time: time.to_zoned(TimeZone::UTC),
         program_version: concat!("clusterd ", env!("CARGO_PKG_VERSION")).to_owned(),
         hostname: request.host.clone(),
-        description: Some(metadata),
         ..SnapshotFile::default()
     };
     file.tags.add(format!("{CLUSTER_TAG}{}", request.cluster));
@@ -77,19 +146,22 @@ fn snapshot_file(request: &Backup) -> Result<SnapshotFile> {
     Ok(file)
 }
 
-/// `folders` is sorted by path.
-fn check_paths(folders: &[Folder]) -> Result<()> {
-    if folders.is_empty() {
-        return Err(ErrorKind::Invalid.error("invalid backup: it has no folder"));
+/// The folders are sorted by path.
+fn checked_paths(request: &Backup) -> Result<Vec<PathBuf>> {
+    if request.folders.is_empty() == request.stream.is_none() {
+        return Err(ErrorKind::Invalid.error("invalid backup: it needs either folders or a stream"));
     }
-    for (index, Folder { path, .. }) in folders.iter().enumerate() {
+    let folders = request.folders.iter().map(|folder| &folder.path);
+    let mut paths: Vec<PathBuf> = Vec::new();
+    for path in folders.chain(request.stream.iter().map(|stream| &stream.path)) {
         let is_plain = (path.strip_prefix('/'))
             .is_some_and(|rest| rest.split('/').all(|name| !matches!(name, "" | "." | "..")));
-        if !is_plain || index > 0 && Path::new(path).starts_with(&folders[index - 1].path) {
+        if !is_plain || (paths.last()).is_some_and(|last| Path::new(path).starts_with(last)) {
             return Err(ErrorKind::Invalid.error(format!(
                 "invalid backup: the path {path:?} must be absolute and outside the other paths"
             )));
         }
+        paths.push(path.into());
     }
-    Ok(())
+    Ok(paths)
 }

@@ -1,38 +1,72 @@
 //! Checks a repository while backups continue.
 
-use rustic_core::{CheckOptions, CheckResults};
+use rustic_core::FileType;
+use rustic_core::repofile::SnapshotId;
 
+use super::index::{Index, Verify};
 use super::{Session, snapshots};
-use crate::child::{failure, progress};
-use crate::error::{Result, damaged};
+use crate::backend::path_of;
+use crate::child::progress;
+use crate::error::{Result, lost};
+use crate::parallel;
 use crate::request::{Check, Checked, Phase};
 
-const PROBLEMS_SHOWN: usize = 3;
+const NAMES_SHOWN: usize = 3;
+const WALKERS: usize = 4;
+
+pub(super) struct Findings<'a> {
+    pub index: Index<'a>,
+    pub snapshots: u64,
+    /// The snapshots that can't be restored.
+    pub damaged: Vec<SnapshotId>,
+}
 
 pub(super) fn check(session: &Session, request: &Check) -> Result<Checked> {
     session.lock_for_reading()?;
     progress::begin(Phase::Checking);
-    failure::allow_warnings();
-    // Snapshots are read before the index, which then has all their blobs.
-    let trees = snapshots::read_all(session)?.into_iter();
-    let trees: Vec<_> = (trees.map(|file| Ok(file?.tree))).collect::<Result<_>>()?;
-    let snapshots = trees.len() as u64;
-    let options = CheckOptions::default().read_data(request.read_data);
-    let findings = session.repository.check_with_trees(options, trees)?.0;
-
-    // The other findings are packs outside the index, from running and interrupted backups.
-    let problems: Vec<_> = (findings.into_iter())
-        .map(|finding| (finding.1.to_string(), CheckResults(vec![finding])))
-        .filter(|(_, alone)| alone.is_ok().is_err())
-        .map(|(text, _)| text.lines().next().unwrap_or_default().to_owned())
-        .collect();
-    if !problems.is_empty() {
-        let shown = problems[..problems.len().min(PROBLEMS_SHOWN)].join("; ");
-        return Err(damaged(format!("{shown} ({} in all)", problems.len())));
+    let verify = match request.read_data {
+        true => Verify::All,
+        false => Verify::Trees,
+    };
+    let found = examine(session, verify)?;
+    let damage = found.index.damage.iter();
+    let files: Vec<_> = damage.map(|file| path_of(file.kind, &file.id)).collect();
+    let short = |id: &SnapshotId| id.to_hex()[..8].to_owned();
+    let ids: Vec<_> = found.damaged.iter().map(short).collect();
+    if files.is_empty() && ids.is_empty() {
+        return Ok(Checked {
+            snapshots: found.snapshots,
+            bytes: session.bytes(FileType::Pack)?,
+        });
     }
-    let packs = session.store.list("data")?;
-    Ok(Checked {
-        snapshots,
-        bytes: packs.iter().map(|pack| pack.bytes).sum(),
+    let mut problem = match ids.is_empty() {
+        true => "all snapshots can still be restored".to_owned(),
+        false => format!("snapshots that can't be restored: {}", some_of(&ids)),
+    };
+    if !files.is_empty() {
+        problem += &format!("; files that are missing or wrong: {}", some_of(&files));
+    }
+    Err(lost(problem))
+}
+
+pub(super) fn examine(session: &Session, verify: Verify) -> Result<Findings<'_>> {
+    // Snapshots are read before the index, which then has all their blobs.
+    let files = snapshots::read_all(session)?;
+    let index = Index::load(session, verify)?;
+    let damaged = parallel::map(&files, WALKERS, |(id, file)| match file {
+        Some(file) if index.is_complete(file.tree, 0)? => Ok(None),
+        _ => Ok(Some(*id)),
+    })?;
+    Ok(Findings {
+        index,
+        snapshots: files.len() as u64,
+        damaged: damaged.into_iter().flatten().collect(),
     })
+}
+
+fn some_of(names: &[String]) -> String {
+    match names.split_at_checked(NAMES_SHOWN) {
+        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
 }

@@ -1,20 +1,14 @@
 //! Removes old snapshots, and the data that no snapshot uses.
 
-use std::time::Duration;
-
 use jiff::tz::TimeZone;
-use rustic_core::repofile::SnapshotId;
-use rustic_core::{LimitOption, PruneOptions};
 
-use super::{Session, snapshots};
+use super::index::{Index, Verify};
+use super::snapshots::Series;
+use super::{Session, prune};
 use crate::child::progress;
 use crate::error::{ErrorKind, Result};
 use crate::keep;
-use crate::lock::Mode;
-use crate::request::{Forget, Forgotten, List, Phase};
-
-/// A prune that finds the repository in use for longer is left to a later run.
-const PRUNE_LOCK_WAIT: Duration = Duration::from_mins(1);
+use crate::request::{Forget, Forgotten, Phase};
 
 pub(super) fn forget(session: &Session, request: &Forget) -> Result<Forgotten> {
     // Empty names would select the snapshots of other programs.
@@ -28,42 +22,37 @@ pub(super) fn forget(session: &Session, request: &Forget) -> Result<Forgotten> {
     // A shared lock is enough: the data of a forgotten snapshot stays until a prune.
     session.lock()?;
     progress::begin(Phase::Pruning);
-    let filter = List {
-        cluster: Some(request.cluster.clone()),
-        group: Some(request.group.clone()),
-        path: None,
-    };
-    let series = snapshots::list(session, &filter)?;
-    let removed: Vec<_> = (keep::expired(&series, request.keep, &zone).into_iter())
+    let series = Series::read(session, &request.cluster, &request.group)?;
+    let mut removed: Vec<_> = (keep::expired(&series.snapshots, request.keep, &zone).into_iter())
         .map(|snapshot| snapshot.id.clone())
         .filter(|id| !request.protect.contains(id))
         .collect();
-    let ids = removed.iter().map(|id| id.parse::<rustic_core::Id>());
-    let ids: Vec<_> = (ids.map(|id| id.map(SnapshotId::from))).collect::<Result<_, _>>()?;
+    let mut held: Vec<_> = series.held.into_iter().collect();
+    held.retain(|(_, id)| removed.contains(id));
+    removed.retain(|id| !held.iter().any(|(_, held)| held == id));
+    if !removed.is_empty() {
+        // The newest snapshot that can be restored stays.
+        let index = Index::load(session, Verify::Doubles)?;
+        let mut files = series.files.iter();
+        if let Some(file) = files.rfind(|file| index.is_complete(file.tree, 0) == Ok(true)) {
+            removed.retain(|id| id != file.id.to_hex().as_str());
+        }
+    }
+    let ids = series.files.iter().map(|file| file.id);
+    let ids: Vec<_> = (ids.filter(|id| removed.contains(&id.to_hex().to_string()))).collect();
     session.repository.delete_snapshots(&ids)?;
     Ok(Forgotten {
-        kept: (series.len() - removed.len()) as u64,
+        kept: (series.files.len() - removed.len()) as u64,
         removed,
-        held: Vec::new(),
-        pruned: request.prune && prune(session)?,
+        held,
+        pruned: request.prune && try_prune(session)?,
     })
 }
 
-/// Returns false if the repository is in use.
-fn prune(session: &Session) -> Result<bool> {
-    let wait = session.lock_wait.min(PRUNE_LOCK_WAIT);
-    match (session.locks).acquire(&session.cipher, Mode::Exclusive, wait) {
-        Err(error) if error.kind == ErrorKind::Locked => return Ok(false),
-        result => result?,
+/// Returns false if the repository is in use. Runs one round, so that backups don't wait for long.
+fn try_prune(session: &Session) -> Result<bool> {
+    match prune::lock(session) {
+        Err(error) if error.kind == ErrorKind::Locked => Ok(false),
+        result => result.and_then(|()| prune::delete_unused(session).map(|()| true)),
     }
-    progress::begin(Phase::Pruning);
-    let mut options = PruneOptions::default();
-    // Without locks, rustic_core only marks packs, in a way that restic doesn't read.
-    options.instant_delete = true;
-    // Bounds the time for which backups wait.
-    options.max_repack = "2 GiB".parse().unwrap_or(LimitOption::Unlimited);
-    let plan = session.repository.prune_plan(&options)?;
-    session.repository.prune(&options, plan)?;
-    session.store.remove_drafts()?;
-    Ok(true)
 }

@@ -4,7 +4,9 @@ mod backup;
 mod blobs;
 mod check;
 mod forget;
+mod index;
 mod open;
+mod prune;
 mod restore;
 mod snapshots;
 mod source;
@@ -12,10 +14,11 @@ mod source;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustic_core::{OpenStatus, Repository};
+use rustic_core::{FileType, OpenStatus, Repository};
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::backend::Backend;
 use crate::cipher::Cipher;
 use crate::error::{ErrorKind, Result};
 use crate::lock::{Locks, Mode};
@@ -25,6 +28,7 @@ use crate::store::Store;
 /// An open repository.
 struct Session {
     repository: Repository<OpenStatus>,
+    backend: Arc<Backend>,
     store: Arc<dyn Store>,
     cipher: Cipher,
     locks: Arc<Locks>,
@@ -32,6 +36,17 @@ struct Session {
 }
 
 impl Session {
+    /// Returns another handle, because loading the index consumes one. Sends no request.
+    fn reopen(&self) -> Result<Repository<OpenStatus>> {
+        open::with_key(&self.backend, self.repository.key())
+    }
+
+    /// Returns the size of all files of one kind.
+    fn bytes(&self, kind: FileType) -> Result<u64> {
+        let files = self.store.list(kind.dirname())?;
+        Ok(files.iter().map(|file| file.bytes).sum())
+    }
+
     /// Keeps prunes away until the operation ends.
     fn lock(&self) -> Result<()> {
         (self.locks).acquire(&self.cipher, Mode::Shared, self.lock_wait)
@@ -56,10 +71,12 @@ pub fn perform(
     locks: Arc<Locks>,
 ) -> Result<Value> {
     let create = matches!(request.operation, AnyOperation::Open(Open { create: true }));
-    let (repository, opened) = open::open(&request.access, create, &store, &locks)?;
+    let backend = Arc::new(Backend::new(store.clone(), locks.clone()));
+    let (repository, opened) = open::open(&request.access, create, &store, &backend)?;
     let session = Session {
         cipher: Cipher::new(&repository.key()),
         repository,
+        backend,
         store,
         locks: locks.clone(),
         lock_wait: request.lock_wait,
@@ -67,14 +84,13 @@ pub fn perform(
     let output = match request.operation {
         AnyOperation::Open(_) if create => open::prove_writable(&session).and(json(opened)),
         AnyOperation::Open(_) => json(opened),
-        AnyOperation::Backup(backup) => json(backup::backup(session, backup)?),
+        AnyOperation::Backup(backup) => json(backup::backup(&session, backup)?),
         AnyOperation::List(filter) => json(snapshots::list(&session, &filter)?),
-        AnyOperation::Restore(restore) => json(restore::restore(session, &restore)?),
+        AnyOperation::Restore(restore) => json(restore::restore(&session, &restore)?),
         AnyOperation::Forget(forget) => json(forget::forget(&session, &forget)?),
         AnyOperation::Check(check) => json(check::check(&session, &check)?),
-        AnyOperation::ReadFile(_) | AnyOperation::Prune(_) => {
-            Err(ErrorKind::Invalid.error("unsupported operation"))
-        }
+        AnyOperation::ReadFile(read) => json(restore::read_file(&session, &read)?),
+        AnyOperation::Prune(prune) => json(prune::prune(&session, &prune)?),
     }?;
     locks.release();
     Ok(output)

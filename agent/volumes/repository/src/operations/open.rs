@@ -12,19 +12,20 @@ use rustic_core::{
 use super::Session;
 use crate::backend::Backend;
 use crate::child::progress::ByteCounter;
+use crate::cipher::Cipher;
 use crate::error::{ErrorKind, Result, damaged, wrong_passphrase};
-use crate::lock::{Locks, Mode};
+use crate::lock::Mode;
 use crate::request::{Access, Opened, Secret};
 use crate::store::{CONFIG, Store};
 
 /// restic's default. About eight packs are in memory during a backup.
-const PACK_SIZE: &str = "16 MiB";
+const PACK_BYTES: u32 = 16 << 20;
 
 pub fn open(
     access: &Access,
     may_create: bool,
     store: &Arc<dyn Store>,
-    locks: &Arc<Locks>,
+    backend: &Arc<Backend>,
 ) -> Result<(Repository<OpenStatus>, Opened)> {
     let location = &access.location;
     let credentials = match &*access.passphrase.0 {
@@ -33,12 +34,7 @@ pub fn open(
         )?),
         passphrase => Credentials::Password(passphrase.to_owned()),
     };
-    let backend = Arc::new(Backend::new(store.clone(), locks.clone()));
-    let closed = Repository::new_with_progress(
-        &RepositoryOptions::default().no_cache(true),
-        &RepositoryBackends::new(backend, None),
-        ByteCounter,
-    )?;
+    let closed = closed(backend)?;
     let created = store.read(CONFIG, None)?.is_none();
     let repository = if !created {
         closed.open(&credentials).map_err(|error| match credentials {
@@ -65,15 +61,34 @@ pub fn open(
         )));
     }
     let key = Secret(serde_json::to_string(&repository.key()).expect("a key is valid JSON"));
+    // The stored settings stay: those of restic's repositories would make packs large and growing.
+    let mut config = repository.config().clone();
+    config.datapack_size.get_or_insert(PACK_BYTES);
+    config.datapack_growfactor.get_or_insert(0);
+    config.treepack_growfactor.get_or_insert(0);
+    let _ = (backend.config).set(Cipher::new(&repository.key()).seal_file(&config));
+    let region = store.found_region().unwrap_or_default();
     Ok((
-        repository,
+        with_key(backend, repository.key())?,
         Opened {
             id,
             created,
             key,
-            region: String::new(),
+            region,
         },
     ))
+}
+
+fn closed(backend: &Arc<Backend>) -> Result<Repository<()>> {
+    Ok(Repository::new_with_progress(
+        &RepositoryOptions::default().no_cache(true),
+        &RepositoryBackends::new(backend.clone(), None),
+        ByteCounter,
+    )?)
+}
+
+pub fn with_key(backend: &Arc<Backend>, key: MasterKey) -> Result<Repository<OpenStatus>> {
+    Ok(closed(backend)?.open(&Credentials::Masterkey(key))?)
 }
 
 fn decode_key(text: &Secret) -> Option<MasterKey> {
@@ -99,7 +114,7 @@ fn create(
         None => Credentials::Password(passphrase.to_owned()),
     };
     let mut config = ConfigOptions::default();
-    config.set_datapack_size = PACK_SIZE.parse().ok();
+    config.set_datapack_size = format!("{PACK_BYTES} B").parse().ok();
     config.set_datapack_growfactor = Some(0);
     config.set_treepack_growfactor = Some(0);
     Ok(closed.init(&credentials, &KeyOptions::default(), &config)?)

@@ -1,44 +1,52 @@
-//! Restores one folder of a snapshot.
+//! Restores one folder or one file of a snapshot.
 //!
 //! One thread walks the trees and cuts them into batches. Each batch has a thread that fetches its
 //! blobs. The calling thread writes the batches in order through a `Target`, which follows no link
 //! and never leaves its folder.
 
-use std::collections::HashMap;
 use std::collections::hash_map::Entry::{Occupied, Vacant};
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::mem;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::LazyLock;
 use std::sync::mpsc::{self, SyncSender};
 use std::thread::{self, JoinHandle};
-use std::{fs, io, mem};
 
+use rustic_core::Id;
 use rustic_core::repofile::Node;
-use rustic_core::{Id, IndexedFullStatus, Repository};
+use volume_data::spare_bytes;
 use volume_data::tree::{Entry, Inode, Kind, Target, check_depth};
 
 use super::blobs::{self, Blob};
+use super::index::{Index, Verify};
 use super::{Session, snapshots};
 use crate::child::{failure, progress};
-use crate::cipher::Cipher;
-use crate::error::{ErrorKind, Result, damaged, files};
+use crate::cipher::id_of;
+use crate::error::{Error, ErrorKind, Result, damaged, files, lost};
 use crate::nodes;
-use crate::request::{Phase, Restore, Restored};
-use crate::store::Store;
+use crate::request::{Phase, ReadFile, Restore, Restored, Snapshot};
 
 const BATCH_BYTES: u64 = 8 << 20;
 const BATCH_STEPS: usize = 1000;
 const BATCHES_AHEAD: usize = 5;
 /// Zeros are skipped in aligned blocks of this size, which leaves holes.
 const ZEROS: &[u8] = &[0; 32 << 10];
+/// restic's chunker cuts a run of zeros into chunks of this size.
+const ZERO_CHUNK_BYTES: u64 = 512 << 10;
+static ZERO_CHUNK: LazyLock<Id> = LazyLock::new(|| id_of(&vec![0; ZERO_CHUNK_BYTES as usize]));
+/// Amount of writes between two checks of the free space.
+const CHECK_BYTES: u64 = 1 << 20;
+/// Space that an entry is assumed to need apart from its content.
+const ENTRY_BYTES: u64 = 4096;
 
-type Indexed = Repository<IndexedFullStatus>;
-
-enum Step {
+enum Step<Content = Id> {
     Create(Entry),
     /// Appends a blob to the latest file.
-    Append(Id),
+    Append(Content),
 }
 
 struct Batch {
@@ -46,7 +54,7 @@ struct Batch {
     content: JoinHandle<Result<HashMap<Id, Vec<u8>>>>,
 }
 
-pub(super) fn restore(session: Session, request: &Restore) -> Result<Restored> {
+pub(super) fn restore(session: &Session, request: &Restore) -> Result<Restored> {
     let Restore { path, target, .. } = request;
     let unusable = |problem: &dyn std::fmt::Display| {
         ErrorKind::Files.error(format!("can't restore into {target:?}: {problem}"))
@@ -55,60 +63,46 @@ pub(super) fn restore(session: Session, request: &Restore) -> Result<Restored> {
     if names.next().is_some() {
         return Err(unusable(&"the folder is not empty"));
     }
-    session.lock_for_reading()?;
-    progress::begin(Phase::Restoring);
-    let file = snapshots::find(&session, &request.snapshot)?;
-    let snapshot = snapshots::describe(&file);
-    let repository = Arc::new(session.repository.to_indexed()?);
-    let root = find_folder(&repository, file.tree, path)?.ok_or_else(|| {
-        ErrorKind::NotFound.error(format!(
-            "the snapshot {:.8} has no folder {path}; it has {}",
-            snapshot.id,
-            snapshot.paths.join(", ")
+    let (snapshot, index, root) = find(session, &request.snapshot, path, "folder", Node::is_dir)?;
+    let spare = spare_bytes(target).map_err(files)?;
+    let no_space = |needed: u64, spare: u64| {
+        let [needed, spare] = [needed, spare].map(|bytes| bytes as f64 / f64::from(1 << 20));
+        ErrorKind::NoSpace.error(format!(
+            "{path} needs {needed:.1} MiB, but the disk of {target:?} has only {spare:.1} MiB to spare: free space there, or restore on another node with --node"
         ))
-    })?;
-    if snapshot.paths == [path.clone()] {
-        progress::set_total(snapshot.bytes);
-    } else {
-        let (repository, root) = (repository.clone(), root.clone());
-        thread::spawn(move || size_of(&repository, &root, 0).map(progress::set_total));
-    }
-
-    let (sender, batches) = mpsc::sync_channel(BATCHES_AHEAD);
-    let mut planner = Planner {
-        repository,
-        store: session.store,
-        cipher: session.cipher,
-        sender,
-        steps: Vec::new(),
-        blobs: Vec::new(),
-        bytes: 0,
-        first_names: HashMap::new(),
     };
-    let planning = thread::spawn(move || {
-        planner.visit(Vec::new(), &root, 0)?;
-        planner.send()
-    });
+    let (total, needed) = match snapshot.sizes.get(path) {
+        Some(size) if size.bytes <= spare => (size.bytes, size.bytes),
+        _ => measure(&index, &root, 0, &mut HashSet::new())?,
+    };
+    if needed > spare {
+        return Err(no_space(needed, spare));
+    }
+    progress::set_total(total);
+
     let mut writer = Writer {
         target: Target::open(target).map_err(files)?,
         current: None,
         files: 0,
         bytes: 0,
+        unchecked_bytes: 0,
     };
-    for batch in batches {
-        let content = batch.content.join().expect("a panic ends the process")?;
-        for step in batch.steps {
-            failure::check()?;
-            match step {
-                Step::Create(entry) => writer.create(entry),
-                Step::Append(id) => writer.append(&content[&id]),
-            }
-            .map_err(files)?;
+    let failed = |error: io::Error, written: u64| match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            no_space(needed.max(written), written)
         }
-    }
-    planning.join().expect("a panic ends the process")?;
-    writer.close().map_err(files)?;
-    writer.target.finish().map_err(files)?;
+        _ => files(error),
+    };
+    read(session, &index, &root, |step| {
+        match step {
+            Step::Create(entry) => writer.create(entry),
+            Step::Append(data) => writer.append(data),
+        }
+        .and_then(|()| writer.keep_reserve())
+        .map_err(|error| failed(error, writer.bytes))
+    })?;
+    (writer.close().and_then(|()| writer.target.finish()))
+        .map_err(|error| failed(error, writer.bytes))?;
     Ok(Restored {
         snapshot,
         files: writer.files,
@@ -116,42 +110,130 @@ pub(super) fn restore(session: Session, request: &Restore) -> Result<Restored> {
     })
 }
 
-fn find_folder(
-    repository: &Indexed,
-    root: rustic_core::TreeId,
-    path: &str,
-) -> Result<Option<Node>> {
-    let mut folder = nodes::ancestor(OsStr::new(""));
-    folder.subtree = Some(root);
-    for name in Path::new(path).iter().filter(|&name| name != "/") {
-        let mut children = children(repository, &folder)?.into_iter();
-        match children.find(|child| child.is_dir() && child.name() == name) {
-            Some(child) => folder = child,
-            None => return Ok(None),
+pub(super) fn read_file(session: &Session, request: &ReadFile) -> Result<Restored> {
+    let ReadFile { path, target, .. } = request;
+    let failed = |error: io::Error| -> Error {
+        ErrorKind::Files.error(format!("can't write {path} to {target:?}: {error}"))
+    };
+    let mut output = File::options().write(true).open(target).map_err(failed)?;
+    let (snapshot, index, file) = find(session, &request.snapshot, path, "file", Node::is_file)?;
+    progress::set_total(file.meta.size);
+    let mut bytes = 0;
+    read(session, &index, &file, |step| {
+        if let Step::Append(data) = step {
+            output.write_all(data).map_err(failed)?;
+            bytes += data.len() as u64;
+            progress::advance(data.len() as u64);
         }
-    }
-    Ok(Some(folder))
-}
-
-fn children(repository: &Indexed, node: &Node) -> Result<Vec<Node>> {
-    match (node.is_dir(), &node.subtree) {
-        (true, Some(tree)) => Ok(repository.get_tree(tree)?.nodes),
-        (true, None) => Err(damaged(format!("the folder {:?} has no tree", node.name))),
-        (false, _) => Ok(Vec::new()),
-    }
-}
-
-fn size_of(repository: &Indexed, node: &Node, depth: usize) -> Result<u64> {
-    check_depth(depth).map_err(damaged)?;
-    (children(repository, node)?.iter()).try_fold(node.meta.size, |sum, child| {
-        Ok(sum.saturating_add(size_of(repository, child, depth + 1)?))
+        Ok(())
+    })?;
+    Ok(Restored {
+        snapshot,
+        files: 1,
+        bytes,
     })
 }
 
-struct Planner {
-    repository: Arc<Indexed>,
-    store: Arc<dyn Store>,
-    cipher: Cipher,
+/// Locks the repository, and returns the node at `path` if it is of the wanted kind.
+fn find<'a>(
+    session: &'a Session,
+    prefix: &str,
+    path: &str,
+    kind: &str,
+    is_kind: fn(&Node) -> bool,
+) -> Result<(Snapshot, Index<'a>, Node)> {
+    session.lock_for_reading()?;
+    progress::begin(Phase::Restoring);
+    let file = snapshots::find(session, prefix)?;
+    let snapshot = snapshots::describe(&file);
+    let index = Index::load(session, Verify::Doubles)?;
+    let missing = || {
+        ErrorKind::NotFound.error(format!(
+            "the snapshot {:.8} has no {kind} {path}; it has {}",
+            snapshot.id,
+            snapshot.paths.join(", ")
+        ))
+    };
+    let mut node = nodes::ancestor(OsStr::new(""));
+    node.subtree = Some(file.tree);
+    for name in Path::new(path).iter().filter(|&name| name != "/") {
+        let mut children = index.children(&node)?.into_iter();
+        node = (children.find(|child| child.name() == name)).ok_or_else(missing)?;
+    }
+    match is_kind(&node) {
+        true => Ok((snapshot, index, node)),
+        false => Err(missing()),
+    }
+}
+
+/// Returns the size of all files, and the same without holes and further hard links.
+fn measure(
+    index: &Index,
+    node: &Node,
+    depth: usize,
+    links: &mut HashSet<(u64, u64)>,
+) -> Result<(u64, u64)> {
+    check_depth(depth).map_err(damaged)?;
+    let meta = &node.meta;
+    let holes = node
+        .content
+        .iter()
+        .flatten()
+        .filter(|id| ***id == *ZERO_CHUNK);
+    let mut needed = (meta.size).saturating_sub(holes.count() as u64 * ZERO_CHUNK_BYTES);
+    if meta.links > 1 && meta.inode != 0 && !links.insert((meta.device_id, meta.inode)) {
+        needed = 0;
+    }
+    let mut total = meta.size;
+    for child in index.children(node)? {
+        let below = measure(index, &child, depth + 1, links)?;
+        (total, needed) = (
+            total.saturating_add(below.0),
+            needed.saturating_add(below.1),
+        );
+    }
+    Ok((total, needed))
+}
+
+/// Passes `root` and all that is below it to `write`, in order.
+fn read(
+    session: &Session,
+    index: &Index,
+    root: &Node,
+    mut write: impl FnMut(Step<&[u8]>) -> Result<()>,
+) -> Result<()> {
+    let (sender, batches) = mpsc::sync_channel(BATCHES_AHEAD);
+    let mut planner = Planner {
+        session,
+        index,
+        sender,
+        steps: Vec::new(),
+        blobs: Vec::new(),
+        bytes: 0,
+        first_names: HashMap::new(),
+    };
+    thread::scope(|scope| {
+        let planning = scope.spawn(move || {
+            planner.visit(Vec::new(), root, 0)?;
+            planner.send()
+        });
+        for batch in batches {
+            let content = batch.content.join().expect("a panic ends the process")?;
+            for step in batch.steps {
+                failure::check()?;
+                write(match step {
+                    Step::Create(entry) => Step::Create(entry),
+                    Step::Append(id) => Step::Append(&content[&id]),
+                })?;
+            }
+        }
+        planning.join().expect("a panic ends the process")
+    })
+}
+
+struct Planner<'a> {
+    session: &'a Session,
+    index: &'a Index<'a>,
     sender: SyncSender<Batch>,
     steps: Vec<Step>,
     blobs: Vec<Blob>,
@@ -160,7 +242,7 @@ struct Planner {
     first_names: HashMap<(u64, u64), Vec<u8>>,
 }
 
-impl Planner {
+impl Planner<'_> {
     fn visit(&mut self, path: Vec<u8>, node: &Node, depth: usize) -> Result<()> {
         check_depth(depth).map_err(damaged)?;
         let Some(mut entry) = nodes::to_entry(path.clone(), node) else {
@@ -176,22 +258,20 @@ impl Planner {
         let has_content = matches!(entry.kind, Kind::File { .. });
         self.push(Step::Create(entry))?;
         for id in node.content.iter().flatten().filter(|_| has_content) {
-            let found = self.repository.get_index_entry(id).map_err(|_| {
-                let path = OsStr::from_bytes(&path);
-                damaged(format!("a part of the file {path:?} is missing"))
+            let blob = self.index.blob(id).ok_or_else(|| {
+                let name = node.name();
+                let path = if path.is_empty() {
+                    &*name
+                } else {
+                    OsStr::from_bytes(&path)
+                };
+                lost(format!("a part of the file {path:?} is missing"))
             })?;
-            let (offset, length) = (found.location.offset, found.location.length);
-            let plain_bytes = found.location.uncompressed_length;
-            self.bytes += u64::from(plain_bytes.map_or(length, u32::from));
-            self.blobs.push(Blob {
-                id: **id,
-                pack: *found.pack,
-                range: offset.into()..u64::from(offset) + u64::from(length),
-                plain_bytes,
-            });
+            self.bytes += blob.bytes();
+            self.blobs.push(blob);
             self.push(Step::Append(**id))?;
         }
-        for child in children(&self.repository, node)? {
+        for child in self.index.children(node)? {
             let name = child.name();
             if matches!(name.as_bytes(), b"" | b"." | b"..") || name.as_bytes().contains(&b'/') {
                 return Err(damaged(format!("a file has the invalid name {name:?}")));
@@ -212,7 +292,7 @@ impl Planner {
     }
 
     fn send(&mut self) -> Result<()> {
-        let (store, cipher) = (self.store.clone(), self.cipher.clone());
+        let (store, cipher) = (self.session.store.clone(), self.session.cipher.clone());
         let blobs = mem::take(&mut self.blobs);
         self.bytes = 0;
         let batch = Batch {
@@ -229,11 +309,24 @@ struct Writer<'a> {
     current: Option<(Inode, Entry, u64)>,
     files: u64,
     bytes: u64,
+    unchecked_bytes: u64,
 }
 
 impl Writer<'_> {
+    /// Fails with `StorageFull` once only the reserve for other programs is left.
+    fn keep_reserve(&mut self) -> io::Result<()> {
+        if self.unchecked_bytes >= CHECK_BYTES {
+            self.unchecked_bytes = 0;
+            if spare_bytes(self.target.root)? == 0 {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+        }
+        Ok(())
+    }
+
     fn create(&mut self, entry: Entry) -> io::Result<()> {
         self.close()?;
+        self.unchecked_bytes += ENTRY_BYTES;
         self.files += u64::from(entry.kind != Kind::Folder);
         self.current = self.target.create(&entry)?.map(|inode| (inode, entry, 0));
         Ok(())
@@ -255,6 +348,7 @@ impl Writer<'_> {
         (self.target).write(inode, entry, *length + unwritten as u64, &data[unwritten..])?;
         *length += data.len() as u64;
         self.bytes += data.len() as u64;
+        self.unchecked_bytes += data.len() as u64;
         progress::advance(data.len() as u64);
         Ok(())
     }

@@ -1,16 +1,22 @@
 //! Reads snapshots. Cluster and group are tags, so that `restic snapshots --tag` selects by them.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use rustic_core::FileType;
 use rustic_core::repofile::{SnapshotFile, SnapshotId};
+use serde::{Deserialize, Serialize};
 
 use super::Session;
-use crate::error::{ErrorKind, Result, damaged};
+use crate::backend::path_of;
+use crate::error::{ErrorKind, Result, lost};
 use crate::parallel;
-use crate::request::{List, Snapshot};
+use crate::request::{List, Size, Snapshot};
 
 pub const CLUSTER_TAG: &str = "cluster=";
 pub const GROUP_TAG: &str = "group=";
+/// Key of the [`Record`] in the metadata.
+pub const RECORD_KEY: &str = "repository.record";
 const READERS: usize = 16;
 
 pub(super) fn list(session: &Session, filter: &List) -> Result<Vec<Snapshot>> {
@@ -20,30 +26,37 @@ pub(super) fn list(session: &Session, filter: &List) -> Result<Vec<Snapshot>> {
             && (filter.path.iter()).all(|path| snapshot.paths.contains(path))
     };
     let mut snapshots = Vec::new();
-    for file in read_all(session)?.iter().flatten() {
-        snapshots.extend(Some(describe(file)).filter(matches));
+    for file in read_all(session)?.into_iter().filter_map(|(_, file)| file) {
+        snapshots.extend(Some(describe(&file)).filter(matches));
     }
     snapshots.sort_by(|a, b| (a.time, &a.id).cmp(&(b.time, &b.id)));
     Ok(snapshots)
 }
 
-/// Returns all snapshots, with an error in place of each damaged one.
-pub(super) fn read_all(session: &Session) -> Result<Vec<Result<SnapshotFile>>> {
+/// Returns all snapshots, with `None` in place of each damaged file.
+pub(super) fn read_all(session: &Session) -> Result<Vec<(SnapshotId, Option<SnapshotFile>)>> {
     let ids: Vec<SnapshotId> = session.repository.list()?.collect();
-    let files = parallel::map(&ids, READERS, |id| match read(session, id) {
+    let files = parallel::map(&ids, READERS, |id| {
         // Another process may have forgotten the snapshot since the listing.
-        Err(_) if (session.store.read(&path(id), None)?).is_none() => Ok(None),
-        result => Ok(Some(result)),
+        let content = session.store.read(&path_of(FileType::Snapshot, id), None)?;
+        Ok(content.map(|content| (*id, decode(session, id, &content))))
     })?;
     Ok(files.into_iter().flatten().collect())
 }
 
 /// Returns the snapshot whose ID starts with `prefix`.
 pub(super) fn find(session: &Session, prefix: &str) -> Result<SnapshotFile> {
+    let id = find_id(session, prefix)?;
+    let path = path_of(FileType::Snapshot, &id);
+    let content = session.store.read(&path, None)?.unwrap_or_default();
+    decode(session, &id, &content).ok_or_else(|| lost(format!("the file {path} is unreadable")))
+}
+
+pub(super) fn find_id(session: &Session, prefix: &str) -> Result<SnapshotId> {
     let ids = session.repository.list::<SnapshotId>()?;
     let found: Vec<_> = ids.filter(|id| id.to_hex().starts_with(prefix)).collect();
-    match &found[..] {
-        [id] if !prefix.is_empty() => read(session, id),
+    match found[..] {
+        [id] if !prefix.is_empty() => Ok(id),
         [] => Err(ErrorKind::NotFound.error(format!("the repository has no snapshot {prefix:?}"))),
         _ => Err(ErrorKind::Invalid.error(format!(
             "the snapshot ID {prefix:?} is ambiguous: give more digits"
@@ -51,15 +64,52 @@ pub(super) fn find(session: &Session, prefix: &str) -> Result<SnapshotFile> {
     }
 }
 
-fn read(session: &Session, id: &SnapshotId) -> Result<SnapshotFile> {
-    let mut file: SnapshotFile = (session.repository.get_file(id))
-        .map_err(|_| damaged(format!("the file {} is unreadable", path(id))))?;
-    file.id = *id;
-    Ok(file)
+fn decode(session: &Session, id: &SnapshotId, content: &[u8]) -> Option<SnapshotFile> {
+    let file = session.cipher.open_file(content, u64::MAX)?;
+    Some(SnapshotFile { id: *id, ..file })
 }
 
-fn path(id: &SnapshotId) -> String {
-    format!("snapshots/{}", id.to_hex().as_str())
+/// The facts that a backup adds to the metadata of its snapshot.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Record {
+    pub sizes: BTreeMap<String, Size>,
+    /// By path, the ID of the snapshot from [`crate::keep::before_loss`].
+    pub held: BTreeMap<String, String>,
+}
+
+fn metadata(file: &SnapshotFile) -> (BTreeMap<String, String>, Option<Record>) {
+    let text = file.description.as_deref().unwrap_or_default();
+    let mut metadata: BTreeMap<String, String> = serde_json::from_str(text).unwrap_or_default();
+    let record = metadata.remove(RECORD_KEY).unwrap_or_default();
+    (metadata, serde_json::from_str(&record).ok())
+}
+
+/// The readable snapshots of one cluster and group, oldest first.
+pub(super) struct Series {
+    pub files: Vec<SnapshotFile>,
+    pub snapshots: Vec<Snapshot>,
+    /// [`Record::held`], from the newest record of each path.
+    pub held: BTreeMap<String, String>,
+}
+
+impl Series {
+    pub fn read(session: &Session, cluster: &str, group: &str) -> Result<Self> {
+        let readable = read_all(session)?.into_iter().filter_map(|(_, file)| file);
+        let mut all: Vec<_> = readable.map(|file| (describe(&file), file)).collect();
+        all.retain(|(one, _)| one.cluster == cluster && one.group == group);
+        all.sort_by_key(|(one, file)| (one.time, file.id));
+        let mut held = BTreeMap::new();
+        for record in all.iter().filter_map(|(_, file)| metadata(file).1) {
+            held.retain(|path, _| !record.sizes.contains_key(path));
+            held.extend(record.held);
+        }
+        let (snapshots, files) = all.into_iter().unzip();
+        Ok(Self {
+            files,
+            snapshots,
+            held,
+        })
+    }
 }
 
 pub fn describe(file: &SnapshotFile) -> Snapshot {
@@ -68,20 +118,28 @@ pub fn describe(file: &SnapshotFile) -> Snapshot {
         value.unwrap_or_default().to_owned()
     };
     let is_free = |tag: &&String| !tag.starts_with(CLUSTER_TAG) && !tag.starts_with(GROUP_TAG);
-    let metadata = file.description.as_deref().map(serde_json::from_str);
+    let (metadata, record) = metadata(file);
     let summary = file.summary.clone().unwrap_or_default();
+    let (files, bytes) = (summary.total_files_processed, summary.total_bytes_processed);
+    let paths: Vec<_> = file.paths.iter().cloned().collect();
+    let sizes = match (record, &paths[..]) {
+        (Some(record), _) => record.sizes,
+        // restic records no totals before 0.17.
+        (None, [path]) if file.summary.is_some() => [(path.clone(), Size { files, bytes })].into(),
+        (None, _) => BTreeMap::new(),
+    };
     Snapshot {
         id: file.id.to_hex().to_string(),
         time: SystemTime::from(file.time.timestamp()).max(SystemTime::UNIX_EPOCH),
         cluster: tagged(CLUSTER_TAG),
         group: tagged(GROUP_TAG),
         host: file.hostname.clone(),
-        paths: file.paths.iter().cloned().collect(),
+        paths,
         tags: file.tags.iter().filter(is_free).cloned().collect(),
-        metadata: metadata.and_then(Result::ok).unwrap_or_default(),
-        files: summary.total_files_processed,
-        bytes: summary.total_bytes_processed,
+        metadata,
+        files,
+        bytes,
         bytes_added: summary.data_added_packed,
-        sizes: [].into(),
+        sizes,
     }
 }

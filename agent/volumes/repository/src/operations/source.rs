@@ -1,35 +1,78 @@
-//! Feeds local folders to rustic_core under their paths in the snapshot.
+//! Feeds local folders or a stream to rustic_core under their paths in the snapshot.
 //!
 //! Each error is recorded as the failure of the process, because rustic_core would skip the file.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, SyncSender};
+use std::sync::{Arc, Mutex};
 use std::thread;
 
+use jiff::Timestamp;
+use nix::fcntl::{FcntlArg, OFlag, fcntl};
 use rustic_core::repofile::Node;
 use rustic_core::{ReadSource, ReadSourceEntry, ReadSourceOpen, RusticResult};
 use volume_data::tree::{Mounts, Walk};
 
 use crate::child::failure;
-use crate::error::{Error, ErrorKind};
+use crate::error::{Error, ErrorKind, Result};
 use crate::nodes;
-use crate::request::Folder;
+use crate::request::{Backup, Folder, Size, Stream};
 
 /// Each waiting entry holds a descriptor.
 const ENTRIES_AHEAD: usize = 64;
 /// rustic_core reads in pieces of 4 KiB.
 const BUFFER_BYTES: u64 = 256 << 10;
+/// Lets the producer of a stream continue while a chunk is hashed. The usual limit of Linux.
+const PIPE_BYTES: i32 = 1 << 20;
+const POISONED: &str = "a panic ends the process";
 
 type Item = RusticResult<ReadSourceEntry<Content>>;
 
 pub struct Source {
     /// Sorted by path.
-    pub folders: Vec<Folder>,
+    folders: Vec<Folder>,
+    stream: Mutex<Option<ReadSourceEntry<Content>>>,
+    sizes: Arc<Mutex<BTreeMap<String, Size>>>,
+}
+
+impl Source {
+    pub fn open(request: &Backup, time: Timestamp) -> Result<Self> {
+        let stream = request.stream.as_ref().map(|stream| {
+            open_stream(stream, time).map_err(|error| unreadable(&at(&stream.source, error)))
+        });
+        Ok(Self {
+            folders: request.folders.clone(),
+            stream: Mutex::new(stream.transpose()?),
+            sizes: Arc::default(),
+        })
+    }
+
+    /// Returns the sizes of the folders that have been read.
+    pub fn sizes(&self) -> BTreeMap<String, Size> {
+        self.sizes.lock().expect(POISONED).clone()
+    }
+}
+
+fn open_stream(stream: &Stream, time: Timestamp) -> io::Result<ReadSourceEntry<Content>> {
+    // Without the flag, the call would wait for a writer.
+    let file = (File::options().read(true).custom_flags(libc::O_NONBLOCK)).open(&stream.source)?;
+    fcntl(&file, FcntlArg::F_SETFL(OFlag::empty()))?;
+    let _ = fcntl(&file, FcntlArg::F_SETPIPE_SZ(PIPE_BYTES));
+    let path = PathBuf::from(&stream.path);
+    let node = nodes::stream(path.file_name().expect("the paths are checked"), time);
+    let open = Some(Content {
+        file,
+        path: path.clone(),
+        remaining: node.meta.size,
+        complete: Some(stream.complete.clone()),
+    });
+    Ok(ReadSourceEntry { path, node, open })
 }
 
 impl ReadSource for Source {
@@ -57,15 +100,23 @@ impl ReadSource for Source {
 
     fn entries(&self) -> Self::Iter {
         let (sender, receiver) = mpsc::sync_channel(ENTRIES_AHEAD);
-        let folders = self.folders.clone();
+        let (folders, sizes) = (self.folders.clone(), self.sizes.clone());
+        let stream = self.stream.lock().expect(POISONED).take();
         thread::spawn(move || {
             let mut ancestors = BTreeSet::new();
+            if let Some(entry) = stream {
+                send_ancestors(&entry.path, &mut ancestors, &sender);
+                let _ = sender.send(Ok(entry));
+            }
             for folder in &folders {
                 send_ancestors(Path::new(&folder.path), &mut ancestors, &sender);
-                if let Err(error) = send_folder(folder, &sender) {
-                    failure::record(unreadable(&error));
-                    return;
-                }
+                match send_folder(folder, &sender) {
+                    Ok(size) => sizes
+                        .lock()
+                        .expect(POISONED)
+                        .insert(folder.path.clone(), size),
+                    Err(error) => return drop(failure::record(unreadable(&error))),
+                };
             }
         });
         receiver.into_iter()
@@ -86,7 +137,8 @@ fn send_ancestors(path: &Path, sent: &mut BTreeSet<PathBuf>, sender: &SyncSender
     }
 }
 
-fn send_folder(folder: &Folder, sender: &SyncSender<Item>) -> io::Result<()> {
+fn send_folder(folder: &Folder, sender: &SyncSender<Item>) -> io::Result<Size> {
+    let mut size = Size::default();
     let versions = folder.index.as_deref().map(volume_data::file_versions);
     let versions = versions.transpose()?.unwrap_or_default();
     let mut walk = Walk::new(&folder.source, Mounts::Refuse);
@@ -107,22 +159,25 @@ fn send_folder(folder: &Folder, sender: &SyncSender<Item>) -> io::Result<()> {
             }
             let version = versions.get(Path::new(OsStr::from_bytes(&walk.path)));
             stabilize(&mut node, version.copied());
+            size.files += u64::from(!node.is_dir());
+            size.bytes += node.meta.size;
             let open = node.is_file().then_some(Content {
                 file: inode.file,
                 path: source,
                 remaining: node.meta.size,
+                complete: None,
             });
             if sender
                 .send(Ok(ReadSourceEntry { path, node, open }))
                 .is_err()
             {
-                return Ok(());
+                return Ok(size);
             }
         } else if (walk.peek()).is_none_or(|stat| stat.st_mode & libc::S_IFMT != libc::S_IFSOCK) {
             return Err(at(&source, "doesn't exist"));
         }
         if !walk.advance() {
-            return Ok(());
+            return Ok(size);
         }
     }
 }
@@ -152,6 +207,8 @@ pub struct Content {
     file: File,
     path: PathBuf,
     remaining: u64,
+    /// [`Stream::complete`], if the file is a stream.
+    complete: Option<PathBuf>,
 }
 
 pub struct Reader(Content);
@@ -189,6 +246,10 @@ impl Read for Reader {
         let content = &mut self.0;
         let error = match content.file.read(buffer) {
             Ok(0) if content.remaining == 0 || buffer.is_empty() => return Ok(0),
+            Ok(0) if let Some(complete) = &content.complete => match complete.exists() {
+                true => return Ok(0),
+                false => at(&content.path, "the program that writes it has failed"),
+            },
             Ok(bytes) if (1..=content.remaining).contains(&(bytes as u64)) => {
                 content.remaining -= bytes as u64;
                 return Ok(bytes);

@@ -156,13 +156,13 @@ fn an_unreadable_file_fails_the_backup() -> Result<()> {
 }
 
 #[test]
-fn damage_fails_checks_restores_and_backups() -> Result<()> {
+fn damage_fails_checks_and_restores() -> Result<()> {
     let fixture = Fixture::new(None)?;
     fs::write(fixture.source.join("file"), random(100_000))?;
     let id = fixture.run(fixture.backup())?.snapshot.id;
     let mut packs = fixture.files("data");
     packs.sort_by_key(|path| fs::metadata(path).map_or(0, |stat| stat.len()));
-    let [trees, data] = &packs[..] else {
+    let [_trees, data] = &packs[..] else {
         panic!("{packs:?}")
     };
     let name = &data.file_name().expect("named").to_string_lossy()[..8];
@@ -187,19 +187,5 @@ fn damage_fails_checks_restores_and_backups() -> Result<()> {
         ErrorKind::Damaged,
         name,
     );
-
-    // rustic_core only warns of this.
-    fs::remove_file(trees)?;
-    assert_fails(
-        fixture.run(fixture.backup()),
-        ErrorKind::Damaged,
-        "parent tree",
-    );
-    assert_eq!(fixture.files("snapshots").len(), 1);
-
-    fs::write(fixture.stored.join("snapshots").join("0".repeat(64)), "?")?;
-    assert_eq!(fixture.run(List::default())?.len(), 1);
-    let check = fixture.run(Check { read_data: false });
-    assert_fails(check, ErrorKind::Damaged, "snapshots/0000");
     Ok(())
 }

@@ -28,6 +28,14 @@ fn restic_checks_and_restores_a_backup_on_s3() -> Result<()> {
         (saved.time, &saved.tags, &saved.metadata, &saved.group),
         (backup.time, &backup.tags, &backup.metadata, &backup.group)
     );
+    assert_eq!(saved.sizes["/binds/srv/www"], Size { files: 1, bytes: 4 });
+    assert_eq!(
+        saved.sizes["/volumes/db"],
+        Size {
+            files: saved.files - 2,
+            bytes: saved.bytes - 8
+        }
+    );
     assert_eq!(fixture.run(List::default())?, std::slice::from_ref(&saved));
 
     fixture.restic(&["check", "--read-data"])?;
@@ -60,9 +68,25 @@ fn a_repository_of_restic_is_adopted_and_restored() -> Result<()> {
     fixture.restic(&["init"])?;
     fixture.restic(&["backup", &source])?;
     assert!(!fixture.run(Open { create: true })?.created);
-    let id = &fixture.run(List::default())?[0].id;
-    let restored = fixture.restore(id, &source)?;
+    let snapshot = &fixture.run(List::default())?[0];
+    assert_eq!(snapshot.sizes[&source].bytes, snapshot.bytes);
+    let restored = fixture.restore(&snapshot.id, &source)?;
     assert_eq!(describe(&restored)?, describe(&fixture.source)?);
+    Ok(())
+}
+
+#[test]
+fn a_repository_of_restic_gets_small_packs() -> Result<()> {
+    let fixture = Fixture::empty(None)?;
+    fixture.restic(&["init"])?;
+    // Files below the least size of a chunk keep a pack from growing far beyond its limit.
+    for name in 0..40 {
+        fs::write(fixture.source.join(name.to_string()), random(500_000))?;
+    }
+    fixture.run(fixture.backup())?;
+    for pack in fixture.files("data") {
+        assert!(fs::metadata(pack)?.len() < 17 << 20);
+    }
     Ok(())
 }
 
@@ -101,7 +125,7 @@ fn forgetting_frees_the_data_of_one_series_only() -> Result<()> {
         };
         Ok(fixture.run(backup)?.snapshot.id)
     };
-    let old = save("one", "shop_db", 1 << 20, 3)?;
+    let old = save("one", "shop_db", 90_000, 3)?;
     let mut kept = vec![
         save("two", "shop_db", 10, 1)?,
         save("one", "blog_db", 10, 2)?,
@@ -121,7 +145,7 @@ fn forgetting_frees_the_data_of_one_series_only() -> Result<()> {
         kept
     );
 
-    assert!(fixture.run(Check { read_data: true })?.bytes < 200_000);
+    assert!(fixture.run(Check { read_data: true })?.bytes < 150_000);
     fixture.restic(&["check", "--read-data"])?;
     let restored = fixture.restore(&kept.remove(3), "/volumes/db")?;
     assert_eq!(describe(&restored)?, describe(&fixture.source)?);

@@ -59,11 +59,16 @@ impl Fixture {
 
     pub fn new(server: Option<S3Server>) -> Result<Self> {
         let mut fixture = Self::empty(server)?;
-        let opened = fixture.run(Open { create: true })?;
-        // Without the passphrase, no time is spent on deriving a key.
-        (fixture.access.id, fixture.access.key) = (opened.id, opened.key);
-        fixture.access.passphrase.0.clear();
+        fixture.create()?;
         Ok(fixture)
+    }
+
+    pub fn create(&mut self) -> Result<()> {
+        let opened = self.run(Open { create: true })?;
+        // Without the passphrase, no time is spent on deriving a key.
+        (self.access.id, self.access.key) = (opened.id, opened.key);
+        self.access.passphrase.0.clear();
+        Ok(())
     }
 
     pub fn request<O>(&self, operation: O) -> Request<O> {
@@ -100,6 +105,32 @@ impl Fixture {
             tags: Vec::new(),
             metadata: BTreeMap::new(),
         }
+    }
+
+    /// Returns a new FIFO, opened for reading and writing.
+    pub fn fifo(&self) -> Result<(PathBuf, File)> {
+        let path = TempDir::new_in(self.dir.path())?.keep().join("fifo");
+        nix::unistd::mkfifo(&path, Mode::S_IRWXU)?;
+        let file = File::options().read(true).write(true).open(&path)?;
+        Ok((path, file))
+    }
+
+    /// Returns the backup of a stream, and the stream's end for writing.
+    pub fn stream(&self) -> Result<(Backup, File)> {
+        let (source, writer) = self.fifo()?;
+        let stream = Some(Stream {
+            complete: source.with_file_name("complete"),
+            source,
+            path: "/dumps/db".into(),
+        });
+        Ok((
+            Backup {
+                folders: Vec::new(),
+                stream,
+                ..self.backup()
+            },
+            writer,
+        ))
     }
 
     pub fn restore(&self, snapshot: &str, path: &str) -> Result<PathBuf, Error> {
@@ -158,6 +189,20 @@ pub fn forget(keep: Keep) -> Forget {
         protect: Vec::new(),
         time_zone: String::new(),
         prune: true,
+    }
+}
+
+pub fn keep_last() -> Forget {
+    forget(Keep {
+        last: 1,
+        ..Keep::default()
+    })
+}
+
+pub fn prune(remove: &[&str]) -> Prune {
+    Prune {
+        remove: remove.iter().map(ToString::to_string).collect(),
+        remove_damaged: false,
     }
 }
 

@@ -61,7 +61,7 @@ impl State {
     }
 
     /// Returns true if a service's current revision has worked, as far as is known at the moment of its next change. A task
-    /// that is still being watched counts unless it is a restart.
+    /// that is still being watched counts only if it is no restart, and no earlier revision is known to work.
     #[must_use]
     pub fn has_worked(&self, service: &Service, now: Timestamp) -> bool {
         let (spec, monitor_ms) = (&service.spec, service.spec.update.monitor_ms);
@@ -70,7 +70,8 @@ impl State {
         let (own, earlier): (Vec<_>, Vec<_>) = tasks.partition(|t| self.is_current(service, t));
         let has_worked = |task: &Task| match task.status.ready_ms {
             _ if task.status.state == TaskState::Running => {
-                task.restarts == 0 || now.since_ms(task.meta.updated_at) >= monitor_ms
+                (task.restarts == 0 && service.proven.is_none())
+                    || now.since_ms(task.meta.updated_at) >= monitor_ms
             }
             _ if task.status.state == TaskState::Complete && task.has_exited() => {
                 spec.template.restart.condition != RestartCondition::Any

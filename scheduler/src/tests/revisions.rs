@@ -365,6 +365,17 @@ fn a_revision_that_has_worked_stays_the_way_back_through_an_outage() {
 }
 
 #[test]
+fn a_revision_that_is_still_watched_at_the_next_deploy_is_no_way_back() {
+    let mut cluster = running(1, |_| {});
+    deploy(&mut cluster, "unproven");
+    play(&mut cluster, 2);
+    assert_eq!(ready(&cluster), ["unproven"]);
+    deploy(&mut cluster, "crashes");
+    play(&mut cluster, 30);
+    assert_eq!(ready(&cluster), ["good"]);
+}
+
+#[test]
 fn a_first_revision_that_never_worked_is_no_way_back() {
     let mut cluster = running(1, |spec| spec.template.container.image = "crashes".into());
     deploy(&mut cluster, "brief");

@@ -143,10 +143,10 @@ fn number(lab: &Lab, script: &str) -> Result<f64> {
         .with_context(|| format!("{script}: {text}"))
 }
 
-/// Measures a rollback of ten services, and the node after twenty deploys and after a thousand.
+/// Measures a rollback of ten services, and the node after twenty deploys, a thousand, and two thousand.
 pub fn many(bin_dir: &Path) -> Result<Vec<Figure>> {
     const IMAGES: &str = "clusterctl images -aq | sort -u";
-    let last = std::env::var("RELEASES").map_or(Ok(1_000), |text| text.parse::<u32>());
+    let last = std::env::var("RELEASES").map_or(Ok(2_000), |text| text.parse::<u32>());
     let last = last.context("invalid RELEASES")?;
     let lab = up(bin_dir, 1)?;
     let mut samples = Samples::default();
@@ -167,7 +167,7 @@ pub fn many(bin_dir: &Path) -> Result<Vec<Figure>> {
             let newest = "clusterctl stack history --format json s | jq -r '.[0].result'";
             Ok(shell(&lab, newest)?.stdout.trim() == "succeeded")
         })?;
-        if release != 20 && release != last {
+        if ![20, last / 2, last].contains(&release) {
             continue;
         }
         // Project files wait an hour for their deploy.
@@ -195,6 +195,8 @@ pub fn many(bin_dir: &Path) -> Result<Vec<Figure>> {
                 "KiB",
                 disk("images project-files")?,
             ),
+            (row("logs"), "KiB", disk("containers")?),
+            (row("events"), "KiB", disk("raft/events")?),
             (row("raft"), "KiB", disk("raft")?),
             (row("disk"), "KiB", disk(".")?),
             (row("memory"), "MiB", memory::anonymous_mib(daemon.pid)?),

@@ -78,14 +78,13 @@ soak: ## Run the long tests for about 90 minutes: simulator, black box, crashes,
 
 failovers: ## Lose the node of PostgreSQL under pgbench, and check the database after each failover (root): LOSSES=50 SEED=n
 	@tests/deps test
-	@tests/images/build postgres
+	@tests/images/build
 	$(CARGO) build --workspace --bins
 	$(OUT)/debug/failovers --losses $(or $(LOSSES),50) $(if $(SEED),--seed $(SEED))
 
 operate: ## Apply random actions and faults to a cluster with data, and check it after each (root): SEED=n STEPS=20 REPLAY=steps COMMIT=id
 	@tests/deps test
 	@tests/images/build
-	@tests/images/build postgres
 	@tests/backup-tools
 	$(CARGO) build --workspace --bins
 	$(OUT)/debug/operate $(if $(SEED),--seed $(SEED)) $(if $(STEPS),--steps $(STEPS)) $(if $(REPLAY),--replay '$(REPLAY)') $(if $(COMMIT),--commit $(COMMIT))

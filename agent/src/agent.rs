@@ -48,6 +48,8 @@ pub struct Config {
     pub data_path: DataPathEnd,
     /// Host name of this node, shown with its logs.
     pub hostname: String,
+    /// Text that differs for each boot of the machine.
+    pub boot: String,
     /// Volumes of this node.
     pub volumes: Volumes,
     /// Receives the tasks that run.
@@ -64,7 +66,7 @@ pub struct Config {
 
 /// A running agent.
 pub struct Agent {
-    node: Arc<NodeContext>,
+    pub(crate) node: Arc<NodeContext>,
     hostname: String,
     connected_manager: watch::Receiver<Option<String>>,
     known_managers: Arc<KnownManagers>,
@@ -135,6 +137,7 @@ impl Agent {
             overlay: config.overlay,
             volumes: volumes.clone(),
             hostname: config.hostname.clone(),
+            boot: config.boot,
             statuses: statuses.clone(),
             lease: lease.clone(),
             observer: task_meters.observer(config.observer),

@@ -27,6 +27,8 @@ pub(crate) struct NodeContext {
     pub instants: Instants,
     /// Host name of this node.
     pub hostname: String,
+    /// Text that differs for each boot of the machine.
+    pub boot: String,
     pub statuses: Arc<StatusOutbox>,
     pub lease: Arc<LeaseHolder>,
     pub observer: Arc<dyn TaskObserver>,

@@ -10,6 +10,7 @@ use api::model::{
 use api::proto::{self, NodeDescription, TakenPort};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -41,6 +42,7 @@ pub struct NodeReport {
     devices: Vec<String>,
     paths: BTreeMap<String, PathKind>,
     low_disk_bytes: Option<u64>,
+    is_stopping: bool,
     network: overlay::Report,
     data_path: Findings,
 }
@@ -97,6 +99,7 @@ impl NodeReport {
                 .collect(),
             devices: crate::cdi::Registry::read().names(),
             low_disk_bytes,
+            is_stopping: volumes.retention().is_stopping.load(Ordering::Relaxed),
             network,
             data_path: Findings::default(),
         }
@@ -129,6 +132,7 @@ impl NodeReport {
         description.plugin_volumes.clone_from(&self.plugin_volumes);
         description.devices.clone_from(&self.devices);
         description.low_disk_bytes = self.low_disk_bytes;
+        description.is_stopping = self.is_stopping;
         let network = &self.network;
         description.routes = network.routes.iter().map(ToString::to_string).collect();
         let taken = network.taken_ports.iter().map(|taken| TakenPort {

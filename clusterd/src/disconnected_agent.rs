@@ -69,6 +69,7 @@ async fn start_agent(
     dialer: &Arc<OnceLock<Dialer>>,
 ) -> Result<Agent> {
     let boot_id = local.boot_id()?;
+    let boot = String::from_utf8_lossy(&boot_id).into_owned();
     let mut who = shared_identity.load().who.clone();
     let own = who.endpoint();
     if who.role == Role::Manager && !who.managers.contains(&own) {
@@ -122,6 +123,7 @@ async fn start_agent(
             port: who.data_path.port,
         },
         hostname: local.hostname.clone(),
+        boot,
         connect,
         hello,
         managers: who.managers,

@@ -6,6 +6,7 @@ mod doctor;
 mod lock;
 mod metrics;
 mod recover;
+mod stop;
 
 use crate::address::Machine;
 use crate::checks::{self, Problem};

@@ -145,6 +145,9 @@ pub async fn run(cli: Cli) -> Result<()> {
             Ok(())
         }
     };
+    if ended.is_ok() {
+        node.announce_stop().await;
+    }
     stop.cancel();
     if let Err(error) = moves.await {
         tracing::error!(%error, "the task that tracks this machine's address failed");

@@ -119,6 +119,7 @@ async fn lead(
         stop.run_until_cancelled(spares::run(&control)),
         stop.run_until_cancelled(repositories::schedule::run(&control)),
         stop.run_until_cancelled(repositories::restorer::run(&control)),
+        stop.run_until_cancelled(repositories::upkeep::run(&control)),
         stop.run_until_cancelled(standby::jobs::run(&control)),
         stop.run_until_cancelled(crate::certificates::run(&control)),
         stop.run_until_cancelled(resign_when_full(handle, me)),

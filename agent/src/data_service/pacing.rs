@@ -1,4 +1,4 @@
-//! Limits for the streams of a standby's round: the bandwidth, and the space on the standby's disk.
+//! Limits for the streams between nodes: the bandwidth, and the space on the receiver's disk.
 
 use crate::volumes::standby::disk_full;
 use std::io::{self, Read, Write};

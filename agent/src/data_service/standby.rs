@@ -15,8 +15,8 @@ use api::model::{CopyId, NodeId, StandbyPolicy, Timestamp};
 use api::proto::data_client::DataClient;
 use api::proto::standby_change::Action;
 use api::proto::{
-    DataChunk, RoundHeader, RoundLabels, StandbyChange, StandbyInstant, StandbyInstants,
-    StandbyRound,
+    DataChunk, PullProgress, RoundHeader, RoundLabels, StandbyChange, StandbyInstant,
+    StandbyInstants, StandbyRound,
 };
 use futures_util::StreamExt;
 use prost::Message;
@@ -137,7 +137,7 @@ async fn receive(
     node: &NodeContext,
     round: StandbyRound,
     progress: Arc<Progress>,
-) -> Result<Timestamp, Status> {
+) -> Result<PullProgress, Status> {
     let source = convert::node_id(&round.source).map_err(invalid)?;
     let cluster = node.images.cluster();
     let cluster = cluster.ok_or_else(|| Status::unavailable("this node has left the cluster"))?;
@@ -154,6 +154,7 @@ async fn receive(
                 source: convert::copy_id(&volume.id).map_err(invalid)?,
                 taken_at,
                 labels: labels.next().unwrap_or_default().labels,
+                boot: node.boot.clone(),
             },
             replaces: optional_id(volume.replaces.as_ref())?,
             name: volume.name,
@@ -179,7 +180,11 @@ async fn receive(
         })
     });
     tokio::select! {
-        received = received => received.map(|()| taken_at),
+        received = received => received.map(|()| PullProgress {
+            taken_at: taken_at.0,
+            pause_ms: header.pause_ms,
+            ..PullProgress::default()
+        }),
         never = ends_the_writes => never,
     }
 }
@@ -213,6 +218,7 @@ pub async fn send(
         let mut header = RoundHeader {
             taken_at: staged.at.0,
             volumes: Vec::new(),
+            pause_ms: staged.pause.as_millis().try_into().unwrap_or(u64::MAX),
         };
         for ((volume, id), staged) in round.volumes.iter().zip(ids).zip(&staged.folders) {
             // Without a policy, as in a move after `stack rm`, the guard stays as it is.
@@ -326,6 +332,7 @@ pub async fn inspect(node: &NodeContext, names: Vec<String>) -> Result<StandbyIn
         let instant = StandbyInstant {
             source: id_bytes(instant.source.0),
             taken_at: instant.taken_at.0,
+            is_of_earlier_boot: !instant.boot.is_empty() && instant.boot != node.boot,
         };
         (name, instant)
     });

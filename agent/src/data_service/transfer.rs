@@ -3,11 +3,12 @@
 //! `FailedPrecondition` and `NotFound` make the leader undo the move. After other errors it repeats the round.
 
 use super::invalid;
+use super::pacing::SpaceGuard;
 use crate::node_context::NodeContext;
 use crate::project_files::blocking;
 use crate::volumes::{VolumeError, Volumes};
 use api::convert;
-use api::model::{RetainedVolume, Timestamp};
+use api::model::RetainedVolume;
 use api::proto::data_client::DataClient;
 use api::proto::{CopyName, DataChunk, PullProgress, PullVolumeRequest};
 use rpc::auth::Origin;
@@ -52,24 +53,24 @@ pub(super) async fn wait_for_rules(
 pub fn pull(node: Arc<NodeContext>, request: PullVolumeRequest) -> Reports {
     report_progress(|progress| async move {
         receive(&node, request, progress).await?;
-        Ok(Timestamp::default())
+        Ok(PullProgress::default())
     })
 }
 
-/// Runs a round until it ends or the caller disconnects. A standby's round returns the time of its instant.
+/// Runs a round until it ends or the caller disconnects. A standby's round returns the times of its instant.
 pub(super) fn report_progress<F>(round: impl FnOnce(Arc<Progress>) -> F) -> Reports
 where
-    F: Future<Output = Result<Timestamp, Status>> + Send + 'static,
+    F: Future<Output = Result<PullProgress, Status>> + Send + 'static,
 {
     let (reports, stream) = mpsc::channel(1);
     let progress = Arc::new(Progress::default());
     let round = round(progress.clone());
     tokio::spawn(async move {
-        let report = |done: Option<Timestamp>| PullProgress {
+        let report = |done: Option<PullProgress>| PullProgress {
             files: progress.files.load(Ordering::Relaxed),
             bytes: progress.bytes.load(Ordering::Relaxed),
             is_done: done.is_some(),
-            taken_at: done.unwrap_or_default().0,
+            ..done.unwrap_or_default()
         };
         let until_disconnected = async {
             while reports.send(Ok(report(None))).await.is_ok() {
@@ -81,7 +82,7 @@ where
             () = until_disconnected => return,
         };
         // Fails if the caller has disconnected.
-        let _ = reports.send(result.map(|at| report(Some(at)))).await;
+        let _ = reports.send(result.map(|last| report(Some(last)))).await;
     });
     ReceiverStream::new(stream)
 }
@@ -119,6 +120,7 @@ async fn receive(
     let labels = request.is_final.then_some(request.labels);
     blocking(move || {
         volumes.receive(&name, id, labels, |dir, index| {
+            let input = SpaceGuard::new(input, volumes.dir().to_owned());
             volume_data::receive(dir, index, input, output, &progress)
         })
     })

@@ -16,6 +16,10 @@ const SILENT_WAIT: Duration = Duration::from_secs(30);
 pub(super) struct Reporter(pub watch::Sender<RepositoryReport>);
 
 impl Reporter {
+    pub fn unobserved() -> Self {
+        Self(watch::Sender::default())
+    }
+
     pub fn show(&self, activity: &str) {
         self.count(activity.into(), 0, 0);
     }
@@ -32,7 +36,7 @@ impl Reporter {
 
 /// Access to a repository.
 pub(super) struct Link {
-    name: String,
+    pub name: String,
     access: Access,
     _borrowed: Option<loans::Borrowed>,
 }
@@ -90,11 +94,16 @@ impl Link {
         result.map_err(|error| self.status(&error))
     }
 
+    /// Returns a text of the repository's process with the repository's name in its commands.
+    pub fn named(&self, text: &str) -> String {
+        text.replace(" NAME`", &format!(" {}`", self.name))
+    }
+
     /// Returns `Aborted` if another attempt may succeed soon.
     fn status(&self, error: &repository::Error) -> Status {
         let text = match self.name.as_str() {
             "" => error.to_string(),
-            name => format!("repository {name}: {error}"),
+            name => format!("repository {name}: {}", self.named(&error.message)),
         };
         match error.kind {
             ErrorKind::Unreachable | ErrorKind::Locked | ErrorKind::Storage => {

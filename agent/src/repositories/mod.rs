@@ -2,10 +2,12 @@
 //!
 //! - `link` runs operations in the repository's process, and `loans` lets it reach the folder of another node.
 //! - `save` makes a backup, and `restore` fills and switches copies. `snapshots` has the layout of a snapshot.
+//! - `dump` saves and reads the output of a command.
 //! - `state` saves and reads the snapshots of the cluster's state.
 //!
 //! Invariant: the node has a repository's secrets in memory only, and only during a call.
 
+mod dump;
 mod link;
 mod loans;
 mod restore;
@@ -20,11 +22,12 @@ use crate::project_files::blocking;
 use api::proto::repositories_server::Repositories;
 use api::proto::{
     CheckRequest, CheckedRepository, DataChunk, Done, FillRequest, FolderFingerprint, FolderLoan,
-    OpenRequest, OpenedRepository, RepositoryAccess, RepositoryFolder, RepositoryReport,
-    SaveRequest, SaveStateInput, Snapshots, SwitchRequest, Switched,
+    OpenRequest, OpenedRepository, PruneRequest, PrunedRepository, ReadDumpRequest,
+    RepositoryAccess, RepositoryFolder, RepositoryReport, SaveRequest, SaveStateInput, Snapshots,
+    SwitchRequest, Switched,
 };
 use link::{Link, Reporter};
-use repository::{Check, List, Open};
+use repository::{Check, List, Open, Prune};
 use rpc::chunks::Chunks;
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -111,6 +114,8 @@ fn invalid(error: impl ToString) -> Status {
 #[tonic::async_trait]
 impl Repositories for RepositoryService {
     type CheckStream = Reports;
+    type PruneStream = Reports;
+    type ReadDumpStream = Chunks;
     type SaveStream = Reports;
     type SaveStateStream = Reports;
     type FillStream = Reports;
@@ -125,6 +130,7 @@ impl Repositories for RepositoryService {
             id: opened.id,
             is_new: opened.created,
             key: opened.key.0,
+            region: opened.region,
         }))
     }
 
@@ -158,6 +164,32 @@ impl Repositories for RepositoryService {
                 ..RepositoryReport::default()
             })
         }))
+    }
+
+    async fn prune(&self, request: Request<PruneRequest>) -> Reply<Reports> {
+        let PruneRequest { access, request } = request.into_inner();
+        let request = request.unwrap_or_default();
+        let prune = Prune {
+            remove: request.snapshots,
+            remove_damaged: request.damaged,
+        };
+        Ok(self.reported(|worker, reporter| async move {
+            let pruned = Link::new(&worker.node, access)?
+                .run(prune, &reporter)
+                .await?;
+            Ok(RepositoryReport {
+                pruned: Some(PrunedRepository {
+                    removed: pruned.removed,
+                    bytes_before: pruned.bytes_before,
+                    bytes_after: pruned.bytes_after,
+                }),
+                ..RepositoryReport::default()
+            })
+        }))
+    }
+
+    async fn read_dump(&self, request: Request<ReadDumpRequest>) -> Reply<Chunks> {
+        dump::read(&self.0.node, request.into_inner()).map(Response::new)
     }
 
     async fn save(&self, request: Request<SaveRequest>) -> Reply<Reports> {

@@ -43,11 +43,17 @@ pub(super) async fn fill(
     request: FillRequest,
     reporter: &Reporter,
 ) -> Result<(), Status> {
-    let link = Link::new(node, request.access)?;
+    let link = (!request.snapshot.is_empty()).then(|| Link::new(node, request.access));
+    let link = link.transpose()?;
     for wanted in &request.copies {
         let copy = read(wanted)?;
         wait_for_list(&node.volumes, |list| list.restores.contains(&copy.id)).await?;
         let (volumes, own) = (node.volumes.clone(), copy.clone());
+        let Some(link) = &link else {
+            let aside = wanted.source.clone();
+            blocking(move || volumes.choose_aside(&own, &aside)).await?;
+            continue;
+        };
         let Some(target) = blocking(move || volumes.begin_restore(&own)).await? else {
             continue;
         };
@@ -74,13 +80,17 @@ pub(super) async fn fill(
     Ok(())
 }
 
-/// Switches the copies in, and returns the new names of those that they replace.
+/// Switches the copies in, and returns the new names of those that they replace. Or undoes an incomplete switch.
 pub(super) async fn switch(
     volumes: &Volumes,
     request: SwitchRequest,
 ) -> Result<BTreeMap<String, String>, Status> {
     let copies: Result<Vec<_>, _> = request.copies.iter().map(read).collect();
     let copies = copies?;
+    if request.undo {
+        let volumes = volumes.clone();
+        return blocking(move || volumes.undo_switch(&copies).map(|()| BTreeMap::new())).await;
+    }
     let allows = |list: &Retained, copy: &RestoredCopy| {
         let rules = list.volumes.get(&copy.name);
         list.restores.contains(&copy.id) && rules.is_some_and(|rules| rules.is_closed)
@@ -97,7 +107,10 @@ pub(super) async fn switch(
     // The switch names the containers that remain.
     let _ = timeout(CATCH_UP, until_unused).await;
     let (volumes, id) = (volumes.clone(), short_snapshot(&request.snapshot));
-    let reason = format!("replaced by a restore of snapshot {id}");
+    let reason = match id {
+        "" => "replaced by a copy that was put back".to_owned(),
+        id => format!("replaced by a restore of snapshot {id}"),
+    };
     blocking(move || {
         // After a crash during the switch, the stored list keeps containers away.
         let saved = volumes.retention().save();

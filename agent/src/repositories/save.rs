@@ -1,12 +1,12 @@
 //! Makes one backup: takes an instant of the volumes, saves it as a snapshot, and thins out the earlier ones.
 
-use super::invalid;
 use super::link::{Link, Reporter};
 use super::snapshots::{self, DUE, PAUSE_MS, millis};
+use super::{dump, invalid};
 use crate::node_context::NodeContext;
 use crate::volumes::instant::{Hook, InstantError, Options, Source};
 use api::convert;
-use api::model::{BackupOptions, is_folder};
+use api::model::{BackupOptions, Timestamp, data_title, is_folder, short_snapshot};
 use api::proto::{SaveRequest, SavedSnapshot, SnapshotPart};
 use repository::{Backup, Folder, Forget, Keep, List, Snapshot};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ pub(super) async fn run(
     reporter: &Reporter,
 ) -> Result<SavedSnapshot, Status> {
     let link = Link::new(node, request.access.take())?;
-    let options = instant_options(&request)?;
+    let (options, dump) = instant_options(&request)?;
     // No service is stopped or dumped for a repository that can't be reached.
     let mut earlier = Vec::new();
     if request.due.is_some() || !options.stop.is_empty() || !options.before.is_empty() {
@@ -38,21 +38,52 @@ pub(super) async fn run(
     let due = request.due.map(|due| due.to_string());
     let same = earlier.pop_if(|last| due.is_some() && last.metadata.get(DUE) == due.as_ref());
     let mut saved = SavedSnapshot::default();
-    let snapshot = match same {
-        Some(snapshot) => snapshot,
-        None => save(node, &link, (&request, options), reporter, &mut saved).await?,
+    let snapshot = match (same, dump) {
+        (Some(snapshot), _) => snapshot,
+        (None, Some(command)) => {
+            let (part, start) = (request.parts.first(), Instant::now());
+            let part = part.ok_or_else(|| invalid("no volume"))?;
+            let backup = new_backup(node, &request, &[part], rpc::now())?;
+            let uploaded = dump::save(node, &link, (&part.name, command), backup, reporter).await?;
+            saved.save_ms = millis(start.elapsed());
+            (saved.warnings).extend(uploaded.warnings.iter().map(|it| link.named(it)));
+            uploaded.snapshot
+        }
+        (None, None) => save(node, &link, (&request, options), reporter, &mut saved).await?,
     };
-    if let Some(forget) = retention(&request, &snapshot, earlier.last())
-        && let Err(status) = link.run(forget, reporter).await
-    {
-        let warning = format!("can't remove the old snapshots: {}", status.message());
-        saved.warnings.push(warning);
+    if let Some(forget) = retention(&request, &snapshot, earlier.last()) {
+        match link.run(forget, reporter).await {
+            Ok(forgotten) => {
+                let held = forgotten.held.iter();
+                (saved.warnings).extend(held.map(|(path, id)| shrunk(path, id, &link.name)));
+            }
+            Err(status) => {
+                let warning = format!("can't remove the old snapshots: {}", status.message());
+                saved.warnings.push(warning);
+            }
+        }
     }
     saved.snapshot = Some(snapshots::describe(&snapshot));
     Ok(saved)
 }
 
-fn instant_options(request: &SaveRequest) -> Result<Options, Status> {
+/// Returns the warning about a snapshot that stays because the later ones have much less data.
+fn shrunk(path: &str, id: &str, repository: &str) -> String {
+    let (name, id) = (snapshots::name_of(path).unwrap_or(path), short_snapshot(id));
+    let command = if path == snapshots::dump_path(name) {
+        "dump"
+    } else {
+        "restore"
+    };
+    format!(
+        "{} lost more than half of its data after snapshot {id}, which therefore stays; get it with `clusterctl volume \
+         {command} --snapshot {id} {name}`, or remove it with `clusterctl repository prune --snapshot {id} {repository}`",
+        data_title(name)
+    )
+}
+
+/// Returns the options of the instant, and the command of the dump that replaces it.
+fn instant_options(request: &SaveRequest) -> Result<(Options, Option<Hook>), Status> {
     let options = request.options.clone().unwrap_or_default();
     let options = BackupOptions::try_from(options).map_err(invalid)?;
     let service = request.command_service.as_ref().map(convert::service_id);
@@ -74,12 +105,45 @@ fn instant_options(request: &SaveRequest) -> Result<Options, Status> {
     };
     let stopped = request.writers.iter().filter(|_| options.stop);
     let stopped: Result<_, _> = stopped.map(convert::service_id).collect();
-    Ok(Options {
+    let dump = hooks(options.dump).pop();
+    let options = Options {
         pause_max: options.max_pause_ms.map(Duration::from_millis),
         before: hooks(options.before),
         after: hooks(options.after),
         stop: stopped.map_err(invalid)?,
         keep: None,
+        may_be_in_place: true,
+    };
+    Ok((options, dump))
+}
+
+/// Returns a backup with its metadata, and without content.
+fn new_backup(
+    node: &NodeContext,
+    request: &SaveRequest,
+    parts: &[&SnapshotPart],
+    at: Timestamp,
+) -> Result<Backup, Status> {
+    let mut metadata =
+        BTreeMap::from_iter(request.due.map(|due| (DUE.to_owned(), due.to_string())));
+    let copies = parts
+        .iter()
+        .map(|it| (snapshots::copy_key(&it.name), it.copy.clone()));
+    metadata.extend(copies);
+    let names: Vec<String> = parts.iter().map(|part| part.name.clone()).collect();
+    for volume in rpc::blocking(|| node.volumes.list_without_sizes(&names)) {
+        let labels = serde_json::to_string(&volume.record.labels).map_err(invalid)?;
+        metadata.insert(snapshots::labels_key(&volume.name), labels);
+    }
+    Ok(Backup {
+        folders: Vec::new(),
+        stream: None,
+        cluster: request.cluster.clone(),
+        group: request.series.clone(),
+        host: node.hostname.clone(),
+        time: snapshots::system_time(at),
+        tags: Vec::new(),
+        metadata,
     })
 }
 
@@ -106,63 +170,52 @@ async fn save(
             parts.push(part);
         }
     }
-    let source = |part: &&SnapshotPart| match is_folder(&part.name) {
-        true => Source::Folder(part.name.as_str().into()),
-        false => Source::Volume(part.name.clone()),
-    };
-    let sources: Vec<Source> = parts.iter().map(source).collect();
+    let names: Vec<&str> = parts.iter().map(|part| part.name.as_str()).collect();
+    let sources: Vec<Source> = names.iter().copied().map(Source::named).collect();
     reporter.show("copying the files on the node");
     let instant = node.instants.take("backup", &sources, options).await;
-    let instant = instant.map_err(|error| Status::failed_precondition(explain(&error)))?;
+    let instant = instant.map_err(explain)?;
 
-    let mut metadata = BTreeMap::from([(PAUSE_MS.to_owned(), millis(instant.pause).to_string())]);
-    metadata.extend(request.due.map(|due| (DUE.to_owned(), due.to_string())));
-    let copies = parts
-        .iter()
-        .map(|it| (snapshots::copy_key(&it.name), it.copy.clone()));
-    metadata.extend(copies);
-    let names: Vec<String> = parts.iter().map(|part| part.name.clone()).collect();
-    for volume in rpc::blocking(|| node.volumes.list_without_sizes(&names)) {
-        let labels = serde_json::to_string(&volume.record.labels).map_err(invalid)?;
-        metadata.insert(snapshots::labels_key(&volume.name), labels);
-    }
-    let folders = parts
-        .iter()
-        .zip(&instant.folders)
-        .map(|(part, staged)| Folder {
-            source: staged.path.clone(),
-            path: snapshots::path_of(&part.name),
-            index: Some(staged.index.clone()),
-        });
-    let backup = Backup {
-        folders: folders.collect(),
-        cluster: request.cluster.clone(),
-        group: request.series.clone(),
-        host: node.hostname.clone(),
-        time: snapshots::system_time(instant.at),
-        tags: Vec::new(),
-        metadata,
-    };
-    let start = Instant::now();
-    let snapshot = tokio::select! {
-        uploaded = link.run(backup, reporter) => uploaded?.snapshot,
-        () = instant.disk_full() => {
-            let full = InstantError::DiskFull(names.join(", "));
-            return Err(Status::failed_precondition(full.to_string()));
+    let mut backup = new_backup(node, request, &parts, instant.at)?;
+    (backup.metadata).insert(PAUSE_MS.to_owned(), millis(instant.pause).to_string());
+    for (name, staged) in names.iter().zip(&instant.folders) {
+        if !is_folder(name) {
+            rpc::blocking(|| node.volumes.mark_files(name, &staged.path));
         }
+        backup.folders.push(Folder {
+            source: staged.path.clone(),
+            path: snapshots::path_of(name),
+            index: staged.index.clone(),
+        });
+    }
+    let (start, title) = (Instant::now(), names.join(", "));
+    let uploaded = tokio::select! {
+        uploaded = link.run(backup, reporter) => uploaded?,
+        error = instant.ended(&title) => return Err(explain(error)),
     };
     (saved.copy_ms, saved.save_ms) = (millis(instant.copy), millis(start.elapsed()));
     saved.warnings.extend(instant.after_error.clone());
+    (saved.warnings).extend(uploaded.warnings.iter().map(|it| link.named(it)));
+    let mut snapshot = uploaded.snapshot;
+    if let Some(in_place) = &instant.in_place {
+        (snapshot.metadata).insert(PAUSE_MS.to_owned(), millis(in_place.pause()).to_string());
+        (saved.notes).push("the disk has no room for a local copy, so no container could start with the data during the upload".into());
+    }
     Ok(snapshot)
 }
 
 /// Returns the error of an instant, with the names of the settings that its cure needs.
-fn explain(error: &impl std::fmt::Display) -> String {
-    let text = error.to_string();
-    match text.contains("limit of the pause") {
-        true => format!("{text} (max_pause and stop in x-backup, or --max-pause and --stop)"),
-        false => text,
-    }
+fn explain(error: InstantError) -> Status {
+    let settings = match error {
+        InstantError::PauseTooLong(..) => {
+            " (max_pause and stop in x-backup, or --max-pause and --stop); dump in x-backup needs no pause"
+        }
+        InstantError::NoSpace { .. } => {
+            "; no copy is needed with dump in x-backup, or with stop or --stop, which then stop the services for the whole upload"
+        }
+        _ => "",
+    };
+    Status::failed_precondition(format!("{error}{settings}"))
 }
 
 /// Returns the removal of the snapshots that the policy doesn't keep.

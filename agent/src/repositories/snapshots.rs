@@ -1,12 +1,14 @@
-//! Layout of a snapshot: `/volumes/NAME` for each volume, `/binds/PATH` for each folder, and its metadata.
+//! Layout of a snapshot: `/volumes/NAME` for each volume, `/binds/PATH` for each folder, `/dumps/NAME` for a dump, and its
+//! metadata.
 
-use api::model::{Labels, Timestamp, is_folder};
+use api::model::{Labels, Timestamp, is_folder, series_restored_at};
 use api::proto::{SnapshotPart, VolumeSnapshot};
 use repository::Snapshot;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const VOLUMES: &str = "/volumes/";
 const BINDS: &str = "/binds";
+const DUMPS: &str = "/dumps";
 
 /// Key of the due time of a scheduled backup, in milliseconds since the epoch.
 pub(super) const DUE: &str = "due";
@@ -29,9 +31,19 @@ pub(super) fn path_of(name: &str) -> String {
     format!("{parent}{name}")
 }
 
-fn name_of(path: &str) -> Option<&str> {
-    let volume = path.strip_prefix(VOLUMES).filter(|it| !it.contains('/'));
-    volume.or_else(|| path.strip_prefix(BINDS).filter(|it| is_folder(it)))
+/// Returns the path of the dump of a volume or folder in a snapshot.
+pub(super) fn dump_path(name: &str) -> String {
+    match is_folder(name) {
+        true => format!("{DUMPS}{BINDS}{name}"),
+        false => format!("{DUMPS}/{name}"),
+    }
+}
+
+pub(super) fn name_of(path: &str) -> Option<&str> {
+    let dump = path.strip_prefix(DUMPS);
+    let volume = dump.map_or_else(|| path.strip_prefix(VOLUMES), |it| it.strip_prefix('/'));
+    let folder = dump.unwrap_or(path).strip_prefix(BINDS);
+    (volume.filter(|it| !it.contains('/'))).or(folder.filter(|it| is_folder(it)))
 }
 
 pub(super) fn labels_of(snapshot: &Snapshot, name: &str) -> Labels {
@@ -51,10 +63,14 @@ pub(super) fn millis(duration: Duration) -> u64 {
 /// Returns a snapshot as the leader gets it. One without volumes has no parts.
 pub(super) fn describe(snapshot: &Snapshot) -> VolumeSnapshot {
     let value = |key: &str| snapshot.metadata.get(key).cloned().unwrap_or_default();
-    let names = snapshot.paths.iter().filter_map(|path| name_of(path));
-    let part = |name: &str| SnapshotPart {
-        name: name.to_owned(),
-        copy: value(&copy_key(name)),
+    let part = |path: &String| {
+        let name = name_of(path)?;
+        Some(SnapshotPart {
+            name: name.to_owned(),
+            copy: value(&copy_key(name)),
+            is_dump: path.starts_with(DUMPS),
+            is_empty: snapshot.sizes.get(path).is_some_and(|size| size.bytes == 0),
+        })
     };
     let age = snapshot.time.duration_since(UNIX_EPOCH).unwrap_or_default();
     VolumeSnapshot {
@@ -62,13 +78,14 @@ pub(super) fn describe(snapshot: &Snapshot) -> VolumeSnapshot {
         at: Timestamp(0).plus_ms(millis(age)).0,
         cluster: snapshot.cluster.clone(),
         hostname: snapshot.host.clone(),
-        parts: names.map(part).collect(),
+        parts: snapshot.paths.iter().filter_map(part).collect(),
         files: snapshot.files,
         bytes: snapshot.bytes,
         bytes_added: snapshot.bytes_added,
         pause_ms: value(PAUSE_MS).parse().unwrap_or(0),
         is_scheduled: snapshot.metadata.contains_key(DUE),
         repository: String::new(),
+        restored_at: series_restored_at(&snapshot.group),
     }
 }
 

@@ -8,8 +8,10 @@ use super::link::{Link, Reporter};
 use super::{invalid, snapshots};
 use crate::node_context::NodeContext;
 use crate::project_files::{self, blocking};
-use api::model::{ContainerSpec, Repository, Timestamp, is_project_digest, short_snapshot};
-use api::proto::{RepositoryReport, SaveStateInput, SavedSnapshot, VolumeSnapshot};
+use api::model::{
+    ContainerSpec, Repository, Timestamp, is_project_digest, series_restored_at, short_snapshot,
+};
+use api::proto::{SaveStateInput, SavedSnapshot, VolumeSnapshot};
 use distribution::Fetcher;
 use images::{LoadOptions, no_progress};
 use repository::{Backup, Folder, Forget, Keep, List, Open, Restore, Snapshot};
@@ -20,7 +22,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 use tempfile::TempDir;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::Mutex;
 use tonic::{Status, Streaming};
 
 const ROOT: &str = "/cluster";
@@ -127,7 +129,8 @@ pub(super) async fn save(
             .extend(lack.map(|why| format!("the backup lacks the image {}: {why}", image.image)));
     }
 
-    let group = if content.keep > 0 { SCHEDULED } else { MANUAL };
+    let kind = if content.keep > 0 { SCHEDULED } else { MANUAL };
+    let group = format!("{kind}{}", content.series_suffix);
     let folders = [STATE, FILES, IMAGES].map(|name| Folder {
         source: dir.path().join(name),
         path: format!("{ROOT}/{name}"),
@@ -135,8 +138,9 @@ pub(super) async fn save(
     });
     let backup = Backup {
         folders: folders.into(),
+        stream: None,
         cluster: content.cluster.clone(),
-        group: group.into(),
+        group: group.clone(),
         host: node.hostname.clone(),
         time: snapshots::system_time(Timestamp(content.at)),
         tags: Vec::new(),
@@ -146,14 +150,16 @@ pub(super) async fn save(
             .collect(),
     };
     let start = Instant::now();
-    let snapshot = link.run(backup, reporter).await?.snapshot;
+    let uploaded = link.run(backup, reporter).await?;
+    let snapshot = uploaded.snapshot;
+    (saved.warnings).extend(uploaded.warnings.iter().map(|it| link.named(it)));
     saved.save_ms = snapshots::millis(start.elapsed());
     blocking(move || dir.close().map_err(unwritable)).await?;
     // An incomplete snapshot must not displace a complete one.
     if content.keep > 0 && saved.warnings.is_empty() {
         let forget = Forget {
             cluster: content.cluster,
-            group: group.into(),
+            group,
             keep: Keep {
                 last: content.keep,
                 ..Keep::default()
@@ -228,6 +234,8 @@ pub struct StateSnapshot {
     pub repository: String,
     /// Key of the repository's files.
     pub key: String,
+    /// Region that the bucket has named; empty if it has named none.
+    pub region: String,
     /// The cluster's snapshots of volumes, the oldest first.
     pub volumes: Vec<VolumeSnapshot>,
 }
@@ -255,6 +263,7 @@ impl StateSnapshot {
             state_dir: state_dir.to_owned(),
             repository: opened.id,
             key: opened.key.0,
+            region: opened.region,
             volumes: own.map(snapshots::describe).collect(),
         })
     }
@@ -266,8 +275,7 @@ impl StateSnapshot {
             path: format!("{ROOT}/{name}"),
             target: target.clone(),
         };
-        let unobserved = Reporter(watch::Sender::new(RepositoryReport::default()));
-        self.link.run(restore, &unobserved).await?;
+        self.link.run(restore, &Reporter::unobserved()).await?;
         Ok(target)
     }
 
@@ -354,10 +362,17 @@ fn choose<'s>(all: &'s [Snapshot], cluster: &str, id: &str) -> Result<&'s Snapsh
         .filter(|it| it.id.starts_with(id) && (cluster.is_empty() || it.cluster == cluster))
         .collect();
     let clusters = BTreeSet::from_iter(found.iter().map(|it| &it.cluster));
+    // Two clusters with one id have run at the same time, as in a rehearsal.
+    let has_rival = |latest: &Snapshot| {
+        let restored_at = series_restored_at(&latest.group);
+        let began = snapshots::system_time(Timestamp(restored_at.unwrap_or_default()));
+        let mut others = found.iter();
+        others.any(|it| series_restored_at(&it.group) != restored_at && it.time > began)
+    };
     if let Some(latest) = found.last()
         && clusters.len() == 1
         && match id {
-            "" => !latest.metadata.contains_key(LACKS),
+            "" => !latest.metadata.contains_key(LACKS) && !has_rival(latest),
             _ => found.len() == 1,
         }
     {
@@ -366,12 +381,17 @@ fn choose<'s>(all: &'s [Snapshot], cluster: &str, id: &str) -> Result<&'s Snapsh
     let line = |it: &Snapshot| {
         let time = jiff::Timestamp::try_from(it.time).unwrap_or_default();
         let id = short_snapshot(&it.id);
+        let restored =
+            series_restored_at(&it.group).and_then(|at| jiff::Timestamp::from_millisecond(at).ok());
+        let origin = restored.map_or_else(String::new, |at| {
+            format!(" (as restored at {at:.0} on {})", it.host.escape_debug())
+        });
         let lacks = it
             .metadata
             .get(LACKS)
             .map(|text| format!(" ({})", text.escape_debug()));
         format!(
-            "\n  snapshot {id} of cluster {} at {time:.0}{}",
+            "\n  snapshot {id} of cluster {}{origin} at {time:.0}{}",
             it.cluster.escape_debug(),
             lacks.unwrap_or_default()
         )
@@ -408,6 +428,7 @@ mod tests {
             paths: vec![path.into()],
             tags: Vec::new(),
             metadata: [].into(),
+            sizes: [].into(),
             files: 0,
             bytes: 0,
             bytes_added: 0,
@@ -418,7 +439,21 @@ mod tests {
             snapshot("b1", "one", "/volumes/db"),
             snapshot("c1", "two", "/cluster/state"),
         ];
+        let at = |ms, group: &str| Snapshot {
+            time: snapshots::system_time(Timestamp(ms)),
+            group: group.into(),
+            ..snapshot(&ms.to_string(), "one", "/cluster/state")
+        };
+        let restored = format!("{SCHEDULED}~restored-20");
+        let succession = [at(10, SCHEDULED), at(30, &restored)];
+        let rehearsal = [at(10, SCHEDULED), at(25, SCHEDULED), at(30, &restored)];
         let chosen = |all, cluster, id| choose(all, cluster, id).map(|it| &*it.id);
+        assert_eq!(chosen(&succession[..], "", ""), Ok("30"));
+        assert!(
+            chosen(&rehearsal, "", "")
+                .unwrap_err()
+                .contains("as restored at")
+        );
         assert_eq!(chosen(&all[..3], "", ""), Ok("a2"));
         assert_eq!(chosen(&all, "one", ""), Ok("a2"));
         assert_eq!(chosen(&all, "", "a1"), Ok("a1"));

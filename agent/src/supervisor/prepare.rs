@@ -250,11 +250,9 @@ impl FileWork {
         self.launch.enter(&mut files, self.shared, &self.volumes)?;
         self.observer.starting(dir, &self.launch.spec);
         if let Some(slot) = &self.launch.slot {
-            let recorded = slot.record(
-                &self.launch.spec.mounts,
-                &self.launch.image.volumes,
-                self.written_copies,
-            );
+            let mounts = &self.launch.spec.mounts;
+            let uncovered = self.volumes.uncovered(mounts, &self.launch.image.volumes);
+            let recorded = slot.record(mounts, &uncovered, self.written_copies);
             recorded.map_err(LaunchError::from)?;
         }
         files.mounts.extend(secret_mounts(

@@ -178,6 +178,17 @@ pub enum VolumeError {
         /// Name of the volume, or path of the folder.
         name: String,
     },
+    /// A container would get an empty volume, while another node has one of that name.
+    #[error(
+        "volume {name} has its data on node {node}, and would be empty here; run the container there, or create a separate \
+         volume on this node with `clusterctl volume create --node self {name}`"
+    )]
+    Elsewhere {
+        /// Name of the volume.
+        name: String,
+        /// Host name of the other node.
+        node: String,
+    },
     /// The volume is a device or a share.
     #[error(
         "volume {0} mounts a device or a share, so clusterd doesn't copy its files; copy them there"

@@ -96,7 +96,7 @@ impl Volumes {
     }
 
     /// Returns the parent of the volumes' directories.
-    pub(super) fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         &self.0.dir
     }
 
@@ -171,8 +171,10 @@ impl Volumes {
             self.replace_options(name, &dir, existing, options, task)?;
         }
         let is_new = record.is_none();
-        if !is_new && self.retention().has_standbys(name) {
-            self.note_if_emptied(name, &data_path(&dir))?;
+        if record.as_ref().is_some_and(VolumeRecord::is_plain) {
+            self.check_not_emptied(name, || {
+                !users(&self.0.containers, name, Some(task)).is_empty()
+            })?;
         }
         let record = record.unwrap_or_else(|| VolumeRecord {
             created_at: rpc::now().0,
@@ -221,6 +223,18 @@ impl Volumes {
         open_or_create(name, &dir, None, || save(name, &dir, record))?;
         self.0.changed.notify_one();
         Ok(true)
+    }
+
+    /// Refuses to create a volume as a side effect of a container's mount while another node has its data.
+    ///
+    /// # Errors
+    /// [`VolumeError::Elsewhere`].
+    pub fn check_not_elsewhere(&self, name: &str) -> Result<(), VolumeError> {
+        let node = self.retention().list().elsewhere.get(name).cloned();
+        node.map_or(Ok(()), |node| {
+            let name = name.to_owned();
+            Err(VolumeError::Elsewhere { name, node })
+        })
     }
 
     /// Returns the directory with a volume's files.

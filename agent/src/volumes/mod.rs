@@ -5,6 +5,7 @@
 //!   `record` has its properties, `device` mounts a device or share there, and `users` names the tasks that use it.
 //! - `standby` keeps copies of other nodes' volumes, and `aside` renames copies that were replaced.
 //! - `retention` keeps what the cluster's services need, and `copies` handles identities, moves and imports.
+//! - `emptied` notices a volume that has lost all its files, and `inner` keeps an image's volumes inside named ones.
 //! - `restores` fills copies from snapshots, and switches them in.
 //! - `slots` keeps volumes without a name from one task to the next, and `paths` inspects the sources of binds.
 //! - `instant` copies volumes as they are at one instant.
@@ -17,8 +18,10 @@ mod copies;
 mod device;
 mod directory;
 mod docker_folders;
+mod emptied;
 mod error;
 mod in_root;
+mod inner;
 pub(crate) mod instant;
 mod local;
 mod mount_table;

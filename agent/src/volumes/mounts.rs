@@ -11,6 +11,7 @@ use super::{directory, tmpfs};
 use crate::container::{BindMount, TmpfsMount};
 use crate::task_dir::TaskDir;
 use api::model::{Mount, MountOptions, MountSource};
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
@@ -54,7 +55,11 @@ pub(crate) fn prepare_mounts(
     input: MountsInput<'_>,
     volumes: &Volumes,
 ) -> Result<ContainerMounts, VolumeError> {
-    let all = with_image_volumes(input.mounts, input.image_volumes);
+    let uncovered = match input.slot {
+        Some(_) => volumes.uncovered(input.mounts, input.image_volumes),
+        None => input.image_volumes.to_vec(),
+    };
+    let all = with_image_volumes(input.mounts, &uncovered);
     let names = all.iter().filter_map(|mount| match &mount.source {
         MountSource::Volume(name) => Some(name.clone()),
         _ => None,
@@ -77,6 +82,14 @@ pub(crate) fn prepare_mounts(
     }
     for (number, mount) in all.into_iter().enumerate() {
         preparation.add(number, mount)?;
+    }
+    if let Some(slot) = input.slot.filter(|_| !input.is_in_use) {
+        // Sorted, so that an outer folder comes before those in it.
+        for target in BTreeSet::from_iter(input.image_volumes) {
+            if !uncovered.contains(target) {
+                volumes.provide_inner(input.mounts, target, (slot, input.rootfs))?;
+            }
+        }
     }
     Ok(preparation.made)
 }

@@ -4,17 +4,20 @@
 //! ```text
 //! volumes/.restores/ID/volume     the copy of a volume
 //!                      folder     link to the copy of a folder, which is beside that folder
+//!                      aside      link to a copy that was set aside, and is put back
+//!                      replaced   the copy that the switch has replaced
 //!                      complete   exists once the copy is durable
 //!                      begun      exists once the switch may have changed something
 //! ```
 
-use super::copies::write_identity;
-use super::directory::{create_parent, data_path, remove_all};
+use super::copies::{read_identity, write_identity};
+use super::directory::{create_parent, data_path, open_or_create, remove_all};
 use super::error::VolumeError;
 use super::local::{Volumes, check_name, directory_is_empty, save};
 use super::mount_table::mounts_in;
 use super::record::VolumeRecord;
-use api::model::{CopyId, Labels, aside_name, is_folder};
+use api::model::{ASIDE_LABEL, CopyId, Labels, aside_name, aside_origin, is_folder};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -26,6 +29,8 @@ use tonic::Status;
 const RESTORES: &str = ".restores";
 const VOLUME: &str = "volume";
 const FOLDER: &str = "folder";
+const ASIDE: &str = "aside";
+const REPLACED: &str = "replaced";
 const COMPLETE: &str = "complete";
 const BEGUN: &str = "begun";
 
@@ -35,6 +40,15 @@ pub(crate) struct RestoredCopy {
     /// Name of the volume, or path of the folder.
     pub name: String,
     pub id: CopyId,
+}
+
+/// The copy that a switch has replaced.
+#[derive(Default, Serialize, Deserialize)]
+struct Replaced {
+    /// New name or path; absent if it had no files.
+    kept: Option<String>,
+    /// Former identity; absent for a folder, and if there was no such volume.
+    id: Option<CopyId>,
 }
 
 fn sync(dir: &Path) -> io::Result<()> {
@@ -73,11 +87,28 @@ impl Volumes {
         self.dir_of(RESTORES).join(id.to_string())
     }
 
-    /// Returns the directory that the switch renames, if it exists.
-    fn staged(&self, id: CopyId) -> Option<PathBuf> {
+    /// Returns the path of the directory that the switch renames.
+    fn staged_path(&self, id: CopyId) -> PathBuf {
         let dir = self.restore_dir(id);
-        let staged = fs::read_link(dir.join(FOLDER)).unwrap_or_else(|_| dir.join(VOLUME));
-        staged.exists().then_some(staged)
+        let link = fs::read_link(dir.join(FOLDER)).or_else(|_| fs::read_link(dir.join(ASIDE)));
+        link.unwrap_or_else(|_| dir.join(VOLUME))
+    }
+
+    /// Returns that directory if it exists.
+    fn staged(&self, id: CopyId) -> Option<PathBuf> {
+        Some(self.staged_path(id)).filter(|staged| staged.exists())
+    }
+
+    fn replaced(&self, id: CopyId) -> Replaced {
+        let json = fs::read(self.restore_dir(id).join(REPLACED)).unwrap_or_default();
+        serde_json::from_slice(&json).unwrap_or_default()
+    }
+
+    fn target(&self, name: &str) -> Result<PathBuf, VolumeError> {
+        match is_folder(name) {
+            true => real_folder(name),
+            false => Ok(self.dir_of(name)),
+        }
     }
 
     fn is_filled(&self, id: CopyId) -> bool {
@@ -117,6 +148,24 @@ impl Volumes {
         Ok(Some(files))
     }
 
+    /// Takes a copy that was set aside as the complete files of a restore. It keeps its name until the switch.
+    pub(crate) fn choose_aside(&self, copy: &RestoredCopy, aside: &str) -> Result<(), VolumeError> {
+        let (name, dir) = (&copy.name, self.restore_dir(copy.id));
+        if self.is_filled(copy.id) {
+            return Ok(());
+        }
+        aside_origin(aside).ok_or_else(|| VolumeError::NotFound(aside.to_owned()))?;
+        self.plain_files(aside)?;
+        self.check_switchable(name, false)?;
+        self.discard_restore(copy.id)?;
+        create_parent(name, &dir)?;
+        let linked = symlink(self.dir_of(aside), dir.join(ASIDE));
+        linked.map_err(VolumeError::io(name, "write to", &dir))?;
+        let mut labels = self.record(aside).unwrap_or_default().labels;
+        labels.remove(ASIDE_LABEL);
+        self.complete_restore(copy, labels)
+    }
+
     /// Completes a copy whose files are durable. The labels of the volume that it replaces override `labels`.
     pub(crate) fn complete_restore(
         &self,
@@ -125,7 +174,7 @@ impl Volumes {
     ) -> Result<(), VolumeError> {
         let (name, dir) = (&copy.name, self.restore_dir(copy.id));
         if !is_folder(name) {
-            let staged = dir.join(VOLUME);
+            let staged = self.staged_path(copy.id);
             let old = self.load(name, &self.dir_of(name))?;
             labels.extend(old.unwrap_or_default().labels);
             let record = VolumeRecord {
@@ -201,28 +250,25 @@ impl Volumes {
             };
             open.push((copy, staged.ok_or_else(lost)?));
             self.check_switchable(&copy.name, true)?;
+            if let Ok(aside) = fs::read_link(self.restore_dir(copy.id).join(ASIDE)) {
+                let aside = aside.file_name().unwrap_or_default().to_string_lossy();
+                VolumeError::unless_used(&aside, &self.containers(&aside))?;
+            }
         }
-        let mut kept = BTreeMap::new();
         for (copy, staged) in open {
-            let name = &copy.name;
-            let aside = self.locked(name, || self.switch(copy, &staged, reason))?;
-            kept.extend(aside.map(|aside| (name.clone(), aside)));
+            self.locked(&copy.name, || self.switch(copy, &staged, reason))?;
         }
-        Ok(kept)
+        let kept = |copy: &RestoredCopy| Some((copy.name.clone(), self.replaced(copy.id).kept?));
+        Ok(copies.iter().filter_map(kept).collect())
     }
 
     /// Switches one copy. The caller holds the volume's lock.
-    fn switch(
-        &self,
-        copy: &RestoredCopy,
-        staged: &Path,
-        reason: &str,
-    ) -> Result<Option<String>, VolumeError> {
+    fn switch(&self, copy: &RestoredCopy, staged: &Path, reason: &str) -> Result<(), VolumeError> {
         let (name, dir) = (&copy.name, self.restore_dir(copy.id));
-        let target = match is_folder(name) {
-            true => real_folder(name)?,
-            false => self.dir_of(name),
-        };
+        let target = self.target(name)?;
+        let id = read_identity(&target)
+            .filter(|_| !is_folder(name))
+            .map(|it| it.id);
         let is_first_attempt = !dir.join(BEGUN).exists();
         let cleared = mark(name, &dir, BEGUN).and_then(|()| self.clear(name, &target, reason));
         if cleared.is_err() && is_first_attempt && target.exists() {
@@ -230,10 +276,62 @@ impl Volumes {
             let _ = fs::remove_file(dir.join(BEGUN));
         }
         let kept = cleared?;
+        if kept.is_some() || id.is_some() {
+            let json = serde_json::to_vec(&Replaced { kept, id }).unwrap_or_default();
+            // Without the record, the replaced copy stays aside after an undo.
+            if let Err(error) = atomic_file::write(&dir.join(REPLACED), &json) {
+                tracing::warn!(volume = name, %error, "can't record the copy that a restore replaces");
+            }
+        }
         let parent = target.parent().unwrap_or(&target);
         let renamed = fs::rename(staged, &target).and_then(|()| sync(parent));
-        renamed.map_err(VolumeError::io(name, "create", &target))?;
-        Ok(kept)
+        renamed.map_err(VolumeError::io(name, "create", &target))
+    }
+
+    /// Puts back what an incomplete switch has replaced. No later attempt switches these copies.
+    pub(crate) fn undo_switch(&self, copies: &[RestoredCopy]) -> Result<(), Status> {
+        self.locked(RESTORES, || {
+            if copies.iter().all(|copy| self.is_switched(copy.id)) {
+                return Err(Status::failed_precondition("the switch is complete"));
+            }
+            for copy in copies.iter().filter(|copy| self.is_filled(copy.id)) {
+                fs::remove_file(self.restore_dir(copy.id).join(COMPLETE))?;
+            }
+            let begun = copies
+                .iter()
+                .filter(|it| self.restore_dir(it.id).join(BEGUN).exists());
+            let undone =
+                Vec::from_iter(begun.map(|it| self.locked(&it.name, || self.switch_back(it))));
+            self.notify();
+            Ok(undone.into_iter().collect::<Result<(), _>>()?)
+        })
+    }
+
+    /// Undoes the switch of one copy. The caller holds the volume's lock.
+    fn switch_back(&self, copy: &RestoredCopy) -> Result<(), VolumeError> {
+        let (name, dir) = (&copy.name, self.restore_dir(copy.id));
+        let Replaced { kept, id } = self.replaced(copy.id);
+        let is_switched = self.is_switched(copy.id);
+        if is_switched || kept.is_some() || id.is_some() {
+            let target = self.target(name)?;
+            let failed = || VolumeError::io(name, "put back", &target);
+            if is_switched {
+                fs::rename(&target, self.staged_path(copy.id)).map_err(failed())?;
+            }
+            match kept.map(|kept| self.dir_of(&kept)) {
+                Some(kept) if kept.exists() => fs::rename(kept, &target).map_err(failed())?,
+                None if id.is_some() => drop(open_or_create(name, &target, None, || Ok(()))?),
+                _ => {}
+            }
+            if let Some((id, mut record)) = id.zip(self.record(name)) {
+                record.labels.remove(ASIDE_LABEL);
+                save(name, &target, &record)?;
+                write_identity(&target, id).map_err(failed())?;
+            }
+            sync(target.parent().unwrap_or(&target)).map_err(failed())?;
+        }
+        let removed = fs::remove_file(dir.join(BEGUN)).and_then(|()| sync(&dir));
+        removed.map_err(VolumeError::io(name, "write to", &dir))
     }
 
     /// Frees the place of a volume or folder. Returns its new name if it has files.
@@ -327,7 +425,8 @@ mod tests {
         assert_eq!(read(volumes.mountpoint("db")), "former");
 
         let kept = volumes.switch_restores(&copies, "test").unwrap();
-        assert!(volumes.switch_restores(&copies, "test").unwrap().is_empty());
+        assert_eq!(volumes.switch_restores(&copies, "test").unwrap(), kept);
+        assert!(volumes.undo_switch(&copies).is_err());
         volumes.collect_restores();
         assert!(volumes.has_copy("db", CopyId(1)));
         assert_eq!(
@@ -338,6 +437,44 @@ mod tests {
             [read(volumes.mountpoint(&kept["db"])), read(&kept[path])],
             ["former"; 2]
         );
+    }
+
+    #[test]
+    fn half_a_switch_is_taken_back_and_not_repeated() {
+        let dir = tempfile::tempdir().unwrap();
+        let (volumes, _) = (
+            with_volume(dir.path(), "db"),
+            with_volume(dir.path(), "log"),
+        );
+        let id = volumes.identity("db").unwrap().id;
+        let copies = [fill(&volumes, "db", 1), fill(&volumes, "log", 2)];
+        volumes.switch_restores(&copies[..1], "test").unwrap();
+        volumes.undo_switch(&copies).unwrap();
+        let repeated = volumes.switch_restores(&copies, "test");
+        assert_eq!(repeated.unwrap_err().code(), Code::FailedPrecondition);
+        volumes.collect_restores();
+        assert_eq!(volumes.names_with_data(), ["db", "log"]);
+        assert_eq!(read(volumes.mountpoint("db")), "former");
+        assert!(volumes.has_copy("db", id) && volumes.record("db").unwrap().labels.is_empty());
+    }
+
+    #[test]
+    fn a_copy_that_is_put_back_outlasts_a_cancelled_restore() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = with_volume(dir.path(), "db");
+        let kept = volumes.switch_restores(&[fill(&volumes, "db", 1)], "test");
+        let aside = kept.unwrap().remove("db").unwrap();
+        let copy = RestoredCopy {
+            name: "db".into(),
+            id: CopyId(2),
+        };
+        volumes.choose_aside(&copy, &aside).unwrap();
+        volumes.collect_restores();
+        volumes.choose_aside(&copy, &aside).unwrap();
+        let kept = volumes.switch_restores(&[copy], "test").unwrap();
+        assert!(volumes.has_copy("db", CopyId(2)));
+        assert_eq!(read(volumes.mountpoint("db")), "former");
+        assert_eq!(read(volumes.mountpoint(&kept["db"])), "restored");
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub struct Retention {
     list: watch::Sender<Arc<Retained>>,
     needs_save: AtomicBool,
     removed: Mutex<VecDeque<CopyId>>,
+    /// The daemon is ending in an orderly way.
+    pub(crate) is_stopping: AtomicBool,
 }
 
 impl Retention {
@@ -42,6 +44,7 @@ impl Retention {
             list: watch::Sender::new(Arc::new(list.unwrap_or_default())),
             needs_save: AtomicBool::new(false),
             removed: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
         }
     }
 

@@ -45,6 +45,11 @@ impl SlotDir {
         Self(slots.join(format!("{}.{}", task.service, task.slot)))
     }
 
+    #[cfg(test)]
+    pub(super) fn at(dir: PathBuf) -> Self {
+        Self(dir)
+    }
+
     /// Returns the directory of the volume at a path in the container.
     pub(super) fn volume(&self, target: &str) -> PathBuf {
         self.0.join(name_for(target))

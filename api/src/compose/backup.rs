@@ -33,6 +33,7 @@ pub(super) fn read(
             "keep" => backup.keep = keep(report, key),
             "before" => options.before = command(report, key),
             "after" => options.after = command(report, key),
+            "dump" => options.dump = command(report, key),
             "service" => {
                 let name = key.text(report, "the name of a service");
                 options.service = format!("{stack}_{}", name.unwrap_or_default());
@@ -43,6 +44,14 @@ pub(super) fn read(
             "binds" => options.binds = key.flag(report).unwrap_or_default(),
             _ => keys::refuse(report, key, &BACKUP),
         }
+    }
+    let has_commands = !options.before.is_empty() || !options.after.is_empty();
+    if !options.dump.is_empty() && (has_commands || options.stop || options.binds) {
+        report.refuse_with(
+            field,
+            "dump saves the output of its command, and reads no files",
+            "remove before, after, stop and binds",
+        );
     }
     match to.map(|key| key.text(report, "the name of a repository")) {
         None | Some(Some("")) => report.refuse_with(

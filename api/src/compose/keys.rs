@@ -255,6 +255,7 @@ pub(super) const BACKUP: Keys = Keys::new(&[
     "timeout",
     "stop",
     "max_pause",
+    "dump",
     "binds",
 ]);
 

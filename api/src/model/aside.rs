@@ -8,6 +8,7 @@ use super::Timestamp;
 pub const ASIDE_LABEL: &str = "clusterd.set-aside";
 
 const SEPARATOR: &str = ".aside-";
+const TIME_FORMAT: &str = "%Y%m%d-%H%M%S";
 /// Length of the date and time in the name.
 const TIME_LEN: usize = 15;
 /// Maximum length of the first part, which keeps the name within the 255 bytes of a directory's name.
@@ -18,7 +19,7 @@ const ORIGIN_LEN_MAX: usize = 255 - SEPARATOR.len() - TIME_LEN;
 pub fn aside_name(name: &str, at: Timestamp) -> String {
     let time = jiff::Timestamp::from_millisecond(at.0).unwrap_or_default();
     let origin = name.get(..ORIGIN_LEN_MAX).unwrap_or(name);
-    format!("{origin}{SEPARATOR}{}", time.strftime("%Y%m%d-%H%M%S"))
+    format!("{origin}{SEPARATOR}{}", time.strftime(TIME_FORMAT))
 }
 
 /// Returns the former name of a copy that was set aside, or `None` for other volumes.
@@ -27,6 +28,15 @@ pub fn aside_origin(name: &str) -> Option<&str> {
     let (origin, time) = name.rsplit_once(SEPARATOR)?;
     let is_time = time.bytes().all(|b| b.is_ascii_digit() || b == b'-');
     (time.len() == TIME_LEN && is_time).then_some(origin)
+}
+
+/// Returns the time at which a copy was set aside, or `None` for other volumes.
+#[must_use]
+pub fn aside_time(name: &str) -> Option<Timestamp> {
+    let (_, time) = name.rsplit_once(SEPARATOR)?;
+    let time = jiff::civil::DateTime::strptime(TIME_FORMAT, time).ok()?;
+    let time = time.to_zoned(jiff::tz::TimeZone::UTC).ok()?;
+    Some(Timestamp(time.timestamp().as_millisecond()))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::{ClusterVolume, NodeId, VolumeRestore};
 use crate::wire::Proto;
 use serde::Serialize;
 
-/// A lost copy of a volume that has a backup. Until it is restored, no task starts on a node without a copy.
+/// A lost copy of a volume that has a backup, or of a global service. Until it is restored, no task starts on a node without a copy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]
 pub struct AwaitedCopy {
     /// Name of the copy, as in a [`super::BackupRecord`].
@@ -13,7 +13,7 @@ pub struct AwaitedCopy {
     pub hostname: String,
     /// The lost node, if the state has the copy.
     pub from: Option<NodeId>,
-    /// Name of the repository.
+    /// Name of the repository; empty if the copy has no backup.
     pub repository: String,
     /// Id of the snapshot; empty until its repository has been read.
     pub snapshot: String,

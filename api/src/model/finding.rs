@@ -241,6 +241,7 @@ pub enum SubjectKind {
     /// A route, or the host name of a certificate.
     Route,
     Alert,
+    Repository,
     /// A type of a later release.
     #[default]
     #[serde(other)]
@@ -259,6 +260,7 @@ impl SubjectKind {
             Self::Volume => "volume",
             Self::Route => "route",
             Self::Alert => "alert",
+            Self::Repository => "repository",
             Self::Other => "other",
         }
     }

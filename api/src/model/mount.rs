@@ -47,6 +47,23 @@ impl Mount {
     }
 }
 
+/// Returns the mount and the name of the writable, plain volume that has a path of the container below its root. An image's
+/// `VOLUME` at such a path gets no volume of its own, because backups and moves would leave that out.
+#[must_use]
+pub fn covering_volume<'m>(mounts: &'m [Mount], path: &str) -> Option<(&'m Mount, &'m str)> {
+    let path = std::path::Path::new(path);
+    let above = mounts.iter().filter(|it| path.starts_with(&it.target));
+    let nearest = above.max_by_key(|it| it.target.trim_end_matches('/').len())?;
+    let MountSource::Volume(name) = &nearest.source else {
+        return None;
+    };
+    let options = &nearest.options;
+    let is_plain =
+        options.subpath.is_none() && options.driver_opts.is_empty() && !nearest.has_plugin();
+    let is_below = path != std::path::Path::new(&nearest.target);
+    (is_plain && is_below && !nearest.read_only).then_some((nearest, name))
+}
+
 /// Source of a [`Mount`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

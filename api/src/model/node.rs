@@ -144,6 +144,9 @@ pub struct NodeDescription {
     /// Routes whose requests keep failing at this node. Up to a limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing_routes: Vec<super::FailingRoute>,
+    /// The daemon is ending in an orderly way, or has done so. The node's volumes then don't fail over by themselves.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_stopping: bool,
     /// Public key of the node's encrypted link to the others, in base64; empty if the node can't encrypt.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub encryption_key: String,

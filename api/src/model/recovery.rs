@@ -21,6 +21,47 @@ pub struct Recovery {
     pub failure: Option<BackupFailure>,
     /// Last backup that a user made with `clusterctl backup`.
     pub by_hand: Option<BackupNote>,
+    /// Times of the restores that have led to this cluster, the oldest first.
+    pub restores: Vec<Timestamp>,
+}
+
+/// Separates the name of a series of snapshots from the time of its cluster's restore.
+const RESTORED: &str = "~restored-";
+/// Number of restores that a cluster records.
+const RESTORES_MAX: usize = 64;
+
+/// A restored cluster has the id of the original, which may still run. So it saves its snapshots in series of their own:
+/// neither cluster removes those of the other, or takes them for its latest.
+impl Recovery {
+    /// Records a restore.
+    pub fn note_restore(&mut self, at: Timestamp) {
+        let excess = (self.restores.len() + 1).saturating_sub(RESTORES_MAX);
+        self.restores.drain(..excess);
+        self.restores.push(at);
+    }
+
+    /// Returns the end of the names of this cluster's series.
+    #[must_use]
+    pub fn series_suffix(&self) -> String {
+        let last = self.restores.last();
+        last.map_or_else(String::new, |at| format!("{RESTORED}{}", at.0))
+    }
+
+    /// Returns the number of restores before the cluster that began at `restored_at`, or `None` if that is neither this
+    /// cluster nor one of its predecessors.
+    #[must_use]
+    pub fn generation(&self, restored_at: Option<i64>) -> Option<usize> {
+        let mut restores = self.restores.iter();
+        restored_at.map_or(Some(0), |at| {
+            Some(restores.position(|own| own.0 == at)? + 1)
+        })
+    }
+}
+
+/// Returns the time of the restore that began the cluster of a series, or `None` for the original cluster.
+#[must_use]
+pub fn series_restored_at(series: &str) -> Option<i64> {
+    series.rsplit_once(RESTORED)?.1.parse().ok()
 }
 
 /// Manager that a recovery removed, and that may not know of it.

@@ -1,6 +1,6 @@
 //! Repositories: the places that keep backups.
 
-use super::{Meta, NodeId};
+use super::{Meta, NodeId, Timestamp};
 use crate::proto;
 use crate::wire::Proto;
 use std::fmt;
@@ -29,6 +29,19 @@ pub struct Repository {
     pub ca: String,
     /// Managers never return them to clients, and send them to a node only with its work.
     pub secrets: RepositorySecrets,
+    /// Result of the last check. Needs [`LEVEL_RELEASES`](super::LEVEL_RELEASES).
+    pub checked: Option<RepositoryCheck>,
+}
+
+/// Result of a check of a [`Repository`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct RepositoryCheck {
+    /// End of the check.
+    pub at: Timestamp,
+    /// Damage or error; empty if all snapshots are complete.
+    pub failure: String,
+    /// The check has read all data, so no other kind can refute its failure.
+    pub read_data: bool,
 }
 
 /// Credentials of a [`Repository`].

@@ -298,6 +298,9 @@ pub struct Retained {
     pub needs_plugins: bool,
     /// Scheduled jobs. The logs of their last runs don't expire.
     pub scheduled_jobs: BTreeSet<ServiceId>,
+    /// Host name of a node with the data, by the name of each volume that this node lacks. Only the first
+    /// [`REPORTED_VOLUMES_MAX`](super::REPORTED_VOLUMES_MAX).
+    pub elsewhere: BTreeMap<String, String>,
 }
 
 /// Rules for a node's copy of a volume.
@@ -315,7 +318,7 @@ pub struct RetainedVolume {
     pub standby_nodes: Vec<NodeId>,
     /// Limits of the rounds that these nodes request. Without it, the node refuses them.
     pub standby_policy: Option<super::StandbyPolicy>,
-    /// The copy counts as replaced if all its files disappear.
+    /// The copy counts as lost if all its files disappear.
     pub is_guarded: bool,
     /// A move keeps all containers away from the copy.
     pub is_closed: bool,

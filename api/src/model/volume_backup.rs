@@ -28,7 +28,7 @@ pub struct VolumeBackup {
     pub snapshot: String,
     /// Milliseconds for which the services were frozen or stopped.
     pub pause_ms: u64,
-    /// Failure of the command after the instant, or of the retention; empty for none.
+    /// Problem that leaves the snapshot complete, such as a failure of the retention; empty for none.
     pub warning: String,
 }
 
@@ -52,7 +52,7 @@ pub struct VolumeRestore {
     pub copy: CopyId,
     /// Name of the repository.
     pub repository: String,
-    /// Id of the snapshot.
+    /// Id of the snapshot; empty, like `repository`, if `source` is a copy that the node has set aside.
     pub snapshot: String,
     /// Instant that the snapshot shows.
     pub taken_at: Timestamp,

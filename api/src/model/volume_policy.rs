@@ -75,4 +75,13 @@ pub struct BackupOptions {
     pub max_pause_ms: Option<u64>,
     /// Includes the folders that the services write through binds.
     pub binds: bool,
+    /// Command whose output is saved in place of the files; empty for none. Needs
+    /// [`LEVEL_RELEASES`](super::LEVEL_RELEASES).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub dump: Vec<String>,
 }
+
+/// Default limit of a freeze in milliseconds.
+pub const PAUSE_MAX_MS: u64 = 10_000;
+/// Default limit of the copy after a stop in milliseconds.
+pub const STOPPED_MAX_MS: u64 = 600_000;

@@ -301,6 +301,10 @@ async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) 
 
 /// Refuses settings that a leader of an earlier release would drop without an error.
 async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<()> {
+    let mut backups = stack.policies.values().filter_map(|it| it.backup.as_ref());
+    if backups.any(|backup| !backup.options.dump.is_empty()) {
+        super::level::require(client, api::model::LEVEL_RELEASES, "dump in x-backup").await?;
+    }
     let template = stack.payloads.iter().any(|payload| payload.is_template);
     let mut services = stack.services.values();
     let setting = services.find_map(|service| service.spec.guards_setting());

@@ -5,7 +5,9 @@ use crate::output;
 use crate::progress::Progress;
 use crate::slow_reply::notify_after;
 use anyhow::{Result, bail};
-use api::proto::{GetInfoRequest, LeaveRequest, ListVolumesRequest};
+use api::proto::{
+    GetInfoRequest, LeaveRequest, ListRepositoriesRequest, ListVolumesRequest, RepositoryRow,
+};
 use std::time::Duration;
 
 /// Time after which the progress message appears: a refusal comes faster.
@@ -30,7 +32,10 @@ pub struct Args {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let volumes = tokio::time::timeout(VOLUMES_BOUND, used_volumes(client)).await;
+    let (volumes, repositories) = tokio::join!(
+        tokio::time::timeout(VOLUMES_BOUND, used_volumes(client)),
+        tokio::time::timeout(VOLUMES_BOUND, own_repositories(client))
+    );
     let mut progress = Progress::start();
     let request = LeaveRequest { force: args.force };
     let mut daemon = client.daemon();
@@ -49,6 +54,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         && !volumes.is_empty()
     {
         progress.print(&format!("Warning: services use the volumes {}, which stay on this machine; see `clusterctl status` on a manager", output::join(volumes)));
+    }
+    for row in repositories.into_iter().flatten().flatten() {
+        progress.print(&format!(
+            "Warning: repository {} with all its snapshots stays in {} on this machine; see `clusterctl status` on a manager",
+            row.name, row.location
+        ));
     }
     if left.problems.is_empty() {
         return output::line("This machine has left its cluster.");
@@ -77,4 +88,16 @@ async fn used_volumes(client: &Client) -> Result<Vec<String>> {
         .into_iter()
         .filter(|row| row.node_id == own && !row.users.is_empty());
     Ok(used.filter_map(|row| Some(row.volume?.name)).collect())
+}
+
+/// Returns the repositories that are folders of this node.
+async fn own_repositories(client: &Client) -> Result<Vec<RepositoryRow>> {
+    let own = client.daemon().get_info(GetInfoRequest {}).await?;
+    let all = client
+        .control()
+        .list_repositories(ListRepositoriesRequest {})
+        .await?;
+    let mut rows = all.into_inner().repositories;
+    rows.retain(|row| row.node == own.get_ref().hostname);
+    Ok(rows)
 }

@@ -1,6 +1,7 @@
 //! `clusterctl repository`
 
 pub mod keys;
+mod prune;
 pub mod reports;
 
 use super::{Errors, node};
@@ -78,6 +79,8 @@ Examples:
     },
     /// Check that all snapshots of a repository are complete
     #[command(after_help = "\
+The leader also checks each repository daily, without --read-data. `clusterctl status` shows a check that has failed.
+
 Examples:
   clusterctl repository check offsite
   clusterctl repository check --read-data offsite")]
@@ -91,6 +94,7 @@ Examples:
         #[arg(value_name = "NAME")]
         name: String,
     },
+    Prune(prune::Args),
     /// Remove repositories from the cluster; their snapshots stay at the location
     #[command(
         visible_alias = "remove",
@@ -139,7 +143,7 @@ impl SettingsArgs {
             location,
             node: node.concat(),
             is_shared: self.shared,
-            region: self.bucket.region.clone().unwrap_or_default(),
+            region: self.bucket.region(),
             ca: self.bucket.ca()?,
             secrets: Some(secrets),
         })
@@ -157,6 +161,9 @@ struct Row {
     /// Milliseconds since the epoch.
     created_at: i64,
     users: Vec<String>,
+    /// End of the last check.
+    checked_at: Option<i64>,
+    check_failure: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     recovery_key: Option<String>,
 }
@@ -170,6 +177,8 @@ impl From<RepositoryRow> for Row {
             id: row.id,
             created_at: row.created_at,
             users: row.users,
+            checked_at: row.checked.as_ref().map(|it| it.at),
+            check_failure: row.checked.map(|it| it.failure).filter(|it| !it.is_empty()),
             recovery_key: None,
         }
     }
@@ -200,10 +209,19 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             if quiet {
                 return rows.iter().try_for_each(|row| output::line(&row.name));
             }
-            let header = ["NAME", "LOCATION", "USED BY"];
+            let header = ["NAME", "LOCATION", "USED BY", "CHECKED"];
             output::list(format.format, &rows, &header, |row| {
                 let users = output::few(row.users.iter().map(String::as_str));
-                vec![row.name.clone(), row.place(), users]
+                let checked = row
+                    .checked_at
+                    .map(|at| crate::time::ago(at, jiff::Timestamp::now()));
+                let failed = row.check_failure.as_ref().map_or("", |_| " (failed)");
+                vec![
+                    row.name.clone(),
+                    row.place(),
+                    users,
+                    checked.unwrap_or_default() + failed,
+                ]
             })
         }
         Command::Check {
@@ -211,6 +229,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             format,
             name,
         } => check(client, CheckRepositoryRequest { name, read_data }, format).await,
+        Command::Prune(args) => prune::run(client, args).await,
         Command::Rm { names } => {
             let mut errors = Errors::default();
             for name in names {

@@ -2,6 +2,7 @@
 
 mod backup;
 mod create;
+mod dump;
 mod export;
 mod forget;
 mod import;
@@ -93,6 +94,7 @@ Examples:
     Backup(backup::Args),
     Snapshots(snapshots::Args),
     Restore(restore::Args),
+    Dump(dump::Args),
     Promote(promote::Args),
     Sync(sync::Args),
     Export(export::Args),
@@ -174,6 +176,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Backup(args) => backup::run(client, args).await,
         Command::Snapshots(args) => snapshots::run(client, args).await,
         Command::Restore(args) => restore::run(client, args).await,
+        Command::Dump(args) => dump::run(client, args).await,
         Command::Promote(args) => promote::run(client, args).await,
         Command::Sync(args) => sync::run(client, args).await,
         Command::Export(args) => export::run(client, args).await,

@@ -13,6 +13,8 @@ use tonic::Status;
 pub(super) struct Source {
     repository: Repository,
     snapshot: StateSnapshot,
+    /// The original cluster still runs.
+    pub is_rehearsal: bool,
 }
 
 fn plain(status: Status) -> anyhow::Error {
@@ -34,11 +36,15 @@ impl Source {
         let snapshot = found.await.map_err(plain)?;
         repository.id.clone_from(&snapshot.repository);
         repository.secrets.key.clone_from(&snapshot.key);
+        if !snapshot.region.is_empty() {
+            repository.region.clone_from(&snapshot.region);
+        }
         let file = snapshot.state().await.map_err(plain)?;
         Ok((
             Self {
                 repository,
                 snapshot,
+                is_rehearsal: source.is_rehearsal,
             },
             file,
         ))
@@ -54,16 +60,20 @@ impl Source {
             .snapshot
             .restore_images(&node.local.images, &containers);
         loaded.await.map_err(plain)?;
-        say(steps, "checking which workers are left").await;
-        let silent = restored.silent_workers().await;
+        let silent = if self.is_rehearsal {
+            restored.former_nodes()
+        } else {
+            say(steps, "checking which workers are left").await;
+            restored.silent_workers().await
+        };
         restored.await_data(
             &self.repository,
             &self.snapshot.volumes,
             &silent,
             rpc::now(),
         )?;
-        for line in restored.empty_starts() {
-            say(steps, &format!("Warning: {line}")).await;
+        if self.is_rehearsal {
+            restored.rehearse(rpc::now())?;
         }
         Ok(())
     }

@@ -204,7 +204,7 @@ impl Node {
         let open = move || Restored::open(&file, &passphrase, host, rpc::now(), start.force);
         let mut restored = tokio::task::spawn_blocking(open).await??;
         let own = format!("{addr}:{port}");
-        if !start.force {
+        if !start.force && !source.as_ref().is_some_and(|it| it.is_rehearsal) {
             say(steps, "checking that its managers are gone").await;
             refuse_living(&restored, port).await?;
         }
@@ -296,7 +296,8 @@ async fn refuse_living(restored: &Restored, port: u16) -> Result<()> {
     if !there.is_empty() {
         bail!(
             "managers of this cluster still answer: {}. A restore removes them, and changes made after the backup are lost. \
-             Join them, or, if they have lost their majority, run `clusterctl init --force-new-cluster` on one; to restore anyway, add --force",
+             Join them, or, if they have lost their majority, run `clusterctl init --force-new-cluster` on one. To try the backup \
+             without disturbing them, use --from with --rehearse; to replace them, add --force",
             there.join(", ")
         );
     }

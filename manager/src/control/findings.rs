@@ -128,6 +128,7 @@ pub(super) fn for_doctor(control: &Control, state: &State) -> Vec<Finding> {
         found.extend(of_workloads(control, state, now));
         found.retain(|found| found.kind != FindingKind::Starting);
         found.extend(health::unprotected_data(state, now));
+        found.extend(health::unprotected_state(state));
         visible(control, state, found)
     })
 }

@@ -25,6 +25,8 @@ macro_rules! delegate {
             type EventsStream = ReplyStream<ClusterEvent>;
             type ExportVolumeStream = ReplyStream<DataChunk>;
             type CheckRepositoryStream = ReplyStream<RepositoryReport>;
+            type PruneRepositoryStream = ReplyStream<RepositoryReport>;
+            type ReadDumpStream = ReplyStream<DataChunk>;
             type BackUpVolumeStream = ReplyStream<RepositoryReport>;
             type BackUpStateStream = ReplyStream<RepositoryReport>;
             type RouteLogsStream = ReplyStream<RouteRequests>;
@@ -57,6 +59,11 @@ macro_rules! delegate {
                 self.admit(&request).await?;
                 // The node's own work, which names no user.
                 claims::claim(self, request).await.map(Response::new)
+            }
+
+            async fn announce_stop(&self, request: Request<AnnounceStopRequest>) -> Result<Response<Done>, Status> {
+                self.admit(&request).await?;
+                volumes::standby::stop::announce(self, request).await.map(Response::new)
             }
 
             async fn create_volume(&self, request: Request<CreateVolumeRequest>) -> Result<Response<VolumePlace>, Status> {
@@ -141,7 +148,9 @@ delegate! {
     plan_drain(PlanDrainRequest) -> DrainPlan = volumes::moves::plan_drain,
     update_repository(RepositorySettings) -> RepositoryRow = repositories::objects::update,
     list_repositories(ListRepositoriesRequest) -> ListRepositoriesReply = repositories::objects::list,
-    check_repository(CheckRepositoryRequest) -> ReplyStream<RepositoryReport> = repositories::objects::check => while_admitted,
+    check_repository(CheckRepositoryRequest) -> ReplyStream<RepositoryReport> = repositories::upkeep::check => while_admitted,
+    prune_repository(PruneRepositoryRequest) -> ReplyStream<RepositoryReport> = repositories::upkeep::prune => while_admitted,
+    read_dump(RestoreVolumeRequest) -> ReplyStream<DataChunk> = repositories::snapshots::read_dump => while_admitted,
     remove_repository(RemoveRepositoryRequest) -> Done = repositories::objects::remove,
     back_up_volume(BackUpVolumeRequest) -> ReplyStream<RepositoryReport> = repositories::backup::start => while_admitted,
     list_snapshots(ListSnapshotsRequest) -> Snapshots = repositories::snapshots::list,

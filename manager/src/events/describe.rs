@@ -1,6 +1,6 @@
 //! Descriptions of changes for people. Pure.
 
-use super::{records, settings, standbys};
+use super::{records, settings, volumes};
 use api::convert;
 use api::model::{
     Availability, ClusterVolume, CopyState, Node, NodeState, RecordContent, Release, Role, Service,
@@ -52,9 +52,23 @@ fn describe(state: &State, change: &Event) -> Vec<ClusterEvent> {
     Vec::from_iter(match change {
         Event::Node(_, old, new) => return node(old.as_deref(), new.as_deref()),
         Event::Service(_, old, new) => return service(old.as_deref(), new.as_deref()),
-        Event::Volume(_, old, new) => return standbys::describe(old.as_deref(), new.as_deref()),
+        Event::Volume(_, old, new) => return volumes::describe(old.as_deref(), new.as_deref()),
         Event::Task(_, old, new) => task(state, old.as_deref(), new.as_deref()),
         Event::Stack(name, old, new) => plain("stack", name, old.is_some(), new.is_some()),
+        Event::Repository(name, Some(old), Some(new)) if old.checked != new.checked => {
+            new.checked.as_ref().map(|check| ClusterEvent {
+                message: check.failure.clone(),
+                ..named(
+                    "repository",
+                    name,
+                    if check.failure.is_empty() {
+                        "checked"
+                    } else {
+                        "check failed"
+                    },
+                )
+            })
+        }
         Event::Repository(name, old, new) => {
             plain("repository", name, old.is_some(), new.is_some())
         }

@@ -19,7 +19,7 @@ mod journal;
 mod records;
 mod saver;
 mod settings;
-mod standbys;
+mod volumes;
 
 pub(crate) use file::FILE;
 

@@ -1,6 +1,8 @@
 //! Events of backups, restores, moves, standby copies and promotions. A round that succeeds like the one before has none. Pure.
 
-use api::model::{ClusterVolume, CopyState, Failover, MoveStep, RestoreStep, instant_text, short_snapshot};
+use api::model::{
+    ClusterVolume, CopyState, Failover, MoveStep, RestoreStep, instant_text, short_snapshot,
+};
 use api::proto::ClusterEvent;
 
 pub(super) fn describe(
@@ -61,7 +63,10 @@ pub(super) fn describe(
     {
         let source = match short_snapshot(&last.snapshot) {
             "" => format!("from {}", last.source),
-            id => format!("from snapshot {id} of {}", instant_text(last.taken_at, new.meta.updated_at)),
+            id => format!(
+                "from snapshot {id} of {}",
+                instant_text(last.taken_at, new.meta.updated_at)
+            ),
         };
         match last.step {
             RestoreStep::Filling => add("restore started", host(last.to), source),
@@ -77,7 +82,11 @@ pub(super) fn describe(
             && saved.is_none_or(|it| it.snapshot != last.snapshot)
         {
             let id = short_snapshot(&last.snapshot);
-            add("backed up", "", format!("snapshot {id} in repository {}", last.repository));
+            add(
+                "backed up",
+                "",
+                format!("snapshot {id} in repository {}", last.repository),
+            );
         }
         // The repetitions of a failure have no events.
         if let Some(failure) = &record.failure

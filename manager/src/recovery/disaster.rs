@@ -2,16 +2,19 @@
 //! each volume with a backup waits for its data.
 
 use super::{RecoverError, Restored, alone, is_there};
+use crate::control::repositories::snapshots::generation;
 use api::model::{
-    AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, Repository, Role, Timestamp, is_folder,
+    AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, RecordKind, Repository, Role, Timestamp,
+    is_folder,
 };
 use api::proto::VolumeSnapshot;
 use api::state::{Op, State, Transaction};
 use futures_util::future::join_all;
 use raft_store::recover::NewStore;
-use scheduler::volumes::backups::current_copies;
-use scheduler::volumes::{observe, policies, put};
+use scheduler::volumes::backups::{current_copies, writers};
+use scheduler::volumes::{observe, plugin_of, policies, put};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The cluster's snapshots of volumes in the repository of the restore.
 pub(crate) struct Found<'a> {
@@ -69,10 +72,12 @@ impl Restored {
         self.dropped.sort();
         self.dropped.dedup();
 
+        let mut snapshots = snapshots.to_vec();
+        snapshots.sort_by_key(|it| (generation(&state, it), it.at));
         let hostnames = self.dropped.iter().filter_map(|it| it.rsplit_once(' '));
         let found = Found {
             repository: &name,
-            snapshots,
+            snapshots: &snapshots,
             state_at: self.header.created_at,
             lost: hostnames.map(|(hostname, _)| hostname).collect(),
         };
@@ -80,10 +85,38 @@ impl Restored {
         self.apply(volumes.into_iter().map(put).collect(), at)
     }
 
-    /// Returns a sentence for each volume with which a global service starts empty. Call it after [`Self::await_data`].
+    /// Returns all nodes of the backup.
     #[must_use]
-    pub fn empty_starts(&self) -> Vec<String> {
-        empty_starts(&State::from_tables(self.fresh.tables.clone()))
+    pub fn former_nodes(&self) -> Vec<NodeId> {
+        let ids = self.fresh.tables.nodes.iter().map(|node| node.id);
+        ids.filter(|id| *id != self.identity.node).collect()
+    }
+
+    /// Cuts the cluster off from the original, which still runs: it calls none of its machines, saves no scheduled backups,
+    /// and sends no alerts. Call it after [`Self::await_data`].
+    ///
+    /// # Errors
+    /// If the state refuses a change.
+    pub fn rehearse(&mut self, at: Timestamp) -> Result<(), RecoverError> {
+        self.apply(
+            self.former_nodes()
+                .into_iter()
+                .map(Op::RemoveNode)
+                .collect(),
+            at,
+        )?;
+        let tables = &mut self.fresh.tables;
+        if let Some(cluster) = &mut tables.cluster {
+            let recovery = &mut Arc::make_mut(cluster).recovery;
+            recovery.former.clear();
+            (recovery.schedule, recovery.failure) = (None, None);
+        }
+        for stack in &mut tables.stacks {
+            let policies = Arc::make_mut(stack).policies.values_mut();
+            policies.for_each(|policy| policy.backup = None);
+        }
+        (tables.records).retain(|record| record.body.kind() != RecordKind::Alert);
+        Ok(())
     }
 
     fn apply(&mut self, ops: Vec<Op>, at: Timestamp) -> Result<(), RecoverError> {
@@ -99,24 +132,6 @@ impl Restored {
         }
         Ok(())
     }
-}
-
-/// Describes the volumes of global services that await no data. Pure.
-pub(crate) fn empty_starts(state: &State) -> Vec<String> {
-    let observed = observe(state);
-    let mut lines = Vec::new();
-    for name in observed.demand.names().filter(|name| !is_folder(name)) {
-        let is_awaited = (observed.volumes.get(name)).is_some_and(|it| !it.awaited.is_empty());
-        for service in observed.demand.services(name) {
-            if !is_awaited && service.spec.mode.replicas().is_none() {
-                lines.push(format!(
-                    "volume {name} has no backup from a lost node, so the global service {} starts with an empty one on new machines",
-                    service.spec.name
-                ));
-            }
-        }
-    }
-    lines
 }
 
 /// Returns the state's repository with the location and credentials that work now.
@@ -136,6 +151,7 @@ fn relocated(state: &State, source: &Repository, own: NodeId) -> Repository {
     Repository {
         name: old.name,
         meta: old.meta,
+        checked: None,
         node: node.map(|node| node.id),
         hostname: node
             .map(|it| it.description.hostname.clone())
@@ -157,7 +173,9 @@ pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
             .volumes
             .keys()
             .chain(policies.keys())
-            .map(|it| (&**it, [].into())),
+            .map(String::as_str)
+            .chain(observed.demand.names())
+            .map(|it| (it, [].into())),
     );
     for snapshot in found.snapshots {
         for part in &snapshot.parts {
@@ -242,6 +260,22 @@ pub(crate) fn awaiting(state: &State, found: &Found<'_>) -> Vec<ClusterVolume> {
                 Some(other) if here.is_empty() => add("", "a lost node", None, (other, "")),
                 _ => {}
             }
+        }
+        // Unlike those of replicas, the tasks of a global service wait for no copy of their own.
+        let keeps_data = writers(&observed, name).iter().any(|it| {
+            it.spec.mode.replicas().is_none() && !it.spec.template.placement.ignore_volumes
+        });
+        let is_plain = !is_folder(name) && plugin_of(state, name).is_none();
+        let is_cache = policies.get(name).is_some_and(|it| it.skips_backup);
+        if awaited.is_empty() && keeps_data && is_plain && !is_cache && !found.lost.is_empty() {
+            awaited.push(AwaitedCopy {
+                copy: String::new(),
+                hostname: "a lost node".into(),
+                from: None,
+                repository: String::new(),
+                snapshot: String::new(),
+                to: None,
+            });
         }
         (awaited != volume.awaited).then(|| ClusterVolume {
             awaited,

@@ -12,6 +12,7 @@ use raft_store::recover::NewStore;
 use rpc::certificate::Certificate;
 use rpc::identity::{Identity, KeyRequest, Material};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 /// Distance between the backup's revision and that of the restored state. It is larger than the number of changes that
 /// can have followed the backup, so that no revision occurs twice.
@@ -61,7 +62,10 @@ impl Restored {
     ) -> Result<Self, RecoverError> {
         let (header, content) = backup::open(file, passphrase)?;
         let state = content.state.unwrap_or_default();
-        let tables = Tables::try_from(state).map_err(damaged)?;
+        let mut tables = Tables::try_from(state).map_err(damaged)?;
+        if let Some(cluster) = &mut tables.cluster {
+            Arc::make_mut(cluster).recovery.note_restore(at);
+        }
         let cluster = tables
             .cluster
             .clone()

@@ -150,6 +150,52 @@ fn assert_refused(result: Result<(), String>, part: &str) {
 }
 
 #[test]
+fn after_an_orderly_stop_only_a_move_or_a_user_continues_on_the_standby() {
+    let (mut cluster, _) = database(1);
+    let hand_overs = |it: &TestCluster| work::hand_overs(&it.state, &observe(&it.state), NodeId(1));
+    cluster.describe(NodeId(1), |node| node.is_stopping = true);
+    assert_eq!(hand_overs(&cluster), [("data".to_owned(), NodeId(2))]);
+    cluster.describe(NodeId(2), |node| node.is_stopping = true);
+    assert_eq!(hand_overs(&cluster), []);
+    lose(&mut cluster, 1, STOPPED_MS);
+    assert_refused(promote(&mut cluster, Request::AUTOMATIC), "orderly");
+    promote(&mut cluster, MANUAL).unwrap();
+}
+
+#[test]
+fn files_that_an_earlier_release_has_kept_outside_the_volume_prevent_copies_without_them() {
+    let (mut cluster, service) = database(1);
+    let task = cluster.slot(service, 1).clone();
+    let target = &cluster.state.template(&task).unwrap().container.mounts[0].target;
+    let status = TaskStatus {
+        slot_data: vec![format!("{target}/inner")],
+        ..task.status.clone()
+    };
+    cluster.apply(vec![Op::SetTaskStatus {
+        id: task.id,
+        status,
+    }]);
+    let (state, home) = (cluster.state.clone(), NodeId(1));
+    let observed = observe(&state);
+    let parts = crate::volumes::backups::Parts::of(&state, &observed, "data", home, false);
+    assert_refused(
+        parts.obstacle(&state, &observed, home).map_or(Ok(()), Err),
+        "service restart",
+    );
+    let group = moves::group(&state, &observed, "data", home);
+    let nodes = [1, 3].map(|id| &*state.nodes()[&NodeId(id)]);
+    assert_refused(
+        moves::begin(&state, &observed, &group, nodes, &mut || 9).map(drop),
+        "service restart",
+    );
+    lose(&mut cluster, 1, STOPPED_MS);
+    assert_refused(
+        promote(&mut cluster, Request::AUTOMATIC),
+        "are outside volume data",
+    );
+}
+
+#[test]
 fn a_standby_leaves_an_unfit_node_and_is_deleted_only_after_its_successor_is_whole() {
     let (mut cluster, _) = database(1);
     assert_eq!(standbys(&cluster), ["2 Active"]);

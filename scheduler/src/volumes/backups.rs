@@ -4,12 +4,12 @@
 //! times that an outage missed count as one.
 
 use super::mounts::SlotRef;
-use super::{Observed, plugin_of, policies, policies_of_stack};
+use super::{Observed, hidden_data, plugin_of, policies, policies_of_stack};
 use crate::place::ConstraintFilter;
 use api::model::{
     BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup,
-    LEVEL_GUARDS, MountSource, NodeId, NodeState, PathKind, Service, Timestamp, VolumeBackup,
-    VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
+    LEVEL_GUARDS, LEVEL_RELEASES, MountSource, NodeId, NodeState, PathKind, Service, Timestamp,
+    VolumeBackup, VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,7 +57,7 @@ pub fn writers<'a>(observed: &Observed<'a>, name: &str) -> Vec<&'a Service> {
     services.filter(|service| !only_reads(service)).collect()
 }
 
-/// Returns the service that runs the commands before and after the instant, if there are any.
+/// Returns the service that runs the dump, or the commands before and after the instant, if there are any.
 ///
 /// # Errors
 /// If the options name an unknown service, or none while the volume has no single writer.
@@ -67,7 +67,7 @@ pub fn command_service<'a>(
     name: &str,
     options: &BackupOptions,
 ) -> Result<Option<&'a Service>, String> {
-    if options.before.is_empty() && options.after.is_empty() {
+    if options.before.is_empty() && options.after.is_empty() && options.dump.is_empty() {
         return Ok(None);
     }
     if !options.service.is_empty() {
@@ -82,7 +82,7 @@ pub fn command_service<'a>(
     match writers(observed, name)[..] {
         [only] => Ok(Some(only)),
         ref all => Err(format!(
-            "{} services write to it; add service: to x-backup, with the one that runs before and after",
+            "{} services write to it; add service: to x-backup, with the one that runs the commands",
             all.len()
         )),
     }
@@ -97,6 +97,8 @@ pub struct Parts<'a> {
     pub writers: BTreeMap<&'a str, &'a Service>,
     /// Other data of these services, with the reason why it is left out.
     pub left_out: BTreeMap<String, &'static str>,
+    /// The volume has `dump`, so it is the only part.
+    is_dumped: bool,
 }
 
 impl<'a> Parts<'a> {
@@ -105,7 +107,10 @@ impl<'a> Parts<'a> {
     pub fn of(state: &State, observed: &Observed<'a>, name: &str, on: NodeId, binds: bool) -> Self {
         let policies = policies(state);
         let node = state.nodes().get(&on).map(AsRef::as_ref);
-        let mut parts = Self::default();
+        let mut parts = Self {
+            is_dumped: has_dump(policies.get(name).copied()),
+            ..Self::default()
+        };
         let mut seen = BTreeSet::from([name.to_owned()]);
         let mut open = vec![name.to_owned()];
         while let Some(name) = open.pop() {
@@ -130,7 +135,11 @@ impl<'a> Parts<'a> {
                     let of_plugin =
                         plugin_of(state, &data.name).map(|_| "a plugin keeps its files");
                     let policy = policies.get(&data.name).copied();
-                    match of_plugin.or(exclusion(&data, kind, policy, binds)) {
+                    let of_dump = parts.is_dumped.then_some("a dump has no files of volumes");
+                    match of_plugin
+                        .or(exclusion(&data, kind, policy, binds))
+                        .or(of_dump)
+                    {
                         Some(reason) => drop(parts.left_out.insert(data.name, reason)),
                         None => open.push(data.name),
                     }
@@ -172,10 +181,19 @@ impl<'a> Parts<'a> {
         if node.status.state != NodeState::Ready {
             return Some(format!("node {hostname} is not ready; bring it back"));
         }
-        if node.description.feature_level() < LEVEL_GUARDS {
+        let level = if self.is_dumped {
+            LEVEL_RELEASES
+        } else {
+            LEVEL_GUARDS
+        };
+        if node.description.feature_level() < level {
             return Some(format!(
                 "node {hostname} runs an earlier release; upgrade clusterd there"
             ));
+        }
+        let hidden = hidden_data(state, self.writers.values().copied(), on);
+        if let Some((cause, cure)) = hidden.filter(|_| !self.is_dumped) {
+            return Some(format!("{cause}; {cure}"));
         }
         let mut volumes = self.copies.keys().filter_map(|it| observed.volumes.get(it));
         volumes.find_map(|volume| {
@@ -207,6 +225,11 @@ fn slots_on(
     numbers.into_iter().chain(own.is_empty().then_some(1))
 }
 
+fn has_dump(policy: Option<&VolumePolicy>) -> bool {
+    let backup = policy.and_then(|policy| policy.backup.as_ref());
+    backup.is_some_and(|backup| !backup.options.dump.is_empty())
+}
+
 /// Returns the reason why data of a service is no part of the backups of its other volumes.
 fn exclusion(
     data: &super::Data<'_>,
@@ -218,6 +241,7 @@ fn exclusion(
     let is_device = !is_folder(&data.name) && !data.mount.options.driver_opts.is_empty();
     match kind {
         _ if policy.is_some_and(|policy| policy.skips_backup) => Some("it has x-backup: false"),
+        _ if has_dump(policy) => Some("it has its own dump"),
         Some(PathKind::File) => Some("it is a single file"),
         Some(PathKind::Shared) => Some("it is on a network file system"),
         _ if is_device => Some("it is a device"),

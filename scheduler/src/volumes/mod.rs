@@ -2,6 +2,7 @@
 //!
 //! - `mounts` finds the volumes and folders of a slot, and `demand` the services of a volume.
 //! - `observe` updates the stored volumes from tasks and from the reports of nodes.
+//! - `hidden` finds files of earlier releases that are outside their named volume.
 //! - `plugins` decides which volumes of plugins hold a task.
 //! - `retained` lists what each node must keep, and `policies` the protection that stacks ask for.
 //! - `backups` finds the data of one instant, and the backups that are due.
@@ -11,6 +12,7 @@
 pub mod backups;
 mod demand;
 mod forget;
+mod hidden;
 mod mounts;
 pub mod moves;
 mod observe;
@@ -22,6 +24,7 @@ pub mod standby;
 
 pub use demand::Demand;
 pub use forget::{after_recovery, forget};
+pub use hidden::hidden_data;
 pub use mounts::{Data, SlotRef, replicas_share};
 pub(crate) use mounts::{has_data, is_data_on, is_held};
 pub use observe::{Observed, observe};

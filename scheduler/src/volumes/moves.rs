@@ -210,6 +210,11 @@ fn check_nodes(
             ));
         }
     }
+    if let Some((cause, cure)) =
+        super::hidden_data(state, group.services.values().copied(), from.id)
+    {
+        return Err(format!("{cause}; {cure}"));
+    }
     for path in &group.paths {
         let kind = |node: &Node| node.description.paths.get(path).copied();
         let has_content = |node| kind(node).is_some_and(api::model::PathKind::has_content);

@@ -114,6 +114,10 @@ pub fn finish(
     let finished = switching.map(|(old, restore)| {
         let mut volume = old.clone();
         volume.note_restored(restore);
+        // These concern the replaced data.
+        for last in volume.backups.iter_mut().filter_map(|it| it.last.as_mut()) {
+            last.warning.clear();
+        }
         if let Some(from) = restore.from.filter(|from| *from != node.id) {
             match is_folder(&volume.name) {
                 true => volume.set_state(from, CopyState::Forgotten),

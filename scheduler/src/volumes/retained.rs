@@ -1,9 +1,9 @@
 //! Lists the volumes and images that each node must keep.
 
-use super::{observe, reported_plugin, standby};
+use super::{observe, policies, reported_plugin, standby};
 use api::model::{
-    ClusterVolume, ContainerSpec, CopyState, NodeId, REPORTED_PATHS_MAX, Retained, RetainedVolume,
-    Service, StandbyState, VolumeCopy, is_folder,
+    ClusterVolume, ContainerSpec, CopyState, NodeId, REPORTED_PATHS_MAX, REPORTED_VOLUMES_MAX,
+    Retained, RetainedVolume, Service, StandbyState, VolumeCopy, is_folder,
 };
 use api::state::State;
 use std::collections::BTreeMap;
@@ -35,6 +35,7 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
     let mut common = Retained {
         volumes: BTreeMap::new(),
         restores: Default::default(),
+        elsewhere: BTreeMap::new(),
         for_rollback: demand.for_rollback.clone(),
         needs_plugins: services()
             .any(|service| service.spec.template.plugin_mounts().next().is_some()),
@@ -69,7 +70,22 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
         true => standby::sets(state, &observed),
         false => Vec::new(),
     };
+    let policies = policies(state);
     for (name, volume) in &observed.volumes {
+        let mut services = demand.services(name).iter();
+        let is_everywhere = services.any(|service| service.spec.mode.replicas().is_none());
+        let mut copies = volume.copies.iter();
+        let holder = copies.find(|copy| copy.state.holds_data() && !volume.is_stale(copy.node));
+        if let Some(holder) =
+            holder.filter(|_| !is_folder(name) && !is_everywhere && plugin(name).is_empty())
+        {
+            for (node, list) in &mut lists {
+                if volume.copy_on(*node).is_none() && list.elsewhere.len() < REPORTED_VOLUMES_MAX {
+                    list.elsewhere.insert(name.clone(), holder.hostname.clone());
+                }
+            }
+        }
+        let is_backed_up = policies.get(name).is_some_and(|it| it.backup.is_some());
         let set = sets.iter().find(|set| set.group.volumes.contains(name));
         for copy in &volume.copies {
             let set = set.filter(|set| set.home == copy.node);
@@ -87,7 +103,7 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
                     .map(|moving| moving.to),
                 standby_nodes: standby_nodes(volume, copy),
                 standby_policy: set.and_then(|set| set.policy),
-                is_guarded: set.is_some_and(|set| set.guarded.contains(name)),
+                is_guarded: is_backed_up || set.is_some_and(|set| set.guarded.contains(name)),
                 is_closed: volume.is_closed_on(copy.node),
                 plugin: plugin(name),
             };

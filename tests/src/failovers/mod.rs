@@ -36,7 +36,7 @@ const SUMS: &str = "select (select sum(abalance) from pgbench_accounts), (select
 
 /// Runs `losses` failovers, and passes a line about each to `print`. `seed` decides their moments and kinds.
 pub fn run(losses: usize, seed: u64, print: &dyn Fn(&str)) -> Result<()> {
-    let image = paths::image("postgres").context("run `tests/images/build postgres`")?;
+    let image = paths::image("postgres")?;
     let lab = Lab::builder().nodes(MANAGERS + 1).managers(MANAGERS).up()?;
     let soak = Soak { lab: &lab };
     let mut rng = Rng::new(seed, 0);

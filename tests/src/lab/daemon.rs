@@ -18,7 +18,7 @@ pub const SOCKET: &str = "/run/clusterd/clusterd.sock";
 
 const SOCKET_LIMIT: Duration = Duration::from_secs(60);
 /// Longer than clusterd's own shutdown timeouts.
-const STOP_LIMIT: Duration = Duration::from_secs(30);
+const STOP_LIMIT: Duration = Duration::from_secs(90);
 
 /// Returns the file with the output of all runs of a node's clusterd.
 pub fn log_path(record: &Record, node: &str) -> Result<PathBuf> {

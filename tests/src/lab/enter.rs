@@ -93,7 +93,7 @@ impl Namespaces {
 #[must_use]
 pub fn path(bin_dir: &Path) -> OsString {
     let old = std::env::var_os("PATH").unwrap_or_default();
-    let mut folders = vec![bin_dir.to_owned()];
+    let mut folders = vec![bin_dir.to_owned(), super::power::SHUTDOWN_BIN.into()];
     folders.extend(std::env::split_paths(&old).filter(|f| f != bin_dir));
     for system in [
         "/usr/local/sbin",

@@ -15,8 +15,15 @@ const UNITS: [&str; 2] = [
     include_str!("../../../clusterd/packaging/clusterd-containers.service"),
 ];
 
+/// Folder in a node's `PATH` that has a `systemctl` during its shutdown.
+pub const SHUTDOWN_BIN: &str = "/run/shutdown-bin";
+
 /// Stops the units as systemd does, while the network is up, and then powers the node off.
 pub fn shutdown(record: &Record, node: &str) -> Result<()> {
+    let script = format!(
+        "mkdir -p {SHUTDOWN_BIN}; cd {SHUTDOWN_BIN}; printf '#!/bin/sh\\necho stopping; exit 1\\n' >systemctl; chmod +x systemctl"
+    );
+    Node::find(record, node)?.run_ok(["sh", "-c", &script])?;
     for unit in UNITS {
         let commands = unit.lines().filter_map(|l| l.strip_prefix("ExecStop="));
         for command in commands {

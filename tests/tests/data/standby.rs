@@ -87,15 +87,16 @@ fn a_standby_follows_moves_and_takes_over_from_a_lost_node() {
         )?;
         manager.ok("c volume rm $(c volume ls -q -f name=.aside)")?;
 
-        // A volume that has lost its files doesn't overwrite the standby, even after the service has filled it again.
+        // A volume that has lost its files doesn't overwrite the standby, and its service doesn't start empty.
         manager.ok("c service scale s_db=0; c volume sync s_data")?;
         second.prints_soon("echo [$(docker ps -q)]", "[]")?;
         second.ok(&format!("rm {VOLUMES}/s_data/_data/*"))?;
-        manager.ok("c service scale s_db=1")?;
-        manager.prints_soon(STANDBYS, "[node3 held]")?;
         manager.fails("c volume sync s_data", "was emptied or replaced")?;
+        manager.prints_soon(STANDBYS, "[node3 held]")?;
+        manager.ok("c service scale --detach s_db=1")?;
+        manager.waits("s_db", "clusterctl volume promote s_data")?;
         manager.prints(
-            "c volume promote --force s_data",
+            "c volume promote s_data",
             "continue on node node3, with the copy from",
         )?;
         manager.ok("c exec s_db test -e /data/kept")?;
@@ -107,9 +108,51 @@ fn a_standby_follows_moves_and_takes_over_from_a_lost_node() {
     });
 }
 
+#[test]
+fn an_orderly_shutdown_hands_the_volumes_over_with_their_last_changes() {
+    on_own_disks(1, |[manager, second, third]| {
+        manager.ok("c volume create --node node2 s_data")?;
+        let standby = "{every: 1h, failover: automatic}";
+        manager.deploy(&stack(standby, "stop_after: 3s", "node.role==worker"))?;
+        manager.prints_soon(STANDBYS, "[node3 ready]")?;
+        manager.ok("c exec s_db touch /data/late")?;
+        second.0.shutdown()?;
+        manager.runs_on("s_db", "node3")?;
+        manager.ok("c exec s_db test -e /data/late")?;
+        manager.prints("c events --filter type=volume", "moved")?;
+
+        // Without its last changes, the standby takes over only on command.
+        second.0.reboot()?;
+        manager.prints_soon(STANDBYS, "[node2 ready]")?;
+        manager.ok("c exec s_db touch /data/later")?;
+        third.0.stop()?;
+        manager.prints_soon("c status || true", "was stopped in an orderly way")?;
+        third.0.start()?;
+        manager.prints_soon("c exec s_db ls /data", "later")
+    });
+}
+
 mod long {
     use super::*;
     use std::time::Instant;
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn a_reboot_of_all_machines_waits_for_the_one_with_the_data() {
+        on_own_disks(3, |[first, second, home]| {
+            first.ok("c volume create --node node3 s_data")?;
+            first.deploy(&stack("{every: 1h, failover: automatic}", "", ""))?;
+            first.prints_soon(STANDBYS, " ready]")?;
+            first.ok("c exec s_db touch /data/late")?;
+            [first, second, home]
+                .iter()
+                .try_for_each(|it| it.0.shutdown())?;
+            first.0.reboot().and_then(|()| second.0.reboot())?;
+            first.prints_soon("c status || true", "may be rebooting too")?;
+            home.0.reboot()?;
+            first.prints_soon("c exec s_db ls /data", "late")
+        });
+    }
 
     #[test]
     #[ignore = "long: make test-long"]

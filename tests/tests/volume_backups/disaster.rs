@@ -143,3 +143,59 @@ fn scenario(lab: &Lab) -> Result<()> {
     new.fails("c repository rm offsite", "backup schedule")?;
     new.prints("c backup --to offsite", "Saved the state")
 }
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_rehearsal_leaves_the_real_cluster_and_its_snapshots_alone() {
+    let lab = Lab::builder().nodes(3).init(false).own_disks().up();
+    let lab = lab.expect("a lab");
+    lab.passes(rehearse(&lab));
+}
+
+fn rehearse(lab: &Lab) -> Result<()> {
+    let [real, worker, spare] = [1, 2, 3].map(|number| Shell(lab.node(number)));
+    let server = S3Server::start(lab)?;
+    real.ok("c init")?;
+    join(real, worker)?;
+    real.ok(&format!(
+        "c image load -i '{}'",
+        paths::image("busybox")?.display()
+    ))?;
+    create_offsite(real, &server)?;
+    real.ok("c volume create --node node2 s_data")?;
+    real.deploy(
+        "services: {db: {<<: *idle, volumes: ['data:/data'], deploy: {exclusive: true}}}
+volumes: {data: {x-backup: {to: offsite, schedule: '0 3 29 2 *', keep: {last: 1}}}}",
+    )?;
+    real.ok(
+        "c exec s_db sh -c 'echo real >/data/f'; c volume backup s_data; c backup --to offsite",
+    )?;
+    let task = super::tasks(real, "s_db")?;
+
+    create(spare)?;
+    spare.ok(&format!(
+        "printf 'AWS_ACCESS_KEY_ID={ACCESS_KEY}\\nAWS_SECRET_ACCESS_KEY={SECRET_KEY}\\n' >s3.keys"
+    ))?;
+    let restore = documented("clusterctl restore --rehearse")?;
+    let restore = restore.replace(
+        "s3:https://s3.example.com/backups/shop",
+        &server.location("shop"),
+    );
+    spare.fails(
+        &restore.replace("--rehearse", ""),
+        "use --from with --rehearse",
+    )?;
+    spare.prints(&restore, "This is a rehearsal")?;
+    spare.prints_soon("c exec s_db cat /data/f", "real")?;
+    spare.prints("c repository ls --format json | jq -c '.[].users'", "[]")?;
+    spare.ok(
+        "c exec s_db sh -c 'echo rehearsed >/data/f'; c volume backup s_data; c leave --force",
+    )?;
+
+    ensure!(
+        super::tasks(real, "s_db")? == task,
+        "the real task has ended"
+    );
+    real.prints("c volume restore s_data", "is not of this cluster")?;
+    real.prints("c exec s_db cat /data/f", "real")
+}

@@ -1,9 +1,12 @@
 //! Backups of volumes, and their restores.
 
 mod disaster;
+mod dumps;
 mod folders;
 mod long;
 mod lost_node;
+mod room;
+mod second_day;
 
 use crate::shell::{Shell, contains};
 use anyhow::Result;
@@ -25,6 +28,13 @@ fn create_offsite(node: Shell<'_>, server: &S3Server) -> Result<()> {
     let (create, location) = (create(node)?, server.location("shop"));
     let said = node.ok(&format!("{create} --keys-file keys offsite {location}"))?;
     contains(&said, &["Repository offsite initialised"])
+}
+
+/// Returns a script that runs the first command in backticks that `status` prints with this beginning.
+fn cure(start: &str) -> String {
+    format!(
+        "line=$(c status | grep -o '`clusterctl {start}[^`]*`' | head -1 | tr -d '`'); test -n \"$line\"; $line"
+    )
 }
 
 /// Returns the ids of a service's running tasks.

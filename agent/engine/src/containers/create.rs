@@ -114,6 +114,16 @@ impl Engine {
                     _ => None,
                 })
                 .collect();
+            for mount in mounts
+                .iter()
+                .filter(|mount| !mount.has_plugin() && mount.options.driver_opts.is_empty())
+            {
+                if let MountSource::Volume(name) = &mount.source
+                    && new.contains(name)
+                {
+                    self.volumes().check_not_elsewhere(name)?;
+                }
+            }
             // Marks all volumes as used, and creates and fills the new ones.
             self.mount(container).await?;
             self.unmount_plugins(&container.id).await;

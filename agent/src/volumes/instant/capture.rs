@@ -6,7 +6,7 @@ use super::staging::Staging;
 use super::{InstantError, Options, PAUSE_MAX};
 use api::model::Timestamp;
 use futures_util::future::join_all;
-use runtime::{ContainerState, Runtime};
+use runtime::{ContainerState, Runtime, StartHold};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const ATTEMPTS_MAX: usize = 3;
 /// Number of attempts that may reach the limit of the pause.
 const LONG_PAUSES_MAX: usize = 2;
 /// Default limit of the rounds while services are stopped.
-const STOPPED_MAX: Duration = Duration::from_secs(600);
+const STOPPED_MAX: Duration = Duration::from_millis(api::model::STOPPED_MAX_MS);
 /// Keeps sums of times from overflowing.
 const PAUSE_LIMIT_MAX: Duration = Duration::from_secs(86_400);
 
@@ -63,11 +63,11 @@ impl<'a> Capture<'a> {
         options: &'a Options,
         cancel: &'a CancellationToken,
     ) -> Self {
-        let pairs = sources.iter().zip(stagings.iter().map(Staging::staged));
-        let mirrors = pairs.map(|(source, staged)| Mirror {
+        let pairs = sources.iter().zip(stagings);
+        let mirrors = pairs.map(|(source, staging)| Mirror {
             source: source.path.clone(),
-            copy: staged.path,
-            index: staged.index,
+            copy: staging.staged().path,
+            index: staging.index(),
         });
         Self {
             runtime,
@@ -157,10 +157,7 @@ impl<'a> Capture<'a> {
             self.frozen_round(&to_freeze, &cancel).await
         };
         tokio::pin!(rounds);
-        let limit = self
-            .options
-            .pause_max
-            .map_or(STOPPED_MAX, |_| self.pause_max);
+        let limit = self.stopped_max();
         let ended = tokio::select! {
             ended = &mut rounds => Some(ended),
             () = sleep(limit), if stopped_at.is_some() => None,
@@ -184,6 +181,25 @@ impl<'a> Capture<'a> {
             true => Ok((outcome, pause)),
             false => Ok((Outcome::Disturbed, pause)),
         }
+    }
+
+    fn stopped_max(&self) -> Duration {
+        (self.options.pause_max).map_or(STOPPED_MAX, |_| self.pause_max)
+    }
+
+    /// Keeps all writers away from the sources, if each may be stopped. Also returns the time by which stopped ones have
+    /// to start again.
+    pub async fn hold(&self) -> Result<Option<(StartHold, Option<Duration>)>, InstantError> {
+        let hold = self.runtime.hold_starts(&self.folders).await?;
+        let writers = self.runtime.writers(&self.folders).await?;
+        let may_stop = |it| self.options.stop.iter().any(|service| is_of(it, *service));
+        if !writers.iter().all(may_stop) {
+            return Ok(None);
+        }
+        self.stop(&writers).await?;
+        let limit = (!writers.is_empty()).then(|| self.stopped_max());
+        let is_at_rest = self.runtime.writers(&self.folders).await?.is_empty();
+        Ok(is_at_rest.then_some((hold, limit)))
     }
 
     async fn stop(&self, containers: &[ContainerState]) -> Result<(), InstantError> {

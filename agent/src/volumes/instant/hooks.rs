@@ -1,14 +1,16 @@
-//! Commands that run in a service's container before and after a copy.
+//! Commands that run in a service's container: before and after a copy, or as a dump.
 
 use super::InstantError;
 use api::model::ServiceId;
-use runtime::{ContainerState, RepeatedCommand, Runtime};
+use futures_util::FutureExt;
+use runtime::{ContainerState, ExecSession, RepeatedCommand, Runtime};
 use serde::{Deserialize, Serialize};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Longest wait for a container that is being replaced.
 pub(super) const CONTAINER_WAIT: Duration = Duration::from_secs(60);
@@ -51,29 +53,68 @@ impl Hook {
         Ok(Vec::new())
     }
 
-    /// Runs the command, after at most `wait` for a container. The processes that it has started end with it.
-    pub(super) async fn run(&self, runtime: &Runtime, wait: Duration) -> Result<(), InstantError> {
-        // The arguments may contain a password.
-        let program = self.command.first().cloned().unwrap_or_default();
+    /// Returns the program. The arguments may contain a password.
+    fn program(&self) -> String {
+        self.command.first().cloned().unwrap_or_default()
+    }
+
+    pub(super) fn failed(&self, reason: String) -> InstantError {
+        let program = self.program();
+        InstantError::Command { program, reason }
+    }
+
+    /// Returns the id of the command's container, after at most `wait` for one.
+    pub(super) async fn container(
+        &self,
+        runtime: &Runtime,
+        wait: Duration,
+    ) -> Result<String, InstantError> {
         let until = Instant::now() + wait;
-        let id = loop {
+        loop {
             let running = self.candidates(runtime).await?.into_iter();
             // The oldest, so that the commands before and after a copy run in the same one.
             match running.min_by_key(|container| container.started_at_ms) {
-                Some(container) => break container.id,
+                Some(container) => return Ok(container.id),
                 None if Instant::now() >= until => {
+                    let program = self.program();
                     return Err(InstantError::NoContainer { program });
                 }
                 None => sleep(POLL).await,
             }
-        };
+        }
+    }
+
+    /// Runs the command, after at most `wait` for a container. The processes that it has started end with it.
+    pub(super) async fn run(&self, runtime: &Runtime, wait: Duration) -> Result<(), InstantError> {
+        let id = self.container(runtime, wait).await?;
         let mut command = RepeatedCommand::default();
         let run = command.run(runtime, &id, &self.command);
-        let reason = match runtime
+        let (ended, _) = runtime
             .timeout_outside_freezes(&id, self.timeout, run)
-            .await
-            .0
-        {
+            .await;
+        self.judge(ended)
+    }
+
+    /// Waits for the end of the command that [`super::Instants::start`] has started. The caller reads its standard output.
+    pub async fn finish(&self, mut session: ExecSession) -> Result<(), InstantError> {
+        let (mut errors, mut tail) = (session.stderr.take(), Vec::new());
+        let ended = session.wait().map(|code| code.map_err(Arc::new)).shared();
+        let run = async {
+            while let Some(more) = runtime::next_output(&mut errors, ended.clone()).await {
+                tail.extend(more);
+                tail.drain(..tail.len().saturating_sub(4 * SHOWN_MAX));
+            }
+            ended.await.map(|code| (code, tail))
+        };
+        self.judge(timeout(self.timeout, run).await.ok())
+    }
+
+    /// `ended` has the exit code and the end of the output, or is `None` after the time limit.
+    fn judge(
+        &self,
+        ended: Option<Result<(i32, Vec<u8>), impl ToString>>,
+    ) -> Result<(), InstantError> {
+        Err(self.failed(match ended {
             Some(Ok((0, _))) => return Ok(()),
             Some(Ok((code, output))) => format!("exit code {code}{}", shown(&output)),
             Some(Err(error)) => error.to_string(),
@@ -81,8 +122,7 @@ impl Hook {
                 "it has not ended within {:?}; raise its time limit",
                 self.timeout
             ),
-        };
-        Err(InstantError::Command { program, reason })
+        }))
     }
 }
 

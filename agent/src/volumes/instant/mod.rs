@@ -7,11 +7,13 @@
 //! ```
 //!
 //! - `source` finds the folders, `staging` keeps their copies, `capture` runs the rounds, and `hooks` the commands.
+//! - `in_place` serves a backup whose copy doesn't fit on the disk.
 //! - Only containers are paused. The copy is not consistent with programs of the node that write to the folders.
 
 mod capture;
 mod error;
 mod hooks;
+mod in_place;
 mod source;
 mod staging;
 
@@ -23,7 +25,8 @@ pub(crate) use source::Source;
 use super::Volumes;
 use api::model::{ServiceId, Timestamp};
 use capture::Capture;
-use runtime::Runtime;
+use in_place::InPlace;
+use runtime::{ExecSession, Runtime};
 use staging::{Staging, StagingArea};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -31,7 +34,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Default of [`Options::pause_max`].
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const PAUSE_MAX: Duration = Duration::from_millis(api::model::PAUSE_MAX_MS);
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Settings of [`Instants::take`].
@@ -47,6 +50,8 @@ pub(crate) struct Options {
     pub stop: Vec<ServiceId>,
     /// Time for which unused staging folders are kept for the next copy. `None` deletes them with the [`Snapshot`].
     pub keep: Option<Duration>,
+    /// Without room for a copy, the [`Snapshot`] may be the sources themselves. No container writes to them while it exists.
+    pub may_be_in_place: bool,
 }
 
 /// Copies of one instant. They don't change while it exists.
@@ -62,19 +67,25 @@ pub(crate) struct Snapshot {
     pub copy: Duration,
     /// Failure of a command in [`Options::after`].
     pub after_error: Option<String>,
+    /// Present if `folders` are the sources.
+    pub in_place: Option<InPlace>,
     _stagings: Vec<Staging>,
 }
 
 impl Snapshot {
-    /// Returns once the disk is almost full. The sources need more space while the copies exist, also with reflinks.
-    pub async fn disk_full(&self) {
+    /// Returns the reason once the snapshot has to be given up. The sources need more space while copies exist, also with
+    /// reflinks.
+    pub async fn ended(&self, title: &str) -> InstantError {
+        if let Some(in_place) = &self.in_place {
+            return in_place.ended().await;
+        }
         loop {
             tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
             // All copies are on one file system.
             let path = self.folders.first().map(|staged| staged.path.clone());
             let spare = tokio::task::spawn_blocking(move || volume_data::spare_bytes(&path?).ok());
             if matches!(spare.await, Ok(Some(0))) {
-                return;
+                return InstantError::DiskFull(title.to_owned());
             }
         }
     }
@@ -84,8 +95,14 @@ impl Snapshot {
 #[derive(Debug, Clone)]
 pub(crate) struct Staged {
     pub path: PathBuf,
-    /// Input of [`volume_data::file_versions`].
-    pub index: PathBuf,
+    /// Input of [`volume_data::file_versions`]; absent for a source itself.
+    pub index: Option<PathBuf>,
+}
+
+enum Taken {
+    Copy(capture::Captured),
+    /// The result of [`Capture::hold`].
+    Hold((runtime::StartHold, Option<Duration>)),
 }
 
 /// Takes [`Snapshot`]s.
@@ -131,13 +148,16 @@ impl Instants {
     ) -> Result<Snapshot, InstantError> {
         let (volumes, keep) = (self.volumes.clone(), options.keep);
         let sources = sources.to_vec();
-        let (mut stagings, opened, folders, options) = tokio::task::spawn_blocking(move || {
+        let (mut stagings, opened, order, options, lack) = tokio::task::spawn_blocking(move || {
             let mut opened = Vec::new();
             for staging in &mut stagings {
                 opened.push(staging.source.open(&volumes)?);
                 staging.create(keep)?;
             }
-            staging::check_space(&stagings, &opened)?;
+            let lack = match staging::check_space(&stagings, &opened) {
+                Err(lack @ InstantError::NoSpace { .. }) if options.may_be_in_place => Some(lack),
+                checked => checked.map(|()| None)?,
+            };
             let open_of = |source: &Source| opened.iter().find(|open| open.source == *source);
             for hook in options.before.iter_mut().chain(&mut options.after) {
                 let requested = sources.iter().filter_map(open_of);
@@ -146,10 +166,9 @@ impl Instants {
             if let Some(first) = stagings.first() {
                 hooks::save_pending(&first.dir, &options.after)?;
             }
-            let staging_of = |source| stagings.iter().find(|staging| staging.source == source);
-            let folders = sources.into_iter().filter_map(staging_of);
-            let folders: Vec<Staged> = folders.map(Staging::staged).collect();
-            Ok::<_, InstantError>((stagings, opened, folders, options))
+            let index_of = |source: &Source| stagings.iter().position(|it| it.source == *source);
+            let order: Vec<usize> = sources.iter().filter_map(index_of).collect();
+            Ok::<_, InstantError>((stagings, opened, order, options, lack))
         })
         .await??;
         let capture = Capture::new(&self.runtime, &opened, &stagings, &options, &cancel);
@@ -158,9 +177,37 @@ impl Instants {
                 let ran = cancel.run_until_cancelled(hook.run(&self.runtime, Duration::ZERO));
                 ran.await.ok_or(InstantError::Cancelled)??;
             }
-            capture.run().await
+            match lack {
+                None => capture.run().await.map(Taken::Copy),
+                Some(lack) => Ok(Taken::Hold(capture.hold().await?.ok_or(lack)?)),
+            }
         };
-        let captured = captured.await;
+        let captured = match captured.await {
+            Ok(Taken::Hold((hold, limit))) => {
+                // The commands after the instant need the services, so the collector runs them.
+                stagings.iter_mut().for_each(Staging::leave);
+                let source = |index: &usize| Staged {
+                    path: opened[*index].path.clone(),
+                    index: None,
+                };
+                return Ok(Snapshot {
+                    folders: order.iter().map(source).collect(),
+                    at: rpc::now(),
+                    pause: Duration::ZERO,
+                    copy: Duration::ZERO,
+                    after_error: None,
+                    in_place: Some(InPlace {
+                        sources: opened,
+                        since: tokio::time::Instant::now(),
+                        limit,
+                        _hold: hold,
+                    }),
+                    _stagings: stagings,
+                });
+            }
+            Ok(Taken::Copy(captured)) => Ok(captured),
+            Err(error) => Err(error),
+        };
         let replacement_wait = match options.stop.is_empty() {
             true => Duration::ZERO,
             false => hooks::CONTAINER_WAIT,
@@ -174,13 +221,35 @@ impl Instants {
         }
         let captured = captured?;
         Ok(Snapshot {
-            folders,
+            folders: order
+                .iter()
+                .map(|index| stagings[*index].staged())
+                .collect(),
+            in_place: None,
             at: captured.at,
             pause: captured.pause,
             copy: captured.copy,
             after_error,
             _stagings: stagings,
         })
+    }
+
+    /// Starts a command in a container that uses a source. [`Hook::finish`] waits for its end.
+    pub async fn start(
+        &self,
+        hook: &mut Hook,
+        source: Source,
+    ) -> Result<ExecSession, InstantError> {
+        let volumes = self.volumes.clone();
+        let open = tokio::task::spawn_blocking(move || source.open(&volumes)).await??;
+        hook.folders = vec![open.path];
+        let id = hook.container(&self.runtime, Duration::ZERO).await?;
+        let spec = runtime::ExecSpec {
+            args: hook.command.clone(),
+            ..Default::default()
+        };
+        let started = self.runtime.exec(&id, spec).await;
+        started.map_err(|error| hook.failed(error.to_string()))
     }
 
     /// Deletes a kept staging folder, once no snapshot uses it.

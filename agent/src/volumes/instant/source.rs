@@ -40,6 +40,14 @@ pub(super) struct OpenSource {
 }
 
 impl Source {
+    /// Returns the volume with a name, or the folder with a path.
+    pub fn named(name: &str) -> Self {
+        match api::model::is_folder(name) {
+            true => Self::Folder(name.into()),
+            false => Self::Volume(name.to_owned()),
+        }
+    }
+
     /// Finds the folder, and refuses one that can't be copied. Blocks.
     pub(super) fn open(&self, volumes: &Volumes) -> Result<OpenSource, InstantError> {
         let path = match self {

@@ -87,8 +87,17 @@ impl Staging {
     pub fn staged(&self) -> Staged {
         Staged {
             path: self.dir.join("data"),
-            index: self.dir.join("index"),
+            index: Some(self.index()),
         }
+    }
+
+    pub fn index(&self) -> PathBuf {
+        self.dir.join("index")
+    }
+
+    /// Leaves the folder to the collector, which first runs the commands that are pending in it.
+    pub fn leave(&mut self) {
+        self.is_discarded = false;
     }
 
     /// Creates the folder unless it exists. Blocks.

@@ -8,6 +8,7 @@ struct Node {
     dir: tempfile::TempDir,
     volumes: Volumes,
     task: TaskDir,
+    slot: Option<SlotDir>,
 }
 
 fn node() -> Node {
@@ -19,6 +20,7 @@ fn node() -> Node {
         volumes: Volumes::new(dir.path()),
         dir,
         task,
+        slot: None,
     }
 }
 
@@ -33,7 +35,7 @@ impl Node {
             privileged: false,
             task: "web.1",
             dir: &self.task,
-            slot: None,
+            slot: self.slot.as_ref(),
         };
         prepare_mounts(input, &self.volumes).map_err(|error| error.to_string())
     }
@@ -54,6 +56,39 @@ fn mount(source: MountSource, target: &str) -> Mount {
 
 fn volume(name: &str, target: &str) -> Mount {
     mount(MountSource::Volume(name.into()), target)
+}
+
+#[test]
+fn an_image_volume_below_a_named_one_is_in_it_and_takes_its_former_files_along() {
+    let mut node = node();
+    let slot = SlotDir::at(node.dir.path().join("slot"));
+    let (mounts, inner) = ([volume("db", "/lib")], ["/lib/data".to_owned()]);
+    let image = node.dir.path().join("rootfs/lib/data");
+    fs::create_dir_all(&image).unwrap();
+    File::create(image.join("sample"))
+        .unwrap()
+        .set_modified(std::time::UNIX_EPOCH)
+        .unwrap();
+    // The files and the record that an earlier release has left.
+    let former = directory::data_path(&slot.volume("/lib/data"));
+    fs::create_dir_all(&former).unwrap();
+    fs::write(former.join("rows"), "").unwrap();
+    slot.record(&mounts, &inner, Vec::new()).unwrap();
+    node.slot = Some(slot);
+    for _ in 0..2 {
+        assert_eq!(
+            node.prepare(&mounts, &["/lib/data"]).unwrap().binds.len(),
+            1
+        );
+        assert!(node.data("db").join("data/rows").exists());
+        let names = node.volumes.names_with_data();
+        assert!(names.len() == 2 && node.data(&names[1]).join("sample").exists());
+    }
+
+    fs::remove_dir_all(node.data("db").join("data")).unwrap();
+    fs::write(node.data("db").join("other"), "").unwrap();
+    node.prepare(&mounts, &["/lib/data"]).unwrap();
+    assert!(node.data("db").join("data/sample").exists());
 }
 
 #[test]

@@ -18,7 +18,6 @@
 //! | `.rounds/ID` | the mark of a round that has arrived completely |
 
 mod roles;
-mod source;
 #[cfg(test)]
 mod tests;
 
@@ -47,6 +46,9 @@ pub(crate) struct Instant {
     pub source: CopyId,
     pub taken_at: Timestamp,
     pub labels: Labels,
+    /// Boot of this node during which it arrived; empty if unknown.
+    #[serde(default)]
+    pub boot: String,
 }
 
 /// A volume of a round.

@@ -1,9 +1,8 @@
 //! Turns standby copies into volumes and back, and removes them. Each step can be repeated.
 
-use super::source::HAD_FILES;
 use super::{INSTANT, failed, remove, sync_dir};
 use crate::volumes::directory::{create_parent, remove_all};
-use crate::volumes::{VolumeError, VolumeRecord, Volumes};
+use crate::volumes::{VolumeError, VolumeRecord, Volumes, emptied};
 use api::model::{CopyId, Timestamp};
 use std::fs;
 
@@ -50,7 +49,7 @@ impl Volumes {
                 }
                 VolumeError::unless_used(name, &self.containers(name))?;
                 let (store, dir) = (self.store(name), self.dir_of(name));
-                remove(&dir.join(HAD_FILES)).map_err(failed(name))?;
+                emptied::unmark(name, &dir)?;
                 if !keeps_instant {
                     remove(&dir.join(INSTANT)).map_err(failed(name))?;
                 }

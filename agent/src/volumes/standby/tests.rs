@@ -40,6 +40,7 @@ impl Site {
                 source,
                 taken_at: Timestamp(instant),
                 labels: [("tier".to_owned(), "db".to_owned())].into(),
+                boot: String::new(),
             },
             replaces: None,
         });

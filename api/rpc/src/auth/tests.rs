@@ -91,7 +91,8 @@ fn expected(path: &str) -> [bool; 5] {
     match (service, method) {
         ("Images", "Find" | "Resolve") => [false, false, true, false, false],
         ("Images", _) | ("Control", "LocateImage") => [false, true, true, false, false],
-        ("Data", "SendVolume" | "SendStandby") | ("Control", "ReadFiles" | "ListNeeded") => {
+        ("Data", "SendVolume" | "SendStandby")
+        | ("Control", "ReadFiles" | "ListNeeded" | "AnnounceStop") => {
             [false, true, true, false, false]
         }
         ("Repositories", "UseFolder") => [false, true, true, false, false],
@@ -144,6 +145,7 @@ fn a_strict_worker_keeps_only_the_calls_that_concern_itself() {
         "Ca/GetRoot",
         "Ca/Issue",
         "Ca/Renew",
+        "Control/AnnounceStop",
         "Control/ClaimAddresses",
         "Control/Exec",
         "Control/ListNeeded",

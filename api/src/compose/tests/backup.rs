@@ -34,6 +34,7 @@ fn all_keys_reach_the_stack_and_change_no_service() {
             stop: true,
             max_pause_ms: Some(2_000),
             binds: true,
+            dump: Vec::new(),
         },
     };
     assert_eq!(spec.policies["shop_data"].backup, Some(expected));
@@ -59,6 +60,10 @@ fn each_mistake_is_one_error_with_its_key() {
         ("@, keep: 7", "keep: expected a mapping"),
         ("@, max_pause: 0s", "max_pause: the limit is 0"),
         ("@, befor: a", "did you mean before?"),
+        (
+            "@, dump: a, stop: true",
+            "remove before, after, stop and binds",
+        ),
     ] {
         let settings = settings.replace("@,", "to: a, schedule: '@daily',");
         let errors = refused(&file(&format!("x-backup: {{{settings}}}")));

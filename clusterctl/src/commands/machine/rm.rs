@@ -68,7 +68,7 @@ pub async fn run(host: &str, args: Args) -> Result<()> {
         let plan = client.control().plan_drain(request).await?.into_inner();
         ensure!(
             plan.immovable.is_empty(),
-            "node {name} has data that can't move:\n  {}\n  put that data into named volumes, or leave it behind with --force",
+            "node {name} has data that can't move:\n  {}\n  move that data first, such as into named volumes, or leave it behind with --force",
             plan.immovable.join("\n  ")
         );
     }

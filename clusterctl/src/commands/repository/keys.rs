@@ -9,6 +9,10 @@ use zeroize::Zeroizing;
 
 const ACCESS_KEY: &str = "AWS_ACCESS_KEY_ID";
 const SECRET_KEY: &str = "AWS_SECRET_ACCESS_KEY";
+const SESSION_TOKEN: &str = "AWS_SESSION_TOKEN";
+const REGION: &str = "AWS_DEFAULT_REGION";
+const TEMPORARY: &str =
+    "the keys have an AWS_SESSION_TOKEN, so they expire and backups would fail; use permanent keys";
 
 /// The options for a location on S3.
 #[derive(Debug, clap::Args)]
@@ -16,9 +20,9 @@ pub struct BucketArgs {
     /// File with the lines AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=… [default: these variables, or a prompt]
     #[arg(long, value_name = "FILE")]
     keys_file: Option<PathBuf>,
-    /// Region of the bucket [default: the one in the host's name, or us-east-1]
+    /// Region of the bucket [default: AWS_DEFAULT_REGION beside the keys, or the one that the server names]
     #[arg(long, value_name = "REGION")]
-    pub region: Option<String>,
+    region: Option<String>,
     /// File with the certificates, in PEM, that the server's is checked against [default: the node's]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -49,6 +53,7 @@ impl BucketArgs {
         let Some(path) = &self.keys_file else {
             let read = |name| std::env::var(name).ok().filter(|key| !key.is_empty());
             return match (read(ACCESS_KEY), read(SECRET_KEY)) {
+                (Some(_), Some(_)) if read(SESSION_TOKEN).is_some() => bail!(TEMPORARY),
                 (Some(access), Some(secret)) => Ok(Some(pair(&access, &secret))),
                 (None, None) => Ok(None),
                 _ => bail!("set both {ACCESS_KEY} and {SECRET_KEY}"),
@@ -57,6 +62,18 @@ impl BucketArgs {
         let failed = || format!("can't read the keys from {}", path.display());
         let text = Zeroizing::new(std::fs::read_to_string(path).with_context(failed)?);
         parse(&text).map(Some).with_context(failed)
+    }
+
+    /// Returns the region, or an empty text.
+    pub fn region(&self) -> String {
+        let beside_keys = || match &self.keys_file {
+            Some(path) => {
+                let text = Zeroizing::new(std::fs::read_to_string(path).ok()?);
+                values(&text, REGION).next().map(str::to_owned)
+            }
+            None => std::env::var(ACCESS_KEY).and(std::env::var(REGION)).ok(),
+        };
+        self.region.clone().or_else(beside_keys).unwrap_or_default()
     }
 
     /// Returns the certificates, or an empty text.
@@ -79,16 +96,23 @@ fn pair(access_key: &str, secret_key: &str) -> RepositorySecrets {
     }
 }
 
-/// Reads the variables as a shell script or AWS's file of credentials has them.
+/// Returns the values of a variable, as a shell script or AWS's file of credentials has them.
+fn values<'t>(text: &'t str, wanted: &str) -> impl Iterator<Item = &'t str> {
+    let lines = text.trim_start_matches('\u{feff}').lines();
+    let pairs = lines.filter_map(|line| line.split_once('='));
+    let named = pairs.filter(move |(name, _)| {
+        let name = name.trim().trim_start_matches("export ");
+        name.eq_ignore_ascii_case(wanted)
+    });
+    named.map(|(_, value)| value.trim().trim_matches(['"', '\'']))
+}
+
 fn parse(text: &str) -> Result<RepositorySecrets> {
+    if values(text, SESSION_TOKEN).any(|token| !token.is_empty()) {
+        bail!(TEMPORARY);
+    }
     let find = |wanted: &str| {
-        let pairs = text.lines().filter_map(|line| line.split_once('='));
-        let is_wanted = |name: &str| {
-            let name = name.trim().trim_start_matches("export ");
-            name.eq_ignore_ascii_case(wanted)
-        };
-        let values = pairs.filter(|(name, _)| is_wanted(name));
-        let mut values = values.map(|(_, value)| value.trim().trim_matches(['"', '\'']));
+        let mut values = values(text, wanted);
         match (values.next(), values.next()) {
             (Some(value), None) if !value.is_empty() => Ok(value),
             _ => bail!("it needs exactly one line {wanted}=…"),

@@ -11,8 +11,19 @@ use api::proto::{GetInfoRequest, RecoverDone, RestoreInput, RestoreSource, Resto
 
 pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
     let info = client.daemon().get_info(GetInfoRequest {}).await?;
+    let info = info.into_inner();
+    // An earlier release would drop the option without an error.
+    let version = info
+        .version
+        .split('.')
+        .map_while(|it| it.parse::<u32>().ok());
     ensure!(
-        info.into_inner().cluster_id.is_empty(),
+        !args.rehearse || version.take(2).ge([0, 3]),
+        "--rehearse: this machine runs clusterd {}; upgrade it first",
+        info.version
+    );
+    ensure!(
+        info.cluster_id.is_empty(),
         "this machine belongs to a cluster: continue a restore with `clusterctl restore --resume`, or use a machine that \
          belongs to none"
     );
@@ -23,7 +34,7 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
     secrets.passphrase = args.passphrase.read(false)?.to_string();
     let repository = Repository {
         location,
-        region: args.bucket.region.clone().unwrap_or_default(),
+        region: args.bucket.region(),
         ca: args.bucket.ca()?,
         secrets: secrets.clone().try_into()?,
         ..Repository::default()
@@ -36,6 +47,7 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
         source: Some(RestoreSource {
             repository: Some((&repository).into()),
             snapshot: args.snapshot.unwrap_or_default(),
+            is_rehearsal: args.rehearse,
         }),
     };
     let input = Some(Input::Start(start));
@@ -45,6 +57,16 @@ pub async fn run(client: &Client, location: String, args: Args) -> Result<()> {
     .await?;
     let done = recovery::follow(steps.into_inner()).await;
     output::line(summary(&done.context("can't restore the cluster")?)?)?;
+    output::line(match args.rehearse {
+        true => {
+            "This is a rehearsal: the cluster calls no former machine, sends no alerts and saves no scheduled backups. Its \
+             services and scheduled jobs run with the real secrets. End it with `clusterctl leave --force`."
+        }
+        false => {
+            "Its schedules continue, and remove no snapshot from before the restore; `clusterctl repository prune \
+             --snapshot` does that."
+        }
+    })?;
     if args.no_data {
         return output::line(
             "Services with data wait. Join the other machines, then run `clusterctl restore --resume`.",

@@ -31,6 +31,7 @@ needs a further machine, join it and run `clusterctl restore --resume`.
 
 Examples:
   clusterctl restore --from s3:https://s3.example.com/backups/shop --keys-file s3.keys
+  clusterctl restore --from s3:https://s3.example.com/backups/shop --keys-file s3.keys --rehearse
   clusterctl restore --resume
   clusterctl restore /root/cluster.backup
   clusterctl restore --advertise-addr 192.168.205.10 /root/cluster.backup")]
@@ -39,7 +40,7 @@ pub struct Args {
     #[arg(
         value_name = "FILE",
         required_unless_present_any = ["from", "resume"],
-        conflicts_with_all = ["from", "resume", "snapshot", "no_data", "start_empty", "keys_file", "region", "ca_file"]
+        conflicts_with_all = ["from", "resume", "snapshot", "no_data", "rehearse", "start_empty", "keys_file", "region", "ca_file"]
     )]
     file: Option<PathBuf>,
     /// Restore from the repository at this location: s3:https://HOST/BUCKET[/PREFIX], or the absolute path of a folder
@@ -51,6 +52,9 @@ pub struct Args {
     /// Leave the volumes for --resume, so that other machines can join first
     #[arg(long)]
     no_data: bool,
+    /// Try the backup on a spare machine, without disturbing the cluster that still runs
+    #[arg(long, requires = "from", conflicts_with = "force")]
+    rehearse: bool,
     /// Restore the volumes that are still missing after --from
     #[arg(long, conflicts_with_all = ["from", "snapshot", "no_data", "advertise_addr", "cluster", "force"])]
     resume: bool,

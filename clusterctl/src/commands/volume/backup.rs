@@ -28,7 +28,7 @@ pub struct Args {
     /// Node of the copy, if several are in use
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
-    /// Stop the services for the last changes, instead of freezing them
+    /// Stop the services for the last changes, instead of freezing them or saving their dump
     #[arg(long)]
     stop: bool,
     /// Include the folders that the services write through binds
@@ -80,6 +80,14 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             save_ms: saved.save_ms,
             warnings: saved.warnings,
         }),
+        Format::Table if row.volumes.iter().any(|part| part.dump) => output::line(format!(
+            "Snapshot {} with the dump of {} is in repository {}: {}, {} new.",
+            short_snapshot(&row.id),
+            output::join(row.volumes.iter().map(|part| &part.name)),
+            row.repository,
+            output::bytes(row.bytes),
+            output::bytes(row.bytes_added),
+        )),
         Format::Table => output::line(format!(
             "Snapshot {} of {} is in repository {}: {} in {} {}, {} new. The services paused for {} ms.",
             short_snapshot(&row.id),

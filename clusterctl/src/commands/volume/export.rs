@@ -71,7 +71,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     written.with_context(|| format!("can't export to {}", path.display()))
 }
 
-fn reader(archive: Streaming<DataChunk>) -> impl AsyncBufRead + Unpin {
+pub(super) fn reader(archive: Streaming<DataChunk>) -> impl AsyncBufRead + Unpin {
     StreamReader::new(Box::pin(stream::try_unfold(
         archive,
         async |mut archive| {

@@ -7,7 +7,7 @@ use crate::exit::Interrupted;
 use crate::output::{self, Format, FormatArg};
 use crate::time;
 use anyhow::{Context, Result, bail};
-use api::model::short_snapshot;
+use api::model::{aside_origin, short_snapshot};
 use api::proto::{
     ListServicesRequest, RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest,
     VolumePlace,
@@ -20,17 +20,18 @@ const POLL: Duration = Duration::from_millis(100);
 /// Time for which the command waits for a leader.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Restore a volume from a snapshot, with the other volumes of that instant
+/// Restore a volume from a snapshot, or put a copy back that was set aside
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Writes the files beside the volume while its services run, stops them, switches, and starts them again. The replaced data is \
-kept under another name until you remove it. If the volume's node is down or removed, another node gets the volume. Ctrl-C \
-undoes the restore, up to the switch.
+kept under another name until you remove it; give that name to put it back. Other volumes that one of its services writes \
+are restored too. If the volume's node is down or removed, another node gets the volume. Ctrl-C undoes the restore.
 
 Examples:
   clusterctl volume restore --from offsite blog_mysql-data
   clusterctl volume restore --snapshot 4f1c9a2e --node node3 blog_mysql-data
   clusterctl volume restore --snapshot 4f1c9a2e --as yesterday blog_mysql-data
+  clusterctl volume restore blog_mysql-data.aside-20260102-030405
   clusterctl volume restore --cancel blog_mysql-data")]
 pub struct Args {
     /// Repository [default: that of x-backup or of the last backup, or the only one]
@@ -98,7 +99,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     };
     let mut status = answer?.into_inner();
     if !args.cancel && !args.detach {
-        status = follow(client, &place.name, status, args.timeout).await?;
+        let origin = aside_origin(&place.name).filter(|_| !status.volumes.contains(&place.name));
+        status = follow(client, origin.unwrap_or(&place.name), status, args.timeout).await?;
     }
     let state = status.state.clone().unwrap_or_default();
     match args.format.format {
@@ -131,9 +133,12 @@ pub fn outcome(status: &RestoreStatus) -> String {
         _ => "Restoring",
     };
     format!(
-        "{verb} {volumes} on node {} from snapshot {} of {} ({}).",
+        "{verb} {volumes} on node {} from {} {} ({}).",
         status.node,
-        short_snapshot(&state.snapshot),
+        match short_snapshot(&state.snapshot) {
+            "" => "the data that was set aside at".to_owned(),
+            id => format!("snapshot {id} of"),
+        },
         time::format_timestamp(state.taken_at),
         time::ago(state.taken_at, jiff::Timestamp::now())
     )

@@ -38,6 +38,8 @@ pub struct Row {
     /// Milliseconds since the epoch.
     taken_at: i64,
     cluster: String,
+    /// Time of the restore that began the cluster; `None` for the original one.
+    restored_at: Option<i64>,
     node: String,
     pub volumes: Vec<Part>,
     pub files: u64,
@@ -54,6 +56,9 @@ pub struct Part {
     pub name: String,
     /// Slot or host name, if the volume had several copies.
     copy: Option<String>,
+    /// The snapshot has the output of a command in place of the files.
+    pub dump: bool,
+    empty: bool,
 }
 
 impl From<VolumeSnapshot> for Row {
@@ -61,12 +66,15 @@ impl From<VolumeSnapshot> for Row {
         let parts = snapshot.parts.into_iter().map(|part| Part {
             name: part.name,
             copy: Some(part.copy).filter(|copy| !copy.is_empty()),
+            dump: part.is_dump,
+            empty: part.is_empty,
         });
         Self {
             id: snapshot.id,
             repository: snapshot.repository,
             taken_at: snapshot.at,
             cluster: snapshot.cluster,
+            restored_at: snapshot.restored_at,
             node: snapshot.hostname,
             volumes: parts.collect(),
             files: snapshot.files,
@@ -112,15 +120,25 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 }
 
 fn columns(row: &Row) -> Vec<String> {
-    let volumes = row.volumes.iter().map(|part| match &part.copy {
-        Some(copy) => format!("{} ({copy})", part.name),
-        None => part.name.clone(),
+    let volumes = row.volumes.iter().map(|part| {
+        let kinds = [part.dump.then_some("dump"), part.empty.then_some("empty")];
+        match output::join(
+            part.copy
+                .as_deref()
+                .into_iter()
+                .chain(kinds.into_iter().flatten()),
+        ) {
+            remarks if remarks.is_empty() => part.name.clone(),
+            remarks => format!("{} ({remarks})", part.name),
+        }
     });
+    let restored = row.restored_at.map(time::format_timestamp);
     let cells = [
         short_snapshot(&row.id).into(),
         time::format_timestamp(row.taken_at),
         row.repository.clone(),
-        output::short_id(&row.cluster),
+        output::short_id(&row.cluster)
+            + &restored.map_or_else(String::new, |at| format!(" (restored {at})")),
         row.node.clone(),
         if row.scheduled { "scheduled" } else { "manual" }.into(),
         output::bytes(row.bytes),

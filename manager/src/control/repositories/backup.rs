@@ -52,9 +52,13 @@ impl Backup {
         let mut options = policy.map(|it| it.options.clone()).unwrap_or_default();
         options.stop |= request.stop;
         options.binds |= request.binds;
+        if options.stop {
+            options.dump.clear();
+        }
         options.max_pause_ms = request.max_pause_ms.or(options.max_pause_ms);
         let mut backup = Self::new(state, &observed, (&place.name, node), repository, options)?;
         backup.request.series.insert_str(0, "manual:");
+        backup.request.series += &super::snapshots::series_suffix(state);
         // It takes the place of a scheduled backup that keeps failing.
         let scheduled = backups::scheduled(state, &observed, now);
         let failing = scheduled.iter().filter(|it| {
@@ -74,6 +78,7 @@ impl Backup {
         // Volumes that stop sharing a policy leave the series, so the `keep` of one can't remove the history of another.
         let others = run.serves.iter().filter(|name| *name != place.0);
         (backup.request.series).extend(others.map(|name| format!("+{name}")));
+        backup.request.series += &super::snapshots::series_suffix(state);
         backup.request.due = Some(run.due.0);
         backup.request.keep = policy.keep.as_ref().map(Into::into);
         backup.request.time_zone = policy.schedule.time_zone.clone();
@@ -105,7 +110,7 @@ impl Backup {
         // The files of a service without tasks are at rest.
         let runner = runner.filter(|service| service.spec.mode.replicas() != Some(0));
         if runner.is_none() {
-            (options.before, options.after) = Default::default();
+            (options.before, options.after, options.dump) = Default::default();
         }
         let copies = [(name.to_owned(), copy)].into_iter().chain(parts.copies);
         let left_out = parts.left_out.iter();
@@ -115,7 +120,11 @@ impl Backup {
             request: SaveRequest {
                 cluster: super::snapshots::cluster_of(state),
                 series,
-                parts: Vec::from_iter(copies.map(|(name, copy)| SnapshotPart { name, copy })),
+                parts: Vec::from_iter(copies.map(|(name, copy)| SnapshotPart {
+                    name,
+                    copy,
+                    ..SnapshotPart::default()
+                })),
                 options: Some((&options).into()),
                 command_service: runner.map(|service| id_bytes(service.id.0)),
                 writers: Vec::from_iter(parts.writers.values().map(|it| id_bytes(it.id.0))),

@@ -5,8 +5,9 @@ use crate::findings::down_node;
 use crate::findings::volumes::Volumes;
 use api::convert;
 use api::model::{
-    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_GUARDS, NodeId, NodeState,
-    Severity, StackSpec, Subject, Timestamp, VolumeCopy, data_title, is_folder,
+    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_GUARDS, LEVEL_RELEASES,
+    NodeId, NodeState, PAUSE_MAX_MS, Repository, STOPPED_MAX_MS, Severity, StackSpec, Subject,
+    SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
 };
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
@@ -54,9 +55,6 @@ pub(in crate::control) fn add_to_rows(state: &State, now: Timestamp, rows: &mut 
 /// Returns the findings about backups and restores.
 pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
     let (state, observed) = (volumes.state, &volumes.observed);
-    if state.repositories().is_empty() {
-        return Vec::new();
-    }
     let warning = |name: &str, kind, (cause, cure): Problem| {
         let object = volumes.subject(name);
         object.finding(Severity::Warning, kind, cause, cure)
@@ -120,7 +118,58 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
             warning(&name, FindingKind::Backup, (cause, cure.into()))
         })
     });
-    late.chain(waiting).chain(unreachable).chain(near).collect()
+    let repositories = state.repositories().values();
+    let repositories = repositories.filter_map(|it| of_repository(state, it));
+    let all = late.chain(waiting).chain(unreachable).chain(near);
+    all.chain(repositories).collect()
+}
+
+/// Returns the finding of a repository whose node is gone, or whose last check has failed.
+fn of_repository(state: &State, repository: &Repository) -> Option<Finding> {
+    let Repository { name, hostname, .. } = repository;
+    let (cause, cure) = if repository
+        .node
+        .is_some_and(|id| !state.nodes().contains_key(&id))
+    {
+        (
+            format!("repository {name} is a folder of node {hostname}, which was removed"),
+            format!(
+                "name the node that has the folder now with `clusterctl repository update --node NODE {name}`, or remove it with `clusterctl repository rm {name}`"
+            ),
+        )
+    } else {
+        let last = repository
+            .checked
+            .as_ref()
+            .filter(|it| !it.failure.is_empty())?;
+        let option = if last.read_data { " --read-data" } else { "" };
+        (
+            format!(
+                "the check of repository {name} has failed: {}",
+                last.failure
+            ),
+            format!("`clusterctl repository check{option} {name}` repeats the check"),
+        )
+    };
+    let object = Subject::named(SubjectKind::Repository, name, None);
+    Some(Finding {
+        peers: Vec::from_iter(repository.node.and_then(|id| down_node(state, id))),
+        ..object.finding(Severity::Warning, FindingKind::Backup, cause, cure)
+    })
+}
+
+/// Returns the note of `doctor` about a cluster with services whose state has no backup.
+pub(crate) fn unprotected_state(state: &State) -> Option<Finding> {
+    let recovery = &state.cluster()?.recovery;
+    let has_backup = recovery.schedule.is_some() || recovery.by_hand.is_some();
+    let cure = match state.repositories().keys().next() {
+        Some(name) => format!("run `clusterctl backup schedule --every 6h --keep 14 --to {name}`"),
+        None => "create a repository, and see `clusterctl backup schedule --help`".into(),
+    };
+    (!has_backup && !state.services().is_empty()).then(|| {
+        let cause = "the cluster's state has no backup, so its stacks, secrets and certificates are lost with the managers";
+        Subject::cluster().finding(Severity::Note, FindingKind::Backup, cause, cure)
+    })
 }
 
 /// Returns the problem of a scheduled backup that has failed, is overdue, or has ended with a warning.
@@ -144,7 +193,12 @@ fn late(
         return Some((cause, cure));
     }
     let node = state.nodes().get(&copy.node);
-    if node.is_some_and(|node| node.description.feature_level() < LEVEL_GUARDS) {
+    let level = if copy.policy.options.dump.is_empty() {
+        LEVEL_GUARDS
+    } else {
+        LEVEL_RELEASES
+    };
+    if node.is_some_and(|node| node.description.feature_level() < level) {
         return Some((format!("{title} gets no backups"), obstacle()?));
     }
     if copy.is_overdue(now) {
@@ -154,8 +208,25 @@ fn late(
         return Some((cause, cure));
     }
     let last = copy.volume.backups_of(&copy.copy)?.last.as_ref()?;
-    let cause = format!("the last backup of {title} is complete, but a step after it has failed");
-    (!last.warning.is_empty()).then(|| (cause, last.warning.clone()))
+    if !last.warning.is_empty() {
+        let cause = format!("the last backup of {title} is complete, but has a warning");
+        return Some((cause, last.warning.clone()));
+    }
+    let options = &copy.policy.options;
+    let default_ms = if options.stop {
+        STOPPED_MAX_MS
+    } else {
+        PAUSE_MAX_MS
+    };
+    let limit_ms = options.max_pause_ms.unwrap_or(default_ms);
+    // A backup by hand may have had other options.
+    let is_near = (limit_ms / 2..=limit_ms).contains(&last.pause_ms) && options.dump.is_empty();
+    is_near.then(|| {
+        (
+            format!("the last backup of {title} has paused its services for {} ms, and backups fail at {limit_ms} ms", last.pause_ms),
+            "give x-backup a dump command, which needs no pause, or raise its max_pause".into(),
+        )
+    })
 }
 
 /// Returns the problems with the nodes of a volume that has backups: one is lost, or also has the repository.
@@ -173,8 +244,15 @@ fn of_nodes(
         if let Some(last) = last.filter(|_| is_down || on.state == CopyState::Missing) {
             let at = jiff::Timestamp::from_millisecond(last.at.0).unwrap_or_default();
             let cause = format!("{title} is out of reach on node {}", on.hostname);
-            let restore =
-                format!("`clusterctl volume restore {name}` continues with the backup of {at:.0}");
+            let restore = match policy.is_some_and(|it| !it.options.dump.is_empty()) {
+                false => format!(
+                    "`clusterctl volume restore {name}` continues with the backup of {at:.0}"
+                ),
+                true => format!(
+                    "start empty with `clusterctl volume forget {name}`, and for the data of {at:.0} {}",
+                    super::snapshots::dump_cure(&last.snapshot, name)
+                ),
+            };
             let cure = match volume.standbys.iter().any(|it| it.has_data_of(on.id)) {
                 true => format!(
                     "`clusterctl volume promote {name}` continues with its standby copy, which is usually newer; otherwise {restore}"
@@ -257,6 +335,7 @@ pub(in crate::control) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<Str
     let (mut problems, mut notes) = (BTreeSet::new(), BTreeSet::new());
     let stack = state.stacks().get(spec.name.as_str());
     let observed = observe(state);
+    let policies = std::cell::LazyCell::new(|| policies(state));
     for (name, policy) in stack
         .into_iter()
         .flat_map(|it| policies_of_stack(state, it))
@@ -265,13 +344,28 @@ pub(in crate::control) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<Str
             continue;
         };
         problems.extend(plugin_refusal(state, &name).map(|reason| format!("x-backup: {reason}")));
+        if !policy.options.dump.is_empty() {
+            if state.level() < LEVEL_RELEASES {
+                problems.insert("dump in x-backup: a manager runs an earlier release; upgrade clusterd on all managers first".into());
+            }
+            let writers = backups::writers(&observed, &name).into_iter();
+            let data = writers.flat_map(|it| scheduler::volumes::SlotRef::new(it, 1).data());
+            let others = data.filter(|it| {
+                !it.mount.read_only && !is_folder(&it.name) && !policies.contains_key(&it.name)
+            });
+            notes.extend(others.map(|it| {
+                format!("Warning: the dump of volume {name} leaves out volume {}; give that its own x-backup, or x-backup: false", it.name)
+            }));
+        }
         let runner = backups::command_service(state, &observed, &name, &policy.options);
         let problem = check(policy).and(runner).err();
         problems.extend(problem.map(|problem| format!("{}: {problem}", data_title(&name))));
         for service in backups::writers(&observed, &name) {
             let data = scheduler::volumes::SlotRef::new(service, 1).data();
             let mut binds = data.filter(|it| it.mount.bind_root().is_some() && !it.mount.read_only);
-            let first = binds.next().filter(|_| !policy.options.binds);
+            let first = binds
+                .next()
+                .filter(|_| !policy.options.binds && policy.options.dump.is_empty());
             notes.extend(first.map(|bind| {
                 format!(
                     "service {}: its backups leave out {}; binds: true in x-backup includes folders",

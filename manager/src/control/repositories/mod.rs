@@ -1,31 +1,34 @@
 //! Repositories, and the backups and restores of volumes. The nodes do the work, and `scheduler::volumes` decides.
 //!
-//! - Calls: `objects` (create, update, list, check, remove), `backup`, `snapshots` and `restore`. For the whole
+//! - Calls: `objects` (create, update, list, remove), `upkeep` (check, prune), `backup`, `snapshots` and `restore`. For the whole
 //!   cluster: `state` and `resume`.
-//! - Tasks of the leader: `schedule` runs the backups that are due, and `restorer` carries restores out.
-//! - Pure: `restore_plan` chooses snapshot, copies and node, and `health` has the findings.
+//! - Tasks of the leader: `schedule` runs the backups that are due, `upkeep` the checks, and `restorer` carries restores out.
+//! - Pure: `restore_plan` chooses snapshot, copies and node, `put_back` copies that were set aside, and
+//!   `health` has the findings.
 //!
 //! Invariant: the secrets of a repository leave the managers only inside a call to the node that does the work.
 
 pub(super) mod backup;
 pub(crate) mod health;
 pub(super) mod objects;
+mod put_back;
 pub(super) mod restore;
 mod restore_plan;
 pub(crate) mod restorer;
 pub(super) mod resume;
 pub(crate) mod schedule;
-pub(super) mod snapshots;
+pub(crate) mod snapshots;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
+pub(crate) mod upkeep;
 
 use super::volumes::{address, failed_on};
 use super::{Control, lookup};
 use crate::ReplyStream;
 use crate::refusal::Refusal;
 use api::convert::id_bytes;
-use api::model::{CopyId, LEVEL_GUARDS, Node, NodeId, NodeState, Repository};
+use api::model::{CopyId, LEVEL_GUARDS, LEVEL_RELEASES, Node, NodeId, NodeState, Repository};
 use api::proto::repositories_client::RepositoriesClient;
 use api::proto::{Done, FolderLoan, RepositoryAccess, RepositoryReport};
 use api::state::State;
@@ -92,6 +95,19 @@ fn able_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
     Err(Refusal::first(format!("node {name} {problem}")))
 }
 
+/// Refuses a call that needs this release on a node, and on all managers.
+fn check_release(state: &State, node: NodeId) -> Result<(), Refusal> {
+    let node = able_node(state, node)?;
+    let old = match node.description.level < LEVEL_RELEASES {
+        true => format!("node {}", lookup::name(&node)),
+        false if state.level() < LEVEL_RELEASES => "a manager".into(),
+        false => return Ok(()),
+    };
+    Err(Refusal::first(format!(
+        "{old} runs an earlier release; upgrade clusterd there"
+    )))
+}
+
 /// Returns the node that has a repository's folder, or `None` if all nodes reach the location.
 fn holder(state: &State, repository: &Repository) -> Result<Option<Arc<Node>>, Refusal> {
     let Some(id) = repository.node else {
@@ -128,6 +144,18 @@ impl Session {
             repository.node.unwrap_or(control.local.id),
         )
         .await
+    }
+
+    /// Connects to a node for work with its own files.
+    fn without_repository(control: &Control, id: NodeId) -> Result<Self, Status> {
+        let node = control.local.handle.read(|state| able_node(state, id));
+        let node = node.map_err(|refusal| Status::aborted(refusal.text))?;
+        Ok(Self {
+            client: client(control, &node),
+            node,
+            access: None,
+            _loan: None,
+        })
     }
 
     /// Connects to a node, and lends it the repository's folder if another node has that.

@@ -1,16 +1,14 @@
-//! Creates, changes, lists, checks and removes repositories.
+//! Creates, changes, lists and removes repositories.
 
-use super::{Session, able_node, client, find, printable, reported};
-use crate::ReplyStream;
+use super::{Session, able_node, client, find, printable};
 use crate::backup::PASSPHRASE_MIN;
 use crate::control::volumes::{caller, failed_on};
 use crate::control::{Change, Control, lookup, validate};
 use crate::refusal::Refusal;
 use api::model::{LEVEL_GUARDS, NodeId, REPOSITORIES_MAX, Repository};
 use api::proto::{
-    CheckRepositoryRequest, CheckRequest, Done, ListRepositoriesReply, ListRepositoriesRequest,
-    OpenRequest, OpenedRepository, RemoveRepositoryRequest, RepositoryFolder, RepositoryReport,
-    RepositoryRow, RepositorySettings,
+    Done, ListRepositoriesReply, ListRepositoriesRequest, OpenRequest, OpenedRepository,
+    RemoveRepositoryRequest, RepositoryFolder, RepositoryRow, RepositorySettings,
 };
 use api::state::{Op, State};
 use futures_util::future::try_join_all;
@@ -134,6 +132,9 @@ async fn store(control: &Control, mut repository: Repository) -> Result<Reposito
     let opened = open(control, &repository, first).await?;
     repository.id = printable(&opened.id);
     repository.secrets.key = printable(&opened.key);
+    if !opened.region.is_empty() {
+        repository.region = printable(&opened.region);
+    }
     if is_folder(&repository.location) && repository.node.is_none() {
         check_shared(control, &repository).await?;
     }
@@ -220,6 +221,7 @@ fn row(state: &State, repository: &Repository) -> RepositoryRow {
         created_at: repository.meta.created_at.0,
         users: state.repository_users(&repository.name),
         is_new: false,
+        checked: repository.checked.as_ref().map(Into::into),
     }
 }
 
@@ -234,22 +236,6 @@ pub async fn list(
     Ok(ListRepositoriesReply {
         repositories: control.read(rows).await?,
     })
-}
-
-pub async fn check(
-    control: &Control,
-    request: CheckRepositoryRequest,
-) -> Result<ReplyStream<RepositoryReport>, Status> {
-    let repository = control.read(|state| find(state, &request.name)).await??;
-    let mut session = Session::nearest(control, &repository).await?;
-    Ok(reported(control, |show| async move {
-        let request = CheckRequest {
-            access: session.access.take(),
-            read_data: request.read_data,
-        };
-        let call = session.client.check(request).await;
-        session.follow(call, show).await
-    }))
 }
 
 pub async fn remove(control: &Control, request: RemoveRepositoryRequest) -> Result<Done, Status> {

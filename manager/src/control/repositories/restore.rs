@@ -1,6 +1,6 @@
 //! Starts, shows and cancels restores of volumes.
 
-use super::{find, repository_for, restore_plan, snapshots};
+use super::{find, put_back, repository_for, restore_plan, restorer, snapshots};
 use crate::control::{Change, Control, lookup, volumes};
 use crate::refusal::Refusal;
 use api::model::{ClusterVolume, NodeState, RestoreStep, VolumeRestore, data_title};
@@ -14,14 +14,22 @@ pub async fn start(
     control: &Control,
     request: RestoreVolumeRequest,
 ) -> Result<RestoreStatus, Status> {
-    let target = restore_plan::target(&request);
+    let origin = put_back::origin(&request);
+    let target = origin.unwrap_or_else(|| restore_plan::target(&request));
     // The same command follows a restore that is in progress.
     let is_same = |state: &State| {
         let restore = state.volumes().get(target).and_then(|it| it.restoring());
         restore.is_some_and(|restore| repeats(state, &request, restore))
     };
     let mut notes = Vec::new();
-    if !control.read(is_same).await? {
+    let is_new = !control.read(is_same).await?;
+    if let Some(origin) = origin.filter(|_| is_new) {
+        let begin = |state: &State, _| {
+            let (ops, answer) = put_back::begin(state, (&request, origin), &mut rand::random)?;
+            Ok(Change { ops, answer })
+        };
+        notes = control.change(begin).await?;
+    } else if is_new {
         (control.local.handle).read(|state| volumes::refuse_plugin(state, target))?;
         let chosen =
             |state: &State| repository_for(state, &request.repository, &request.name, "--from");
@@ -100,8 +108,9 @@ pub(super) fn wait(state: &State, volume: &ClusterVolume) -> Option<String> {
     }
     if restore.step == RestoreStep::Switching && !restore.message.is_empty() {
         return Some(format!(
-            "the switch is repeated, and the services stay stopped, until this error ends: {}",
-            restore.message
+            "the switch is repeated, and the services stay stopped, until this error ends: {}; `clusterctl volume restore \
+             --cancel {}` returns to the former data",
+            restore.message, volume.name
         ));
     }
     let task = restores::tasks_in_the_way(state, volume).find(|task| state.may_still_run(task))?;
@@ -112,22 +121,32 @@ pub(super) fn wait(state: &State, volume: &ClusterVolume) -> Option<String> {
 }
 
 pub async fn cancel(control: &Control, place: VolumePlace) -> Result<RestoreStatus, Status> {
+    let title = data_title(&place.name);
+    let seen = (control.read(|state| last_restore(state, &place.name).cloned())).await??;
+    let is_taken_back = seen.step == RestoreStep::Switching;
+    if is_taken_back {
+        restorer::undo_switch(control, seen.id).await.map_err(|status| {
+            let reason = status.message();
+            Status::failed_precondition(format!("the restore of {title} has reached its switch, and can't be cancelled: {reason}"))
+        })?;
+    }
     let undo = |state: &State, _| {
         let last = last_restore(state, &place.name)?;
         let observed = observe(state);
         let holds_tasks = restores::volumes_of(observed.volumes.values(), last.id)
             .any(|(volume, _)| restores::failed_without_data(volume).is_some());
-        if matches!(last.step, RestoreStep::Done | RestoreStep::Undone) && !holds_tasks {
-            return Err(Refusal::first(format!(
-                "{} is not being restored; its last restore has ended",
-                data_title(&place.name)
-            )));
-        }
-        if last.step == RestoreStep::Switching {
-            return Err(Refusal::first(format!(
-                "the restore of {} has reached its switch, and can't be cancelled; the replaced data is kept",
-                data_title(&place.name)
-            )));
+        let is_taken_back = is_taken_back && last.id == seen.id;
+        match last.step {
+            _ if is_taken_back || holds_tasks => {}
+            RestoreStep::Done | RestoreStep::Undone => {
+                let text = format!("{title} is not being restored; its last restore has ended");
+                return Err(Refusal::first(text));
+            }
+            RestoreStep::Switching => {
+                let text = format!("the restore of {title} has just reached its switch; try again");
+                return Err(Refusal::first(text));
+            }
+            RestoreStep::Filling | RestoreStep::Stopping => {}
         }
         let undone = restores::cancel(&observed, last.id);
         Ok(Change {

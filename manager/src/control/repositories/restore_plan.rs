@@ -1,7 +1,7 @@
 //! Chooses the snapshot of a restore, the copies that it replaces, and its node. Pure.
 
 use super::able_node;
-use super::snapshots::cluster_of;
+use super::snapshots::{self, cluster_of};
 use crate::control::{lookup, validate, volumes};
 use crate::refusal::Refusal;
 use api::model::{
@@ -11,7 +11,7 @@ use api::model::{
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
-use scheduler::volumes::backups::{Parts, current_copies};
+use scheduler::volumes::backups::{Parts, current_copies, writers};
 use scheduler::volumes::{Data, Observed, SlotRef, observe, put, restores};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 type Copies<'v> = Vec<(String, &'v VolumeCopy)>;
 
 /// A request, and the facts that decide on it.
-struct Planner<'a> {
+pub(super) struct Planner<'a> {
     state: &'a State,
     observed: &'a Observed<'a>,
     request: &'a RestoreVolumeRequest,
@@ -42,22 +42,47 @@ pub(super) fn begin(
     snapshots: &[VolumeSnapshot],
     ids: &mut dyn FnMut() -> u128,
 ) -> Result<(Vec<Op>, Vec<String>), Refusal> {
-    let wanted = (!request.node.is_empty()).then(|| lookup::node(state, &request.node));
-    let planner = Planner {
-        state,
-        observed: &observe(state),
-        request,
-        wanted: wanted.transpose()?.map(|node| node.id),
-    };
+    let observed = observe(state);
+    let planner = Planner::new(state, &observed, request)?;
     planner.check_new_name()?;
-    let named = planner.named_snapshot(snapshots)?;
-    let (copy, from) = planner.replaced(named)?;
-    let snapshot = named.map_or_else(|| planner.latest(snapshots, &copy), Ok)?;
     let mut notes = Vec::new();
+    let (snapshot, from) = planner.snapshot(snapshots, &mut notes)?;
+    let name = &request.name;
+    if snapshots::part(snapshot, name).is_some_and(|part| part.is_dump) {
+        return Err(Refusal::first(format!(
+            "{} is a dump, and has no files of {}; {}. If the volume is lost, first let its service start empty with \
+             `clusterctl volume forget {name}`",
+            snapshots::title(snapshot),
+            data_title(name),
+            snapshots::dump_cure(&snapshot.id, name)
+        )));
+    }
     let sources = planner.sources(snapshot, &mut notes);
-    let to = planner.node(from, &sources, &mut notes)?;
+    start(&planner, (snapshot, from), &sources, notes, ids)
+}
+
+/// Returns the snapshot that a request names, or its default.
+pub(super) fn choose<'s>(
+    state: &State,
+    request: &RestoreVolumeRequest,
+    snapshots: &'s [VolumeSnapshot],
+) -> Result<&'s VolumeSnapshot, Refusal> {
+    let observed = observe(state);
+    let chosen = Planner::new(state, &observed, request)?.snapshot(snapshots, &mut Vec::new())?;
+    Ok(chosen.0)
+}
+
+/// Returns the transaction that replaces the copy on the node `from`. `sources` has each volume's name in the snapshot.
+pub(super) fn start(
+    planner: &Planner<'_>,
+    (snapshot, from): (&VolumeSnapshot, Option<NodeId>),
+    sources: &BTreeMap<String, String>,
+    mut notes: Vec<String>,
+    ids: &mut dyn FnMut() -> u128,
+) -> Result<(Vec<Op>, Vec<String>), Refusal> {
+    let to = planner.node(from, sources, &mut notes)?;
     let (id, mut ops) = (CopyId(ids()), Vec::new());
-    for (name, source) in &sources {
+    for (name, source) in sources {
         let mut volume = planner.idle_volume(name, &to)?;
         let copies = planner.copies(name);
         let on = |node| copies.iter().find(|(_, copy)| Some(copy.node) == node);
@@ -80,13 +105,97 @@ pub(super) fn begin(
     Ok((ops, notes))
 }
 
+/// Names a standby that has the data of a lost copy, with the command that continues there.
+pub(super) fn standby_choice(volume: &ClusterVolume, lost: &VolumeCopy) -> Option<String> {
+    let standbys = volume.standbys.iter().filter(|it| it.has_data_of(lost.id));
+    let standby = standbys.max_by_key(|it| it.taken_at)?;
+    let since = standby
+        .taken_at
+        .and_then(|at| jiff::Timestamp::from_millisecond(at.0).ok());
+    Some(format!(
+        "node {} has a standby copy{}, with which `clusterctl volume promote {}` continues",
+        standby.hostname,
+        since.map_or_else(String::new, |at| format!(" of {at:.0} or later")),
+        volume.name
+    ))
+}
+
 /// Returns the name of a volume's copy in a snapshot.
 fn copy_in<'s>(snapshot: &'s VolumeSnapshot, name: &str) -> &'s str {
-    let part = snapshot.parts.iter().find(|part| part.name == name);
-    part.map_or("", |part| &part.copy)
+    snapshots::part(snapshot, name).map_or("", |part| &part.copy)
 }
 
 impl<'a> Planner<'a> {
+    pub fn new(
+        state: &'a State,
+        observed: &'a Observed<'a>,
+        request: &'a RestoreVolumeRequest,
+    ) -> Result<Self, Refusal> {
+        let wanted = (!request.node.is_empty()).then(|| lookup::node(state, &request.node));
+        Ok(Self {
+            state,
+            observed,
+            request,
+            wanted: wanted.transpose()?.map(|node| node.id),
+        })
+    }
+
+    /// Returns the snapshot, and the node of the copy that it replaces. Names the later data that it passes over.
+    fn snapshot<'s>(
+        &self,
+        all: &'s [VolumeSnapshot],
+        notes: &mut Vec<String>,
+    ) -> Result<(&'s VolumeSnapshot, Option<NodeId>), Refusal> {
+        let (name, named) = (&self.request.name, self.named_snapshot(all)?);
+        let (copy, from) = self.replaced(named)?;
+        let chosen = named.map_or_else(|| self.latest(all, &copy), Ok)?;
+        let is_later = |it: &&VolumeSnapshot| {
+            it.at > chosen.at
+                && it.cluster == chosen.cluster
+                && copy_in(it, name) == copy_in(chosen, name)
+        };
+        if let Some(later) = all.iter().rfind(is_later).filter(|_| named.is_none()) {
+            let reason = match snapshots::part(later, name).is_some_and(|part| part.is_empty) {
+                true => "has no data",
+                false => "is not of this cluster",
+            };
+            notes.push(format!(
+                "the later {} {reason}; --snapshot chooses it",
+                snapshots::title(later)
+            ));
+        }
+        let volume = self.observed.volumes.get(target(self.request));
+        let lost = volume.zip(from).and_then(|(volume, from)| {
+            let copy = volume.copy_on(from)?;
+            let is_lost = self.is_down(from) || copy.state == CopyState::Missing;
+            standby_choice(volume, copy).filter(|_| is_lost)
+        });
+        notes.extend(lost.map(|choice| {
+            format!("Warning: {choice}, after Ctrl-C; the restore sets that copy aside")
+        }));
+        Ok((chosen, from))
+    }
+
+    /// Returns true if one service that isn't a job writes both volumes. Their files then fit together only at one instant.
+    pub fn are_tied(&self, name: &str, other: &str) -> bool {
+        let demand = &self.observed.demand;
+        if demand.services(name).is_empty() && demand.services(other).is_empty() {
+            // After `stack rm`, only the slots are known. On a new cluster, nothing is replaced.
+            let slots = |it| {
+                self.observed
+                    .volumes
+                    .get(it)
+                    .into_iter()
+                    .flat_map(|it| it.users.keys())
+            };
+            return (!is_folder(other) && self.copies(other).is_empty())
+                || slots(name).any(|slot| slots(other).any(|it| it == slot));
+        }
+        let others = writers(self.observed, other);
+        let mut own = writers(self.observed, name).into_iter();
+        own.any(|service| !service.spec.job && others.iter().any(|it| it.id == service.id))
+    }
+
     fn copies(&self, name: &str) -> Copies<'a> {
         let volume = self.observed.volumes.get(name);
         volume.map_or_else(Vec::new, |volume| current_copies(self.observed, volume))
@@ -136,7 +245,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the name of the copy that is restored, and the node of the one that it replaces.
-    fn replaced(
+    pub fn replaced(
         &self,
         snapshot: Option<&VolumeSnapshot>,
     ) -> Result<(String, Option<NodeId>), Refusal> {
@@ -191,13 +300,17 @@ impl<'a> Planner<'a> {
             (!has_own || it.cluster == own) && (copy.is_empty() || copy_in(it, name) == copy)
         };
         let candidates: Vec<&VolumeSnapshot> = snapshots.iter().filter(is_candidate).collect();
-        let problem = match candidates.last() {
+        let is_rival = |it: &VolumeSnapshot, best: &VolumeSnapshot| {
+            (&it.cluster, it.restored_at) != (&best.cluster, best.restored_at)
+                && snapshots::generation(self.state, best).is_none()
+        };
+        let problem = match snapshots::preferred(self.state, name, candidates.iter().copied()) {
             None if copy.is_empty() => {
                 "has no snapshot in that repository under this name, which begins with its stack's"
                     .to_owned()
             }
             None => format!("has no snapshot of the copy of {copy} in that repository"),
-            Some(last) if candidates.iter().any(|it| it.cluster != last.cluster) => {
+            Some(last) if candidates.iter().any(|it| is_rival(it, last)) => {
                 "has snapshots of several other clusters".into()
             }
             Some(last) => {
@@ -222,26 +335,23 @@ impl<'a> Planner<'a> {
     ) -> BTreeMap<String, String> {
         let RestoreVolumeRequest { name, only, .. } = self.request;
         let is_alone = *only || !self.request.new_name.is_empty();
-        let services = |name: &str| self.observed.demand.services(name);
         let mut sources = BTreeMap::from([(target(self.request).to_owned(), name.clone())]);
         let mut others: BTreeSet<&str> = snapshot.parts.iter().map(|it| &*it.name).collect();
         others.remove(name.as_str());
-        // A snapshot may name any volume or path, so a part comes along only with the services of this one.
-        let belongs = |other: &str, sources: &BTreeMap<String, String>| match services(other) {
-            [] => {
-                let mut problems = Vec::new();
+        // A snapshot may name any volume or path.
+        let comes_along = |other: &&str| {
+            let mut problems = Vec::new();
+            if !is_folder(other) {
                 validate::object("volume", other, &mut problems);
-                problems.is_empty() && services(name).is_empty()
             }
-            users => sources
-                .keys()
-                .flat_map(|name| services(name))
-                .any(|service| users.iter().any(|user| user.id == service.id)),
+            !is_alone && problems.is_empty() && self.are_tied(name, other)
         };
-        while let Some(other) = others.iter().find(|it| !is_alone && belongs(it, &sources)) {
-            let other = *other;
+        for other in others.extract_if(.., comes_along) {
             sources.insert(other.to_owned(), other.to_owned());
-            others.remove(other);
+            notes.push(format!(
+                "{} goes back to the same instant, because it is used together with {name}; --only leaves it as it is",
+                data_title(other)
+            ));
         }
         let id = short_snapshot(&snapshot.id);
         notes.extend(others.iter().map(|other| {

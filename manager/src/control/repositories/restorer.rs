@@ -3,7 +3,7 @@
 //! The state says which step is due. Its job is cancelled when it no longer is, and each can be repeated, so a new leader
 //! starts them again.
 
-use super::{Session, able_node, client, find, printable};
+use super::{Session, able_node, check_release, client, find, printable};
 use crate::control::volumes::{changed, failed_on, wait_for_report};
 use crate::control::{Change, Control, lookup};
 use api::convert::id_bytes;
@@ -157,8 +157,13 @@ async fn read(
 async fn fill(control: &Control, id: CopyId) -> Result<(), Status> {
     let (restore, copies) = read(control, id, RestoreStep::Filling).await?;
     let handle = &control.local.handle;
-    let repository = handle.read(|state| find(state, &restore.repository));
-    let mut session = Session::on(control, &*repository?, restore.to).await?;
+    let mut session = match restore.snapshot.is_empty() {
+        true => Session::without_repository(control, restore.to)?,
+        false => {
+            let repository = handle.read(|state| find(state, &restore.repository));
+            Session::on(control, &*repository?, restore.to).await?
+        }
+    };
     let request = FillRequest {
         access: session.access.take(),
         snapshot: restore.snapshot,
@@ -188,6 +193,7 @@ async fn switch(control: &Control, id: CopyId) -> Result<(), Status> {
     let request = SwitchRequest {
         snapshot: restore.snapshot,
         copies: copies.clone(),
+        undo: false,
     };
     let switched = client(control, &node).switch(request).await;
     let kept = switched.map_err(failed_on(&node))?.into_inner().kept;
@@ -212,9 +218,16 @@ async fn switch(control: &Control, id: CopyId) -> Result<(), Status> {
         match places.is_empty() {
             true => String::new(),
             false => format!(
-                "The former data of {} is kept {}.",
+                "The former data of {} is kept {}.{}",
                 data_title(&volume.name),
-                places.join(", and ")
+                places.join(", and "),
+                (kept.get(&volume.name).filter(|name| !is_folder(name))).map_or_else(
+                    String::new,
+                    |name| format!(
+                        " `clusterctl volume restore {}` puts it back.",
+                        printable(name)
+                    )
+                )
             ),
         }
     };
@@ -222,6 +235,28 @@ async fn switch(control: &Control, id: CopyId) -> Result<(), Status> {
         restores::finish(it, (id, &node), rpc::now(), place)
     })
     .await
+}
+
+/// Lets the node take an incomplete switch back.
+pub(super) async fn undo_switch(control: &Control, id: CopyId) -> Result<(), Status> {
+    let (restore, copies) = read(control, id, RestoreStep::Switching).await?;
+    (control.local.handle).read(|state| check_release(state, restore.to))?;
+    let mut session = Session::without_repository(control, restore.to)?;
+    let request = SwitchRequest {
+        snapshot: restore.snapshot,
+        copies: copies.clone(),
+        undo: true,
+    };
+    (session.client.switch(request).await).map_err(failed_on(&session.node))?;
+    // With an earlier report, the standbys would count as those of other data.
+    wait_for_report(control, restore.to, |known| {
+        let mut reports = copies
+            .iter()
+            .filter_map(|it| Some((it, known.volume_reports.get(&it.name)?)));
+        reports.all(|(copy, report)| id_bytes(report.id.0) != copy.id)
+    })
+    .await;
+    Ok(())
 }
 
 /// Removes the result from the state. The node deletes unused files by itself.

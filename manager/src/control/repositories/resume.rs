@@ -1,5 +1,6 @@
 //! Starts the restores of the data that a cluster lacks after its own restore from a repository.
 
+use super::restore_plan::standby_choice;
 use super::{able_node, snapshots};
 use crate::control::{Change, Control, lookup};
 use crate::refusal::Refusal;
@@ -81,9 +82,14 @@ pub(super) fn plan(
                 && !observed.demand.waiting(&volume, copy).is_empty()
                 && volume.awaited.iter().all(|it| it.from != Some(copy.node))
         });
-        obstacles.extend(
-            without_backup.map(|it| format!("{title} of {}: it has no backup", it.hostname)),
-        );
+        obstacles.extend(without_backup.map(|it| {
+            let choice = standby_choice(&volume, it);
+            format!(
+                "{title} of {}: {}",
+                it.hostname,
+                choice.as_deref().unwrap_or("it has no backup")
+            )
+        }));
         remaining.obstacles.extend(obstacles);
     }
     let changed = (observed.volumes.into_values()).filter(|volume| before[&volume.name] != *volume);
@@ -115,7 +121,16 @@ fn start(
     listings: &Listings,
     ids: &mut dyn FnMut() -> u128,
 ) -> Result<(), String> {
-    let snapshot = snapshot_of(state, (name, awaited), listings)?;
+    let volume = &observed.volumes[name];
+    let snapshot = snapshot_of(state, (name, awaited), listings);
+    let lost = awaited.from.and_then(|from| volume.copy_on(from));
+    if let Some(choice) = lost.and_then(|lost| standby_choice(volume, lost)) {
+        let backup = snapshot.ok().map(snapshots::title);
+        let backup = backup
+            .map(|title| format!("; `clusterctl volume restore {name}` takes {title} instead"));
+        return Err(choice + &backup.unwrap_or_default());
+    }
+    let snapshot = snapshot?;
     let (group, services) = group(observed, name, &awaited.hostname);
     let to = node_for(state, observed, (name, awaited), (&group, &services))?;
     for other in observed
@@ -154,6 +169,9 @@ fn snapshot_of<'l>(
     (name, awaited): (&str, &AwaitedCopy),
     listings: &'l Listings,
 ) -> Result<&'l VolumeSnapshot, String> {
+    if awaited.repository.is_empty() {
+        return Err("it has no backup".into());
+    }
     if let Some(Err(reason)) = listings.get(&awaited.repository) {
         return Err(format!(
             "{reason}; for a snapshot in another repository, use `clusterctl volume restore --from`"
@@ -166,9 +184,27 @@ fn snapshot_of<'l>(
             && parts
                 .any(|it| it.name == name && (awaited.copy.is_empty() || it.copy == awaited.copy))
     };
-    let all = listings.values().flatten().flatten();
-    (all.filter(is_wanted).max_by_key(|snapshot| snapshot.at))
-        .ok_or_else(|| format!("repository {} lacks its snapshot", awaited.repository))
+    let all = || listings.values().flatten().flatten().filter(is_wanted);
+    let own = all().filter(|it| snapshots::generation(state, it).is_some());
+    let best = snapshots::preferred(state, name, own);
+    let rivals = all().filter(|it| snapshots::generation(state, it).is_none());
+    let rival = rivals.max_by_key(|it| it.at);
+    if let Some(rival) = rival.filter(|rival| best.is_none_or(|best| rival.at > best.at)) {
+        let titles = Vec::from_iter(best.into_iter().chain([rival]).map(snapshots::title));
+        return Err(format!(
+            "it has {}; choose with `clusterctl volume restore --snapshot ID {name}`",
+            titles.join(", and the later ")
+        ));
+    }
+    let best =
+        best.ok_or_else(|| format!("repository {} lacks its snapshot", awaited.repository))?;
+    match snapshots::part(best, name).is_some_and(|part| part.is_dump) {
+        false => Ok(best),
+        true => Err(format!(
+            "its backup is a dump; run `clusterctl restore --resume --start-empty {name}`, and then {}",
+            snapshots::dump_cure(&best.id, name)
+        )),
+    }
 }
 
 /// Returns the awaited data of one lost node that services tie to this volume, and those services.

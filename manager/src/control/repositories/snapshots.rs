@@ -1,18 +1,109 @@
-//! Lists the snapshots of volumes. They are read from the repositories, so they may be those of another cluster.
+//! Lists and chooses the snapshots of volumes, and reads dumps. They are read from the repositories, so they may be those of another cluster.
 
-use super::{Session, find, printable};
+use super::{Session, check_release, find, printable, repository_for, restore_plan};
+use crate::ReplyStream;
 use crate::control::Control;
 use crate::control::volumes::failed_on;
 use crate::refusal::Refusal;
-use api::model::Repository;
-use api::proto::{ListSnapshotsRequest, Snapshots, VolumeSnapshot};
+use api::model::{Repository, data_title, short_snapshot};
+use api::proto::{
+    DataChunk, ListSnapshotsRequest, ReadDumpRequest, RestoreVolumeRequest, SnapshotPart,
+    Snapshots, VolumeSnapshot,
+};
 use api::state::State;
+use futures_util::{StreamExt, TryStreamExt};
 use tonic::Status;
 
 /// Returns the name of this cluster in snapshots.
 pub(super) fn cluster_of(state: &State) -> String {
     let id = state.cluster().map(|cluster| cluster.id.to_string());
     id.unwrap_or_default()
+}
+
+/// Returns the end of the names of this cluster's series.
+pub(super) fn series_suffix(state: &State) -> String {
+    let cluster = state.cluster();
+    cluster.map_or_else(String::new, |it| it.recovery.series_suffix())
+}
+
+/// Returns the number of restores before the cluster that has saved a snapshot, if that is this one or a predecessor.
+pub(crate) fn generation(state: &State, snapshot: &VolumeSnapshot) -> Option<usize> {
+    let cluster = state
+        .cluster()
+        .filter(|it| it.id.to_string() == snapshot.cluster)?;
+    cluster.recovery.generation(snapshot.restored_at)
+}
+
+/// Returns a volume's part of a snapshot.
+pub(super) fn part<'s>(snapshot: &'s VolumeSnapshot, name: &str) -> Option<&'s SnapshotPart> {
+    snapshot.parts.iter().find(|part| part.name == name)
+}
+
+/// Returns the snapshot from which a volume continues by default: the latest of this cluster that has data.
+pub(super) fn preferred<'s>(
+    state: &State,
+    name: &str,
+    snapshots: impl Iterator<Item = &'s VolumeSnapshot>,
+) -> Option<&'s VolumeSnapshot> {
+    let has_data = |it| part(it, name).is_some_and(|part| !part.is_empty);
+    snapshots.max_by_key(|it| (has_data(it), generation(state, it), it.at))
+}
+
+/// Returns a text such as `snapshot 4f1c9a2e of 2026-01-02T03:04:05Z from node node1`.
+pub(super) fn title(snapshot: &VolumeSnapshot) -> String {
+    let time = |ms| jiff::Timestamp::from_millisecond(ms).unwrap_or_default();
+    let restored = snapshot.restored_at.map(time);
+    printable(&format!(
+        "snapshot {} of {:.0} from node {}{}",
+        short_snapshot(&snapshot.id),
+        time(snapshot.at),
+        snapshot.hostname,
+        restored.map_or_else(String::new, |at| format!(
+            " of the cluster that was restored at {at:.0}"
+        ))
+    ))
+}
+
+/// Returns the way to continue from a dump.
+pub(super) fn dump_cure(id: &str, name: &str) -> String {
+    let id = short_snapshot(id);
+    format!("pipe `clusterctl volume dump --snapshot {id} {name}` into the database's client")
+}
+
+/// Returns a dump, after a message with its title.
+pub async fn read_dump(
+    control: &Control,
+    request: RestoreVolumeRequest,
+) -> Result<ReplyStream<DataChunk>, Status> {
+    let name = &request.name;
+    let chosen = |state: &State| {
+        let repository = repository_for(state, &request.repository, name, "--from")?;
+        check_release(state, repository.node.unwrap_or(control.local.id)).map(|()| repository)
+    };
+    let repository = control.read(chosen).await??;
+    let mut dumps = read(control, &repository, name).await?;
+    dumps.retain(|it| part(it, name).is_some_and(|part| part.is_dump));
+    if dumps.is_empty() {
+        return Err(Status::not_found(format!(
+            "{} has no dump in repository {}; see `clusterctl volume snapshots`, and dump in x-backup",
+            data_title(name),
+            repository.name
+        )));
+    }
+    let snapshot =
+        (control.local.handle).read(|state| restore_plan::choose(state, &request, &dumps))?;
+    let mut session = Session::nearest(control, &repository).await?;
+    let wanted = ReadDumpRequest {
+        access: session.access.take(),
+        snapshot: snapshot.id.clone(),
+        name: name.clone(),
+    };
+    let dump = session.client.read_dump(wanted).await;
+    let dump = dump.map_err(failed_on(&session.node))?.into_inner();
+    let header = tokio_stream::once(Ok(rpc::chunks::header(&title(snapshot), "")));
+    Ok(Box::pin(
+        header.chain(dump.map_err(failed_on(&session.node))),
+    ))
 }
 
 /// Returns the snapshots of a repository that have a volume, or any if the name is empty. The oldest comes first.

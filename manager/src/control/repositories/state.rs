@@ -117,6 +117,7 @@ fn content(maker: &Maker, keep: u32) -> StateContent {
         digests: digests.into_iter().map(str::to_owned).collect(),
         images: images.collect(),
         keep,
+        series_suffix: super::snapshots::series_suffix(&state),
         // A prune reads the trees of all snapshots, so only the first backup of a day does it.
         prune: (earlier.next_back()).is_some_and(|last| last.at.0 / DAY_MS != maker.at.0 / DAY_MS),
     }

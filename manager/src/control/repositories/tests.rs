@@ -1,7 +1,7 @@
 mod disaster;
 
 use super::backup::Backup;
-use super::{health, restore_plan};
+use super::{health, restore_plan, upkeep};
 use crate::control::deploy;
 use crate::findings::volumes::Volumes;
 use crate::refusal::Refusal;
@@ -84,6 +84,7 @@ fn snapshot(id: &str, cluster: u128, copy: &str) -> VolumeSnapshot {
     let part = |name: &str| SnapshotPart {
         name: name.into(),
         copy: copy.into(),
+        ..SnapshotPart::default()
     };
     VolumeSnapshot {
         id: id.into(),
@@ -124,7 +125,8 @@ fn a_restore_takes_the_services_other_volumes_along_or_names_them() {
     );
     let lines = restore(&state, &snapshots, |_| {}).unwrap();
     assert_eq!(lines[..2], ["data ab 2>2", "logs ab 2>2"]);
-    assert!(lines[2].contains("also has folder /srv/other"), "{lines:?}");
+    assert!(lines[2].contains("volume logs goes back"), "{lines:?}");
+    assert!(lines[3].contains("also has folder /srv/other"), "{lines:?}");
 
     let copy = restore(&state, &snapshots, |it| {
         (it.new_name, it.snapshot) = ("old".into(), "aa".into())
@@ -154,6 +156,105 @@ fn a_restore_takes_the_services_other_volumes_along_or_names_them() {
     apply(&mut state, ops);
     let lines = restore(&state, &snapshots, |it| it.only = true).unwrap();
     assert_eq!(lines[0], "data ab 2>3");
+}
+
+#[test]
+fn a_job_and_a_chain_of_services_take_no_volume_along() {
+    let mut state = cluster(&[2]);
+    let services = [
+        (2, "cleanup", ["data", "uploads"]),
+        (3, "archiver", ["logs", "archive"]),
+    ];
+    let ops = services.map(|(id, name, volumes)| {
+        let mut service = testing::service(id, name);
+        service.spec.job = name == "cleanup";
+        let mounts = volumes.map(|it| testing::mount(MountSource::Volume(it.into())));
+        service.spec.template.container.mounts = mounts.into();
+        Op::CreateService(Box::new(service))
+    });
+    apply(&mut state, ops.into());
+    let mut all = snapshot("aa", 1, "");
+    all.parts
+        .extend(["uploads", "archive"].map(|name| SnapshotPart {
+            name: name.into(),
+            ..SnapshotPart::default()
+        }));
+    for (name, expected) in [("uploads", 1), ("data", 2)] {
+        let lines = restore(&state, &[all.clone()], |it| it.name = name.into()).unwrap();
+        let restored = lines
+            .iter()
+            .filter(|line| line.contains(" aa ") && line.contains('>'));
+        assert_eq!(restored.count(), expected, "{lines:?}");
+    }
+}
+
+#[test]
+fn the_default_snapshot_has_data_and_is_of_this_cluster() {
+    let state = cluster(&[2]);
+    let at = |id, at| VolumeSnapshot {
+        at,
+        ..snapshot(id, 1, "")
+    };
+    let (mut empty, mut rehearsed, mut dump) = (at("empty", 2), at("rehearsed", 2), at("dump", 2));
+    (
+        empty.parts[0].is_empty,
+        rehearsed.restored_at,
+        dump.parts[0].is_dump,
+    ) = (true, Some(1), true);
+    for (later, remark) in [
+        (empty, "has no data"),
+        (rehearsed, "is not of this cluster"),
+    ] {
+        let lines = restore(&state, &[at("good", 1), later], |_| {}).unwrap();
+        assert!(
+            lines[0] == "data good 2>2" && lines[2].contains(remark),
+            "{lines:?}"
+        );
+    }
+    let refused = restore(&state, &[at("good", 1), dump], |_| {}).unwrap_err();
+    assert!(
+        refused.text.contains("volume dump --snapshot dump data"),
+        "{refused}"
+    );
+}
+
+#[test]
+fn a_repository_is_checked_daily_and_only_a_full_check_refutes_another() {
+    let hours = |count: u64| NOW.plus_ms(count * 3_600_000);
+    let check = |failure: &str, read_data| RepositoryCheck {
+        at: NOW,
+        failure: failure.into(),
+        read_data,
+    };
+    for (failure, hours_to_next) in [("", 24), ("unreachable", 1)] {
+        let repository = Repository {
+            checked: Some(check(failure, false)),
+            ..Repository::default()
+        };
+        assert!(!upkeep::is_due(&repository, hours(hours_to_next - 1)));
+        assert!(upkeep::is_due(&repository, hours(hours_to_next)));
+    }
+    let damage = check("damaged", true);
+    assert_eq!(upkeep::after(Some(&damage), check("", false)), damage);
+    assert_eq!(upkeep::after(Some(&damage), check("", true)).failure, "");
+}
+
+#[test]
+fn the_removal_of_a_node_names_its_repository() {
+    let mut state = cluster(&[2]);
+    let notes = crate::control::volumes::notes::of_removal(&state, NodeId(1));
+    assert!(
+        notes[0].contains("repository near with all its snapshots"),
+        "{notes:?}"
+    );
+    lose(&mut state, 1);
+    let findings = health::findings(&Volumes::of(&state), NOW);
+    assert!(
+        findings[0]
+            .cause
+            .contains("repository near is a folder of node"),
+        "{findings:?}"
+    );
 }
 
 #[test]

@@ -207,7 +207,8 @@ pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<
         let staying = state
             .tasks_of_node(node.id)
             .filter(|task| task.is_running() && !task.status.slot_data.is_empty());
-        for line in staying.map(|task| left_behind(task)) {
+        let staying = staying.map(|task| left_behind(task));
+        for line in staying.chain(super::notes::repositories_on(state, node.id)) {
             plan.immovable.push(line.clone());
             plan.stops.push(line);
         }

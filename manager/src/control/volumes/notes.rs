@@ -9,7 +9,7 @@ use api::model::{
 use api::state::State;
 use scheduler::volumes::standby::Set;
 use scheduler::volumes::{
-    Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, observe, replicas_share,
+    Data, Observed, SlotRef, hidden_data, is_shared_by_plugin, loss_cure, observe, replicas_share,
 };
 
 /// Returns the remarks of a deploy that changes the state from `before` to `after`.
@@ -237,7 +237,24 @@ pub fn of_removal(state: &State, node: NodeId) -> Vec<String> {
             ),
         })
     });
-    notes.collect()
+    notes.chain(repositories_on(state, node)).collect()
+}
+
+/// Returns one line for each repository that is a folder of a node.
+pub fn repositories_on(state: &State, node: NodeId) -> impl Iterator<Item = String> {
+    let own = state.repositories().values();
+    own.filter(move |it| it.node == Some(node)).map(|it| {
+        let users = state.repository_users(&it.name).join(", ");
+        let users = Some(users).filter(|it| !it.is_empty());
+        let users = users.map_or_else(String::new, |users| format!(", and backups of {users} need it"));
+        format!(
+            "repository {name} with all its snapshots is the folder {} of node {}{users}; before that machine goes, copy the \
+             folder to another node and run `clusterctl repository update --node NODE {name}`",
+            it.location,
+            it.hostname,
+            name = it.name
+        )
+    })
 }
 
 /// Returns the findings about missing and unused copies.
@@ -254,6 +271,10 @@ pub fn findings(volumes: &Volumes<'_>) -> Vec<Finding> {
                     && !copy.state.is_transient()
                     && volume.is_stale(copy.node)
                     && observed.demand.users(volume, copy).is_empty()
+            };
+            let hidden = || {
+                let users = observed.demand.users(volume, copy);
+                hidden_data(state, users, copy.node).filter(|_| !is_folder(name))
             };
             // The warnings about standbys name such a loss.
             let has_standby =
@@ -280,6 +301,14 @@ pub fn findings(volumes: &Volumes<'_>) -> Vec<Finding> {
                     FindingKind::VolumeLost,
                     format!("{title} {place} node {node}"),
                     format!("bring it back, or {cure}"),
+                ));
+            } else if let Some((cause, cure)) = hidden() {
+                let object = volumes.subject(name);
+                found.push(object.finding(
+                    Severity::Warning,
+                    FindingKind::UnprotectedData,
+                    cause,
+                    cure,
                 ));
             } else if is_unused() {
                 found.push(volumes.subject(name).finding(

@@ -49,8 +49,11 @@ pub(super) fn storable<'a>(
     description: &'a NodeDescription,
 ) -> Cow<'a, NodeDescription> {
     let mut stored = Cow::Borrowed(description);
-    if state.level() < LEVEL_RELEASES && !description.failing_routes.is_empty() {
+    if state.level() < LEVEL_RELEASES
+        && (description.is_stopping || !description.failing_routes.is_empty())
+    {
         stored.to_mut().failing_routes.clear();
+        stored.to_mut().is_stopping = false;
     }
     stored
 }

@@ -9,7 +9,7 @@
 
 use super::{Set, is_intact};
 use crate::volumes::moves::tasks_with;
-use crate::volumes::{Observed, SlotRef, put};
+use crate::volumes::{Observed, SlotRef, hidden_data, put};
 use api::model::{
     ClusterVolume, CopyId, CopyState, Disconnect, Failover, MoveStep, Node, NodeId, NodeState,
     Promotion, StandbyState, Task, Timestamp, VolumeCopy, VolumeMove, instant_text, seconds_text,
@@ -117,6 +117,10 @@ pub fn blocker(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> Option<
             "its services also write the folder {path}, which no standby has; use a named volume, or give the folder up \
              with `clusterctl volume forget {path}`"
         ));
+    }
+    if let Some((cause, cure)) = hidden_data(state, set.group.services.values().copied(), set.home)
+    {
+        return Some(format!("{cause}; {cure}"));
     }
     let home = &down_node(state, set.home)?.description.hostname;
     set.group.volumes.iter().find_map(|name| {
@@ -257,6 +261,11 @@ pub fn check(
     }
     if due(state, observed, set).is_none_or(|at| at > now) {
         return Err("the failover is not due".into());
+    }
+    if down_node(state, set.home).is_some_and(|home| home.description.is_stopping) {
+        return Err(
+            "its node was stopped in an orderly way, and has changes that no standby has".into(),
+        );
     }
     // A state from a backup may not know that the volume has continued elsewhere.
     for volume in set.volumes(observed) {

@@ -1,9 +1,12 @@
 //! Work on nodes that the state calls for: rounds, and the removal of copies.
 
-use super::{Set, is_ready};
+use super::{Set, is_ready, sets};
 use crate::volumes::Observed;
 use api::convert::id_bytes;
-use api::model::{ClusterVolume, CopyId, CopyState, MoveStep, NodeId, StandbyState, VolumeMove};
+use api::model::{
+    ClusterVolume, CopyId, CopyState, Failover, MoveStep, NodeId, NodeState, StandbyState,
+    VolumeMove,
+};
 use api::proto::standby_change::Action;
 use api::proto::{RoundVolume, StandbyChange, StandbyRound};
 use api::state::State;
@@ -32,6 +35,40 @@ pub fn targets(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> Vec<Nod
             })
     };
     set.nodes(observed).into_iter().filter(receives).collect()
+}
+
+/// Returns a volume and a standby's node for each set that would fail over after a node's shutdown. A move there loses nothing.
+#[must_use]
+pub fn hand_overs(state: &State, observed: &Observed<'_>, node: NodeId) -> Vec<(String, NodeId)> {
+    let is_automatic = |set: &&Set<'_>| {
+        set.policy
+            .is_some_and(|it| it.failover == Failover::Automatic)
+    };
+    let sets = sets(state, observed);
+    let own = sets
+        .iter()
+        .filter(|set| set.home == node && set.is_wanted());
+    let target = |set: &Set<'_>| {
+        let mut targets = targets(state, observed, set).into_iter();
+        let to = targets.find(|to| {
+            let mut standbys = set.standbys_on(observed, *to);
+            stays(state, *to) && standbys.all(|(standby, _)| standby.source.is_some())
+        })?;
+        Some((set.name().to_owned(), to))
+    };
+    own.filter(is_automatic).filter_map(target).collect()
+}
+
+/// Returns true while a node's volumes move to a standby that can receive them.
+#[must_use]
+pub fn is_handing_over(state: &State, node: NodeId) -> bool {
+    let mut moves = state.volumes().values().filter_map(|it| it.moving());
+    moves.any(|it| it.from == node && it.uses_standby && stays(state, it.to))
+}
+
+fn stays(state: &State, node: NodeId) -> bool {
+    let node = state.nodes().get(&node);
+    node.is_some_and(|it| it.status.state != NodeState::Down && !it.description.is_stopping)
 }
 
 /// Returns the request for a round of a set to a node.

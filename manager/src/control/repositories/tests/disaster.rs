@@ -2,7 +2,7 @@
 
 use super::{NOW, cluster, lose, snapshot};
 use crate::control::repositories::resume;
-use crate::recovery::disaster::{Found, awaiting, empty_starts};
+use crate::recovery::disaster::{Found, awaiting};
 use crate::testing::{self, apply};
 use api::model::*;
 use api::proto::{ResumeRestoreRequest, VolumeSnapshot};
@@ -80,9 +80,8 @@ fn each_replica_gets_its_own_copies_on_a_node_of_its_own() {
 }
 
 #[test]
-fn a_global_service_without_a_backup_is_named() {
+fn a_global_service_without_a_backup_waits_until_its_data_is_given_up() {
     let mut state = cluster(&[]);
-    assert_eq!(empty_starts(&state), [""; 0]);
     let mut service = testing::service(2, "agent");
     service.spec.mode = ServiceMode::Global;
     service.spec.template.container.mounts =
@@ -90,16 +89,48 @@ fn a_global_service_without_a_backup_is_named() {
     apply(&mut state, vec![Op::CreateService(Box::new(service))]);
     lose(&mut state, 2);
     await_data(&mut state, &[]);
-    let lines = empty_starts(&state);
+    assert_eq!(
+        round(&mut state, &[], &[]),
+        ["volume own of a lost node: it has no backup"]
+    );
+    assert_eq!(round(&mut state, &[], &["own"]), [""; 0]);
+    assert!(!is_awaited(&state));
+}
+
+#[test]
+fn a_standby_or_a_later_snapshot_of_another_origin_leaves_the_choice_to_the_user() {
+    let mut state = cluster(&[2]);
+    lose(&mut state, 2);
+    let rehearsed = VolumeSnapshot {
+        at: 1,
+        restored_at: Some(1),
+        ..snapshot("other", 1, "")
+    };
+    let snapshots = [snapshot("own", 1, ""), rehearsed];
+    await_data(&mut state, &snapshots);
+    let lines = round(&mut state, &snapshots, &[]);
     assert!(
-        matches!(&lines[..], [only] if only.contains("volume own") && only.contains("service agent")),
+        lines[0].contains("snapshot own of") && lines[0].contains("the later snapshot other"),
         "{lines:?}"
     );
 
-    let mut saved = snapshot("saved", 1, "node2");
-    (saved.hostname, saved.parts[0].name) = ("node2".into(), "own".into());
-    await_data(&mut state, &[saved]);
-    assert_eq!(empty_starts(&state), [""; 0]);
+    let source = Some(CopyId(7));
+    let mut volume = observe(&state).volumes["data"].clone();
+    volume.copies[0].id = source;
+    let mut node = Node::clone(&state.nodes()[&NodeId(3)]);
+    node.description.standbys = [("data".to_owned(), StandbyReport { source })].into();
+    let report = Op::SetNodeStatus {
+        id: node.id,
+        status: node.status,
+        description: Some(node.description.into()),
+        addr: None,
+    };
+    apply(&mut state, vec![put(volume), report]);
+    let lines = round(&mut state, &snapshots[..1], &[]).join("\n");
+    assert!(
+        lines.contains("node node3 has a standby copy") && lines.contains("takes snapshot own"),
+        "{lines}"
+    );
 }
 
 #[test]

@@ -307,7 +307,12 @@ impl Rounds {
         let (to, round) = found.ok_or_else(|| Status::aborted("the standby has changed"))?;
         let report = |now: &api::proto::PullProgress| {
             let progress = &control.standbys;
-            progress.update(&self.volumes, node, |rounds| rounds.bytes = now.bytes);
+            progress.update(&self.volumes, node, |rounds| {
+                rounds.bytes = now.bytes;
+                if now.is_done {
+                    rounds.pause_ms = now.pause_ms;
+                }
+            });
         };
         pull(control, &to, round, report).await
     }

@@ -2,12 +2,14 @@
 //!
 //! - This file has the calls of users, and the calls to nodes.
 //! - `jobs` runs rounds, automatic promotions and removals, and `progress` has their results that the state doesn't store.
+//! - `stop` hands volumes over before their node shuts down.
 //! - `rows` and `notes` describe standbys for listings, the status and deploys.
 
 pub(crate) mod jobs;
 pub(in crate::control) mod notes;
 mod progress;
 mod rows;
+pub(in crate::control) mod stop;
 
 pub(crate) use progress::StandbyProgress;
 pub(super) use rows::add_to_rows;
@@ -19,8 +21,8 @@ use api::convert;
 use api::model::{Failover, Node, NodeState, Timestamp};
 use api::proto::standby_change::Action;
 use api::proto::{
-    CopyName, MoveStatus, PromoteVolumeRequest, PullProgress, StandbyChange, StandbyNames,
-    StandbyRound, SyncVolumeReply, SyncVolumeRequest, VolumePlace,
+    CopyName, MoveStatus, PromoteVolumeRequest, PullProgress, StandbyChange, StandbyInstants,
+    StandbyNames, StandbyRound, SyncVolumeReply, SyncVolumeRequest, VolumePlace,
 };
 use api::state::State;
 use futures_util::future::join_all;
@@ -92,7 +94,19 @@ async fn begin_promotion(control: &Control, name: &str, request: Request) -> Res
         });
         Some((node.id, logged.ok()?))
     });
-    let offers = join_all(asked).await.into_iter().flatten().collect();
+    let mut answers = Vec::from_iter(join_all(asked).await.into_iter().flatten());
+    if request.failover == Failover::Automatic && !answers.is_empty() {
+        // Without a quorum, as when all machines reboot, the volume's node can't announce its orderly shutdown.
+        answers.retain(|(_, it)| !it.instants.values().any(|it| it.is_of_earlier_boot));
+        if answers.is_empty() {
+            let reason = "its standby's node has rebooted since the last copy, so its own node may be rebooting too";
+            return Err(refuse(reason.into()).into());
+        }
+    }
+    let offers = answers
+        .into_iter()
+        .map(|(node, it)| (node, instants_of(it)));
+    let offers = offers.collect();
     let change = |state: &State, now| {
         let observed = observe(state);
         let set = set_of(state, &observed, name)?;
@@ -106,7 +120,11 @@ async fn begin_promotion(control: &Control, name: &str, request: Request) -> Res
     control.change(change).await
 }
 
-async fn inspect(control: &Control, node: &Node, names: Vec<String>) -> Result<Instants, Status> {
+async fn inspect(
+    control: &Control,
+    node: &Node,
+    names: Vec<String>,
+) -> Result<StandbyInstants, Status> {
     let mut client = data_client(control, node);
     let answer = timeout(
         INSPECT_BOUND,
@@ -114,12 +132,15 @@ async fn inspect(control: &Control, node: &Node, names: Vec<String>) -> Result<I
     )
     .await;
     let answer = answer.unwrap_or_else(|_| Err(Status::unavailable("no answer")));
-    let instants = answer.map_err(failed_on(node))?.into_inner().instants;
-    let instants = instants.into_iter().filter_map(|(name, instant)| {
+    Ok(answer.map_err(failed_on(node))?.into_inner())
+}
+
+fn instants_of(answer: StandbyInstants) -> Instants {
+    let instants = answer.instants.into_iter().filter_map(|(name, instant)| {
         let source = convert::copy_id(&instant.source).ok()?;
         Some((name, (source, Timestamp(instant.taken_at))))
     });
-    Ok(instants.collect())
+    instants.collect()
 }
 
 pub async fn sync(

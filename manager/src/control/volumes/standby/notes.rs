@@ -7,8 +7,8 @@ use crate::findings::volumes::Volumes;
 use api::findings::{event_severity, of_text};
 use api::model::{
     Availability, ClusterVolume, CopyState, Failover, Finding, FindingKind as Kind, MountSource,
-    MoveStep, NodeState, Role, Severity, StackSpec, StandbyPolicy, StandbyState, Timestamp,
-    aside_origin, instant_text, is_folder, seconds_text,
+    MoveStep, NodeState, PAUSE_MAX_MS, Role, Severity, StackSpec, StandbyPolicy, StandbyState,
+    Timestamp, aside_origin, instant_text, is_folder, seconds_text,
 };
 use api::state::State;
 use scheduler::volumes::standby::{Set, is_used, promote, sets};
@@ -274,6 +274,7 @@ impl SetNotes<'_, '_> {
                 .extend(blocker.map(|reason| format!("volume {name} can't fail over: {reason}")));
             warnings.extend(self.too_few(volume, policy));
             warnings.extend(self.behind(volume, policy));
+            warnings.extend(self.long_pause(volume));
         }
         warnings
     }
@@ -310,6 +311,9 @@ impl SetNotes<'_, '_> {
             && self.set.is_wanted();
         match (promote::blocker(self.state, self.observed, self.set), waits) {
             (Some(reason), _) => format!("volume {name}: {loss}, and it can't fail over: {reason}"),
+            (None, Some(reason)) if down_node(self.state, best.node).is_none() => format!(
+                "{loss}, and {reason}; bring the node back, or continue with {title} by `clusterctl volume promote {name}`"
+            ),
             (None, Some(reason)) => format!(
                 "{loss}, and {reason}; bring the node back, or see `clusterctl volume promote --help`"
             ),
@@ -336,6 +340,21 @@ impl SetNotes<'_, '_> {
             )
         };
         held.map(warning).collect()
+    }
+
+    fn long_pause(&self, volume: &ClusterVolume) -> Option<String> {
+        let standbys = volume.standbys.iter();
+        let rounds = standbys.filter_map(|it| self.progress.rounds(&volume.name, it.node));
+        let pause_ms = rounds.map(|rounds| rounds.pause_ms).max()?;
+        (pause_ms >= PAUSE_MAX_MS / 2).then(|| {
+            format!(
+                "volume {}: a round of its standby pauses its services for {}, and fails at {}; use the database's own \
+                 replication in place of x-standby, and dump in x-backup",
+                volume.name,
+                seconds_text(pause_ms),
+                seconds_text(PAUSE_MAX_MS)
+            )
+        })
     }
 
     fn too_few(&self, volume: &ClusterVolume, policy: StandbyPolicy) -> Option<String> {

@@ -17,6 +17,8 @@ pub(super) struct Rounds {
     pub taken_at: Option<Timestamp>,
     /// Content of the current or last round.
     pub bytes: u64,
+    /// Time for which the last round has paused the services.
+    pub pause_ms: u64,
     /// Error of the last round; empty after a success.
     pub error: String,
 }

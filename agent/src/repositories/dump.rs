@@ -1,0 +1,103 @@
+//! Dumps: the output of a command as the only file of a snapshot. It passes through a pipe, and never through the disk.
+
+use super::link::{Link, Reporter};
+use super::{invalid, snapshots};
+use crate::node_context::NodeContext;
+use crate::volumes::instant::{Hook, Source};
+use api::proto::{DataChunk, ReadDumpRequest};
+use bytes::BytesMut;
+use repository::{Backup, ReadFile, Saved, Stream};
+use rpc::chunks::Chunks;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::path::PathBuf;
+use tokio::io::AsyncReadExt;
+use tokio::net::unix::pipe;
+use tokio::sync::mpsc;
+use tonic::Status;
+
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// Returns the path by which the repository's process opens a pipe of this process.
+fn path_of(pipe: &impl AsRawFd) -> io::Result<PathBuf> {
+    let own = fs::canonicalize("/proc/self")?;
+    Ok(own.join(format!("fd/{}", pipe.as_raw_fd())))
+}
+
+/// Runs a command, and saves its output as the dump of `name`. Saves nothing unless the command succeeds.
+pub(super) async fn save(
+    node: &NodeContext,
+    link: &Link,
+    (name, mut command): (&str, Hook),
+    mut backup: Backup,
+    reporter: &Reporter,
+) -> Result<Saved, Status> {
+    let failed = |error: crate::volumes::instant::InstantError| {
+        Status::failed_precondition(error.to_string())
+    };
+    let started = node.instants.start(&mut command, Source::named(name)).await;
+    let mut session = started.map_err(failed)?;
+    session.stdin = None;
+    let output = session.stdout.take().ok_or_else(|| invalid("no output"))?;
+    let source = path_of(&output)?;
+    // While this end is open, the repository's process waits for more output.
+    let open_end = File::options().write(true).open(&source)?;
+    let marks = tempfile::Builder::new()
+        .prefix("clusterd-dump-")
+        .tempdir()?;
+    let complete = marks.path().join("complete");
+    backup.stream = Some(Stream {
+        source,
+        complete: complete.clone(),
+        path: snapshots::dump_path(name),
+    });
+    let produce = async {
+        command.finish(session).await.map_err(failed)?;
+        File::create(complete)?;
+        drop(open_end);
+        Ok(())
+    };
+    let (saved, ()) = tokio::try_join!(link.run(backup, reporter), produce)?;
+    Ok(saved)
+}
+
+/// Returns a dump. The stream has its end only if all of it was read and verified.
+pub(super) fn read(node: &NodeContext, request: ReadDumpRequest) -> Result<Chunks, Status> {
+    let link = Link::new(node, request.access)?;
+    let (open_end, mut output) = pipe::pipe()?;
+    let read = ReadFile {
+        snapshot: request.snapshot,
+        path: snapshots::dump_path(&request.name),
+        target: path_of(&open_end)?,
+    };
+    let (sender, chunks) = mpsc::channel(4);
+    tokio::spawn(async move {
+        let produce = async {
+            let result = link.run(read, &Reporter::unobserved()).await;
+            drop(open_end);
+            result
+        };
+        let forward = async {
+            loop {
+                let mut data = BytesMut::with_capacity(CHUNK_BYTES);
+                if output.read_buf(&mut data).await? == 0 {
+                    return Ok(());
+                }
+                let chunk = DataChunk {
+                    data: data.freeze(),
+                    ..DataChunk::default()
+                };
+                (sender.send(Ok(chunk)).await)
+                    .map_err(|_| Status::cancelled("the caller has gone"))?;
+            }
+        };
+        let last = tokio::try_join!(produce, forward).map(|_| DataChunk {
+            end: true,
+            ..DataChunk::default()
+        });
+        // Fails if the caller has disconnected.
+        let _ = sender.send(last).await;
+    });
+    Ok(chunks.into())
+}

@@ -1,0 +1,104 @@
+//! Volumes of an image whose path is inside a named volume, such as PostgreSQL's `/var/lib/postgresql/data` in a volume at
+//! `/var/lib/postgresql`. A task keeps those files in the named volume, where backups, moves and standbys find them. All
+//! functions block.
+
+use super::directory::{create_parent, data_path, open_or_create, remove_all};
+use super::seed::{find_seed, is_empty};
+use super::slots::SlotDir;
+use super::{VolumeError, VolumeRecord, Volumes, in_root};
+use api::model::{Mount, covering_volume};
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::time::SystemTime;
+
+/// Directory beside a volume's files, in which a folder is prepared before its rename.
+const SCRATCH: &str = "_inner";
+
+impl Volumes {
+    /// Returns the volumes of an image that a task keeps outside its named volumes.
+    pub(crate) fn uncovered(&self, mounts: &[Mount], image_volumes: &[String]) -> Vec<String> {
+        let is_plain = |name| self.record(name).is_none_or(|record| record.is_plain());
+        let is_covered =
+            |path: &str| covering_volume(mounts, path).is_some_and(|(_, name)| is_plain(name));
+        let others = image_volumes.iter().filter(|path| !is_covered(path));
+        others.cloned().collect()
+    }
+
+    /// Provides the folder for an image's volume at `target` in the open volume that covers it. The folder gets the files
+    /// that the slot's last task kept outside, or else those of the image.
+    pub(super) fn provide_inner(
+        &self,
+        mounts: &[Mount],
+        target: &str,
+        (slot, rootfs): (&SlotDir, &Path),
+    ) -> Result<(), VolumeError> {
+        let Some((mount, name)) = covering_volume(mounts, target) else {
+            return Ok(());
+        };
+        let inside = Path::new(target).strip_prefix(&mount.target);
+        let Some((parent, last)) = inside.ok().and_then(|it| it.parent().zip(it.file_name()))
+        else {
+            return Ok(());
+        };
+        // Containers can place links in the volume.
+        let (root, parent) = (self.mountpoint(name), parent.to_string_lossy());
+        let parent = in_root::resolve(&root, &parent).or_else(|_| {
+            images::create_dir_in(&root, &Path::new("/").join(&*parent))
+                .map_err(io::Error::other)?;
+            in_root::resolve(&root, &parent)
+        });
+        let parent = parent.map_err(VolumeError::io(name, "create", Path::new(target)))?;
+        let place = in_root::proc_path(&parent).join(last);
+        self.locked(name, || {
+            let failed = || VolumeError::io(name, "fill", Path::new(target));
+            let has_files = match fs::symlink_metadata(&place) {
+                Ok(meta) if meta.is_dir() => !is_empty(&place).map_err(failed())?,
+                Ok(_) => return Ok(()),
+                Err(_) => false,
+            };
+            let outside = slot.last_files(target);
+            // A slot keeps its files on a node that its service has left since.
+            let outside = outside.filter(|it| !has_files || last_change(it) > last_change(&place));
+            let seed = || {
+                find_seed(rootfs, target).filter(|it| {
+                    !has_files && (!place.exists() || is_empty(it).is_ok_and(|is| !is))
+                })
+            };
+            let Some(files) = outside.clone().or_else(seed) else {
+                return match fs::create_dir(&place) {
+                    Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+                    created => created.map_err(failed()),
+                };
+            };
+            let scratch = self.dir_of(name).join(SCRATCH);
+            if has_files {
+                create_parent(name, &scratch)?;
+                fs::rename(&place, data_path(&scratch)).map_err(failed())?;
+                let reason = format!("files at {target} that a volume of the image had hidden");
+                self.rename_aside(name, &scratch, VolumeRecord::default(), &reason)?;
+            }
+            match outside.map(|files| fs::rename(files, &place)) {
+                Some(Ok(())) => return Ok(()),
+                Some(Err(error)) if error.kind() != io::ErrorKind::CrossesDevices => {
+                    return Err(failed()(error));
+                }
+                _ => {}
+            }
+            remove_all(name, &scratch)?;
+            let copy = open_or_create(name, &scratch, Some(&files), || Ok(()))?;
+            fs::rename(copy, &place).map_err(failed())?;
+            remove_all(name, &scratch)
+        })
+    }
+}
+
+/// Returns the latest time of modification of the files below a directory. Follows no link.
+fn last_change(dir: &Path) -> Option<SystemTime> {
+    let entries = fs::read_dir(dir).ok()?.flatten();
+    let times = entries.filter_map(|entry| match entry.metadata().ok()? {
+        meta if meta.is_dir() => last_change(&entry.path()),
+        meta => meta.modified().ok(),
+    });
+    times.max()
+}

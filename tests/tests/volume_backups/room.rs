@@ -1,0 +1,76 @@
+//! Backups, restores and moves on disks that lack room.
+
+use super::create;
+use crate::shell::{Shell, on_own_disks};
+use anyhow::Result;
+
+const VOLUMES: &str = "/var/lib/clusterd/volumes";
+const SUM: &str = "c exec s_db sh -c 'cat /data/* | sha256sum'";
+
+fn mount(node: Shell<'_>, path: &str, megabytes: u32) -> Result<()> {
+    node.ok(&format!(
+        "mkdir -p {path}; mount -t tmpfs -o size={megabytes}m none {path}"
+    ))
+    .map(drop)
+}
+
+#[test]
+fn a_volume_of_more_than_half_its_disk_is_backed_up_and_no_copy_fills_a_disk() {
+    on_own_disks(1, |[node, small]| {
+        mount(node, VOLUMES, 20)?;
+        mount(small, VOLUMES, 100)?;
+        small.ok(&format!("fallocate -l 92M {VOLUMES}/.filler"))?;
+        mount(node, "/srv/backups", 16)?;
+        node.ok(&format!(
+            "{} spare /srv/backups/r; c volume create --node node1 s_data",
+            create(node)?
+        ))?;
+        node.deploy("services: {db: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: }")?;
+        let fill = "c exec s_db sh -c 'head -c 11500000 /dev/urandom >/data/file'";
+        node.ok(fill)?;
+        node.fails("c volume backup s_data", "or --stop")?;
+        node.prints("c volume backup --stop s_data", "no room for a local copy")?;
+        node.runs_on("s_db", "node1")?;
+        node.prints_soon(fill, "")?;
+        let sum = node.ok(SUM)?;
+        node.fails("c volume restore s_data", "no data was replaced")?;
+        node.fails("c volume move s_data node2", "almost full")?;
+        node.prints_soon(SUM, &sum)?;
+
+        node.ok("c service scale s_db=0")?;
+        node.fails(
+            "c volume backup s_data",
+            "clusterctl repository prune spare",
+        )?;
+        node.ok("cat /dev/zero >backups/filler || true")?;
+        node.prints(
+            "c repository prune --snapshot $(c volume snapshots -q) spare",
+            "Removed snapshot",
+        )?;
+        node.ok("rm backups/filler; c volume backup s_data")?;
+        node.ok(&format!(
+            "mount -o remount,size=40m {VOLUMES}; c volume restore s_data; c service scale s_db=1"
+        ))?;
+        node.prints(SUM, &sum)
+    });
+}
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_restore_whose_switch_fails_is_cancelled() {
+    on_own_disks(1, |[node]| {
+        node.ok(&format!("{} spare /srv/backups", create(node)?))?;
+        node.deploy("services: {db: {<<: *idle, volumes: ['a:/a', 'b:/b']}}\nvolumes: {a: , b: }")?;
+        let write = "c exec s_db sh -c 'echo $0 | tee /a/f /b/f'";
+        node.ok(&format!(
+            "{write} saved; c volume backup s_a; {write} current"
+        ))?;
+        node.ok(&format!(
+            "chattr +i {VOLUMES}/s_b; c volume restore --detach s_a"
+        ))?;
+        node.prints_soon("c status", "clusterctl volume restore --cancel s_")?;
+        node.prints(&super::cure("volume restore --cancel"), "is undone")?;
+        node.prints_soon("c exec s_db cat /a/f /b/f | xargs", "current current")?;
+        node.prints("c volume ls -q | xargs", "s_a s_b")
+    });
+}

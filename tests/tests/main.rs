@@ -35,6 +35,7 @@ mod migrate;
 mod networks;
 mod older_nodes;
 mod one_off;
+mod operate;
 mod outage;
 mod packets;
 mod recovery;

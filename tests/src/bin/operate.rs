@@ -29,6 +29,9 @@ struct Cli {
     /// Test the programs of this commit, which the first run builds [default: those beside this program]
     #[arg(long)]
     commit: Option<String>,
+    /// End at the first failure, without repeating the run
+    #[arg(long)]
+    no_shorten: bool,
 }
 
 fn main() -> Result<ExitCode> {
@@ -58,7 +61,7 @@ fn main() -> Result<ExitCode> {
     };
     steps.truncate(failure.steps);
     report(&failure.error, &steps);
-    if let Some(check) = failure.check() {
+    if let Some(check) = failure.check().filter(|_| !cli.no_shorten) {
         let shortened = operate::shorten(&steps, |fewer| {
             println!("shortening: {}", text(fewer));
             match operate::run(fewer, &programs, &|_| ()) {

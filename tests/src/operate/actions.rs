@@ -3,13 +3,15 @@
 use std::{thread, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
+use api::model::aside_time;
 
 use super::{
     checks::cures,
-    cluster::{Cluster, clusterctl},
+    cluster::{Cluster, Snapshot, clusterctl},
     faults, machines,
     stack::{self, Release, Store, WEB},
     step::{Action, Fault, Place, Step},
+    storage,
 };
 use crate::Node;
 
@@ -59,18 +61,32 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         }
         Action::Backup(store) => complete(cluster, &backup(store), fault),
         Action::Restore(store) => {
-            if cluster.snapshots(store)?.is_empty() {
-                cluster.insist(&backup(store))?;
-            }
-            let snapshots = cluster.snapshots(store)?;
-            let oldest = snapshots.first().context("no snapshot is listed")?;
+            let oldest = oldest_snapshot(cluster, store)?;
             cluster.allow_loss(store, oldest.taken_at);
-            let line = format!(
-                "volume restore --snapshot {:.8} {}",
-                oldest.id,
-                store.name()
-            );
-            complete(cluster, &line, fault)
+            complete(cluster, &restore(store, &oldest), fault)
+        }
+        Action::PutBack(store) => {
+            let oldest = oldest_snapshot(cluster, store)?;
+            cluster.insist(&restore(store, &oldest))?;
+            let names = cluster.insist(&format!("volume ls -q -f name={}.aside", store.name()))?;
+            let aside = names
+                .stdout
+                .lines()
+                .max()
+                .context("nothing was set aside")?;
+            cluster.allow_loss(store, aside_time(aside).context("no time")?.0);
+            complete(cluster, &format!("volume restore {aside}"), None)
+        }
+        Action::LosePack => storage::lose_pack(cluster),
+        Action::EmptyVolume => storage::empty_volume(cluster),
+        Action::Thin(store) => {
+            let oldest = oldest_snapshot(cluster, store)?;
+            // `keep` may have removed it meanwhile.
+            cluster.attempt(&format!(
+                "repository prune --snapshot {:.8} offsite",
+                oldest.id
+            ))?;
+            complete(cluster, "repository check offsite", None)
         }
         Action::Promote => {
             cluster.may_fail_over = true;
@@ -90,8 +106,26 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         Action::FollowCures => cures::check(cluster),
         Action::Replace(place) => machines::replace(cluster, cluster.node(place)?),
         Action::Upgrade => machines::restart_all(cluster),
+        Action::RebootAll => machines::reboot_all(cluster),
         Action::LoseCluster => machines::lose_all(cluster),
     }
+}
+
+/// Returns the oldest snapshot of a store, after a backup if it has none.
+fn oldest_snapshot(cluster: &mut Cluster<'_>, store: Store) -> Result<Snapshot> {
+    if cluster.snapshots(store)?.is_empty() {
+        cluster.insist(&backup(store))?;
+    }
+    let mut snapshots = cluster.snapshots(store)?.into_iter();
+    snapshots.next().context("no snapshot is listed")
+}
+
+fn restore(store: Store, snapshot: &Snapshot) -> String {
+    format!(
+        "volume restore --snapshot {:.8} {}",
+        snapshot.id,
+        store.name()
+    )
 }
 
 /// Returns the command that backs a store up.

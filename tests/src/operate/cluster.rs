@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
     thread,
     time::{Duration, Instant},
 };
@@ -20,6 +21,7 @@ use super::{
 use crate::{
     Lab, Node, Output,
     failovers::volume::{self, OnNode},
+    s3::S3Server,
     wait_for,
 };
 
@@ -41,6 +43,8 @@ pub struct Cluster<'a> {
     pub lab: &'a Lab,
     /// Location of the repository.
     pub repository: String,
+    /// Folder in which the server keeps it.
+    pub repository_folder: PathBuf,
     pub clients: Clients,
     /// Name of the node that takes no commands now.
     pub away: Option<&'a str>,
@@ -59,11 +63,12 @@ pub struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     /// Starts the clients of a new cluster.
-    pub fn new(lab: &'a Lab, repository: String, print: &'a dyn Fn(&str)) -> Self {
+    pub fn new(lab: &'a Lab, storage: &S3Server, print: &'a dyn Fn(&str)) -> Self {
         let addresses: Vec<_> = lab.nodes().map(|node| node.address()).collect();
         Self {
             lab,
-            repository,
+            repository: storage.location("shop"),
+            repository_folder: storage.folder("shop"),
             clients: Clients::start(&addresses),
             away: None,
             releases: 0,

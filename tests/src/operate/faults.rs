@@ -53,7 +53,7 @@ pub fn suffer<'a>(cluster: &mut Cluster<'a>, fault: Fault, node: Node<'a>) -> Re
 }
 
 /// Waits until `status` names the node, and the database has had the time to fail over.
-fn wait_for_reaction(cluster: &Cluster<'_>, node: Node<'_>) -> Result<()> {
+pub fn wait_for_reaction(cluster: &Cluster<'_>, node: Node<'_>) -> Result<()> {
     let named = poll(&format!("`status` names {}", node.name()), || {
         let findings = cluster.findings()?;
         let mut own = findings.iter().filter(|it| it.object.name == node.name());

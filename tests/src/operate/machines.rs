@@ -1,11 +1,16 @@
 //! Actions on whole machines, as the manual describes them.
 
-use anyhow::{Context, Result};
+use std::thread;
+
+use anyhow::{Context, Result, anyhow};
 
 use super::{
     actions::backup,
+    checks::writes,
     cluster::{Cluster, clusterctl, poll},
+    faults,
     stack::{self, Store},
+    step::Place,
 };
 use crate::Node;
 
@@ -17,6 +22,24 @@ pub fn restart_all(cluster: &Cluster<'_>) -> Result<()> {
         cluster.lab.wait_ready()?;
     }
     Ok(())
+}
+
+/// Shuts all machines down at once, and boots that of the database only after the cluster has reacted.
+pub fn reboot_all(cluster: &mut Cluster<'_>) -> Result<()> {
+    let (lab, last) = (cluster.lab, cluster.node(Place::Home(Store::Db))?);
+    thread::scope(|scope| {
+        let stops = Vec::from_iter(lab.nodes().map(|node| scope.spawn(move || node.shutdown())));
+        (stops.into_iter())
+            .try_for_each(|stop| stop.join().map_err(|_| anyhow!("a thread panicked"))?)
+    })?;
+    cluster.away = Some(last.name());
+    let mut others = lab.nodes().filter(|node| node.name() != last.name());
+    others.try_for_each(|node| node.reboot())?;
+    faults::wait_for_reaction(cluster, last)?;
+    writes::note_promotion(cluster)?;
+    last.reboot()?;
+    cluster.away = None;
+    lab.wait_ready()
 }
 
 /// Retires a node, and joins an empty machine with its name and address.

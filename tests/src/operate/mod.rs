@@ -14,16 +14,17 @@ mod postgres;
 mod shorten;
 mod stack;
 mod step;
+mod storage;
 
 use std::{path::Path, time::Instant};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 pub use checks::{Check, Violation};
 pub use shorten::shorten;
 pub use step::{Step, draw};
 
-use crate::{Lab, lab::Programs, machines::files, paths, s3::S3Server};
+use crate::{Lab, lab::Programs, machines::files, s3::S3Server};
 use cluster::Cluster;
 use step::Action;
 
@@ -64,15 +65,15 @@ fn run_in_lab(
     print: &dyn Fn(&str),
     begun: &mut usize,
 ) -> Result<()> {
-    paths::image("postgres").context("run `tests/images/build postgres`")?;
     let programs = match steps.contains(&Step::Act(Action::Upgrade)) {
         true => Programs::of(&files::release(LAST_RELEASE)?)?,
         false => Programs::of(tested)?,
     };
     let builder = Lab::builder().nodes(3).managers(3).own_disks();
     let lab = builder.bin_dir(programs.dir().to_owned()).up()?;
-    let storage = S3Server::start(&lab)?;
-    let mut cluster = Cluster::new(&lab, storage.location("shop"), print);
+    // Without a cache, the server notices files that a step deletes.
+    let storage = S3Server::listen(lab.host_address()?, &["--dir-cache-time=0s"])?;
+    let mut cluster = Cluster::new(&lab, &storage, print);
     let mut all = || {
         stack::set_up(&mut cluster)?;
         for step in steps {

@@ -29,6 +29,14 @@ pub enum Action {
     Backup(Store),
     /// Restores the oldest snapshot.
     Restore(Store),
+    /// Restores the oldest snapshot, and puts the replaced data back.
+    PutBack(Store),
+    /// Deletes a file with data from the repository, and backs up again.
+    LosePack,
+    /// Deletes all files of the database's volume, and kills its task.
+    EmptyVolume,
+    /// Removes the oldest snapshot of a store, and frees its space.
+    Thin(Store),
     /// Continues with the database's standby although its node works.
     Promote,
     Prune,
@@ -39,6 +47,8 @@ pub enum Action {
     Replace(Place),
     /// Restarts each daemon with the programs under test.
     Upgrade,
+    /// Shuts all machines down at once. That of the database boots last.
+    RebootAll,
     /// Destroys all machines after a backup, and restores the cluster on empty ones.
     LoseCluster,
 }
@@ -107,7 +117,10 @@ fn actions() -> Vec<Vec<Action>> {
         vec![Action::Prune, Action::Redeploy],
         vec![Action::FollowCures],
         PLACES.map(Action::Replace).into(),
-        vec![Action::LoseCluster],
+        vec![Action::LoseCluster, Action::RebootAll],
+        Store::ALL.map(Action::PutBack).into(),
+        vec![Action::LosePack, Action::EmptyVolume],
+        Store::ALL.map(Action::Thin).into(),
     ]);
     groups
 }
@@ -188,6 +201,11 @@ impl fmt::Display for Action {
             Self::Move(store) => write!(f, "move {}", store.key()),
             Self::Backup(store) => write!(f, "backup {}", store.key()),
             Self::Restore(store) => write!(f, "restore {}", store.key()),
+            Self::PutBack(store) => write!(f, "put-back {}", store.key()),
+            Self::LosePack => write!(f, "lose-pack"),
+            Self::EmptyVolume => write!(f, "empty db"),
+            Self::Thin(store) => write!(f, "thin {}", store.key()),
+            Self::RebootAll => write!(f, "reboot-all"),
             Self::Promote => write!(f, "promote"),
             Self::Prune => write!(f, "prune"),
             Self::Redeploy => write!(f, "redeploy"),

@@ -9,7 +9,9 @@ use crate::operate::{
 };
 
 /// Beginnings of the cures that the operator follows. Others only show something, or give up a node or data for good.
-const FOLLOWED: [&str; 10] = [
+const FOLLOWED: [&str; 12] = [
+    "repository prune --damaged ",
+    "service restart ",
     "restore --resume",
     "service rollback ",
     "service run ",

@@ -3,7 +3,7 @@
 pub mod cures;
 mod leftovers;
 pub mod serving;
-mod snapshots;
+pub mod snapshots;
 pub mod writes;
 
 use std::fmt;

@@ -2,12 +2,12 @@
 
 use cluster_tests::{operate, paths};
 
-/// Its steps take about two minutes, and have a shutdown and a bad release.
-const SEED: u64 = 1;
-const STEPS: usize = 5;
+/// Named steps, because those of a seed change with each new action. They take about two minutes.
+const STEPS: &str = "release crashing, shutdown db-node, put-back ledger, thin ledger";
 
 #[test]
-fn the_random_operator_finds_no_fault() {
-    let (steps, programs) = (operate::draw(SEED, STEPS), paths::bin_dir().unwrap());
+fn the_operator_finds_no_fault() {
+    let steps = STEPS.split(',').map(|step| step.parse().unwrap());
+    let (steps, programs) = (steps.collect::<Vec<_>>(), paths::bin_dir().unwrap());
     operate::run(&steps, &programs, &|line| println!("{line}")).unwrap();
 }

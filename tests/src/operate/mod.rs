@@ -71,8 +71,7 @@ fn run_in_lab(
     };
     let builder = Lab::builder().nodes(3).managers(3).own_disks();
     let lab = builder.bin_dir(programs.dir().to_owned()).up()?;
-    // Without a cache, the server notices files that a step deletes.
-    let storage = S3Server::listen(lab.host_address()?, &["--dir-cache-time=0s"])?;
+    let storage = S3Server::listen(lab.host_address()?, &[])?;
     let mut cluster = Cluster::new(&lab, &storage, print);
     let mut all = || {
         stack::set_up(&mut cluster)?;

@@ -1,8 +1,8 @@
 //! Files that vanish from the repository or from a volume.
 
-use std::fs;
+use std::{fs, path::Path, process::Command};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::{
     actions::backup,
@@ -11,6 +11,7 @@ use super::{
     stack::Store,
     step::Place,
 };
+use crate::s3::{ACCESS_KEY, BUCKET, SECRET_KEY, tool};
 
 /// Deletes the largest pack. The next backups have to be complete, and the cure of the check has to remove the others.
 pub fn lose_pack(cluster: &mut Cluster<'_>) -> Result<()> {
@@ -23,13 +24,32 @@ pub fn lose_pack(cluster: &mut Cluster<'_>) -> Result<()> {
     let packs =
         folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
     let largest = packs.max_by_key(|pack| pack.metadata().map_or(0, |it| it.len()));
-    fs::remove_file(largest.context("the repository has no pack")?.path())?;
+    let largest = largest.context("the repository has no pack")?.path();
+    delete(
+        &cluster.repository,
+        largest.strip_prefix(&cluster.repository_folder)?,
+    )?;
     back_up(cluster)?;
     snapshots::check(cluster)?;
     cluster.attempt("repository check offsite")?;
     cures::check(cluster)?;
     cluster.verified.clear();
     cluster.insist("repository check offsite").map(drop)
+}
+
+/// Deletes a file of a repository through its server, which caches the listings of its folders.
+fn delete(location: &str, file: &Path) -> Result<()> {
+    let parts = location.trim_start_matches("s3:").split_once(BUCKET);
+    let (endpoint, prefix) = parts.context("the location has no bucket")?;
+    let output = Command::new(tool("rclone")?)
+        .env_clear()
+        .args(["deletefile", "--config=", "--s3-provider=Other"])
+        .args(["--s3-endpoint", endpoint, "--s3-access-key-id", ACCESS_KEY])
+        .args(["--s3-secret-access-key", SECRET_KEY])
+        .arg(format!(":s3:{BUCKET}{prefix}/{}", file.display()))
+        .output()?;
+    ensure!(output.status.success(), "rclone failed: {output:?}");
+    Ok(())
 }
 
 /// Deletes the database's files, and kills its task. It may continue only with a copy.

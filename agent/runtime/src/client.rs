@@ -6,7 +6,7 @@ use crate::freeze::Freezes;
 use crate::lease::{self, BootMs};
 use crate::read_only_program::ReadOnlyProgram;
 use crate::spec::validate_id;
-use crate::written_folders::Folders;
+use crate::start_hold::Held;
 use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -59,7 +59,7 @@ pub(crate) struct Shared {
     pub log_reader_permits: Arc<Semaphore>,
     pub freezes: Freezes,
     /// Folders on which no container may start.
-    pub held_folders: watch::Sender<Vec<Arc<Folders>>>,
+    pub held_folders: watch::Sender<Vec<Arc<Held>>>,
 }
 
 impl Runtime {

@@ -8,6 +8,7 @@ use crate::oci;
 use crate::written_folders::Folders;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::SemaphorePermit;
 
@@ -18,13 +19,27 @@ const STARTS_WAIT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct StartHold {
     runtime: Runtime,
-    folders: Arc<Folders>,
+    held: Arc<Held>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Held {
+    folders: Folders,
+    is_awaited: AtomicBool,
+}
+
+impl StartHold {
+    /// Returns true once a container has had to wait for it.
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        self.held.is_awaited.load(Ordering::Relaxed)
+    }
 }
 
 impl Drop for StartHold {
     fn drop(&mut self) {
         let held = &self.runtime.0.held_folders;
-        held.send_modify(|held| held.retain(|other| !Arc::ptr_eq(other, &self.folders)));
+        held.send_modify(|held| held.retain(|other| !Arc::ptr_eq(other, &self.held)));
     }
 }
 
@@ -74,10 +89,13 @@ impl Runtime {
     pub async fn hold_starts(&self, folders: &[PathBuf]) -> Result<StartHold> {
         let hold = StartHold {
             runtime: self.clone(),
-            folders: Arc::new(locate(folders).await?),
+            held: Arc::new(Held {
+                folders: locate(folders).await?,
+                is_awaited: AtomicBool::new(false),
+            }),
         };
         let held = &self.0.held_folders;
-        held.send_modify(|held| held.push(hold.folders.clone()));
+        held.send_modify(|held| held.push(hold.held.clone()));
         let all = self.0.start_permits.acquire_many(STARTS_MAX as u32);
         drop(tokio::time::timeout(STARTS_WAIT, all).await);
         Ok(hold)
@@ -104,12 +122,14 @@ impl Runtime {
     }
 }
 
-async fn would_write(config: &oci::Spec, held: Vec<Arc<Folders>>) -> Result<bool> {
+async fn would_write(config: &oci::Spec, held: Vec<Arc<Held>>) -> Result<bool> {
     let mounts = config.mounts().clone().unwrap_or_default();
     run_blocking(move || {
-        held.iter().try_fold(false, |found, folders| {
-            let writes = folders.would_be_written_by(&mounts);
-            Ok(found || writes.context(|| "can't read the mounts of the node".to_owned())?)
+        held.iter().try_fold(false, |found, held| {
+            let writes = held.folders.would_be_written_by(&mounts);
+            let writes = writes.context(|| "can't read the mounts of the node".to_owned())?;
+            held.is_awaited.fetch_or(writes, Ordering::Relaxed);
+            Ok(found || writes)
         })
     })
     .await

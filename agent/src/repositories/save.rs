@@ -46,6 +46,10 @@ pub(super) async fn run(
             let backup = new_backup(node, &request, &[part], rpc::now())?;
             let uploaded = dump::save(node, &link, (&part.name, command), backup, reporter).await?;
             saved.save_ms = millis(start.elapsed());
+            if !is_folder(&part.name) {
+                let files = node.volumes.mountpoint(&part.name);
+                rpc::blocking(|| node.volumes.mark_files(&part.name, &files));
+            }
             (saved.warnings).extend(uploaded.warnings.iter().map(|it| link.named(it)));
             uploaded.snapshot
         }

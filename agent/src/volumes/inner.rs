@@ -7,13 +7,15 @@ use super::seed::{find_seed, is_empty};
 use super::slots::SlotDir;
 use super::{VolumeError, VolumeRecord, Volumes, in_root};
 use api::model::{Mount, covering_volume};
-use std::fs;
+use std::fs::{self, File};
 use std::io;
-use std::path::Path;
+use std::path::{Component, Path, PathBuf};
 use std::time::SystemTime;
 
 /// Directory beside a volume's files, in which a folder is prepared before its rename.
 const SCRATCH: &str = "_inner";
+/// The same for files that are set aside.
+const HIDDEN: &str = "_hidden";
 
 impl Volumes {
     /// Returns the volumes of an image that a task keeps outside its named volumes.
@@ -37,8 +39,10 @@ impl Volumes {
             return Ok(());
         };
         let inside = Path::new(target).strip_prefix(&mount.target);
-        let Some((parent, last)) = inside.ok().and_then(|it| it.parent().zip(it.file_name()))
-        else {
+        let inside = inside.unwrap_or(Path::new(""));
+        let is_normal = !inside.components().any(|it| it == Component::ParentDir);
+        let parts = inside.parent().zip(inside.file_name());
+        let Some((parent, last)) = parts.filter(|_| is_normal) else {
             return Ok(());
         };
         // Containers can place links in the volume.
@@ -57,9 +61,26 @@ impl Volumes {
                 Ok(_) => return Ok(()),
                 Err(_) => false,
             };
-            let outside = slot.last_files(target);
+            let set_aside = |files: &Path| {
+                // With the volume's layout, the copy can be put back, and a link stays inside it.
+                let dir = self.dir_of(name).join(HIDDEN);
+                let to = data_path(&dir).join(inside);
+                create_parent(name, &dir)?;
+                let created = to.parent().map_or(Ok(()), fs::create_dir_all);
+                (created.and_then(|()| fs::rename(files, &to))).map_err(failed())?;
+                let reason =
+                    format!("older files at {target}, which the image declares as a volume");
+                self.rename_aside(name, &dir, VolumeRecord::default(), &reason)
+            };
+            let mut outside = slot.last_files(target);
             // A slot keeps its files on a node that its service has left since.
-            let outside = outside.filter(|it| !has_files || last_change(it) > last_change(&place));
+            let is_older = |it: &mut PathBuf| has_files && last_change(it) <= last_change(&place);
+            if let Some(older) = outside.take_if(is_older)
+                && last_change(&older).is_some()
+                && let Err(error) = set_aside(&older)
+            {
+                tracing::warn!(%error, "the older files stay in {}", older.display());
+            }
             let seed = || {
                 find_seed(rootfs, target).filter(|it| {
                     !has_files && (!place.exists() || is_empty(it).is_ok_and(|is| !is))
@@ -71,22 +92,19 @@ impl Volumes {
                     created => created.map_err(failed()),
                 };
             };
-            let scratch = self.dir_of(name).join(SCRATCH);
             if has_files {
-                create_parent(name, &scratch)?;
-                fs::rename(&place, data_path(&scratch)).map_err(failed())?;
-                let reason = format!("files at {target} that a volume of the image had hidden");
-                self.rename_aside(name, &scratch, VolumeRecord::default(), &reason)?;
+                set_aside(&place)?;
             }
-            match outside.map(|files| fs::rename(files, &place)) {
-                Some(Ok(())) => return Ok(()),
-                Some(Err(error)) if error.kind() != io::ErrorKind::CrossesDevices => {
-                    return Err(failed()(error));
-                }
-                _ => {}
-            }
+            // A copy, because a release without the named volume may return.
+            let scratch = self.dir_of(name).join(SCRATCH);
             remove_all(name, &scratch)?;
-            let copy = open_or_create(name, &scratch, Some(&files), || Ok(()))?;
+            let sync = || {
+                let synced = File::open(&scratch).and_then(|dir| Ok(nix::unistd::syncfs(&dir)?));
+                synced.map_err(failed())
+            };
+            // Without room for it, the files themselves move.
+            let copy = open_or_create(name, &scratch, Some(&files), sync)
+                .or_else(|error| outside.ok_or(error))?;
             fs::rename(copy, &place).map_err(failed())?;
             remove_all(name, &scratch)
         })

@@ -73,7 +73,12 @@ impl Source {
             rpc::now(),
         )?;
         if self.is_rehearsal {
-            restored.rehearse(rpc::now())?;
+            for name in restored.rehearse(rpc::now())? {
+                let text = format!(
+                    "leaving out service {name}: it would write to the real cluster's network storage"
+                );
+                say(steps, &text).await;
+            }
         }
         Ok(())
     }

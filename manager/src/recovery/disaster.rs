@@ -12,7 +12,7 @@ use api::state::{Op, State, Transaction};
 use futures_util::future::join_all;
 use raft_store::recover::NewStore;
 use scheduler::volumes::backups::{current_copies, writers};
-use scheduler::volumes::{observe, plugin_of, policies, put};
+use scheduler::volumes::{observe, plugin_of, policies, put, writes_remotely};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -93,18 +93,18 @@ impl Restored {
     }
 
     /// Cuts the cluster off from the original, which still runs: it calls none of its machines, saves no scheduled backups,
-    /// and sends no alerts. Call it after [`Self::await_data`].
+    /// and sends no alerts. Removes the services that would write to its network storage, and returns their names. Call it
+    /// after [`Self::await_data`].
     ///
     /// # Errors
     /// If the state refuses a change.
-    pub fn rehearse(&mut self, at: Timestamp) -> Result<(), RecoverError> {
-        self.apply(
-            self.former_nodes()
-                .into_iter()
-                .map(Op::RemoveNode)
-                .collect(),
-            at,
-        )?;
+    pub fn rehearse(&mut self, at: Timestamp) -> Result<Vec<String>, RecoverError> {
+        let services = self.fresh.tables.services.iter();
+        let (mut ops, names): (Vec<_>, Vec<_>) = (services.filter(|it| writes_remotely(it)))
+            .map(|it| (Op::RemoveService(it.id), it.spec.name.clone()))
+            .unzip();
+        ops.extend(self.former_nodes().into_iter().map(Op::RemoveNode));
+        self.apply(ops, at)?;
         let tables = &mut self.fresh.tables;
         if let Some(cluster) = &mut tables.cluster {
             let recovery = &mut Arc::make_mut(cluster).recovery;
@@ -116,7 +116,7 @@ impl Restored {
             policies.for_each(|policy| policy.backup = None);
         }
         (tables.records).retain(|record| record.body.kind() != RecordKind::Alert);
-        Ok(())
+        Ok(names)
     }
 
     fn apply(&mut self, ops: Vec<Op>, at: Timestamp) -> Result<(), RecoverError> {

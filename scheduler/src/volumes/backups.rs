@@ -105,10 +105,23 @@ impl<'a> Parts<'a> {
     /// Returns a volume and all that its writers on a node write, directly or through the writers of those.
     #[must_use]
     pub fn of(state: &State, observed: &Observed<'a>, name: &str, on: NodeId, binds: bool) -> Self {
+        let is_dumped = has_dump(policies(state).get(name).copied());
+        Self::of_kind(state, observed, (name, on), binds, is_dumped)
+    }
+
+    /// Like [`Self::of`], for a dump or for files, whatever the volume's policy says.
+    #[must_use]
+    pub fn of_kind(
+        state: &State,
+        observed: &Observed<'a>,
+        (name, on): (&str, NodeId),
+        binds: bool,
+        is_dumped: bool,
+    ) -> Self {
         let policies = policies(state);
         let node = state.nodes().get(&on).map(AsRef::as_ref);
         let mut parts = Self {
-            is_dumped: has_dump(policies.get(name).copied()),
+            is_dumped,
             ..Self::default()
         };
         let mut seen = BTreeSet::from([name.to_owned()]);

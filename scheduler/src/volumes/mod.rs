@@ -25,6 +25,7 @@ pub mod standby;
 pub use demand::Demand;
 pub use forget::{after_recovery, forget};
 pub use hidden::hidden_data;
+pub use mounts::writes_remotely;
 pub use mounts::{Data, SlotRef, replicas_share};
 pub(crate) use mounts::{has_data, is_data_on, is_held};
 pub use observe::{Observed, observe};

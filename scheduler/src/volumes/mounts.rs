@@ -57,6 +57,21 @@ fn source(mount: &Mount) -> Option<&str> {
     (is_folder(path) && !is_system).then_some(path)
 }
 
+/// Returns true if a service writes to storage that other machines reach too: a network share, or a plugin's volume.
+#[must_use]
+pub fn writes_remotely(service: &Service) -> bool {
+    let is_local = |kind: &String| {
+        ["tmpfs", "none"]
+            .iter()
+            .chain(&LOCAL_TYPES)
+            .any(|it| it == kind)
+    };
+    service.spec.template.container.mounts.iter().any(|mount| {
+        !mount.read_only
+            && (mount.has_plugin() || !mount.options.driver_opts.get("type").is_none_or(is_local))
+    })
+}
+
 /// Returns true if the tasks of a template mount files that differ between nodes.
 pub(crate) fn has_data(template: &TaskTemplate) -> bool {
     template

@@ -183,7 +183,7 @@ impl<'a> Capture<'a> {
         }
     }
 
-    fn stopped_max(&self) -> Duration {
+    pub fn stopped_max(&self) -> Duration {
         (self.options.pause_max).map_or(STOPPED_MAX, |_| self.pause_max)
     }
 

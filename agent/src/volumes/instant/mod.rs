@@ -25,7 +25,7 @@ pub(crate) use source::Source;
 use super::Volumes;
 use api::model::{ServiceId, Timestamp};
 use capture::Capture;
-use in_place::InPlace;
+use in_place::{InPlace, TooSlow};
 use runtime::{ExecSession, Runtime};
 use staging::{Staging, StagingArea};
 use std::path::PathBuf;
@@ -111,12 +111,14 @@ pub(crate) struct Instants {
     runtime: Runtime,
     volumes: Volumes,
     area: Arc<StagingArea>,
+    too_slow: TooSlow,
 }
 
 impl Instants {
     pub fn new(runtime: Runtime, volumes: Volumes) -> Self {
         Self {
             area: Arc::new(StagingArea::new(volumes.dir())),
+            too_slow: TooSlow::default(),
             runtime,
             volumes,
         }
@@ -173,6 +175,9 @@ impl Instants {
         .await??;
         let capture = Capture::new(&self.runtime, &opened, &stagings, &options, &cancel);
         let captured = async {
+            if lack.is_some() && !options.stop.is_empty() {
+                (self.too_slow).check(source::describe(&opened), capture.stopped_max())?;
+            }
             for hook in &options.before {
                 let ran = cancel.run_until_cancelled(hook.run(&self.runtime, Duration::ZERO));
                 ran.await.ok_or(InstantError::Cancelled)??;
@@ -200,7 +205,8 @@ impl Instants {
                         sources: opened,
                         since: tokio::time::Instant::now(),
                         limit,
-                        _hold: hold,
+                        hold,
+                        too_slow: self.too_slow.clone(),
                     }),
                     _stagings: stagings,
                 });

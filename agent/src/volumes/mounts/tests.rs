@@ -82,8 +82,17 @@ fn an_image_volume_below_a_named_one_is_in_it_and_takes_its_former_files_along()
         );
         assert!(node.data("db").join("data/rows").exists());
         let names = node.volumes.names_with_data();
-        assert!(names.len() == 2 && node.data(&names[1]).join("sample").exists());
+        assert!(names.len() == 2 && node.data(&names[1]).join("data/sample").exists());
     }
+    // A release without the named volume finds its files. They lose against later ones, and are kept.
+    assert!(former.join("rows").exists());
+    let later = std::time::SystemTime::now() + std::time::Duration::from_mins(1);
+    let newer = File::create(node.data("db").join("data/newer"));
+    newer.unwrap().set_modified(later).unwrap();
+    node.prepare(&mounts, &["/lib/data"]).unwrap();
+    let names = node.volumes.names_with_data();
+    assert!(node.data("db").join("data/newer").exists());
+    assert!(node.data(&names[2]).join("data/rows").exists());
 
     fs::remove_dir_all(node.data("db").join("data")).unwrap();
     fs::write(node.data("db").join("other"), "").unwrap();

@@ -59,22 +59,23 @@ pub fn expired<'a>(series: &'a [Snapshot], keep: Keep, zone: &TimeZone) -> Vec<&
         .collect()
 }
 
-/// Returns the snapshot that has to stay because `path` now has less than half of its files or
-/// bytes. That is the one that is `held` already, or else the previous one.
+/// Returns the snapshots that have to stay because `path` now has less than half of their files or
+/// bytes: of those that are `held` already, and the previous one.
 ///
 /// Each backup records the result, because in a thinned series a slow decline looks sudden too.
 pub fn before_loss<'a>(
     series: &'a [Snapshot],
-    held: Option<&String>,
+    held: &BTreeSet<(String, String)>,
     path: &str,
     now: Size,
-) -> Option<&'a Snapshot> {
-    let held = series.iter().find(|old| Some(&old.id) == held);
+) -> Vec<&'a Snapshot> {
+    let held = (series.iter()).filter(|old| held.contains(&(path.to_owned(), old.id.clone())));
     let previous = (series.iter()).rfind(|old| old.paths.iter().any(|own| own == path));
     let is_larger = |old: &Size| {
         old.bytes > now.bytes.saturating_mul(2) || old.files > now.files.saturating_mul(2)
     };
-    (held.into_iter().chain(previous)).find(|old| old.sizes.get(path).is_some_and(is_larger))
+    let all = held.chain(previous);
+    Vec::from_iter(all.filter(|old| old.sizes.get(path).is_some_and(is_larger)))
 }
 
 #[cfg(test)]
@@ -116,6 +117,20 @@ mod tests {
             sizes: [].into(),
         };
         times.into_iter().enumerate().map(snapshot).collect()
+    }
+
+    #[test]
+    fn a_second_loss_holds_its_own_snapshot_too() {
+        let (mut series, path) = (series(), "/volumes/db");
+        let size = |bytes| Size { files: 1, bytes };
+        series[0].sizes.insert(path.into(), size(100));
+        series[7].sizes.insert(path.into(), size(40));
+        let held = [(path.to_owned(), "0".to_owned())].into();
+        let ids = |bytes| {
+            let old = before_loss(&series, &held, path, size(bytes));
+            old.iter().map(|it| &*it.id).collect::<String>()
+        };
+        assert_eq!([ids(60), ids(40), ids(0)], ["", "0", "07"]);
     }
 
     fn kept(series: &[Snapshot], keep: Keep, zone: &TimeZone) -> String {

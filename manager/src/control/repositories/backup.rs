@@ -95,7 +95,18 @@ impl Backup {
     ) -> Result<Self, Refusal> {
         let title = data_title(name);
         let refuse = |reason: String| Refusal::first(format!("can't back up {title}: {reason}"));
-        let mut parts = Parts::of(state, observed, name, node, options.binds);
+        let runner = backups::command_service(state, observed, name, &options).map_err(refuse)?;
+        // The files of a service without tasks are at rest.
+        let runner = runner.filter(|service| service.spec.mode.replicas() != Some(0));
+        if runner.is_none() {
+            (options.before, options.after, options.dump) = Default::default();
+        }
+        let is_dumped = !options.dump.is_empty();
+        if let Some(holder) = repository.node.filter(|_| is_dumped) {
+            // It lists the snapshots, and would leave the dumps out.
+            super::check_release(state, holder)?;
+        }
+        let mut parts = Parts::of_kind(state, observed, (name, node), options.binds, is_dumped);
         if let Some(reason) = parts.obstacle(state, observed, node) {
             return Err(refuse(reason));
         }
@@ -106,12 +117,6 @@ impl Backup {
             "" => name.to_owned(),
             copy => format!("{name}@{copy}"),
         };
-        let runner = backups::command_service(state, observed, name, &options).map_err(refuse)?;
-        // The files of a service without tasks are at rest.
-        let runner = runner.filter(|service| service.spec.mode.replicas() != Some(0));
-        if runner.is_none() {
-            (options.before, options.after, options.dump) = Default::default();
-        }
         let copies = [(name.to_owned(), copy)].into_iter().chain(parts.copies);
         let left_out = parts.left_out.iter();
         Ok(Self {

@@ -106,8 +106,23 @@ pub(super) fn start(
 }
 
 /// Names a standby that has the data of a lost copy, with the command that continues there.
-pub(super) fn standby_choice(volume: &ClusterVolume, lost: &VolumeCopy) -> Option<String> {
-    let standbys = volume.standbys.iter().filter(|it| it.has_data_of(lost.id));
+pub(super) fn standby_choice(
+    state: &State,
+    volume: &ClusterVolume,
+    lost: &VolumeCopy,
+) -> Option<String> {
+    let is_given_up = |node: &api::model::Node| {
+        node.status.state == NodeState::Down
+            && node.spec.availability == api::model::Availability::Drain
+    };
+    let is_left = |id| {
+        state
+            .nodes()
+            .get(&id)
+            .is_some_and(|node| !is_given_up(node))
+    };
+    let standbys =
+        (volume.standbys.iter()).filter(|it| it.has_data_of(lost.id) && is_left(it.node));
     let standby = standbys.max_by_key(|it| it.taken_at)?;
     let since = standby
         .taken_at
@@ -168,7 +183,7 @@ impl<'a> Planner<'a> {
         let lost = volume.zip(from).and_then(|(volume, from)| {
             let copy = volume.copy_on(from)?;
             let is_lost = self.is_down(from) || copy.state == CopyState::Missing;
-            standby_choice(volume, copy).filter(|_| is_lost)
+            standby_choice(self.state, volume, copy).filter(|_| is_lost)
         });
         notes.extend(lost.map(|choice| {
             format!("Warning: {choice}, after Ctrl-C; the restore sets that copy aside")
@@ -276,7 +291,8 @@ impl<'a> Planner<'a> {
         };
         // The slots of a lost node must not take over the copy of others.
         if let Some((other, there)) = on_node.filter(|(it, _)| it != own)
-            && self.observed.volumes[name].slots_on(found.node).count() > 0
+            && (self.observed.volumes.get(name))
+                .is_some_and(|it| it.slots_on(found.node).count() > 0)
         {
             return Err(Refusal::first(format!(
                 "node {} has the copy of {other}, and can't have that of {own} too; choose another node",

@@ -83,7 +83,7 @@ pub(super) fn plan(
                 && volume.awaited.iter().all(|it| it.from != Some(copy.node))
         });
         obstacles.extend(without_backup.map(|it| {
-            let choice = standby_choice(&volume, it);
+            let choice = standby_choice(state, &volume, it);
             format!(
                 "{title} of {}: {}",
                 it.hostname,
@@ -124,7 +124,7 @@ fn start(
     let volume = &observed.volumes[name];
     let snapshot = snapshot_of(state, (name, awaited), listings);
     let lost = awaited.from.and_then(|from| volume.copy_on(from));
-    if let Some(choice) = lost.and_then(|lost| standby_choice(volume, lost)) {
+    if let Some(choice) = lost.and_then(|lost| standby_choice(state, volume, lost)) {
         let backup = snapshot.ok().map(snapshots::title);
         let backup = backup
             .map(|title| format!("; `clusterctl volume restore {name}` takes {title} instead"));
@@ -187,7 +187,10 @@ fn snapshot_of<'l>(
     let all = || listings.values().flatten().flatten().filter(is_wanted);
     let own = all().filter(|it| snapshots::generation(state, it).is_some());
     let best = snapshots::preferred(state, name, own);
-    let rivals = all().filter(|it| snapshots::generation(state, it).is_none());
+    // A later snapshot of this cluster is empty, which may be right or a loss.
+    let of_best = best.and_then(|best| snapshots::generation(state, best));
+    let rivals =
+        all().filter(|it| snapshots::generation(state, it).is_none_or(|it| Some(it) >= of_best));
     let rival = rivals.max_by_key(|it| it.at);
     if let Some(rival) = rival.filter(|rival| best.is_none_or(|best| rival.at > best.at)) {
         let titles = Vec::from_iter(best.into_iter().chain([rival]).map(snapshots::title));

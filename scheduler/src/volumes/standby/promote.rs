@@ -120,7 +120,14 @@ pub fn blocker(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> Option<
     }
     if let Some((cause, cure)) = hidden_data(state, set.group.services.values().copied(), set.home)
     {
-        return Some(format!("{cause}; {cure}"));
+        return Some(
+            match down_node(state, set.home).map(|it| &it.description.hostname) {
+                Some(home) => format!(
+                    "{cause}; bring node {home} back, or give those files up with `clusterctl node rm --force {home}`"
+                ),
+                None => format!("{cause}; {cure}"),
+            },
+        );
     }
     let home = &down_node(state, set.home)?.description.hostname;
     set.group.volumes.iter().find_map(|name| {

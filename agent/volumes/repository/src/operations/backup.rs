@@ -1,6 +1,6 @@
 //! Saves folders or a stream as one snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
@@ -65,10 +65,10 @@ pub(super) fn backup(session: &Session, mut request: Backup) -> Result<Saved> {
         file.tree = with_size(session, file.tree, bytes)?;
         sizes.insert(stream.path, Size { files: 1, bytes });
     }
-    let mut held = BTreeMap::new();
+    let mut held = BTreeSet::new();
     for (path, &size) in &sizes {
-        let old = keep::before_loss(&series.snapshots, series.held.get(path), path, size);
-        held.extend(old.map(|old| (path.clone(), old.id.clone())));
+        let old = keep::before_loss(&series.snapshots, &series.held, path, size);
+        held.extend(old.iter().map(|old| (path.clone(), old.id.clone())));
     }
     let record = serde_json::to_string(&Record { sizes, held }).expect("valid JSON");
     request.metadata.insert(RECORD_KEY.to_owned(), record);

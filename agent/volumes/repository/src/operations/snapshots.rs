@@ -1,6 +1,6 @@
 //! Reads snapshots. Cluster and group are tags, so that `restic snapshots --tag` selects by them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use rustic_core::FileType;
@@ -73,8 +73,8 @@ fn decode(session: &Session, id: &SnapshotId, content: &[u8]) -> Option<Snapshot
 #[derive(Default, Serialize, Deserialize)]
 pub struct Record {
     pub sizes: BTreeMap<String, Size>,
-    /// By path, the ID of the snapshot from [`crate::keep::before_loss`].
-    pub held: BTreeMap<String, String>,
+    /// Paths and IDs of the snapshots from [`crate::keep::before_loss`].
+    pub held: BTreeSet<(String, String)>,
 }
 
 fn metadata(file: &SnapshotFile) -> (BTreeMap<String, String>, Option<Record>) {
@@ -89,7 +89,7 @@ pub(super) struct Series {
     pub files: Vec<SnapshotFile>,
     pub snapshots: Vec<Snapshot>,
     /// [`Record::held`], from the newest record of each path.
-    pub held: BTreeMap<String, String>,
+    pub held: BTreeSet<(String, String)>,
 }
 
 impl Series {
@@ -98,9 +98,9 @@ impl Series {
         let mut all: Vec<_> = readable.map(|file| (describe(&file), file)).collect();
         all.retain(|(one, _)| one.cluster == cluster && one.group == group);
         all.sort_by_key(|(one, file)| (one.time, file.id));
-        let mut held = BTreeMap::new();
+        let mut held = BTreeSet::new();
         for record in all.iter().filter_map(|(_, file)| metadata(file).1) {
-            held.retain(|path, _| !record.sizes.contains_key(path));
+            held.retain(|(path, _): &(String, String)| !record.sizes.contains_key(path));
             held.extend(record.held);
         }
         let (snapshots, files) = all.into_iter().unzip();

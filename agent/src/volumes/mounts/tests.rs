@@ -74,18 +74,20 @@ fn an_image_volume_below_a_named_one_is_in_it_and_takes_its_former_files_along()
     fs::create_dir_all(&former).unwrap();
     fs::write(former.join("rows"), "").unwrap();
     slot.record(&mounts, &inner, Vec::new()).unwrap();
-    node.slot = Some(slot);
+    node.slot = Some(slot.clone());
     for _ in 0..2 {
         assert_eq!(
             node.prepare(&mounts, &["/lib/data"]).unwrap().binds.len(),
             1
         );
+        slot.record(&mounts, &[], Vec::new()).unwrap();
         assert!(node.data("db").join("data/rows").exists());
         let names = node.volumes.names_with_data();
         assert!(names.len() == 2 && node.data(&names[1]).join("data/sample").exists());
     }
     // A release without the named volume finds its files. They lose against later ones, and are kept.
     assert!(former.join("rows").exists());
+    slot.record(&mounts, &inner, Vec::new()).unwrap();
     let later = std::time::SystemTime::now() + std::time::Duration::from_mins(1);
     let newer = File::create(node.data("db").join("data/newer"));
     newer.unwrap().set_modified(later).unwrap();

@@ -202,10 +202,12 @@ fn the_snapshot_before_a_sudden_loss_stays_until_the_data_is_back() -> Result<()
     let (_, between, full) = (save(2500)?, save(1500)?, save(1000)?);
     fixture.run(prune(&[&between]))?;
     assert_eq!(fixture.run(keep_last())?.kept, 1);
-    for bytes in [100, 0, 499] {
+    // The fall to 0 is a second loss.
+    for (bytes, kept) in [(100, 2), (0, 3), (499, 2)] {
         save(bytes)?;
         let forgotten = fixture.run(keep_last())?;
-        assert_eq!((forgotten.held, forgotten.kept), (held(&full), 2));
+        assert!(forgotten.held.contains(&held(&full)[0]));
+        assert_eq!(forgotten.kept, kept);
     }
     save(500)?;
     assert_eq!(fixture.run(keep_last())?.kept, 1);

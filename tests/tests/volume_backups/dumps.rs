@@ -70,7 +70,7 @@ fn dump_under_writes(node: Shell<'_>, database: &Database) -> Result<()> {
         "services: {{db: {service}}}\n{}",
         volumes(database.dump)
     ))?;
-    let sql = |text: &str| format!("echo '{text}' | c exec -i s_db {client}");
+    let sql = |text: &str| format!("echo '{text}' | c exec -i s_db {client} 2>/dev/null");
     node.prints_soon(&sql("select 41 + 1;"), "42")?;
     node.ok(&sql(&format!(
         "{schema} create table s.a (n int); create table s.b (n int);"

@@ -2,7 +2,7 @@
 
 use super::create;
 use crate::shell::{Shell, on_own_disks};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use cluster_tests::paths;
 
 fn volumes(dump: &str) -> String {
@@ -70,7 +70,7 @@ fn dump_under_writes(node: Shell<'_>, database: &Database) -> Result<()> {
         "services: {{db: {service}}}\n{}",
         volumes(database.dump)
     ))?;
-    let sql = |text: &str| format!("echo '{text}' | c exec -i s_db {client} 2>/dev/null");
+    let sql = |text: &str| format!("echo '{text}' | c exec -i s_db {client}");
     node.prints_soon(&sql("select 41 + 1;"), "42")?;
     node.ok(&sql(&format!(
         "{schema} create table s.a (n int); create table s.b (n int);"
@@ -81,7 +81,8 @@ fn dump_under_writes(node: Shell<'_>, database: &Database) -> Result<()> {
     ))?;
     let count = sql("select count(*) from s.a;");
     node.prints_soon(&format!("test $({count}) -gt 100"), "")?;
-    let before: u64 = node.ok(&count)?.parse()?;
+    let before = node.ok(&count)?;
+    let before: u64 = before.parse().context(before)?;
     node.prints("c volume backup s_data", "with the dump of s_data")?;
     node.ok("c service scale s_db=0")?;
     node.prints_soon("c stack rm s || true; c volume rm s_data", "s_data")?;
@@ -93,7 +94,7 @@ fn dump_under_writes(node: Shell<'_>, database: &Database) -> Result<()> {
         node.ok(&sql("select count(*) from s.b;"))?,
     );
     ensure!(
-        a == b && a.parse::<u64>()? >= before,
+        a == b && a.parse::<u64>().is_ok_and(|rows| rows >= before),
         "{a} and {b} rows, after {before}"
     );
     Ok(())

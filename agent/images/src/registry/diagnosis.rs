@@ -5,8 +5,8 @@ use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error as TlsError};
 
-use super::verifier::UntrustedCa;
 use crate::error::root_cause;
+use server_trust::UntrustedCa;
 
 const KEYS: &str =
     "its keys: RSA of 2048 to 8192 bits, ECDSA P-256 and P-384, and Ed25519 are supported";

@@ -8,7 +8,6 @@ mod redirect;
 mod retry;
 mod token;
 mod transport;
-mod verifier;
 
 pub use account::{login, search};
 pub(crate) use client::{READ_TIMEOUT, Registry};

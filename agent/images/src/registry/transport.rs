@@ -16,8 +16,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::diagnosis::tls_error;
 use super::options::PullOptions;
-use super::verifier::Trusted;
 use crate::error::{Error, Result};
+use server_trust::Trusted;
 
 const USER_AGENT: &str = concat!("clusterd/", env!("CARGO_PKG_VERSION"));
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -97,7 +97,8 @@ fn verifying(
         ))
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = Trusted::new(trusted, provider.clone()).map_err(failed)?;
+    let system = rustls_native_certs::load_native_certs().certs;
+    let verifier = Trusted::new(trusted, system, provider.clone()).map_err(failed)?;
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(failed)?

@@ -5,7 +5,6 @@ mod s3;
 mod s3_client;
 mod s3_errors;
 mod s3_transport;
-mod verifier;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -7,13 +7,12 @@ use std::time::Duration;
 use object_store::RetryConfig;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use rustls::client::WebPkiServerVerifier;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
+use server_trust::Trusted;
 
 use super::s3_transport::Transport;
-use super::verifier::Trusted;
 use crate::error::{Error, ErrorKind, Result};
 use crate::location::{Bucket, is_metadata_address};
 use crate::request::Access;
@@ -77,25 +76,19 @@ fn tls(bucket: &Bucket, ca: &str) -> Result<ClientConfig> {
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(invalid)?;
-    let mut roots = RootCertStore::empty();
     if ca.is_empty() {
+        let mut roots = RootCertStore::empty();
         if bucket.endpoint.starts_with("https:") {
             roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
         }
         return Ok(builder.with_root_certificates(roots).with_no_client_auth());
     }
     let certificates = CertificateDer::pem_slice_iter(ca.as_bytes()).map_while(Result::ok);
-    let certificates: Vec<_> = certificates.collect();
-    roots.add_parsable_certificates(certificates.iter().cloned());
-    let chains = (WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build())
+    let verifier = Trusted::new(certificates.collect(), Vec::new(), provider)
         .map_err(|_| invalid("the CA is not a certificate in PEM format"))?;
-    let verifier = Arc::new(Trusted {
-        certificates,
-        chains,
-    });
     Ok((builder
         .dangerous()
-        .with_custom_certificate_verifier(verifier))
+        .with_custom_certificate_verifier(Arc::new(verifier)))
     .with_no_client_auth())
 }
 

@@ -1,4 +1,4 @@
-//! Verifies the certificate of a registry.
+//! Verifies the certificate of a registry or an S3 server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,26 +17,29 @@ use x509_parser::time::ASN1Time;
 /// Refusal of a server certificate that is a CA's and not among the trusted ones.
 #[derive(Debug, thiserror::Error)]
 #[error("its certificate is self-signed or marked as a CA, and is not trusted")]
-pub(super) struct UntrustedCa;
+pub struct UntrustedCa;
 
 /// Accepts a certificate that is trusted itself, or that a trusted one has issued.
 #[derive(Debug)]
-pub(super) struct Trusted {
+pub struct Trusted {
     certificates: Vec<CertificateDer<'static>>,
     chains: Arc<WebPkiServerVerifier>,
 }
 
 impl Trusted {
-    /// Trusts `certificates` and those of this machine.
+    /// Trusts the user's `certificates`, and those of `system` that can be read.
+    ///
+    /// # Errors
+    /// If one of the user's is invalid, or there is none at all.
     pub fn new(
         mut certificates: Vec<CertificateDer<'static>>,
+        system: Vec<CertificateDer<'static>>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
         for certificate in &certificates {
             roots.add(certificate.clone())?;
         }
-        let system = rustls_native_certs::load_native_certs().certs;
         roots.add_parsable_certificates(system.iter().cloned());
         certificates.extend(system);
         let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider)
@@ -140,7 +143,7 @@ mod tests {
     fn a_trusted_certificate_needs_the_right_name_and_dates() {
         let (own, other) = (self_signed(), self_signed());
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let trusted = Trusted::new(vec![own.clone()], provider).unwrap();
+        let trusted = Trusted::new(vec![own.clone()], Vec::new(), provider).unwrap();
         let verify = |certificate: &CertificateDer<'_>, name: &'static str, year: u64| {
             let now = UnixTime::since_unix_epoch(Duration::from_secs((year - 1970) * 31_557_600));
             trusted.verify_server_cert(certificate, &[], &name.try_into().unwrap(), &[], now)

@@ -15,13 +15,33 @@ impl Volumes {
         name: &str,
         reason: &str,
     ) -> Result<Option<String>, VolumeError> {
+        self.set_aside_as(name, self.free_aside_name(name), reason)
+    }
+
+    /// Returns the name for the next copy of a volume that is set aside.
+    pub(super) fn free_aside_name(&self, name: &str) -> String {
+        let mut at = rpc::now();
+        while self.dir_of(&aside_name(name, at)).exists() {
+            at = at.plus_ms(1_000);
+        }
+        aside_name(name, at)
+    }
+
+    /// Like [`Self::set_aside_locked`], with a name from [`Self::free_aside_name`].
+    pub(super) fn set_aside_as(
+        &self,
+        name: &str,
+        new_name: String,
+        reason: &str,
+    ) -> Result<Option<String>, VolumeError> {
         check_name(name)?;
         let dir = self.dir_of(name);
         let Some(record) = self.load(name, &dir)? else {
             return Ok(None);
         };
         VolumeError::unless_used(name, &self.containers(name))?;
-        self.rename_aside(name, &dir, record, reason).map(Some)
+        self.rename_to((name, new_name), &dir, record, reason)
+            .map(Some)
     }
 
     /// Turns a directory with the layout of a volume into a copy that is set aside, and returns its name.
@@ -29,14 +49,19 @@ impl Volumes {
         &self,
         name: &str,
         dir: &Path,
+        record: VolumeRecord,
+        reason: &str,
+    ) -> Result<String, VolumeError> {
+        self.rename_to((name, self.free_aside_name(name)), dir, record, reason)
+    }
+
+    fn rename_to(
+        &self,
+        (name, new_name): (&str, String),
+        dir: &Path,
         mut record: VolumeRecord,
         reason: &str,
     ) -> Result<String, VolumeError> {
-        let mut at = rpc::now();
-        while self.dir_of(&aside_name(name, at)).exists() {
-            at = at.plus_ms(1_000);
-        }
-        let new_name = aside_name(name, at);
         let new_dir = self.dir_of(&new_name);
         let renamed = fs::rename(dir, &new_dir).and_then(|()| File::open(self.dir())?.sync_all());
         renamed.map_err(VolumeError::io(name, "rename", dir))?;

@@ -270,19 +270,22 @@ impl Volumes {
             .filter(|_| !is_folder(name))
             .map(|it| it.id);
         let is_first_attempt = !dir.join(BEGUN).exists();
-        let cleared = mark(name, &dir, BEGUN).and_then(|()| self.clear(name, &target, reason));
+        // Recorded before anything is renamed, so that an undo finds the former files also after a crash.
+        let record = |kept: Option<String>| {
+            if kept.is_none() && id.is_none() {
+                return Ok(());
+            }
+            let json = serde_json::to_vec(&Replaced { kept, id }).unwrap_or_default();
+            atomic_file::write(&dir.join(REPLACED), &json)
+                .map_err(VolumeError::io(name, "write to", &dir))
+        };
+        let cleared =
+            mark(name, &dir, BEGUN).and_then(|()| self.clear(name, &target, reason, record));
         if cleared.is_err() && is_first_attempt && target.exists() {
             // If the mark stays, the leader repeats the switch instead of undoing it.
             let _ = fs::remove_file(dir.join(BEGUN));
         }
-        let kept = cleared?;
-        if kept.is_some() || id.is_some() {
-            let json = serde_json::to_vec(&Replaced { kept, id }).unwrap_or_default();
-            // Without the record, the replaced copy stays aside after an undo.
-            if let Err(error) = atomic_file::write(&dir.join(REPLACED), &json) {
-                tracing::warn!(volume = name, %error, "can't record the copy that a restore replaces");
-            }
-        }
+        cleared?;
         let parent = target.parent().unwrap_or(&target);
         let renamed = fs::rename(staged, &target).and_then(|()| sync(parent));
         renamed.map_err(VolumeError::io(name, "create", &target))
@@ -334,24 +337,28 @@ impl Volumes {
         removed.map_err(VolumeError::io(name, "write to", &dir))
     }
 
-    /// Frees the place of a volume or folder. Returns its new name if it has files.
+    /// Frees the place of a volume or folder. First calls `record`, with its new name if it has files.
     fn clear(
         &self,
         name: &str,
         target: &Path,
         reason: &str,
-    ) -> Result<Option<String>, VolumeError> {
+        record: impl FnOnce(Option<String>) -> Result<(), VolumeError>,
+    ) -> Result<(), VolumeError> {
         if !is_folder(name) {
             let data = data_path(target);
             if data.is_dir() && !directory_is_empty(name, &data)? {
-                return self.set_aside_locked(name, reason);
+                let aside = self.free_aside_name(name);
+                record(Some(aside.clone()))?;
+                return self.set_aside_as(name, aside, reason).map(drop);
             }
             VolumeError::unless_used(name, &self.containers(name))?;
-            return remove_all(name, target).map(|()| None);
+            record(None)?;
+            return remove_all(name, target);
         }
         // A rename replaces an empty folder.
         if !target.exists() || (target.is_dir() && directory_is_empty(name, target)?) {
-            return Ok(None);
+            return Ok(());
         }
         let last = target.file_name().unwrap_or_default().to_string_lossy();
         let mut at = rpc::now();
@@ -359,8 +366,8 @@ impl Volumes {
             at = at.plus_ms(1_000);
         }
         let aside = target.with_file_name(aside_name(&last, at));
-        fs::rename(target, &aside).map_err(VolumeError::io(name, "rename", target))?;
-        Ok(Some(aside.display().to_string()))
+        record(Some(aside.display().to_string()))?;
+        fs::rename(target, &aside).map_err(VolumeError::io(name, "rename", target))
     }
 
     /// Deletes a copy that has not been switched in, and the records of one that has.
@@ -456,6 +463,17 @@ mod tests {
         assert_eq!(volumes.names_with_data(), ["db", "log"]);
         assert_eq!(read(volumes.mountpoint("db")), "former");
         assert!(volumes.has_copy("db", id) && volumes.record("db").unwrap().labels.is_empty());
+    }
+
+    #[test]
+    fn a_switch_that_cant_record_the_former_files_leaves_them_in_place() {
+        let dir = tempfile::tempdir().unwrap();
+        let volumes = with_volume(dir.path(), "db");
+        let copies = [fill(&volumes, "db", 1)];
+        fs::create_dir(volumes.restore_dir(CopyId(1)).join(REPLACED)).unwrap();
+        assert!(volumes.switch_restores(&copies, "test").is_err());
+        volumes.undo_switch(&copies).unwrap();
+        assert_eq!(read(volumes.mountpoint("db")), "former");
     }
 
     #[test]

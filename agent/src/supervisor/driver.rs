@@ -129,7 +129,9 @@ impl Driver {
             let id = assigned.task.id;
             match action {
                 Action::Report(mut status) => {
-                    status.slot_data = node.slot_dir(&assigned.task).targets();
+                    let slot = node.slot_dir(&assigned.task);
+                    status.slot_data = slot.targets();
+                    status.has_inner_volume = slot.has_inner_volume();
                     if status.state == TaskState::Running && status.message.is_empty() {
                         status.message = docker_folder_notice(&assigned.template.container.mounts)
                             .unwrap_or_default();

@@ -253,7 +253,9 @@ impl FileWork {
             let mounts = &self.launch.spec.mounts;
             let uncovered = self.volumes.uncovered(mounts, &self.launch.image.volumes);
             let recorded = slot.record(mounts, &uncovered, self.written_copies);
-            recorded.map_err(LaunchError::from)?;
+            let has_inner = uncovered.len() < self.launch.image.volumes.len();
+            (recorded.and_then(|()| slot.mark_inner_volume(has_inner)))
+                .map_err(LaunchError::from)?;
         }
         files.mounts.extend(secret_mounts(
             &self.assigned.template.payloads,

@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 
 /// Name of such a volume in errors.
 pub(super) const ANONYMOUS: &str = "(anonymous)";
+/// Empty file behind [`SlotDir::has_inner_volume`].
+const INNER: &str = "inner";
 
 /// Returns a file name that stands for a path of any length.
 pub(crate) fn name_for(path: &str) -> String {
@@ -93,6 +95,24 @@ impl SlotDir {
             .map_err(Into::into)
             .and_then(|json| fs::write(self.0.join("targets"), json));
         written.map_err(VolumeError::io(ANONYMOUS, "write to", &self.0))
+    }
+
+    /// Returns true if the slot's last task has a volume of its image inside a named volume.
+    pub(crate) fn has_inner_volume(&self) -> bool {
+        self.0.join(INNER).exists()
+    }
+
+    /// Sets the result of [`Self::has_inner_volume`].
+    pub(crate) fn mark_inner_volume(&self, has_inner: bool) -> Result<(), VolumeError> {
+        let marked = match (self.has_inner_volume(), has_inner) {
+            (false, true) => {
+                create_parent(ANONYMOUS, &self.0)?;
+                fs::write(self.0.join(INNER), "")
+            }
+            (true, false) => fs::remove_file(self.0.join(INNER)),
+            _ => Ok(()),
+        };
+        marked.map_err(VolumeError::io(ANONYMOUS, "write to", &self.0))
     }
 
     /// Takes over the volumes that an earlier release has created in a task's directory. The task may be running.

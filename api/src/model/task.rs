@@ -148,6 +148,9 @@ pub struct TaskStatus {
     /// Address on the link to its node, for a running task without networks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub link_addr: Option<Ipv4Addr>,
+    /// A named volume has the files of a volume that the image declares. A node with 0.2.0 would hide them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_inner_volume: bool,
 }
 
 /// State of a task, with the same names and order as Swarm's. It only moves forward.

@@ -7,7 +7,7 @@ use super::reasons::Reasons;
 use crate::orchestrate::{TaskRequest, dependencies};
 use crate::view::ServiceTasks;
 use crate::volumes::{waits_for, waits_for_plugin};
-use api::model::Service;
+use api::model::{LEVEL_RELEASES, Service};
 
 /// The reasons for one service's tasks.
 pub(crate) struct Refusals<'a> {
@@ -28,6 +28,13 @@ impl<'v, 'a> Placer<'v, 'a> {
 
     /// Returns why a node couldn't run a service's task even if it had the data, such as `is drained`.
     pub fn obstacle(&mut self, tasks: ServiceTasks<'v, 'a>, node: u32) -> Option<String> {
+        let level = self.view.nodes[node as usize]
+            .node
+            .description
+            .feature_level();
+        if level < LEVEL_RELEASES && tasks.tasks.iter().any(|it| it.task.status.has_inner_volume) {
+            return Some("runs an earlier release that would hide the volume's files".into());
+        }
         self.reason_of_all(tasks, |placer, tasks| {
             let mut needs = Needs::new(placer, &tasks);
             // The other service's task moves too.

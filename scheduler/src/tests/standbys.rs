@@ -196,6 +196,34 @@ fn files_that_an_earlier_release_has_kept_outside_the_volume_prevent_copies_with
 }
 
 #[test]
+fn files_of_an_inner_volume_go_to_no_node_that_would_hide_them() {
+    let (mut cluster, service) = database(1);
+    let task = cluster.slot(service, 1).clone();
+    let status = TaskStatus {
+        has_inner_volume: true,
+        ..task.status
+    };
+    cluster.apply(vec![Op::SetTaskStatus {
+        id: task.id,
+        status,
+    }]);
+    for node in [2, 3] {
+        cluster.describe(NodeId(node), |it| it.level = api::model::LEVEL_GUARDS);
+    }
+    let state = cluster.state.clone();
+    let observed = observe(&state);
+    let group = moves::group(&state, &observed, "data", NodeId(1));
+    let move_to = |to| {
+        let nodes = [1, to].map(|id| &*state.nodes()[&NodeId(id)]);
+        moves::begin(&state, &observed, &group, nodes, &mut || 9).map(drop)
+    };
+    assert_refused(move_to(3), "would hide");
+    move_to(4).unwrap();
+    lose(&mut cluster, 1, STOPPED_MS);
+    assert_refused(promote(&mut cluster, Request::AUTOMATIC), "would hide");
+}
+
+#[test]
 fn a_standby_leaves_an_unfit_node_and_is_deleted_only_after_its_successor_is_whole() {
     let (mut cluster, _) = database(1);
     assert_eq!(standbys(&cluster), ["2 Active"]);

@@ -27,7 +27,7 @@ pub fn hidden_data<'a>(
         }
         let service = &task.service_name;
         let upgrade = match known.feature_level() < LEVEL_RELEASES {
-            true => format!("upgrade clusterd on node {} and on all others, then ", known.hostname),
+            true => format!("upgrade clusterd on node {}, then ", known.hostname),
             false => String::new(),
         };
         Some((

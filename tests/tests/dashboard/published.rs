@@ -39,8 +39,9 @@ fn a_login_has_the_rights_of_its_user_until_the_user_is_removed() {
             "curl -sk --noproxy '*' --resolve dash.test:443:{addr} -o /dev/null -w '%{{http_code}}'"
         );
         neighbour.prints_soon(&format!("{curl} https://dash.test/"), "303")?;
+        // With HTTP/2, curl can fail if the refusal arrives before it has sent the body.
         neighbour.prints(
-            &format!("{curl} -H 'Origin: https://other.test' -d name=otto https://dash.test/login"),
+            &format!("{curl} --http1.1 -H 'Origin: https://other.test' -d name=otto https://dash.test/login"),
             "403",
         )?;
 

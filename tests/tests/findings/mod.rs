@@ -96,7 +96,8 @@ fn services(node: Shell<'_>) -> Result<()> {
     ensure!(keys.len() == 1 && gaps.is_empty(), "{keys:#?} {gaps:#?}");
 
     let diagnosed = findings(node, "doctor", |found| found.severity == Severity::Fault)?;
-    ensure!(names(&diagnosed) == expected, "{diagnosed:#?}");
+    let with_note = [&expected[..], &["note backup /"]].concat();
+    ensure!(names(&diagnosed) == with_note, "{diagnosed:#?}");
 
     node.ok("c service scale -d s_crash=0; c node update --label-add disk=ssd node1")?;
     wait_for_findings(node, &[])

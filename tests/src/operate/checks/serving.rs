@@ -28,7 +28,10 @@ pub fn check(cluster: &Cluster<'_>) -> Result<bool> {
             if !serves() {
                 let status = clusterctl(cluster.entry(), "status --check")?;
                 let mut warnings = status.stdout.lines().chain(status.stderr.lines());
-                let names = |line: &str| line.starts_with("Warning:") && line.contains(&service);
+                // A service on a lost node is listed below that node.
+                let is_finding =
+                    |line: &str| line.starts_with("Warning:") || line.starts_with("  - fault:");
+                let names = |line: &str| is_finding(line) && line.contains(&service);
                 ensure!(
                     !status.success() && warnings.any(names),
                     "{}",

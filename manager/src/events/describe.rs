@@ -3,8 +3,8 @@
 use super::{records, settings, volumes};
 use api::convert;
 use api::model::{
-    Availability, ClusterVolume, CopyState, Node, NodeState, RecordContent, Release, Role, Service,
-    Task, TaskState, Timestamp, UpdateState, VolumeCopy,
+    Availability, BackupRecord, ClusterVolume, CopyState, Node, NodeState, RecordContent, Release,
+    Role, Service, Task, TaskState, Timestamp, UpdateState, VolumeCopy,
 };
 use api::proto::ClusterEvent;
 use api::state::{Event, State};
@@ -134,7 +134,14 @@ fn volume_action(old: Option<&ClusterVolume>, new: Option<&ClusterVolume>) -> &'
             false => "restore started",
         };
     }
-    if new.backups != old.map_or(&[][..], |old| &old.backups) {
+    // A prune changes the records too.
+    let is_attempt = |now: &BackupRecord| {
+        let before = old.and_then(|old| old.backups_of(&now.copy));
+        let saved_at = |record: &BackupRecord| record.last.as_ref().map(|last| last.at);
+        saved_at(now) > before.and_then(saved_at)
+            || now.failure.as_ref() != before.and_then(|it| it.failure.as_ref())
+    };
+    if new.backups.iter().any(is_attempt) {
         return "backup";
     }
     let is_forgotten = |copy: &&VolumeCopy| copy.state == CopyState::Forgotten;

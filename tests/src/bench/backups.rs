@@ -27,10 +27,7 @@ pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
     let divisor = divisor()?;
     let bytes = VOLUME_BYTES / divisor;
     // XFS needs 300 MB, and a clone keeps the blocks that the service overwrites.
-    let xfs = format!(
-        "disk=$(hostname).xfs; truncate -s {} $disk; mkfs.xfs -q $disk; mkdir -p {VOLUMES}; mount -o loop $disk {VOLUMES}",
-        2 * bytes + 500_000_000
-    );
+    let xfs = mount_xfs(2 * bytes + 500_000_000);
     let mut samples = Samples::default();
     let name = row.trim_start_matches("backups-");
     let (files, script) = match name {
@@ -54,6 +51,31 @@ pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
     Ok(samples.figures())
 }
 
+/// Returns a script that puts a node's volumes on XFS in a file of that size.
+pub(super) fn mount_xfs(bytes: u64) -> String {
+    format!(
+        "disk=$(hostname).xfs; truncate -s {bytes} $disk; mkfs.xfs -q $disk; mkdir -p {VOLUMES}; mount -o loop $disk {VOLUMES}"
+    )
+}
+
+/// Returns the command that gives `clusterctl` and restic their credentials.
+pub(super) fn variables() -> String {
+    format!(
+        "export AWS_ACCESS_KEY_ID={} AWS_SECRET_ACCESS_KEY={} CLUSTERCTL_PASSPHRASE='{PASSPHRASE}' RESTIC_PASSWORD='{PASSPHRASE}'",
+        s3::ACCESS_KEY,
+        s3::SECRET_KEY
+    )
+}
+
+/// Returns restic's command line up to its subcommand.
+pub(super) fn restic(server: &S3Server) -> Result<String> {
+    Ok(format!(
+        "'{}' --quiet --cache-dir /srv/cache --repo {}",
+        s3::tool("restic")?.display(),
+        server.location("restic")
+    ))
+}
+
 /// Measurements on a new server.
 struct Run<'a> {
     setup: &'a Setup,
@@ -67,14 +89,6 @@ impl Run<'_> {
         (format!("{work}-{}{variant}", self.name), "s", value_s)
     }
 
-    fn variables() -> String {
-        format!(
-            "export AWS_ACCESS_KEY_ID={} AWS_SECRET_ACCESS_KEY={} CLUSTERCTL_PASSPHRASE='{PASSPHRASE}' RESTIC_PASSWORD='{PASSPHRASE}'",
-            s3::ACCESS_KEY,
-            s3::SECRET_KEY
-        )
-    }
-
     /// Writes earlier changes to the disk, and then returns the duration of `work`.
     fn timed<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<f64> {
         self.setup.sh(self.setup.source(), SYNC)?;
@@ -85,7 +99,7 @@ impl Run<'_> {
         let (setup, location) = (self.setup, self.server.location("ours"));
         let create = format!(
             "{}; clusterctl repository create bench {location}",
-            Self::variables()
+            variables()
         );
         setup.sh(setup.lab.node(1), &create)?;
         let mut samples = Vec::new();
@@ -127,12 +141,7 @@ impl Run<'_> {
 
     fn restic(&self) -> Result<Vec<Sample>> {
         let sh = |script: &str| self.setup.sh(self.setup.source(), script);
-        let program = format!(
-            "{}; '{}' --quiet --cache-dir /srv/cache --repo {}",
-            Self::variables(),
-            s3::tool("restic")?.display(),
-            self.server.location("restic")
-        );
+        let program = format!("{}; {}", variables(), restic(&self.server)?);
         let restic = |words: &str| self.timed(|| sh(&format!("{program} {words}")));
         restic("init")?;
         let backup = format!("backup {VOLUMES}/old_data/_data");

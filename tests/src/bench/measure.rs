@@ -46,6 +46,7 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
         .chain(super::releases::ROWS)
         .chain(volumes::ROWS)
         .chain(backups::ROWS)
+        .chain(super::databases::ROWS)
         .chain(failover::ROWS)
         .chain(super::history::ROWS)
         .chain(super::dashboard::ROWS)
@@ -336,6 +337,7 @@ mod tests {
                 &crate::bench::releases::ROWS[..],
                 &volumes::ROWS[..],
                 &backups::ROWS[..],
+                &crate::bench::databases::ROWS[..],
                 &failover::ROWS[..],
                 &crate::bench::history::ROWS[..],
                 &crate::bench::dashboard::ROWS[..],

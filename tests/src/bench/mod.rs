@@ -7,6 +7,7 @@ pub mod backups;
 pub mod buildx;
 pub mod changes;
 pub mod dashboard;
+pub mod databases;
 pub mod docker;
 pub mod failover;
 pub mod figure;

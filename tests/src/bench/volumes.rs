@@ -169,13 +169,8 @@ impl Setup {
         Ok(self.volumes(node)?.join(format!("{stack}_data/_data")))
     }
 
-    /// Runs a script in the lab's folder, and returns its output.
     pub fn sh(&self, node: Node<'_>, script: &str) -> Result<String> {
-        let dir = self.lab.record().dir()?.display().to_string();
-        let mut command = node.command(["sh", "-ec", &format!("cd \"$0\"\n{script}"), &dir])?;
-        Ok(run::with_timeout(&mut command, b"", LIMIT)?
-            .checked()?
-            .stdout)
+        sh(&self.lab, node, script)
     }
 
     pub fn clusterctl(&self, words: &str) -> Result<String> {
@@ -294,6 +289,15 @@ impl Setup {
         }
         Ok(samples)
     }
+}
+
+/// Runs a script in the lab's folder, and returns its output.
+pub(super) fn sh(lab: &Lab, node: Node<'_>, script: &str) -> Result<String> {
+    let dir = lab.record().dir()?.display().to_string();
+    let mut command = node.command(["sh", "-ec", &format!("cd \"$0\"\n{script}"), &dir])?;
+    Ok(run::with_timeout(&mut command, b"", LIMIT)?
+        .checked()?
+        .stdout)
 }
 
 fn file(volume: &Path, number: u64) -> PathBuf {

@@ -248,9 +248,10 @@ fn of_nodes(
                 false => format!(
                     "`clusterctl volume restore {name}` continues with the backup of {at:.0}"
                 ),
+                // The last backup has files if the service had no task then, so the cure names no snapshot.
                 true => format!(
-                    "start empty with `clusterctl volume forget {name}`, and for the data of {at:.0} {}",
-                    super::snapshots::dump_cure(&last.snapshot, name)
+                    "start empty with `clusterctl volume forget {name}`, and pipe `clusterctl volume dump {name}` into the \
+                    database's client; the last backup is of {at:.0}"
                 ),
             };
             let cure = match volume.standbys.iter().any(|it| it.has_data_of(on.id)) {

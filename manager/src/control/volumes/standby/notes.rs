@@ -173,10 +173,11 @@ fn superseded(volumes: &Volumes<'_>, volume: &ClusterVolume) -> Option<Finding> 
     ))
 }
 
-/// Returns one finding for each volume with copies that were set aside.
+/// Returns one finding for each volume with copies that were set aside. Only a ready node can read or remove its copies.
 fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
     let mut found: BTreeMap<&str, Vec<(&str, String)>> = BTreeMap::new();
-    for node in volumes.state.nodes().values() {
+    let nodes = volumes.state.nodes().values();
+    for node in nodes.filter(|node| node.status.state == NodeState::Ready) {
         for name in &node.description.volumes {
             if let Some(origin) = aside_origin(name) {
                 let copies = found.entry(origin).or_default();

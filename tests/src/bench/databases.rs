@@ -1,0 +1,192 @@
+//! Rows `databases-*`: PostgreSQL under pgbench with and without a standby, and its dump beside `restic backup --stdin`.
+//!
+//! The database runs on node2 and its standby on node3. `VOLUMES_DIVISOR` applies.
+
+use std::{fs, path::Path, thread, time::Duration};
+
+use anyhow::{Context, Result, anyhow};
+use serde_json::{Value, json};
+
+use super::backups::{mount_xfs, restic, variables};
+use super::docker::seconds;
+use super::figure::Figure;
+use super::volumes::{Sample, Samples, divisor, sh};
+use crate::{Lab, paths, s3::S3Server};
+
+/// Names of this module's measurements.
+pub const ROWS: [&str; 4] = [
+    "databases-ext4-1gb",
+    "databases-xfs-1gb",
+    "databases-ext4-10gb",
+    "databases-xfs-10gb",
+];
+
+/// Bytes of pgbench's tables and indexes for each unit of its scale.
+const SCALE_BYTES: u64 = 15_700_000;
+/// Time from the end of a round to the next one.
+const ROUND_REST: Duration = Duration::from_secs(10);
+const DUMP: &str = "pg_dumpall -h 127.0.0.1 -U postgres";
+
+/// Prints pgbench's transactions a second, and the times at which the server has answered a query that needs no disk.
+const LOAD: &str = r"
+printf '%s\n' 'select extract(epoch from clock_timestamp()) \watch 0.02' | psql -At >/tmp/ticks &
+pgbench --no-vacuum --client 4 --time 60 | grep '^tps'
+cat /tmp/ticks";
+
+/// Measures one size on one file system.
+pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
+    let gigabytes: u64 = if row.ends_with("-10gb") { 10 } else { 1 };
+    let bytes = gigabytes * 1_000_000_000 / divisor()?;
+    let lab = Lab::builder().nodes(3).bin_dir(bin_dir.to_owned()).up()?;
+    let run = Run { lab: &lab, row };
+    let (image, is_xfs) = (paths::image("postgres")?, row.contains("-xfs-"));
+    for node in lab.nodes() {
+        sh(
+            &lab,
+            node,
+            &format!("clusterctl image load -i {}", image.display()),
+        )?;
+    }
+    if is_xfs {
+        // The write-ahead log grows to 1 GB.
+        sh(&lab, lab.node(2), &mount_xfs(2 * bytes + 3_000_000_000))?;
+    }
+    run.clusterctl("node update --availability pause node3")?;
+    run.deploy(json!({}))?;
+    run.clusterctl("node update --availability active node3")?;
+    run.client(&format!(
+        "until pg_isready; do sleep 0.2; done; pgbench -q --initialize --init-steps dtGpv --scale {}; psql -c checkpoint",
+        bytes.div_ceil(SCALE_BYTES)
+    ))?;
+    let mut samples = Samples::default();
+    samples.add(run.load("")?);
+    if !is_xfs {
+        samples.add(run.dumps()?);
+    }
+    samples.add(run.load_with_standby()?);
+    Ok(samples.figures())
+}
+
+struct Run<'a> {
+    lab: &'a Lab,
+    row: &'a str,
+}
+
+impl Run<'_> {
+    fn sample(&self, name: &str, unit: &'static str, value: f64) -> Sample {
+        (format!("{}{name}", self.row), unit, value)
+    }
+
+    fn sh(&self, node: usize, script: &str) -> Result<String> {
+        sh(self.lab, self.lab.node(node), script)
+    }
+
+    fn clusterctl(&self, words: &str) -> Result<String> {
+        self.sh(1, &format!("clusterctl {words}"))
+    }
+
+    /// Deploys the database with the keys of its volume.
+    fn deploy(&self, volume: Value) -> Result<()> {
+        let stack = json!({
+            "services": {"db": {
+                "image": "postgres:15",
+                "ports": ["5432:5432"],
+                "volumes": ["data:/var/lib/postgresql"],
+                "stop_grace_period": "2m",
+                "deploy": {"placement": {"constraints": ["node.role==worker"]}},
+            }},
+            "volumes": {"data": volume},
+        });
+        fs::write(
+            self.lab.record().dir()?.join("stack.yml"),
+            stack.to_string(),
+        )?;
+        self.clusterctl("deploy -c stack.yml shop").map(drop)
+    }
+
+    /// Runs a script in a container on node1.
+    fn client(&self, script: &str) -> Result<String> {
+        let run = "clusterctl run --rm --network host -u root --entrypoint sh -e PGHOST=127.0.0.1 -e PGUSER=postgres";
+        let script = script.replace('\'', r"'\''");
+        self.sh(1, &format!("{run} postgres:15 -ec '{script}'"))
+    }
+
+    fn load(&self, variant: &str) -> Result<Vec<Sample>> {
+        let output = self.client(LOAD)?;
+        let (rate, pause_s) =
+            read_load(&output).with_context(|| format!("pgbench printed {output}"))?;
+        Ok(vec![
+            self.sample(&format!("{variant}-transactions"), "/s", rate),
+            self.sample(&format!("{variant}-longest-pause"), "s", pause_s),
+        ])
+    }
+
+    /// Gives the volume a standby, and runs one round after the other during the load.
+    fn load_with_standby(&self) -> Result<Vec<Sample>> {
+        self.deploy(json!({"x-standby": {"every": "1h"}}))?;
+        self.client("until pg_isready; do sleep 0.2; done")?;
+        let round = || seconds(|| self.clusterctl("volume sync shop_data"));
+        let first_s = round()?;
+        let (mut rounds, mut failed) = (Vec::new(), 0.0);
+        let mut samples = thread::scope(|scope| {
+            let load = scope.spawn(|| self.load("-standby"));
+            while !load.is_finished() {
+                thread::sleep(ROUND_REST);
+                match round() {
+                    Ok(round_s) => rounds.push(self.sample("-standby-round", "s", round_s)),
+                    Err(error) => {
+                        eprintln!("{error:#}");
+                        failed += 1.0;
+                    }
+                }
+            }
+            load.join().map_err(|_| anyhow!("a thread panicked"))?
+        })?;
+        samples.push(self.sample("-standby-first-copy", "s", first_s));
+        samples.push(self.sample("-standby-failed-rounds", "requests", failed));
+        Ok([samples, rounds].concat())
+    }
+
+    /// Saves the same dump into two new repositories. restic reads it from `clusterctl exec`.
+    fn dumps(&self) -> Result<Vec<Sample>> {
+        let server = S3Server::start(self.lab)?;
+        let create = format!(
+            "clusterctl repository create bench {}",
+            server.location("ours")
+        );
+        self.sh(1, &format!("{}; {create}", variables()))?;
+        self.deploy(json!({"x-backup": {"to": "bench", "schedule": "0 0 1 1 *", "dump": DUMP}}))?;
+        let restic = restic(&server)?;
+        self.sh(2, &format!("{}; {restic} init", variables()))?;
+        let dump = format!("clusterctl exec $(clusterctl ps -q -f name=shop_db) {DUMP}");
+        // The first reader also fills the page cache.
+        let mut bytes = String::new();
+        let alone_s = seconds(|| {
+            self.sh(2, &format!("{dump} | wc -c"))
+                .map(|text| bytes = text)
+        })?;
+        let ours_s = seconds(|| self.clusterctl("volume backup shop_data"))?;
+        let piped = format!("{}; {dump} | {restic} backup --stdin", variables());
+        let restic_s = seconds(|| self.sh(2, &piped))?;
+        Ok(vec![
+            self.sample(
+                "-dump-size",
+                "MiB",
+                bytes.trim().parse::<f64>()? / 1024.0 / 1024.0,
+            ),
+            self.sample("-dump-alone", "s", alone_s),
+            self.sample("-dump", "s", ours_s),
+            self.sample("-dump-restic", "s", restic_s),
+        ])
+    }
+}
+
+/// Returns the transactions a second and the longest pause from the output of [`LOAD`].
+fn read_load(output: &str) -> Option<(f64, f64)> {
+    let mut lines = output.lines();
+    let rate = lines.next()?.split(' ').nth(2)?.parse().ok()?;
+    // The last line may be incomplete, which makes its gap negative.
+    let ticks: Vec<f64> = lines.filter_map(|line| line.parse().ok()).collect();
+    let gaps = ticks.windows(2).map(|pair| pair[1] - pair[0]);
+    Some((rate, gaps.max_by(f64::total_cmp)?))
+}

@@ -17,7 +17,7 @@ use super::cluster::Cluster;
 pub enum Check {
     /// An acknowledged write is missing only after the loss of a node or a restore, and only after the stated instant.
     Writes,
-    /// Each service serves, or `status --check` names it.
+    /// Each service serves, or `status --check` names it. The web service serves while all nodes work.
     Serving,
     /// A printed cure works and ends its finding, and no ordinary command keeps failing.
     Cures,

@@ -1,4 +1,5 @@
-//! Each service serves, or `status --check` fails and names it.
+//! Each service serves, or `status --check` fails and names it. While all nodes work, no bad release keeps the web
+//! service down.
 
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use crate::{
     operate::{
         clients::now_ms,
         cluster::{Cluster, clusterctl, poll},
+        stack::WEB,
     },
     wait_for,
 };
@@ -26,6 +28,8 @@ pub fn check(cluster: &Cluster<'_>) -> Result<bool> {
         }
         let named = poll(&format!("{service} serves, or `status` names it"), || {
             if !serves() {
+                let has_excuse = service != WEB || cluster.away.is_some();
+                ensure!(has_excuse, "all nodes work, and a release of it has worked");
                 let status = clusterctl(cluster.entry(), "status --check")?;
                 let mut warnings = status.stdout.lines().chain(status.stderr.lines());
                 // A service on a lost node is listed below that node.

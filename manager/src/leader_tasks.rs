@@ -1,9 +1,9 @@
 //! Background tasks that run only while this manager leads. They start when it is elected and are joined when it loses
 //! the lead.
 
-use crate::backup::BackupScheduler;
-use crate::control::{Control, mover, one_off, repositories, spares, standby};
+use crate::control::{Control, one_off};
 use crate::dispatch::Dispatch;
+use crate::jobs;
 use crate::node_notifier;
 use crate::raft_rpc::hand_over;
 use crate::role_reconciler;
@@ -24,12 +24,7 @@ const DISK_CHECK: Duration = Duration::from_secs(2);
 const RESIGN_PAUSE: Duration = Duration::from_secs(60);
 
 /// Runs until it is stopped.
-pub async fn run(
-    control: Control,
-    dispatch: Dispatch,
-    backup_scheduler: BackupScheduler,
-    stop: CancellationToken,
-) {
+pub async fn run(control: Control, dispatch: Dispatch, stop: CancellationToken) {
     let mut leadership = control.local.handle.leadership();
     loop {
         let term = {
@@ -44,12 +39,7 @@ pub async fn run(
             }
         };
         let over = stop.child_token();
-        let mut work = tokio::spawn(lead(
-            control.clone(),
-            dispatch.clone(),
-            backup_scheduler.clone(),
-            over.clone(),
-        ));
+        let mut work = tokio::spawn(lead(control.clone(), dispatch.clone(), over.clone()));
         let ended = tokio::select! {
             ended = &mut work => Some(ended),
             () = until_over(leadership.clone(), term, stop.clone()) => None,
@@ -83,12 +73,7 @@ async fn until_over(
     }
 }
 
-async fn lead(
-    control: Control,
-    dispatch: Dispatch,
-    backup_scheduler: BackupScheduler,
-    stop: CancellationToken,
-) {
+async fn lead(control: Control, dispatch: Dispatch, stop: CancellationToken) {
     let (handle, me, dialer) = (
         &control.local.handle,
         control.local.id,
@@ -105,7 +90,6 @@ async fn lead(
     tracing::info!("this manager leads the cluster");
     tokio::join!(
         scheduling_loop::run(handle.clone(), &control.passes, stop.clone()),
-        backup_scheduler.run(&control, stop.clone()),
         role_reconciler::run(handle.clone(), me, stop.clone()),
         node_notifier::run(
             handle.clone(),
@@ -114,14 +98,8 @@ async fn lead(
             me,
             stop.clone()
         ),
-        stop.run_until_cancelled(mover::run(&control)),
+        stop.run_until_cancelled(jobs::run_all(&control)),
         stop.run_until_cancelled(one_off::collect(&control)),
-        stop.run_until_cancelled(spares::run(&control)),
-        stop.run_until_cancelled(repositories::schedule::run(&control)),
-        stop.run_until_cancelled(repositories::restorer::run(&control)),
-        stop.run_until_cancelled(repositories::upkeep::run(&control)),
-        stop.run_until_cancelled(standby::jobs::run(&control)),
-        stop.run_until_cancelled(crate::certificates::run(&control)),
         stop.run_until_cancelled(resign_when_full(handle, me)),
         dispatch.lead(stop.clone())
     );

@@ -3,7 +3,7 @@
 //! ```text
 //! TLS listener ─► auth ─► proxy ─┬─► control, ca ─────────┐
 //!                                ├─► dispatch ────────────┼─► raft-store ◄─► other managers (raft_rpc)
-//! local socket ───────► proxy ───┘   scheduling_loop ─────┘
+//! local socket ───────► proxy ───┘   scheduling, jobs ────┘
 //! ```
 //!
 //! Depends on neither the overlay nor the agent.
@@ -23,8 +23,12 @@ mod fence;
 pub mod findings;
 mod garbage_collection;
 mod http_client;
+mod images;
+mod jobs;
+mod leader;
 mod leader_tasks;
 mod local_node;
+mod lookup;
 mod manager;
 mod membership_client;
 pub mod metrics;

@@ -2,13 +2,13 @@
 
 use crate::address_announcer::{AddressAnnouncer, Hints};
 use crate::autolock;
-use crate::backup::BackupScheduler;
 use crate::bootstrap::Founding;
 use crate::ca::CaService;
-use crate::control::{Control, Turns};
+use crate::control::Control;
 use crate::dispatch::Dispatch;
 use crate::events::EventHistory;
 use crate::fence::Fence;
+use crate::leader::Leader;
 use crate::leader_tasks;
 use crate::local_node::LocalNode;
 use crate::membership_client::{join_raft, leave_raft};
@@ -241,34 +241,24 @@ impl Manager {
         };
         let dispatch = Dispatch::new(handle.clone(), fence.clone(), tasks.clone());
         let events = EventHistory::start(&local, &dir, keys.data_key(), &tasks, &stop);
-        let control = Control {
+        let leader = Arc::new(Leader {
             events,
             local: local.clone(),
-            stale: false,
-            worker: None,
-            principal: rpc::auth::Principal::of_node(None),
             overview: dispatch.overview(),
-            turn: Arc::default(),
-            stacks: Turns::default(),
-            images: Arc::default(),
-            logins: Arc::default(),
-            moves: Arc::default(),
-            restores: Arc::default(),
-            one_offs: Arc::default(),
-            standbys: Arc::default(),
-            passes: Arc::default(),
-            backups: Arc::default(),
+            turn: Default::default(),
+            surveys: Default::default(),
+            grants: Default::default(),
+            moves: Default::default(),
+            restores: Default::default(),
+            standbys: Default::default(),
+            passes: Default::default(),
+            backups: Default::default(),
             scratch: dir.with_extension("scratch"),
             tasks: tasks.clone(),
             stop: stop.clone(),
-        };
-        tasks.spawn(crate::alerts::run(control.clone(), dir.clone()));
-        let backup_scheduler = BackupScheduler {
-            handle: handle.clone(),
-            me: identity.node,
-            scratch: control.scratch.clone(),
-            backups: control.backups.clone(),
-        };
+        });
+        tasks.spawn(crate::alerts::run(leader.clone(), dir.clone()));
+        let control = Control::new(leader);
         let hints: Arc<Hints> = Arc::default();
         let announcer = AddressAnnouncer {
             local: local.clone(),
@@ -324,12 +314,7 @@ impl Manager {
             over.run_until_cancelled(closed).await;
             over.cancel();
         });
-        let leader_tasks = tokio::spawn(leader_tasks::run(
-            control.clone(),
-            dispatch,
-            backup_scheduler,
-            leading,
-        ));
+        let leader_tasks = tokio::spawn(leader_tasks::run(control.clone(), dispatch, leading));
         Self {
             local,
             keys,

@@ -7,6 +7,9 @@ use rpc::dialer::root_cause;
 use rpc::proxy::retry_elsewhere;
 use tonic::{Code, Status};
 
+pub(crate) const OLD_MANAGER: &str =
+    "a manager of an earlier release would ignore this setting; upgrade clusterd on all managers";
+
 /// Refused call. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]

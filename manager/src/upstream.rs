@@ -115,7 +115,7 @@ impl Policy for ManagerPolicy {
     }
 
     fn strict_workers(&self) -> bool {
-        self.handle.read(crate::control::are_workers_strict)
+        self.handle.read(crate::lookup::are_workers_strict)
     }
 
     fn managers(&self) -> String {

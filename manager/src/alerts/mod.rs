@@ -26,7 +26,7 @@ mod webhook;
 pub(crate) use marks::QUORUM_FILE;
 pub(crate) use receiver::send_test;
 
-use crate::control::Control;
+use crate::leader::Leader;
 use api::model::{
     Alert, Finding, FindingKind, RecordKind, Severity, Subject, SubjectKind, Timestamp,
 };
@@ -55,20 +55,20 @@ struct Now {
 }
 
 /// Runs on every manager until it stops. `dir` is the folder of the replicated state.
-pub(crate) async fn run(control: Control, dir: PathBuf) {
-    let supervised = supervise(&control, &dir);
-    control.stop.run_until_cancelled(supervised).await;
+pub(crate) async fn run(leader: Arc<Leader>, dir: PathBuf) {
+    let supervised = supervise(&leader, &dir);
+    leader.stop.run_until_cancelled(supervised).await;
 }
 
 /// Keeps one task for each alert, and the observer while there is any.
-async fn supervise(control: &Control, dir: &Path) {
+async fn supervise(leader: &Arc<Leader>, dir: &Path) {
     let adds_or_removes = |event: &Event| match event {
         Event::Record(key, old, new) => {
             key.kind == RecordKind::Alert && old.is_some() != new.is_some()
         }
         _ => false,
     };
-    let mut watcher = control.local.handle.watch();
+    let mut watcher = leader.local.handle.watch();
     let marks = Arc::new(Marks::read(dir));
     let observations = watch::Sender::new(Observation::Unknown);
     let mut receivers: BTreeMap<String, DropGuard> = BTreeMap::new();
@@ -80,7 +80,7 @@ async fn supervise(control: &Control, dir: &Path) {
             WatchEvent::Changes { .. } | WatchEvent::Resync => {}
         }
         let all = |state: &State| Vec::from_iter(state.records::<Alert>().map(|a| Target::of(&a)));
-        let targets = control.local.handle.read(all);
+        let targets = leader.local.handle.read(all);
         let exists = |id: &str| targets.iter().any(|target| target.id() == id);
         receivers.retain(|id, _| exists(id));
         marks.retain(exists);
@@ -89,23 +89,23 @@ async fn supervise(control: &Control, dir: &Path) {
         observations.send_replace(Observation::Unknown);
         for target in &targets {
             receivers.entry(target.id()).or_insert_with(|| {
-                let receiver = Receiver::new(control.clone(), target.clone(), marks.clone());
-                spawn(control, receiver.run(observations.subscribe()))
+                let receiver = Receiver::new(leader.clone(), target.clone(), marks.clone());
+                spawn(leader, receiver.run(observations.subscribe()))
             });
         }
         if !targets.is_empty() {
             let settings = targets.iter().map(|target| target.settings).collect();
-            let work = observer::run(control.clone(), settings, observations.clone());
-            observer = Some(spawn(control, work));
+            let work = observer::run(leader.clone(), settings, observations.clone());
+            observer = Some(spawn(leader, work));
         }
     }
 }
 
 /// Runs work until the guard is dropped.
-fn spawn(control: &Control, work: impl Future<Output = ()> + Send + 'static) -> DropGuard {
-    let stop = control.stop.child_token();
+fn spawn(leader: &Leader, work: impl Future<Output = ()> + Send + 'static) -> DropGuard {
+    let stop = leader.stop.child_token();
     let guard = stop.clone().drop_guard();
-    control.tasks.spawn(async move {
+    leader.tasks.spawn(async move {
         stop.run_until_cancelled(work).await;
     });
     guard

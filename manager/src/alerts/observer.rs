@@ -1,8 +1,8 @@
 //! Finds out at intervals whether this manager leads, what the findings are, and whether there is a quorum.
 
 use super::quorum::{Loss, Voter};
-use crate::control::{Control, findings};
 use crate::fence::{Answer, ask};
+use crate::leader::{Leader, findings};
 use api::model::{AlertSettings, AlertType, Finding};
 use api::state::State;
 use futures_util::future::join_all;
@@ -30,15 +30,15 @@ pub enum Observation {
 }
 
 /// Publishes observations for alerts with these settings, until it is dropped.
-pub async fn run(control: Control, all: Vec<AlertSettings>, out: watch::Sender<Observation>) {
+pub async fn run(leader: Arc<Leader>, all: Vec<AlertSettings>, out: watch::Sender<Observation>) {
     let waits = all.iter().map(|s| s.after_ms.max(s.every_ms));
     let pause = Duration::from_millis((waits.min().unwrap_or(0) / 10).clamp(500, 10_000));
     let only_pings = all.iter().all(|s| s.kind == AlertType::Ping);
     loop {
-        let observation = match lead(&control, only_pings).await {
+        let observation = match lead(&leader, only_pings).await {
             Some(observation) => observation,
             None if only_pings => Observation::Unknown,
-            None => probe(&control).await,
+            None => probe(&leader).await,
         };
         out.send_replace(observation);
         sleep(pause).await;
@@ -46,16 +46,16 @@ pub async fn run(control: Control, all: Vec<AlertSettings>, out: watch::Sender<O
 }
 
 /// Returns the observation of a leader with a quorum.
-async fn lead(control: &Control, only_pings: bool) -> Option<Observation> {
-    let handle = &control.local.handle;
+async fn lead(leader: &Leader, only_pings: bool) -> Option<Observation> {
+    let handle = &leader.local.handle;
     let leadership = handle.leadership().borrow().clone();
     if !leadership.own {
         return None;
     }
-    timeout(BOUND, control.read(|_| ())).await.ok()?.ok()?;
+    timeout(BOUND, leader.read(|_| ())).await.ok()?.ok()?;
     let found = match only_pings {
         true => Vec::new(),
-        false => findings::current(control).await.ok()?,
+        false => findings::current(leader).await.ok()?,
     };
     Some(Observation::Leading {
         term: leadership.term,
@@ -64,8 +64,8 @@ async fn lead(control: &Control, only_pings: bool) -> Option<Observation> {
 }
 
 /// Asks the other managers. Raft's view doesn't do: without an election, a manager keeps naming its last leader.
-async fn probe(control: &Control) -> Observation {
-    let local = &control.local;
+async fn probe(leader: &Leader) -> Observation {
+    let local = &leader.local;
     let mut managers = local.handle.managers();
     managers.retain(|manager| manager.voter);
     if local.fence.check().is_err() || managers.iter().all(|m| m.peer.node_id != local.id) {

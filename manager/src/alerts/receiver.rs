@@ -11,11 +11,12 @@ use super::target::Target;
 use super::tracker::Tracker;
 use super::webhook::{self, Failure};
 use super::{FAILURES, Now};
-use crate::control::{Change, Control};
+use crate::leader::{Change, Leader};
 use api::model::{
     Alert, AlertDelivery, AlertType, Finding, FindingKind, ReportedFinding, Timestamp,
 };
 use api::state::State;
+use rpc::auth::Principal;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -28,7 +29,7 @@ const PING_NOTE_MS: u64 = 50_000;
 type Attempt = (Option<String>, Timestamp);
 
 pub struct Receiver {
-    control: Control,
+    leader: Arc<Leader>,
     target: Target,
     marks: Arc<Marks>,
     started: Instant,
@@ -44,10 +45,10 @@ pub struct Receiver {
 }
 
 impl Receiver {
-    pub fn new(control: Control, target: Target, marks: Arc<Marks>) -> Self {
+    pub fn new(leader: Arc<Leader>, target: Target, marks: Arc<Marks>) -> Self {
         Self {
             quorum: QuorumTracker::new(target.settings, marks.get(&target.id())),
-            control,
+            leader,
             target,
             marks,
             started: Instant::now(),
@@ -74,7 +75,7 @@ impl Receiver {
                     }
                     self.save().await;
                 }
-                _ if self.control.local.handle.leadership().borrow().own => {}
+                _ if self.leader.local.handle.leadership().borrow().own => {}
                 _ => (self.tracker, self.unsaved) = (None, None),
             }
         }
@@ -92,7 +93,7 @@ impl Receiver {
         if !self.backoff.allows(self.now().ms) {
             return false;
         }
-        let result = deliver(&self.control, &self.target, message).await;
+        let result = deliver(&self.leader, &self.target, message).await;
         let now = self.now();
         match &result {
             Ok(()) => self.backoff = Backoff::default(),
@@ -131,7 +132,7 @@ impl Receiver {
         let mut tracker = match self.tracker.take() {
             Some((own, tracker)) if own == term => tracker,
             _ => {
-                let state = self.control.local.handle.read(State::clone);
+                let state = self.leader.local.handle.read(State::clone);
                 let reported = stored(&state, &self.target).map(|alert| &alert.reported[..]);
                 Tracker::new(self.target.settings, reported.unwrap_or_default(), now)
             }
@@ -175,7 +176,7 @@ impl Receiver {
             return;
         };
         let reported = self.tracker.as_ref().map(|(_, tracker)| tracker.reported());
-        let saved = record(&self.control, &self.target, attempt, reported).await;
+        let saved = record(&self.leader, None, &self.target, attempt, reported).await;
         match saved {
             Ok(()) => self.unsaved = None,
             Err(status) => tracing::debug!("a delivery is not recorded: {}", status.message()),
@@ -185,19 +186,27 @@ impl Receiver {
 
 /// Sends a test message and records the result. The inner error is the reason why the message wasn't delivered.
 pub(crate) async fn send_test(
-    control: &Control,
+    leader: &Leader,
+    user: &Principal,
     target: &Target,
 ) -> Result<Result<(), String>, Status> {
-    let result = deliver(control, target, &Message::new(Phase::Test, Vec::new())).await;
+    let result = deliver(leader, target, &Message::new(Phase::Test, Vec::new())).await;
     let result = result.map_err(|failure| failure.text);
-    record(control, target, &(result.clone().err(), rpc::now()), None).await?;
+    record(
+        leader,
+        Some(user),
+        target,
+        &(result.clone().err(), rpc::now()),
+        None,
+    )
+    .await?;
     Ok(result)
 }
 
-async fn deliver(control: &Control, target: &Target, message: &Message) -> Result<(), Failure> {
-    let sender = control.local.handle.read(|state| {
+async fn deliver(leader: &Leader, target: &Target, message: &Message) -> Result<(), Failure> {
+    let sender = leader.local.handle.read(|state| {
         let cluster = state.cluster().map(|cluster| cluster.id.to_string());
-        let node = state.nodes().get(&control.local.id);
+        let node = state.nodes().get(&leader.local.id);
         let manager = node.map(|node| node.description.hostname.clone());
         Sender {
             cluster: cluster.unwrap_or_default(),
@@ -217,12 +226,13 @@ fn stored<'a>(state: &'a State, target: &Target) -> Option<&'a Alert> {
 }
 
 async fn record(
-    control: &Control,
+    leader: &Leader,
+    user: Option<&Principal>,
     target: &Target,
     (error, at): &Attempt,
     reported: Option<Vec<ReportedFinding>>,
 ) -> Result<(), Status> {
-    let change = control.change(|state, _| {
+    let change = leader.change_by(user, |state, _| {
         let op = stored(state, target).cloned().map(|mut alert| {
             note(&mut alert.delivery, error.as_deref(), *at);
             if let Some(reported) = &reported {

@@ -1,6 +1,7 @@
 //! Key derivation from a passphrase with Argon2id. The cost parameters are part of the file, so that later versions can
 //! raise them.
 
+use api::model::BackupSchedule;
 use api::proto::BackupKdf;
 use argon2::{Algorithm, Argon2, Params, Version};
 use zeroize::Zeroizing;
@@ -41,4 +42,26 @@ pub fn derive(passphrase: &str, kdf: &BackupKdf) -> Option<Key> {
         .hash_password_into(passphrase.as_bytes(), &kdf.salt, key.as_mut_slice())
         .ok()?;
     Some(key)
+}
+
+/// Returns a schedule for this passphrase. Blocks for as long as the key derivation takes.
+pub fn schedule_for(
+    passphrase: &Zeroizing<String>,
+    every_ms: u64,
+    keep: u32,
+    dir: String,
+) -> Option<BackupSchedule> {
+    let kdf = fresh();
+    let key = derive(passphrase, &kdf)?;
+    Some(BackupSchedule {
+        every_ms,
+        keep,
+        dir,
+        salt: kdf.salt.to_vec(),
+        memory_kib: kdf.memory_kib,
+        passes: kdf.passes,
+        lanes: kdf.lanes,
+        key: key.to_vec(),
+        repository: String::new(),
+    })
 }

@@ -116,7 +116,7 @@ impl Maker {
         self.seal_with(kdf, &key)
     }
 
-    pub(super) fn seal_with(&self, kdf: BackupKdf, key: &Key) -> Result<Vec<u8>, MakeError> {
+    pub(crate) fn seal_with(&self, kdf: BackupKdf, key: &Key) -> Result<Vec<u8>, MakeError> {
         let content = Zeroizing::new(self.content().encode_to_vec());
         seal::seal(self.header(kdf)?, &content, key).map_err(MakeError::Seal)
     }

@@ -10,14 +10,16 @@
 //! own, whose content is compared with the original. `backup.proto` defines the layout; [`api::backup`] reads the part
 //! that isn't encrypted.
 
-mod key;
+pub(crate) mod key;
+mod list;
 mod make;
-mod schedule;
-mod scheduler;
-mod seal;
+pub(crate) mod repository;
+pub(crate) mod schedule;
+pub(crate) mod seal;
 
 pub use key::PASSPHRASE_MIN;
+pub(crate) use key::schedule_for;
+pub(crate) use list::show;
 pub use make::{MakeError, Maker};
 pub(crate) use schedule::check;
-pub(crate) use scheduler::{BackupScheduler, next, schedule_for};
 pub use seal::{OpenError, open};

@@ -25,6 +25,12 @@ pub fn due_in(recovery: &Recovery, now: Timestamp) -> Option<u64> {
     Some(next.max(retry))
 }
 
+/// Returns the time of the next backup.
+pub fn next(recovery: &Recovery, now: Timestamp) -> Option<Timestamp> {
+    let wait = due_in(recovery, now)?;
+    Some(Timestamp(now.0.saturating_add_unsigned(wait)))
+}
+
 /// Adds a new backup and returns the records to keep and this node's files to delete. Records of removed nodes are
 /// dropped; their files are on other machines.
 pub fn keep(

@@ -1,7 +1,7 @@
 //! Certificates of routes: from an ACME server, from the cluster's CA for private names, or from a user's secret.
 //!
 //! The records hold all progress, so that each leader continues the work of the last. [`plan`] derives the due jobs from
-//! the state and the time, and [`runner`] runs them. Only [`account`], [`order`], [`probe`] and [`client`] use the network.
+//! the state and the time, and [`job`] performs them. Only [`account`], [`order`], [`probe`] and [`client`] use the network.
 //!
 //! ```text
 //! due ─> probe ─> order ─> challenge on all nodes ─> validation ─> certificate ─> renewal information ─> due
@@ -11,6 +11,7 @@
 mod account;
 mod backoff;
 mod client;
+mod job;
 mod limits;
 mod order;
 mod own;
@@ -22,18 +23,17 @@ mod reachability;
 mod renewal;
 mod report;
 mod retry;
-mod runner;
 mod source;
 mod store;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use client::terms;
+pub(crate) use job::Slot;
 pub(crate) use own::check_own;
 pub(crate) use private_ca::root;
 pub(crate) use report::{findings, row};
 pub(crate) use retry::retry;
-pub(crate) use runner::run;
 
 use api::model::Timestamp;
 

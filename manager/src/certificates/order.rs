@@ -10,7 +10,7 @@ use super::pem::{self, Leaf};
 use super::reachability::{self, Verdict};
 use super::store::{Stop, Store};
 use super::{Problem, limits, plan, probe, renewal, time_text};
-use crate::control::routes::serving_nodes;
+use crate::leader::proxies::serving_nodes;
 use api::model::{Certificate, CertificateAttempt, OrderOutcome};
 use instant_acme::{
     Account, ChallengeStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus,
@@ -102,7 +102,7 @@ async fn check_name(
     host: &str,
     attempt: &CertificateAttempt,
 ) -> Result<String, Stop> {
-    probe::wait_for_nodes(store.control, &attempt.token).await?;
+    probe::wait_for_nodes(store.leader, &attempt.token).await?;
     let answers = probe::ask(host, attempt).await;
     let verdict = store.read(|state| {
         let is_wanted = !state.route_settings().acme_email.is_empty()
@@ -253,7 +253,7 @@ impl Ordering<'_> {
             save(self.store, self.host, &self.attempt).await?;
         }
         if challenge.status == ChallengeStatus::Pending {
-            probe::wait_for_nodes(self.store.control, &self.attempt.token).await?;
+            probe::wait_for_nodes(self.store.leader, &self.attempt.token).await?;
             match challenge.set_ready().await {
                 Ok(()) => {}
                 // Some CAs validate during the request.

@@ -7,7 +7,7 @@ use super::pem::Leaf;
 use super::source::Source;
 use super::{DAY_MS, renewal};
 use crate::ca::{at, backdated, serial};
-use crate::control::Change;
+use crate::leader::Change;
 use crate::refusal::Refusal;
 use api::model::{Certificate, Issuer, PRIVATE_DOMAINS, Timestamp};
 use api::state::{Op, State};

@@ -2,7 +2,7 @@
 
 use super::Problem;
 use super::reachability::{Answer, Answers};
-use crate::control::{Control, routes};
+use crate::leader::{Leader, proxies};
 use api::model::{CertificateAttempt, HTTP_PORT};
 use futures_util::future::join_all;
 use reqwest::redirect::{Attempt, Policy};
@@ -22,12 +22,12 @@ const REDIRECTS_MAX: usize = 3;
 const BODY_BYTES_MAX: usize = 1_024;
 
 /// Waits until the proxies of all ready nodes that serve routes answer a challenge. After [`NODES_TIMEOUT`], one is enough.
-pub(super) async fn wait_for_nodes(control: &Control, token: &str) -> Result<(), Problem> {
+pub(super) async fn wait_for_nodes(leader: &Leader, token: &str) -> Result<(), Problem> {
     let end = Instant::now() + NODES_TIMEOUT;
     let mut pause = Duration::from_millis(50);
     loop {
         let (mut ready, mut missing) = (0, Vec::new());
-        for (node, state) in routes::inspect(control, &[]).await {
+        for (node, state) in proxies::inspect(leader, &[]).await {
             match state {
                 Ok(state) if state.challenges.iter().any(|it| it == token) => ready += 1,
                 _ => missing.push(node.description.hostname.clone()),
@@ -35,7 +35,7 @@ pub(super) async fn wait_for_nodes(control: &Control, token: &str) -> Result<(),
         }
         if !missing.is_empty() && pause == PAUSE_MAX {
             // A node on which another program has the port serves no route, and must not hold up all renewals.
-            for (node, state) in routes::inspect(control, &[HTTP_PORT]).await {
+            for (node, state) in proxies::inspect(leader, &[HTTP_PORT]).await {
                 if state.is_ok_and(|state| !state.taken_ports.is_empty()) {
                     missing.retain(|name| *name != node.description.hostname);
                 }

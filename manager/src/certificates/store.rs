@@ -2,7 +2,7 @@
 
 use super::backoff::Setback;
 use super::plan;
-use crate::control::{Change, Control};
+use crate::leader::{Change, Leader};
 use crate::refusal::Refusal;
 use api::model::{Certificate, Issuer, RouteSettings, Timestamp};
 use api::state::{Op, State};
@@ -36,26 +36,18 @@ impl From<Status> for Stop {
 }
 
 pub(super) struct Store<'a> {
-    pub control: &'a Control,
+    pub leader: &'a Leader,
     pub settings: RouteSettings,
 }
 
 impl<'a> Store<'a> {
-    /// Reads with a quorum, so that a former leader starts nothing.
-    pub async fn open(control: &'a Control) -> Result<Self, Status> {
-        let read = |state: &State| Self {
-            control,
-            settings: state.route_settings().clone(),
-        };
-        let store = control.read(read).await?;
-        match store.settings.acme_email.is_empty() {
-            true => Err(Status::aborted("ACME was turned off")),
-            false => Ok(store),
-        }
+    pub fn of(leader: &'a Leader, state: &State) -> Self {
+        let settings = state.route_settings().clone();
+        Self { leader, settings }
     }
 
     pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        self.control.local.handle.read(look)
+        self.leader.local.handle.read(look)
     }
 
     pub fn account(&self) -> Issuer {
@@ -95,12 +87,9 @@ impl<'a> Store<'a> {
         let change = |state: &State, now| match state.route_settings().directory()
             == self.settings.directory()
         {
-            true => Ok(Change {
-                ops: vec![build(state, now)],
-                answer: (),
-            }),
+            true => Ok(Change::of(vec![build(state, now)])),
             false => Err(Refusal::changed("the CA has changed")),
         };
-        self.control.change(change).await
+        self.leader.change_by(None, change).await
     }
 }

@@ -46,7 +46,7 @@ fn free_name(state: &State, name: &str, alert: &Alert) -> Result<String, Refusal
     if state.level() < LEVEL_GUARDS {
         return Err(Refusal::first(format!(
             "alerts: {}",
-            super::cluster::OLD_MANAGER
+            crate::refusal::OLD_MANAGER
         )));
     }
     let all = || state.records::<Alert>();
@@ -97,7 +97,7 @@ pub async fn test(control: &Control, request: AlertName) -> Result<AlertRow, Sta
     let name = &request.name;
     let target = control.read(|state| find(state, name).map(|alert| Target::of(&alert)));
     let target = target.await??;
-    if let Err(error) = send_test(control, &target).await? {
+    if let Err(error) = send_test(control, &control.principal, &target).await? {
         let origin = target::origin(&target.url);
         return Err(Refusal::first(format!("alert {name} ({origin}): {error}")).into());
     }

@@ -2,56 +2,18 @@
 
 use super::backup_stream::check_passphrase;
 use super::{Change, Control};
-use crate::backup::{check, next, schedule_for};
+use crate::backup::{check, schedule_for, show};
 use crate::refusal::Refusal;
-use api::model::{BackupNote, BackupSchedule, NodeId};
+use api::model::{BackupNote, BackupSchedule};
 use api::proto::{
-    BackupPlan, BackupRow, Backups, ListBackupsRequest, NoteBackupReply, NoteBackupRequest,
-    SetBackupScheduleRequest,
+    Backups, ListBackupsRequest, NoteBackupReply, NoteBackupRequest, SetBackupScheduleRequest,
 };
 use api::state::{Op, State};
-use rpc::now;
 use tonic::Status;
 use zeroize::Zeroizing;
 
 /// Maximum length of a recorded file name, bytes.
 const PATH_MAX: usize = 4096;
-
-/// Returns the backups that the state records.
-pub fn show(state: &State) -> Backups {
-    let Some(cluster) = state.cluster() else {
-        return Backups::default();
-    };
-    let recovery = &cluster.recovery;
-    let hostname = |id: NodeId| {
-        let node = state.nodes().get(&id);
-        node.map(|node| node.description.hostname.clone())
-            .unwrap_or_else(|| id.to_string())
-    };
-    let row = |note: &BackupNote, by_hand| BackupRow {
-        note: Some(note.into()),
-        hostname: hostname(note.node),
-        by_hand,
-    };
-    let mut rows: Vec<BackupRow> = recovery.made.iter().map(|note| row(note, false)).collect();
-    rows.extend(recovery.by_hand.iter().map(|note| row(note, true)));
-    rows.sort_by_key(|row| std::cmp::Reverse(row.note.as_ref().map(|note| note.at)));
-    let failure = recovery.failure.as_ref();
-    Backups {
-        plan: recovery.schedule.as_ref().map(|schedule| BackupPlan {
-            every_ms: schedule.every_ms,
-            keep: schedule.keep,
-            dir: schedule.dir.clone(),
-            repository: schedule.repository.clone(),
-            next_at: next(recovery, now()).map_or(0, |at| at.0),
-        }),
-        rows,
-        failure: failure.map(Into::into),
-        failed_on: failure
-            .map(|failure| hostname(failure.node))
-            .unwrap_or_default(),
-    }
-}
 
 pub async fn list(control: &Control, _: ListBackupsRequest) -> Result<Backups, Status> {
     control.read(show).await
@@ -83,7 +45,7 @@ pub async fn set_schedule(
     let schedule = match request.plan {
         None => None,
         Some(plan) if !plan.repository.is_empty() => {
-            let find = |state: &State| super::repositories::find(state, &plan.repository);
+            let find = |state: &State| crate::leader::repositories::find(state, &plan.repository);
             control.read(find).await??;
             let schedule = BackupSchedule {
                 every_ms: plan.every_ms,

@@ -1,8 +1,8 @@
 //! The calls for certificates of routes.
 
-use super::cluster::OLD_MANAGER;
 use super::{Change, Control};
 use crate::certificates;
+use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::model::{LEVEL_GUARDS, Timestamp};
 use api::proto::{CertificateRow, GetRouteCaRequest, RetryCertificateRequest, RouteCa};

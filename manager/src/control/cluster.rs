@@ -3,7 +3,7 @@
 mod routes;
 
 use super::{Change, Control, validate};
-use crate::refusal::Refusal;
+use crate::refusal::{OLD_MANAGER, Refusal};
 use api::convert;
 use api::model::{Cluster, LEVEL_GUARDS, RouteSettings};
 use api::proto::{
@@ -14,9 +14,6 @@ use api::state::{Op, State};
 use tonic::Status;
 
 /// Refusal of a setting that needs a higher feature level than the cluster has.
-pub(super) const OLD_MANAGER: &str =
-    "a manager of an earlier release would ignore this setting; upgrade clusterd on all managers";
-
 fn there(state: &State) -> Result<&Cluster, Refusal> {
     state
         .cluster()

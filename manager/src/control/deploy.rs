@@ -24,8 +24,8 @@ pub use rollback::{Rollback, rollback};
 pub(super) use route_ports::{check_ports_free, check_route_ports, unchecked as unchecked_ports};
 pub(super) use routes::{host_port_conflict, notes as route_notes};
 
-use super::cluster::OLD_MANAGER;
-use super::{jobs, lookup, networks, room, validate, volumes};
+use super::{lookup, networks, scheduled_jobs, size_limit, validate, volumes};
+use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::model::{
     EndpointMode, LEVEL_GUARDS, Network, NetworkAttachment, NetworkId, Payload, PayloadId,
@@ -131,7 +131,7 @@ pub fn single(
     plan.finish_routes(state, [name].into_iter());
     if let Some(service) = plan.state.service_by_name(name) {
         plan.problems
-            .extend(jobs::dependency_problems(&plan.state, service));
+            .extend(scheduled_jobs::dependency_problems(&plan.state, service));
     }
     plan.result().map(|plan| plan.ops)
 }
@@ -148,7 +148,7 @@ pub fn dry_run(
     new_id: impl FnMut() -> u128,
 ) -> Result<DeployStackReply, Refusal> {
     let mut plan = build(state, spec, at, new_id)?;
-    room::check(state, &plan.ops)?;
+    size_limit::check(state, &plan.ops)?;
     let changed = [plan.reply.created.as_slice(), &plan.reply.updated].concat();
     plan.reply.notes.extend(warnings::of(&plan.state, &changed));
     let changes = changes::changes(state, &plan.state, spec, &plan.reply, show_values);

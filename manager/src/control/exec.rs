@@ -4,10 +4,10 @@
 //! node.
 
 use super::Control;
+use super::are_workers_strict;
 use super::lookup::{self, Target};
 use super::permission::{Permission, denied};
 use super::powers::{self, Powers};
-use super::worker_view::are_workers_strict;
 use crate::ReplyStream;
 use crate::refusal::{Refusal, reason};
 use api::model::{NodeId, Task, TaskId, TaskState};

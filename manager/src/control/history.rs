@@ -1,8 +1,8 @@
 //! History of the use of resources, collected from the nodes that keep it.
 
 use super::permission::denied;
-use super::volumes::address;
 use super::{Control, lookup};
+use crate::leader::address;
 use crate::refusal::{Refusal, reason};
 use api::convert::id_bytes;
 use api::model::{Node, NodeState, Timestamp};

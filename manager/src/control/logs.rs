@@ -5,9 +5,9 @@
 //! opened only when the merge reaches its beginning, since a node may have more of them than it can read at once.
 
 use super::Control;
+use super::log_order::{Merge, Step};
 use super::log_source::{LogSource, Place, place};
 use super::lookup::{self, Target};
-use super::merge::{Merge, Step};
 use super::past_logs::{self, PastLog};
 use super::worker_view::until_strict;
 use crate::ReplyStream;

@@ -4,7 +4,6 @@
 //! change is one transaction, computed from a state that was read after the call arrived, and computed again when that
 //! state has changed. A refused call has changed nothing.
 
-mod actor;
 mod address;
 mod alerts;
 mod backup_stream;
@@ -12,24 +11,21 @@ mod backups;
 mod ca;
 mod caller;
 mod certificates;
-mod change;
-mod claims;
 mod cluster;
+mod container_addresses;
 mod deploy;
 mod deploy_images;
 mod doctor;
 mod events;
 mod exec;
-pub(crate) mod findings;
+mod findings;
 mod history;
 mod images;
-mod jobs;
+mod log_order;
 mod log_source;
 mod logins;
 mod logs;
-mod lookup;
 mod managers;
-mod merge;
 pub(crate) mod metrics;
 mod networks;
 mod node_work;
@@ -42,72 +38,118 @@ mod powers;
 mod rebalance;
 mod redact;
 mod releases;
-pub(crate) mod repositories;
+mod repositories;
 mod restart;
 mod roles;
-mod room;
-pub(crate) mod routes;
+mod routes;
+mod scheduled_jobs;
 mod service;
 mod services;
 mod shortage;
+mod size_limit;
+mod stack_locks;
 mod stack_view;
 mod stacks;
 mod status;
 mod tasks;
 mod tunnel;
-mod turns;
 mod users;
 mod validate;
 mod volumes;
 mod worker_view;
 
-pub(crate) use change::Change;
 pub use deploy::{Author, Rollback, plan, rollback};
 pub use services::scaling;
 pub use stacks::removal;
-pub(crate) use turns::Turns;
 pub use volumes::moves::begin as begin_move;
-pub(crate) use volumes::{mover, spares, standby};
-pub(crate) use worker_view::are_workers_strict;
 
-use crate::dispatch::Overview;
-use crate::events::EventHistory;
-use crate::local_node::LocalNode;
+use crate::leader::{Change, Leader, actor};
+use crate::lookup::{self, are_workers_strict};
+use crate::refusal::Refusal;
+use api::model::{NodeId, Timestamp};
+use api::state::State;
+use rpc::auth::Principal;
+use rpc::proxy::STALE_HEADER;
+use stack_locks::Turns;
 use std::sync::Arc;
-use tokio::sync::Mutex;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tonic::{Request, Status};
 
-/// Implementation of the service.
+/// Implementation of the service, and the context of one request.
 #[derive(Clone)]
 pub(crate) struct Control {
-    pub local: LocalNode,
+    leader: Arc<Leader>,
     /// The call is answered from this manager's own state, which may be stale.
-    pub stale: bool,
+    stale: bool,
     /// Worker at which the call has entered the cluster. `None` for a manager.
-    pub worker: Option<api::model::NodeId>,
-    /// User behind the call, or this node for the leader's own work.
-    pub principal: rpc::auth::Principal,
-    /// Information about nodes that only the leader has.
-    pub overview: Arc<Overview>,
-    /// Serialises changes that allocate addresses, and changes that were refused once: computed from the same state,
-    /// they would conflict again and again.
-    pub turn: Arc<Mutex<()>>,
+    worker: Option<NodeId>,
+    /// User behind the call.
+    principal: Principal,
     /// Serialises changes of each stack: a removal depends on what another change creates.
-    pub stacks: Turns,
-    pub images: Arc<images::ImageLookups>,
-    pub logins: Arc<logins::Throttle>,
-    pub moves: Arc<mover::MoveProgress>,
-    pub restores: Arc<repositories::restorer::RestoreProgress>,
-    pub one_offs: Arc<one_off::Calls>,
-    pub standbys: Arc<standby::StandbyProgress>,
-    pub passes: Arc<crate::metrics::PassCounters>,
-    /// Serialises backups: each needs memory for its key derivation, and the scratch store.
-    pub backups: Arc<Mutex<()>>,
-    /// Folder of the scratch store.
-    pub scratch: std::path::PathBuf,
-    /// Tasks that continue after a call has returned, such as log streams.
-    pub tasks: TaskTracker,
-    pub events: Arc<EventHistory>,
-    pub stop: CancellationToken,
+    stacks: Turns,
+    images: Arc<images::ImageLookups>,
+    logins: Arc<logins::Throttle>,
+    one_offs: Arc<one_off::Calls>,
+}
+
+impl std::ops::Deref for Control {
+    type Target = Arc<Leader>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.leader
+    }
+}
+
+impl Control {
+    pub fn new(leader: Arc<Leader>) -> Self {
+        Self {
+            leader,
+            stale: false,
+            worker: None,
+            principal: Principal::of_node(None),
+            stacks: Turns::default(),
+            images: Arc::default(),
+            logins: Arc::default(),
+            one_offs: Arc::default(),
+        }
+    }
+
+    /// Returns a copy that honours the request's `stale` header.
+    fn as_asked<T>(&self, request: &Request<T>) -> Self {
+        Self {
+            stale: request.metadata().contains_key(STALE_HEADER),
+            ..self.clone()
+        }
+    }
+
+    /// Reads the state with all writes acknowledged so far, or this manager's own state for a stale read.
+    async fn read<T>(&self, look: impl FnOnce(&State) -> T) -> Result<T, Status> {
+        match self.stale {
+            true => Ok(self.read_own(look)),
+            false => self.leader.read(look).await,
+        }
+    }
+
+    /// Makes a change in the name of the request's user.
+    async fn change<T>(
+        &self,
+        mut build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal>,
+    ) -> Result<T, Status> {
+        let checked = |state: &State, now| {
+            let change = build(state, now)?;
+            size_limit::check(state, &change.ops)?;
+            one_off::check_exclusive(state, &change.ops)?;
+            Ok(change)
+        };
+        self.change_by(Some(&self.principal), checked).await
+    }
+
+    /// Like [`Self::change`], but changes of the same stack wait for each other.
+    async fn change_stack<T>(
+        &self,
+        stack: &str,
+        build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal>,
+    ) -> Result<T, Status> {
+        let _turn = self.stacks.take(stack).await;
+        self.change(build).await
+    }
 }

@@ -1,7 +1,7 @@
 //! Secrets and configs: list, create, label, remove. A secret's content is never returned.
 
-use super::cluster::OLD_MANAGER;
 use super::{Change, Control, lookup, validate};
+use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::convert;
 use api::model::{LEVEL_GUARDS, Meta, Payload, PayloadId, PayloadKind, PayloadSpec};

@@ -1,10 +1,11 @@
 //! Table of the control API's calls and the functions that implement them.
 
 use super::{
-    Control, alerts, backup_stream, backups, ca, caller::while_admitted, certificates, claims,
-    cluster, doctor, events, exec, findings, history, images, jobs, logins, logs, networks,
+    Control, alerts, backup_stream, backups, ca, caller::while_admitted, certificates, cluster,
+    container_addresses, doctor, events, exec, findings, history, images, logins, logs, networks,
     node_work, nodes, one_off, payloads, rebalance, redact, releases, repositories, restart, roles,
-    routes, services, stack_view, stacks, status, tasks, tunnel, users, volumes, worker_view,
+    routes, scheduled_jobs, services, stack_view, stacks, status, tasks, tunnel, users, volumes,
+    worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -58,7 +59,7 @@ macro_rules! delegate {
             ) -> Result<Response<ClaimAddressesReply>, Status> {
                 self.admit(&request).await?;
                 // The node's own work, which names no user.
-                claims::claim(self, request).await.map(Response::new)
+                container_addresses::claim(self, request).await.map(Response::new)
             }
 
             async fn announce_stop(&self, request: Request<AnnounceStopRequest>) -> Result<Response<Done>, Status> {
@@ -118,7 +119,7 @@ delegate! {
     remove_service(RemoveServiceRequest) -> RemoveServiceReply = services::remove,
     put_service(PutServiceRequest) -> Service = images::review::put_service,
     rollback_service(RollbackServiceRequest) -> Service = services::rollback => redact::service,
-    run_job(RunJobRequest) -> JobRun = jobs::run,
+    run_job(RunJobRequest) -> JobRun = scheduled_jobs::run,
     run_command(Streaming<ExecInput>) -> ReplyStream<ExecOutput> = one_off::run => while_admitted,
     rebalance(RebalanceRequest) -> RebalanceReply = rebalance::rebalance,
     list_tasks(ListTasksRequest) -> ListTasksReply = tasks::list,
@@ -129,7 +130,7 @@ delegate! {
     note_backup(NoteBackupRequest) -> NoteBackupReply = backups::note,
     list_backups(ListBackupsRequest) -> Backups = backups::list,
     set_backup_schedule(SetBackupScheduleRequest) -> Backups = backups::set_schedule,
-    back_up_state(BackUpStateRequest) -> ReplyStream<RepositoryReport> = repositories::state::start => while_admitted,
+    back_up_state(BackUpStateRequest) -> ReplyStream<RepositoryReport> = repositories::backup::start_for_state => while_admitted,
     resume_restore(ResumeRestoreRequest) -> RemainingRestores = repositories::resume::resume,
     list_blobs(ListPayloadsRequest) -> ListPayloadsReply = payloads::list,
     read_config(ReadConfigRequest) -> PayloadData = payloads::read_config,

@@ -1,7 +1,7 @@
 //! Users of the dashboard: add, update, list, remove.
 
-use super::cluster::OLD_MANAGER;
 use super::{Change, Control, lookup, validate};
+use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::convert;
 use api::model::{Account, AccountRole, LEVEL_GUARDS, PasswordHash, Timestamp};

@@ -3,7 +3,7 @@
 //! Calls read a state that contains nothing else, so lookups and their suggestions reveal no other name.
 
 use super::permission::{Permission, denied};
-use super::{Control, lookup, networks, nodes};
+use super::{Control, are_workers_strict, lookup, networks, nodes};
 use crate::ReplyStream;
 use api::convert;
 use api::model::{Network, NodeId};
@@ -12,12 +12,6 @@ use api::state::{State, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;
-
-/// Returns whether each worker is limited to its own tasks.
-pub(crate) fn are_workers_strict(state: &State) -> bool {
-    let cluster = state.cluster();
-    cluster.is_some_and(|cluster| cluster.spec.strict_workers)
-}
 
 impl Control {
     /// Returns the caller if it is a strict worker.

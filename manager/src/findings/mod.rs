@@ -1,13 +1,14 @@
 //! Turns facts about the cluster and its machines into findings. Pure.
 //!
-//! - From the replicated state, at any time: `services` (with `slots`), `jobs`, `data_path` and `troubles`. `volumes`
-//!   serves the rules in `control::{volumes, repositories}`. `control::findings` calls them all.
+//! - From the replicated state, at any time: `services` (with `slots`), `jobs`, `data_path`, `troubles`, `volumes`,
+//!   `backups`, `standbys` and `proxies`. `leader::findings` calls them all.
 //! - From the survey of `clusterctl doctor`, which asks each node: `clocks`, `machine`, `nodes`, `paths` and `routes`.
 //! - `causes` links the findings of either source.
 //!
 //! Invariants: a check of a survey that couldn't be made gives a note, never a fault and never silence. Kind, object
 //! and port of a finding stay the same while its problem lasts.
 
+pub(crate) mod backups;
 pub(crate) mod causes;
 mod clocks;
 pub(crate) mod data_path;
@@ -15,9 +16,11 @@ pub(crate) mod jobs;
 mod machine;
 mod nodes;
 mod paths;
+pub(crate) mod proxies;
 mod routes;
 pub(crate) mod services;
 pub(crate) mod slots;
+pub(crate) mod standbys;
 #[cfg(test)]
 mod tests;
 pub(crate) mod troubles;

@@ -1,8 +1,11 @@
-//! Volumes as objects of findings.
+//! Volumes as objects of findings, and the findings about their copies.
 
-use api::model::{Subject, SubjectKind};
+use api::model::{
+    CopyState, Finding, FindingKind, Severity, Subject, SubjectKind, data_title, is_folder,
+};
 use api::state::State;
-use scheduler::volumes::{Observed, observe};
+use scheduler::volumes::standby::Set;
+use scheduler::volumes::{Observed, hidden_data, loss_cure, observe};
 use std::collections::BTreeMap;
 
 /// The volumes of a state, observed once for all rules.
@@ -39,4 +42,72 @@ impl<'a> Volumes<'a> {
         };
         Subject::named(SubjectKind::Volume, name, stack)
     }
+}
+
+/// Returns the findings about missing and unused copies.
+pub fn findings(volumes: &Volumes<'_>) -> Vec<Finding> {
+    let (state, observed) = (volumes.state, &volumes.observed);
+    let mut found = Vec::new();
+    for volume in observed.volumes.values() {
+        let (name, title) = (&volume.name, data_title(&volume.name));
+        for copy in &volume.copies {
+            let node = &copy.hostname;
+            let is_unused = || {
+                !is_folder(name)
+                    && copy.state != CopyState::Missing
+                    && !copy.state.is_transient()
+                    && volume.is_stale(copy.node)
+                    && observed.demand.users(volume, copy).is_empty()
+            };
+            let hidden = || {
+                let users = observed.demand.users(volume, copy);
+                hidden_data(state, users, copy.node).filter(|_| !is_folder(name))
+            };
+            // The warnings about standbys name such a loss.
+            let has_standby =
+                || !volume.standbys.is_empty() && Set::of(state, observed, volume).is_ok();
+            if copy.state == CopyState::Missing && !has_standby() {
+                let place = if state.nodes().contains_key(&copy.node) {
+                    "has disappeared from"
+                } else {
+                    "is on the removed"
+                };
+                let cure = match volume
+                    .copies
+                    .iter()
+                    .find(|other| other.state == CopyState::Present && volume.is_stale(other.node))
+                {
+                    Some(other) => format!(
+                        "run `clusterctl volume forget {name}` to continue with the copy on node {}",
+                        other.hostname
+                    ),
+                    None => loss_cure(state, name),
+                };
+                found.push(volumes.subject(name).finding(
+                    Severity::Fault,
+                    FindingKind::VolumeLost,
+                    format!("{title} {place} node {node}"),
+                    format!("bring it back, or {cure}"),
+                ));
+            } else if let Some((cause, cure)) = hidden() {
+                let object = volumes.subject(name);
+                found.push(object.finding(
+                    Severity::Warning,
+                    FindingKind::UnprotectedData,
+                    cause,
+                    cure,
+                ));
+            } else if is_unused() {
+                found.push(volumes.subject(name).finding(
+                    Severity::Warning,
+                    FindingKind::UnusedCopy,
+                    format!("{title} has another copy on node {node}, which no task uses"),
+                    format!(
+                        "read it with `clusterctl volume export`, or remove it with `clusterctl volume rm --node {node} {name}`"
+                    ),
+                ));
+            }
+        }
+    }
+    found
 }

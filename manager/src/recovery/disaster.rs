@@ -2,7 +2,7 @@
 //! each volume with a backup waits for its data.
 
 use super::{RecoverError, Restored, alone, is_there};
-use crate::control::repositories::snapshots::generation;
+use crate::leader::repositories::generation;
 use api::model::{
     AwaitedCopy, ClusterVolume, ContainerSpec, NodeId, RecordKind, Repository, Role, Timestamp,
     is_folder,

@@ -563,9 +563,8 @@ fn replicas_with_their_own_copies_and_global_services_get_no_standby() {
     assert_refused(reason(&cluster), "the plugin rclone");
 }
 
-#[test]
-fn after_a_move_to_the_standby_the_old_node_is_the_standby() {
-    let (mut cluster, db) = database(1);
+/// Starts a move to the standby on node 2.
+fn begin_move(cluster: &mut TestCluster) {
     let (state, mut ids) = (cluster.state.clone(), 100..);
     let observed = observe(&state);
     let group = moves::group(&state, &observed, "data", NodeId(1));
@@ -574,6 +573,22 @@ fn after_a_move_to_the_standby_the_old_node_is_the_standby() {
         ids.next().unwrap()
     });
     cluster.apply(ops.unwrap());
+}
+
+#[test]
+fn a_move_waits_for_its_target_but_holds_up_no_failover() {
+    for (lost, step) in [(2, MoveStep::Copying), (1, MoveStep::Undone)] {
+        let (mut cluster, _) = database(1);
+        begin_move(&mut cluster);
+        lose(&mut cluster, lost, 5_000);
+        assert_eq!(last_move(&cluster).step, step);
+    }
+}
+
+#[test]
+fn after_a_move_to_the_standby_the_old_node_is_the_standby() {
+    let (mut cluster, db) = database(1);
+    begin_move(&mut cluster);
     assert!(last_move(&cluster).uses_standby && targets(&cluster).is_empty());
     let stopping = moves::enter(
         &observe(&cluster.state),

@@ -365,8 +365,12 @@ fn next_step(
         .find(|node| node.status.state == NodeState::Down);
     let is_unused =
         |volume: &&ClusterVolume| tasks_with(state, from.id, &volume.name).next().is_none();
+    let mut standbys = volumes.iter().flat_map(|volume| &volume.standbys);
+    let may_fail_over =
+        from.status.state == NodeState::Down && standbys.any(|standby| standby.source.is_some());
     match (moving.step, down) {
-        (MoveStep::Copying, _) => Ok(None),
+        // The move waits for a reboot, unless it would hold up a promotion.
+        (MoveStep::Copying, _) if !may_fail_over => Ok(None),
         // The services are stopped, so the move doesn't wait for a node.
         (_, Some(node)) => Err(format!("node {} went down", node.description.hostname)),
         (MoveStep::Stopping, _) => Ok(volumes.iter().all(is_unused).then_some(MoveStep::Finishing)),

@@ -32,6 +32,8 @@ pub enum Bug {
     PromotedBeforeLeaseEnds,
     /// A round changes the files of a standby before it has arrived completely.
     StandbyWrittenInPlace,
+    /// A move misses the last write.
+    MoveSkipsLastChanges,
     /// A bug in product code.
     #[cfg(feature = "sabotage")]
     Product(api::sabotage::Bug),
@@ -54,6 +56,7 @@ impl Bug {
             Self::StartRemovesContainers,
             Self::PromotedBeforeLeaseEnds,
             Self::StandbyWrittenInPlace,
+            Self::MoveSkipsLastChanges,
         ];
         #[cfg(feature = "sabotage")]
         all.extend(api::sabotage::Bug::ALL.map(Self::Product));

@@ -114,10 +114,12 @@ impl Checker {
         for event in events {
             match event {
                 Event::Task(_, None, Some(_)) => self.count("created tasks"),
-                Event::Volume(_, old, Some(new))
-                    if crate::standby::promoted(old.as_deref(), new).is_some() =>
-                {
-                    self.count("promoted volumes");
+                Event::Volume(_, old, Some(new)) => {
+                    match crate::standby::switched(old.as_deref(), new) {
+                        Some(last) if last.promotion.is_some() => self.count("promoted volumes"),
+                        Some(_) => self.count("moved volumes"),
+                        None => {}
+                    }
                 }
                 Event::Node(id, Some(old), Some(new))
                     if old.status.state != NodeState::Down

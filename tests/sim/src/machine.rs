@@ -44,8 +44,13 @@ impl Machine {
     /// Returns true if a container runs with the volumes of the database.
     #[must_use]
     pub fn has_writer(&self) -> bool {
-        let mut containers = self.containers.iter();
-        containers.any(|(task, own)| own.exit.is_none() && self.database.users.contains(task))
+        self.written_volumes().next().is_some()
+    }
+
+    /// Returns the volumes of the database with which containers run.
+    pub fn written_volumes(&self) -> impl Iterator<Item = &String> {
+        let running = self.containers.iter().filter(|(_, own)| own.exit.is_none());
+        running.flat_map(|(task, _)| self.database.users.get(task).into_iter().flatten())
     }
 
     /// Returns true if the saved assignments include a task, so that the next daemon finds it.

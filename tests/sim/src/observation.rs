@@ -126,6 +126,17 @@ pub enum Observation<'a> {
         /// True if the task's version of the service is exclusive: no other task of the slot may run at the same time.
         exclusive: bool,
     },
+    /// A container writes to a volume of the database.
+    DatabaseWritten {
+        /// The container's node.
+        node: NodeId,
+        /// Name of the volume.
+        volume: &'a str,
+        /// Number of the last write that the container finds.
+        found: u64,
+        /// Number of this write.
+        number: u64,
+    },
     /// A container starts with the volumes of the database.
     DatabaseOpened {
         /// The container's node.

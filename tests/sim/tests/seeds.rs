@@ -9,10 +9,10 @@ const SEEDS: u64 = 100;
 #[test]
 fn all_invariants_hold_for_the_first_seeds() {
     let mut failed = run::seeds(1..SEEDS + 1, None);
-    let promoted = failed
-        .iter()
-        .filter(|own| own.counts.contains_key("promoted volumes"));
-    assert!(promoted.count() >= 3, "too few worlds promote a standby");
+    for event in ["promoted volumes", "moved volumes"] {
+        let worlds = failed.iter().filter(|own| own.counts.contains_key(event));
+        assert!(worlds.count() >= 3, "too few worlds have {event}");
+    }
     failed.retain(|outcome| outcome.violation.is_some());
     for outcome in &failed {
         println!("make sim SEED={}: {:?}", outcome.seed, outcome.violation);

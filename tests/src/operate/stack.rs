@@ -102,7 +102,7 @@ pub fn next_release(cluster: &mut Cluster<'_>, release: Release) -> Result<Strin
         Release::MissingImage => ("127.0.0.1:9/missing:1", serve, "true"),
         Release::FailingMigration => ("busybox:1", serve, "false"),
     };
-    let stack = json!({
+    let mut stack = json!({
         "services": {
             "db": Store::Db.service(Store::Db.port()),
             "ledger": Store::Ledger.service(Store::Ledger.port()),
@@ -124,13 +124,15 @@ pub fn next_release(cluster: &mut Cluster<'_>, release: Release) -> Result<Strin
             "report": {"image": "busybox:1", "command": ["true"], "deploy": {"x-schedule": "* * * * *"}},
         },
         "volumes": {
-            "db": {
-                "x-standby": {"every": "10s", "failover": "automatic"},
-                "x-backup": {"to": "offsite", "schedule": "*/5 * * * *", "keep": {"last": 2}},
-            },
+            "db": {"x-standby": {"every": "10s", "failover": "automatic"}},
             "ledger": {},
         },
     });
+    // A snapshot of a database that is being created doesn't open.
+    if cluster.releases > 1 {
+        stack["volumes"]["db"]["x-backup"] =
+            json!({"to": "offsite", "schedule": "*/5 * * * *", "keep": {"last": 2}});
+    }
     let file = write(cluster, "shop.yml", &stack.to_string())?;
     let timeout = if release == Release::Good { 90 } else { 20 };
     Ok(format!(
@@ -156,7 +158,7 @@ pub fn credentials(cluster: &Cluster<'_>) -> Result<String> {
     ))
 }
 
-/// Loads the images, creates the repository, deploys the first release, and waits until all of it works.
+/// Loads the images, creates the repository, deploys the first two releases, and waits until all of it works.
 pub fn set_up(cluster: &mut Cluster<'_>) -> Result<()> {
     for image in ["busybox", "postgres"] {
         cluster.ok(&format!("image load -i {}", paths::image(image)?.display()))?;
@@ -165,8 +167,11 @@ pub fn set_up(cluster: &mut Cluster<'_>) -> Result<()> {
     cluster.insist(&format!(
         "repository create {credentials} offsite {location}"
     ))?;
-    let deploy = next_release(cluster, Release::Good)?;
-    cluster.insist(&deploy)?;
+    for _ in 0..2 {
+        let deploy = next_release(cluster, Release::Good)?;
+        cluster.insist(&deploy)?;
+        checks::serving::check(cluster)?;
+    }
     volume::wait_for_standby(cluster.entry(), &Store::Db.name())?;
     checks::after_step(cluster)?;
     cluster.clients.take_counts();

@@ -1,7 +1,7 @@
 //! Checks the policies of a stack's volumes, and reports their changes. Pure.
 
 use super::{OLD_MANAGER, Plan};
-use crate::control::repositories::health;
+use crate::findings::backups;
 use api::model::{LEVEL_GUARDS, StackSpec, VolumePolicy};
 use api::state::State;
 use scheduler::volumes::policies_of_stack;
@@ -37,10 +37,10 @@ impl Plan {
                 return self.problems.push(problem);
             }
         }
-        let notes = crate::control::standby::notes::of_deploy(&self.state, spec);
+        let notes = crate::findings::standbys::of_deploy(&self.state, spec);
         self.reply.notes.extend(notes);
         self.problems.extend(conflicts(&self.state, &spec.name));
-        let (problems, notes) = health::of_deploy(&self.state, spec);
+        let (problems, notes) = backups::of_deploy(&self.state, spec);
         self.problems.extend(problems);
         self.reply.notes.extend(notes);
     }

@@ -1,6 +1,7 @@
 //! Asks the nodes whether the ports are free that a change newly needs for routes.
 
-use crate::control::{Control, lookup, routes};
+use crate::control::{Control, lookup};
+use crate::leader::proxies;
 use crate::refusal::Refusal;
 use api::model::{LEVEL_GUARDS, NetworkMode, Node, Protocol, Route, ServiceSpec};
 use api::state::State;
@@ -33,7 +34,7 @@ pub(in crate::control) async fn check_ports_free(
         return Ok(());
     }
     let mut problems = Vec::new();
-    for (node, reply) in routes::inspect(control, ports).await {
+    for (node, reply) in proxies::inspect(control, ports).await {
         let taken = reply.map(|state| state.taken_ports).unwrap_or_default();
         for port in taken.iter().filter(|_| is_chosen(&node)) {
             problems.push(format!(

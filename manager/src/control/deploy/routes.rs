@@ -8,7 +8,7 @@ pub(in crate::control) use conflicts::host_port_conflict;
 
 use super::{Ids, OLD_MANAGER, Plan};
 use crate::certificates;
-use crate::control::routes::serving_nodes;
+use crate::leader::proxies::serving_nodes;
 use api::model::{
     HTTP_PORT, HTTPS_PORT, LEVEL_GUARDS, NetworkAttachment, NetworkId, NetworkSpec, Protocol,
     ROUTE_CA_NOTE, Route, Service, ServiceSpec, StackSpec, is_private_host,

@@ -58,7 +58,7 @@ async fn search(
     let (name, architecture) = (&request.name, &request.architecture);
     let state = control.local.handle.read(State::clone);
     let strict = control.strict_worker(&state);
-    if strict.is_some_and(|worker| !control.images.grants.allow(&state, worker, name)) {
+    if strict.is_some_and(|worker| !control.grants.allow(&state, worker, name)) {
         return (ImageLocation::default(), None);
     }
     drop(state);
@@ -75,7 +75,6 @@ async fn search(
             .ok()
             .filter(|_| request.will_pull);
         let found = control
-            .images
             .surveys
             .find(&control.local, [name.clone()].into(), 0)
             .await;

@@ -54,7 +54,7 @@ pub(super) async fn on_nodes(
         names.insert(spec.template.container.image.clone());
         names.extend(pins::stored_pin(state, spec).map(|image| image.id.clone()));
     }
-    let surveys = &control.images.surveys;
+    let surveys = &control.surveys;
     pins.on_nodes = surveys.find(&control.local, names, SURVEY_REUSE_MS).await;
     let depends_on_volumes = specs.iter().any(|&spec| {
         let newest = pins

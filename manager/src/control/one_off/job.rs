@@ -1,7 +1,7 @@
 //! The job of a one-off command: its settings, its removal, and the rule for exclusive services. Pure.
 
-use crate::control::cluster::OLD_MANAGER;
 use crate::control::validate;
+use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::model::{
     EndpointMode, HealthCheck, LEVEL_RELEASES, LogSettings, Meta, MountSource, NodeState, OneOff,

@@ -1,191 +1,75 @@
-//! Runs one backup of a volume, and records its result.
+//! Backups that users start: of a volume, and of the cluster's state.
 
-use super::{Session, find, printable, reported, repository_for};
+use super::{find, reported, repository_for};
 use crate::ReplyStream;
-use crate::control::{Change, Control, volumes};
+use crate::backup::repository::save;
+use crate::control::{Control, volumes};
+use crate::jobs::backups::Backup;
+use crate::leader::repositories::series_suffix;
 use crate::refusal::Refusal;
-use api::convert::id_bytes;
-use api::model::{BackupOptions, NodeId, Repository, Timestamp, VolumeBackup, data_title};
-use api::proto::{BackUpVolumeRequest, RepositoryReport, SaveRequest, SnapshotPart};
+use api::model::Timestamp;
+use api::proto::{BackUpStateRequest, BackUpVolumeRequest, RepositoryReport};
 use api::state::State;
-use scheduler::volumes::backups::{self, Parts, Run};
-use scheduler::volumes::{Observed, observe, policies, put};
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use scheduler::volumes::{backups, observe, policies};
 use tonic::Status;
-
-/// A backup that can start.
-pub(super) struct Backup {
-    repository: Arc<Repository>,
-    node: NodeId,
-    pub request: SaveRequest,
-    /// Volumes whose due times up to this one it closes.
-    serves: (BTreeSet<String>, Timestamp),
-    notes: Vec<String>,
-}
 
 pub async fn start(
     control: &Control,
     request: BackUpVolumeRequest,
 ) -> Result<ReplyStream<RepositoryReport>, Status> {
-    let plan = |state: &State| Backup::asked(state, &request, rpc::now());
+    let plan = |state: &State| asked(state, &request, rpc::now());
     let (backup, own) = (control.read(plan).await??, control.clone());
     Ok(reported(control, |show| async move {
-        backup.run(&own, show).await
+        backup.run(&own, Some(&own.principal), show).await
     }))
 }
 
-impl Backup {
-    /// Returns the backup that a user asks for. It has the options of the volume's policy, and no retention.
-    pub fn asked(
-        state: &State,
-        request: &BackUpVolumeRequest,
-        now: Timestamp,
-    ) -> Result<Self, Refusal> {
-        let (observed, place) = (observe(state), request.place.clone().unwrap_or_default());
-        volumes::refuse_plugin(state, &place.name)?;
-        let volume = volumes::find(&observed, &place.name)?;
-        let node = volumes::choose(volume, &place.node, "--node")?.node;
-        let repository = repository_for(state, &request.repository, &place.name, "--to")?;
-        let policy = policies(state).remove(&place.name);
-        let policy = policy.and_then(|policy| policy.backup.as_ref());
-        let mut options = policy.map(|it| it.options.clone()).unwrap_or_default();
-        options.stop |= request.stop;
-        options.binds |= request.binds;
-        if options.stop {
-            options.dump.clear();
-        }
-        options.max_pause_ms = request.max_pause_ms.or(options.max_pause_ms);
-        let mut backup = Self::new(state, &observed, (&place.name, node), repository, options)?;
-        backup.request.series.insert_str(0, "manual:");
-        backup.request.series += &super::snapshots::series_suffix(state);
-        // It takes the place of a scheduled backup that keeps failing.
-        let scheduled = backups::scheduled(state, &observed, now);
-        let failing = scheduled.iter().filter(|it| {
-            (it.node, Some(it.policy)) == (node, policy)
-                && it.policy.repository == backup.repository.name
-                && it.failure().is_some()
-        });
-        backup.serves = (failing.map(|it| it.volume.name.clone()).collect(), now);
-        Ok(backup)
+/// Returns the backup that a user asks for. It has the options of the volume's policy, and no retention.
+pub(super) fn asked(
+    state: &State,
+    request: &BackUpVolumeRequest,
+    now: Timestamp,
+) -> Result<Backup, Refusal> {
+    let (observed, place) = (observe(state), request.place.clone().unwrap_or_default());
+    volumes::refuse_plugin(state, &place.name)?;
+    let volume = volumes::find(&observed, &place.name)?;
+    let node = volumes::choose(volume, &place.node, "--node")?.node;
+    let repository = repository_for(state, &request.repository, &place.name, "--to")?;
+    let policy = policies(state).remove(&place.name);
+    let policy = policy.and_then(|policy| policy.backup.as_ref());
+    let mut options = policy.map(|it| it.options.clone()).unwrap_or_default();
+    options.stop |= request.stop;
+    options.binds |= request.binds;
+    if options.stop {
+        options.dump.clear();
     }
+    options.max_pause_ms = request.max_pause_ms.or(options.max_pause_ms);
+    let mut backup = Backup::new(state, &observed, (&place.name, node), repository, options)?;
+    backup.request.series.insert_str(0, "manual:");
+    backup.request.series += &series_suffix(state);
+    // It takes the place of a scheduled backup that keeps failing.
+    let scheduled = backups::scheduled(state, &observed, now);
+    let failing = scheduled.iter().filter(|it| {
+        (it.node, Some(it.policy)) == (node, policy)
+            && it.policy.repository == backup.repository.name
+            && it.failure().is_some()
+    });
+    backup.serves = (failing.map(|it| it.volume.name.clone()).collect(), now);
+    Ok(backup)
+}
 
-    /// Returns the backup of a scheduled run.
-    pub fn scheduled(state: &State, place: (&str, NodeId), run: &Run) -> Result<Self, Refusal> {
-        let (policy, observed) = (&run.policy, observe(state));
-        let repository = find(state, &policy.repository)?;
-        let mut backup = Self::new(state, &observed, place, repository, policy.options.clone())?;
-        // Volumes that stop sharing a policy leave the series, so the `keep` of one can't remove the history of another.
-        let others = run.serves.iter().filter(|name| *name != place.0);
-        (backup.request.series).extend(others.map(|name| format!("+{name}")));
-        backup.request.series += &super::snapshots::series_suffix(state);
-        backup.request.due = Some(run.due.0);
-        backup.request.keep = policy.keep.as_ref().map(Into::into);
-        backup.request.time_zone = policy.schedule.time_zone.clone();
-        backup.serves = (run.serves.clone(), run.due);
-        Ok(backup)
-    }
-
-    fn new(
-        state: &State,
-        observed: &Observed<'_>,
-        (name, node): (&str, NodeId),
-        repository: Arc<Repository>,
-        mut options: BackupOptions,
-    ) -> Result<Self, Refusal> {
-        let title = data_title(name);
-        let refuse = |reason: String| Refusal::first(format!("can't back up {title}: {reason}"));
-        let runner = backups::command_service(state, observed, name, &options).map_err(refuse)?;
-        // The files of a service without tasks are at rest.
-        let runner = runner.filter(|service| service.spec.mode.replicas() != Some(0));
-        if runner.is_none() {
-            (options.before, options.after, options.dump) = Default::default();
-        }
-        let is_dumped = !options.dump.is_empty();
-        if let Some(holder) = repository.node.filter(|_| is_dumped) {
-            // It lists the snapshots, and would leave the dumps out.
-            super::check_release(state, holder)?;
-        }
-        let mut parts = Parts::of_kind(state, observed, (name, node), options.binds, is_dumped);
-        if let Some(reason) = parts.obstacle(state, observed, node) {
-            return Err(refuse(reason));
-        }
-        let copy = parts.copies.remove(name).ok_or_else(|| {
-            refuse("no task uses that copy; read it with `clusterctl volume export`".into())
-        })?;
-        let series = match copy.as_str() {
-            "" => name.to_owned(),
-            copy => format!("{name}@{copy}"),
-        };
-        let copies = [(name.to_owned(), copy)].into_iter().chain(parts.copies);
-        let left_out = parts.left_out.iter();
-        Ok(Self {
-            repository,
-            node,
-            request: SaveRequest {
-                cluster: super::snapshots::cluster_of(state),
-                series,
-                parts: Vec::from_iter(copies.map(|(name, copy)| SnapshotPart {
-                    name,
-                    copy,
-                    ..SnapshotPart::default()
-                })),
-                options: Some((&options).into()),
-                command_service: runner.map(|service| id_bytes(service.id.0)),
-                writers: Vec::from_iter(parts.writers.values().map(|it| id_bytes(it.id.0))),
-                ..SaveRequest::default()
-            },
-            serves: Default::default(),
-            notes: left_out
-                .map(|(name, reason)| format!("the backup leaves out {name}: {reason}"))
-                .collect(),
+/// Makes a backup of the state that no schedule removes.
+pub async fn start_for_state(
+    control: &Control,
+    request: BackUpStateRequest,
+) -> Result<ReplyStream<RepositoryReport>, Status> {
+    let repository = control.read(|state| find(state, &request.repository));
+    let (repository, own) = (repository.await??, control.clone());
+    Ok(reported(control, |show| async move {
+        let (note, report) = save(&own, &repository, 0, show).await?;
+        crate::control::backups::change(&own, report, |recovery| {
+            recovery.by_hand = Some(note.clone())
         })
-    }
-
-    /// Lets the node save the snapshot, and returns the last report once the state has the result.
-    pub async fn run(
-        self,
-        control: &Control,
-        show: impl FnMut(RepositoryReport),
-    ) -> Result<RepositoryReport, Status> {
-        let mut session = Session::on(control, &self.repository, self.node).await?;
-        let request = SaveRequest {
-            access: session.access.take(),
-            ..self.request.clone()
-        };
-        let call = session.client.save(request).await;
-        let mut report = session.follow(call, show).await?;
-        let saved = report.saved.get_or_insert_default();
-        let snapshot = saved.snapshot.as_ref();
-        let snapshot = snapshot.ok_or_else(|| Status::internal("the node reports no snapshot"))?;
-        let result = VolumeBackup {
-            at: Timestamp(snapshot.at),
-            repository: self.repository.name.clone(),
-            snapshot: printable(&snapshot.id),
-            pause_ms: snapshot.pause_ms,
-            warning: printable(&saved.warnings.join("; ")),
-        };
-        // The node may have left a part out, and can't add one.
-        let is_saved = |name: &&str| snapshot.parts.iter().any(|part| part.name == *name);
-        let note = |state: &State, _| {
-            let names = self.request.parts.iter().map(|part| part.name.as_str());
-            let (place, (serves, due)) = ((names.filter(is_saved), self.node), &self.serves);
-            let noted = backups::note_success(&observe(state), place, &result, (serves, *due));
-            Ok(Change {
-                ops: noted.into_iter().map(put).collect(),
-                answer: (),
-            })
-        };
-        control.change(note).await.map_err(|status| {
-            let (id, reason) = (
-                api::model::short_snapshot(&result.snapshot),
-                status.message(),
-            );
-            let text = format!("snapshot {id} is saved, but the cluster can't record it: {reason}");
-            Status::new(status.code(), text)
-        })?;
-        saved.notes.extend(self.notes);
-        saved.repository = result.repository;
-        Ok(report)
-    }
+        .await
+    }))
 }

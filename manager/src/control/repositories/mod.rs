@@ -1,58 +1,31 @@
 //! Repositories, and the backups and restores of volumes. The nodes do the work, and `scheduler::volumes` decides.
 //!
 //! - Calls: `objects` (create, update, list, remove), `upkeep` (check, prune), `backup`, `snapshots` and `restore`. For the whole
-//!   cluster: `state` and `resume`.
-//! - Tasks of the leader: `schedule` runs the backups that are due, `upkeep` the checks, and `restorer` carries restores out.
-//! - Pure: `restore_plan` chooses snapshot, copies and node, `put_back` copies that were set aside, and
-//!   `health` has the findings.
-//!
-//! Invariant: the secrets of a repository leave the managers only inside a call to the node that does the work.
+//!   cluster: `resume`.
+//! - Pure: `restore_plan` chooses snapshot, copies and node, and `put_back` copies that were set aside.
 
 pub(super) mod backup;
-pub(crate) mod health;
 pub(super) mod objects;
 mod put_back;
 pub(super) mod restore;
 mod restore_plan;
-pub(crate) mod restorer;
 pub(super) mod resume;
-pub(crate) mod schedule;
-pub(crate) mod snapshots;
-pub(crate) mod state;
+pub(super) mod snapshots;
 #[cfg(test)]
 mod tests;
-pub(crate) mod upkeep;
+pub(super) mod upkeep;
 
-use super::volumes::{address, failed_on};
-use super::{Control, lookup};
+use super::Control;
 use crate::ReplyStream;
+use crate::leader::repositories::find;
 use crate::refusal::Refusal;
-use api::convert::id_bytes;
-use api::model::{CopyId, LEVEL_GUARDS, LEVEL_RELEASES, Node, NodeId, NodeState, Repository};
-use api::proto::repositories_client::RepositoriesClient;
-use api::proto::{Done, FolderLoan, RepositoryAccess, RepositoryReport};
+use api::model::Repository;
+use api::proto::RepositoryReport;
 use api::state::State;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Channel;
-use tonic::{Status, Streaming};
-
-/// Maximum size of a node's reply, bytes. It holds about 100,000 snapshots.
-const REPLY_BYTES_MAX: usize = 32 << 20;
-/// Maximum length of a node's text that is stored or shown.
-const TEXT_CHARS_MAX: usize = 1_000;
-
-/// Finds a repository by its name.
-pub(crate) fn find(state: &State, name: &str) -> Result<Arc<Repository>, Refusal> {
-    let all = state.repositories();
-    all.get(name).cloned().ok_or_else(|| {
-        Refusal::not_found(match lookup::nearest(name, all.keys().map(|it| &**it)) {
-            Some(similar) => format!("no repository {name:?}; did you mean {similar:?}?"),
-            None => format!("no repository {name:?}; see `clusterctl repository ls`"),
-        })
-    })
-}
+use tonic::Status;
 
 /// Returns the repository that the user has named, or else that of the volume's policy or last backup, or the only one.
 fn repository_for(
@@ -78,156 +51,6 @@ fn repository_for(
             false => format!("choose a repository with {option}; see `clusterctl repository ls`"),
         })
     })
-}
-
-/// Returns a node that can work with repositories now.
-fn able_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
-    let node = state.nodes().get(&id);
-    let node = node.ok_or_else(|| Refusal::first("the node was removed"))?;
-    let problem = match node.status.state {
-        NodeState::Down => "is down; start it first",
-        _ if node.description.level < LEVEL_GUARDS => {
-            "runs an earlier release; upgrade clusterd there"
-        }
-        _ => return Ok(node.clone()),
-    };
-    let name = lookup::name(node);
-    Err(Refusal::first(format!("node {name} {problem}")))
-}
-
-/// Refuses a call that needs this release on a node, and on all managers.
-fn check_release(state: &State, node: NodeId) -> Result<(), Refusal> {
-    let node = able_node(state, node)?;
-    let old = match node.description.level < LEVEL_RELEASES {
-        true => format!("node {}", lookup::name(&node)),
-        false if state.level() < LEVEL_RELEASES => "a manager".into(),
-        false => return Ok(()),
-    };
-    Err(Refusal::first(format!(
-        "{old} runs an earlier release; upgrade clusterd there"
-    )))
-}
-
-/// Returns the node that has a repository's folder, or `None` if all nodes reach the location.
-fn holder(state: &State, repository: &Repository) -> Result<Option<Arc<Node>>, Refusal> {
-    let Some(id) = repository.node else {
-        return Ok(None);
-    };
-    let Repository { name, hostname, .. } = repository;
-    let found = able_node(state, id).map_err(|refusal| {
-        Refusal::first(match state.nodes().contains_key(&id) {
-            true => format!("repository {name} is a folder of node {hostname}: {refusal}"),
-            false => format!(
-                "repository {name} is a folder of node {hostname}, which was removed; name the node that has the folder now \
-                 with `clusterctl repository update --node NODE {name}`"
-            ),
-        })
-    });
-    found.map(Some)
-}
-
-/// Connection to a node that works with a repository.
-pub(crate) struct Session {
-    pub node: Arc<Node>,
-    pub client: RepositoriesClient<Channel>,
-    pub access: Option<RepositoryAccess>,
-    /// Keeps the folder of another node open for this one.
-    _loan: Option<Streaming<Done>>,
-}
-
-impl Session {
-    /// Connects to a node that reaches the repository by itself, for work without local files.
-    pub async fn nearest(control: &Control, repository: &Repository) -> Result<Self, Status> {
-        Self::on(
-            control,
-            repository,
-            repository.node.unwrap_or(control.local.id),
-        )
-        .await
-    }
-
-    /// Connects to a node for work with its own files.
-    fn without_repository(control: &Control, id: NodeId) -> Result<Self, Status> {
-        let node = control.local.handle.read(|state| able_node(state, id));
-        let node = node.map_err(|refusal| Status::aborted(refusal.text))?;
-        Ok(Self {
-            client: client(control, &node),
-            node,
-            access: None,
-            _loan: None,
-        })
-    }
-
-    /// Connects to a node, and lends it the repository's folder if another node has that.
-    pub async fn on(
-        control: &Control,
-        repository: &Repository,
-        id: NodeId,
-    ) -> Result<Self, Status> {
-        let nodes =
-            |state: &State| Ok::<_, Refusal>((holder(state, repository)?, able_node(state, id)?));
-        // Not `FailedPrecondition`, since the node may return.
-        let nodes = control.local.handle.read(nodes);
-        let (holder, node) = nodes.map_err(|refusal| Status::aborted(refusal.text))?;
-        let mut sent = repository.clone();
-        // The passphrase would open the backups of the cluster's state.
-        if id != control.local.id && !sent.secrets.key.is_empty() {
-            sent.secrets.passphrase.clear();
-        }
-        let mut access = RepositoryAccess {
-            repository: Some((&sent).into()),
-            loan: None,
-        };
-        let mut open_loan = None;
-        if let Some(lender) = holder.filter(|holder| holder.id != id) {
-            let loan = FolderLoan {
-                id: CopyId::random().to_string(),
-                location: repository.location.clone(),
-                lender: id_bytes(lender.id.0),
-                addr: address(&lender),
-                borrower: id_bytes(id.0),
-            };
-            let lent = client(control, &lender).lend_folder(loan.clone()).await;
-            let mut lent = lent.map_err(failed_on(&lender))?.into_inner();
-            lent.message().await.map_err(failed_on(&lender))?;
-            (access.loan, open_loan) = (Some(loan), Some(lent));
-        }
-        Ok(Self {
-            client: client(control, &node),
-            node,
-            access: Some(access),
-            _loan: open_loan,
-        })
-    }
-
-    /// Passes the progress of a call to `show`, and returns its last report.
-    pub async fn follow(
-        &self,
-        call: Result<tonic::Response<Streaming<RepositoryReport>>, Status>,
-        mut show: impl FnMut(RepositoryReport),
-    ) -> Result<RepositoryReport, Status> {
-        let failed = failed_on(&self.node);
-        let mut reports = call.map_err(&failed)?.into_inner();
-        while let Some(mut report) = reports.message().await.map_err(&failed)? {
-            report.activity = printable(&report.activity);
-            match report.is_done {
-                true => return Ok(report),
-                false => show(report),
-            }
-        }
-        Err(failed(Status::aborted("its work was interrupted")))
-    }
-}
-
-fn client(control: &Control, node: &Node) -> RepositoriesClient<Channel> {
-    RepositoriesClient::new(control.local.dialer.unshared(&address(node), node.id))
-        .max_decoding_message_size(REPLY_BYTES_MAX)
-}
-
-/// Returns a text of a node as one line of limited length.
-fn printable(text: &str) -> String {
-    let shown = |c: char| if c.is_control() { ' ' } else { c };
-    text.chars().take(TEXT_CHARS_MAX).map(shown).collect()
 }
 
 /// Receiver of the progress of [`reported`] work.

@@ -1,9 +1,10 @@
 //! Creates, changes, lists and removes repositories.
 
-use super::{Session, able_node, client, find, printable};
 use crate::backup::PASSPHRASE_MIN;
-use crate::control::volumes::{caller, failed_on};
+use crate::control::volumes::caller;
 use crate::control::{Change, Control, lookup, validate};
+use crate::leader::failed_on;
+use crate::leader::repositories::{Session, able_node, client, find, printable};
 use crate::refusal::Refusal;
 use api::model::{LEVEL_GUARDS, NodeId, REPOSITORIES_MAX, Repository};
 use api::proto::{

@@ -1,13 +1,13 @@
 //! Plans the restore that puts a copy back which was set aside. Pure.
 
-use super::check_release;
 use super::restore_plan::{self, Planner};
 use crate::control::volumes;
+use crate::leader::repositories::check_release;
 use crate::refusal::Refusal;
-use api::model::{aside_origin, aside_time};
+use api::model::{NodeId, aside_origin, aside_time};
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
-use scheduler::volumes::observe;
+use scheduler::volumes::{Observed, observe};
 use std::collections::BTreeMap;
 
 /// Copies that one switch has set aside differ by at most this time in their names.
@@ -19,6 +19,20 @@ pub(super) fn origin(request: &RestoreVolumeRequest) -> Option<&str> {
     aside_origin(&request.name).filter(|_| options.iter().all(|it| it.is_empty()))
 }
 
+/// Returns the node of the copy. A standby that was set aside in the same second has the same name, and older data.
+fn source(
+    observed: &Observed<'_>,
+    (aside, origin): (&str, &str),
+    named: &str,
+) -> Result<NodeId, Refusal> {
+    let copies = volumes::find(observed, aside)?;
+    let home = volumes::find(observed, origin).and_then(|it| volumes::choose(it, "", "--node"));
+    match home.ok().and_then(|home| copies.copy_on(home.node)) {
+        Some(copy) if named.is_empty() => Ok(copy.node),
+        _ => Ok(volumes::choose(copies, named, "--node")?.node),
+    }
+}
+
 /// Returns the transaction that starts the restore, and remarks.
 pub(super) fn begin(
     state: &State,
@@ -26,7 +40,7 @@ pub(super) fn begin(
     ids: &mut dyn FnMut() -> u128,
 ) -> Result<(Vec<Op>, Vec<String>), Refusal> {
     let (observed, aside) = (observe(state), &request.name);
-    let node = volumes::choose(volumes::find(&observed, aside)?, &request.node, "--node")?.node;
+    let node = source(&observed, (aside, origin), &request.node)?;
     check_release(state, node)?;
     let of_origin = RestoreVolumeRequest {
         name: origin.to_owned(),
@@ -60,4 +74,34 @@ pub(super) fn begin(
         ..VolumeSnapshot::default()
     };
     restore_plan::start(&planner, (&instant, from), &sources, Vec::new(), ids)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api::model::{ClusterVolume, CopyState, Timestamp, VolumeCopy};
+
+    #[test]
+    fn of_two_copies_with_one_name_that_beside_the_volume_is_put_back() {
+        let state = State::new();
+        let mut observed = observe(&state);
+        for (name, nodes) in [("db", &[2][..]), ("old", &[1, 2])] {
+            let copy = |node: &u128| VolumeCopy {
+                id: None,
+                node: NodeId(*node),
+                hostname: format!("node{node}"),
+                state: CopyState::Present,
+                used_at: Timestamp(0),
+            };
+            let volume = ClusterVolume {
+                name: name.into(),
+                copies: nodes.iter().map(copy).collect(),
+                ..ClusterVolume::default()
+            };
+            observed.volumes.insert(name.into(), volume);
+        }
+        assert_eq!(source(&observed, ("old", "db"), ""), Ok(NodeId(2)));
+        assert_eq!(source(&observed, ("old", "db"), "node1"), Ok(NodeId(1)));
+        assert!(source(&observed, ("old", "gone"), "").is_err());
+    }
 }

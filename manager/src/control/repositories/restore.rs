@@ -1,9 +1,11 @@
 //! Starts, shows and cancels restores of volumes.
 
-use super::{find, put_back, repository_for, restore_plan, restorer, snapshots};
+use super::{find, put_back, repository_for, restore_plan, snapshots};
 use crate::control::{Change, Control, lookup, volumes};
+use crate::findings::backups::restore_wait;
+use crate::jobs::restores::{RestoreProgress, undo_switch};
 use crate::refusal::Refusal;
-use api::model::{ClusterVolume, NodeState, RestoreStep, VolumeRestore, data_title};
+use api::model::{RestoreStep, VolumeRestore, data_title};
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace};
 use api::state::State;
 use scheduler::volumes::{observe, put, restores};
@@ -82,42 +84,20 @@ fn status(control: &Control, state: &State, name: &str) -> Result<RestoreStatus,
     let kept = all
         .iter()
         .filter(|(_, it)| it.step == RestoreStep::Done && !it.message.is_empty());
-    let (progress, trouble) = control.restores.of(last.id);
-    let wait = all.iter().find_map(|(volume, _)| wait(state, volume));
+    let RestoreProgress { report, trouble } = control.restores.of(last.id);
+    let wait = all
+        .iter()
+        .find_map(|(volume, _)| restore_wait(state, volume));
     let node = state.nodes().get(&last.to);
     Ok(RestoreStatus {
         state: Some(last.into()),
         volumes: all.iter().map(|(it, _)| it.name.clone()).collect(),
         node: node.map_or_else(|| last.to.to_string(), |node| lookup::name(node)),
         services: services.into_iter().collect(),
-        progress: Some(progress),
+        progress: Some(report),
         trouble: wait.unwrap_or(trouble),
         notes: kept.map(|(_, it)| it.message.clone()).collect(),
     })
-}
-
-/// Returns the reason why a restore waits: a node is down, or the switch fails.
-pub(super) fn wait(state: &State, volume: &ClusterVolume) -> Option<String> {
-    let restore = volume.restoring()?;
-    let to = state.nodes().get(&restore.to)?;
-    if restore.step == RestoreStep::Switching && to.status.state == NodeState::Down {
-        let node = lookup::name(to);
-        return Some(format!(
-            "node {node} went down during the switch; bring it back, or if it is lost for good, run `clusterctl node rm {node}`"
-        ));
-    }
-    if restore.step == RestoreStep::Switching && !restore.message.is_empty() {
-        return Some(format!(
-            "the switch is repeated, and the services stay stopped, until this error ends: {}; `clusterctl volume restore \
-             --cancel {}` returns to the former data",
-            restore.message, volume.name
-        ));
-    }
-    let task = restores::tasks_in_the_way(state, volume).find(|task| state.may_still_run(task))?;
-    Some(format!(
-        "task {} may still run on its node, which is down; the end of its lease or the node's removal frees it",
-        task.name()
-    ))
 }
 
 pub async fn cancel(control: &Control, place: VolumePlace) -> Result<RestoreStatus, Status> {
@@ -125,9 +105,11 @@ pub async fn cancel(control: &Control, place: VolumePlace) -> Result<RestoreStat
     let seen = (control.read(|state| last_restore(state, &place.name).cloned())).await??;
     let is_taken_back = seen.step == RestoreStep::Switching;
     if is_taken_back {
-        restorer::undo_switch(control, seen.id).await.map_err(|status| {
+        undo_switch(control, seen.id).await.map_err(|status| {
             let reason = status.message();
-            Status::failed_precondition(format!("the restore of {title} has reached its switch, and can't be cancelled: {reason}"))
+            Status::failed_precondition(format!(
+                "the restore of {title} has reached its switch, and can't be cancelled: {reason}"
+            ))
         })?;
     }
     let undo = |state: &State, _| {

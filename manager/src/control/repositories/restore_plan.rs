@@ -1,8 +1,8 @@
 //! Chooses the snapshot of a restore, the copies that it replaces, and its node. Pure.
 
-use super::able_node;
-use super::snapshots::{self, cluster_of};
+use super::snapshots;
 use crate::control::{lookup, validate, volumes};
+use crate::leader::repositories::{able_node, cluster_of, generation};
 use crate::refusal::Refusal;
 use api::model::{
     Availability, ClusterVolume, CopyId, CopyState, Node, NodeId, NodeState, RestoreStep, Role,
@@ -318,7 +318,7 @@ impl<'a> Planner<'a> {
         let candidates: Vec<&VolumeSnapshot> = snapshots.iter().filter(is_candidate).collect();
         let is_rival = |it: &VolumeSnapshot, best: &VolumeSnapshot| {
             (&it.cluster, it.restored_at) != (&best.cluster, best.restored_at)
-                && snapshots::generation(self.state, best).is_none()
+                && generation(self.state, best).is_none()
         };
         let problem = match snapshots::preferred(self.state, name, candidates.iter().copied()) {
             None if copy.is_empty() => {

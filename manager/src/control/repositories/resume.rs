@@ -1,8 +1,9 @@
 //! Starts the restores of the data that a cluster lacks after its own restore from a repository.
 
 use super::restore_plan::standby_choice;
-use super::{able_node, snapshots};
+use super::snapshots;
 use crate::control::{Change, Control, lookup};
+use crate::leader::repositories::{able_node, cluster_of, generation};
 use crate::refusal::Refusal;
 use api::model::{
     Availability, AwaitedCopy, ClusterVolume, CopyId, CopyState, NodeId, RestoreStep, Service,
@@ -177,7 +178,7 @@ fn snapshot_of<'l>(
             "{reason}; for a snapshot in another repository, use `clusterctl volume restore --from`"
         ));
     }
-    let cluster = snapshots::cluster_of(state);
+    let cluster = cluster_of(state);
     let is_wanted = |snapshot: &&VolumeSnapshot| {
         let mut parts = snapshot.parts.iter();
         snapshot.cluster == cluster
@@ -185,12 +186,11 @@ fn snapshot_of<'l>(
                 .any(|it| it.name == name && (awaited.copy.is_empty() || it.copy == awaited.copy))
     };
     let all = || listings.values().flatten().flatten().filter(is_wanted);
-    let own = all().filter(|it| snapshots::generation(state, it).is_some());
+    let own = all().filter(|it| generation(state, it).is_some());
     let best = snapshots::preferred(state, name, own);
     // A later snapshot of this cluster is empty, which may be right or a loss.
-    let of_best = best.and_then(|best| snapshots::generation(state, best));
-    let rivals =
-        all().filter(|it| snapshots::generation(state, it).is_none_or(|it| Some(it) >= of_best));
+    let of_best = best.and_then(|best| generation(state, best));
+    let rivals = all().filter(|it| generation(state, it).is_none_or(|it| Some(it) >= of_best));
     let rival = rivals.max_by_key(|it| it.at);
     if let Some(rival) = rival.filter(|rival| best.is_none_or(|best| rival.at > best.at)) {
         let titles = Vec::from_iter(best.into_iter().chain([rival]).map(snapshots::title));

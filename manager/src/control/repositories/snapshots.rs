@@ -1,9 +1,10 @@
 //! Lists and chooses the snapshots of volumes, and reads dumps. They are read from the repositories, so they may be those of another cluster.
 
-use super::{Session, check_release, find, printable, repository_for, restore_plan};
+use super::{find, repository_for, restore_plan};
 use crate::ReplyStream;
 use crate::control::Control;
-use crate::control::volumes::failed_on;
+use crate::leader::failed_on;
+use crate::leader::repositories::{Session, check_release, generation, printable};
 use crate::refusal::Refusal;
 use api::model::{Repository, data_title, short_snapshot};
 use api::proto::{
@@ -13,26 +14,6 @@ use api::proto::{
 use api::state::State;
 use futures_util::{StreamExt, TryStreamExt};
 use tonic::Status;
-
-/// Returns the name of this cluster in snapshots.
-pub(super) fn cluster_of(state: &State) -> String {
-    let id = state.cluster().map(|cluster| cluster.id.to_string());
-    id.unwrap_or_default()
-}
-
-/// Returns the end of the names of this cluster's series.
-pub(super) fn series_suffix(state: &State) -> String {
-    let cluster = state.cluster();
-    cluster.map_or_else(String::new, |it| it.recovery.series_suffix())
-}
-
-/// Returns the number of restores before the cluster that has saved a snapshot, if that is this one or a predecessor.
-pub(crate) fn generation(state: &State, snapshot: &VolumeSnapshot) -> Option<usize> {
-    let cluster = state
-        .cluster()
-        .filter(|it| it.id.to_string() == snapshot.cluster)?;
-    cluster.recovery.generation(snapshot.restored_at)
-}
 
 /// Returns a volume's part of a snapshot.
 pub(super) fn part<'s>(snapshot: &'s VolumeSnapshot, name: &str) -> Option<&'s SnapshotPart> {

@@ -1,9 +1,10 @@
 mod disaster;
 
-use super::backup::Backup;
-use super::{health, restore_plan, upkeep};
+use super::{backup, restore_plan};
 use crate::control::deploy;
+use crate::findings::backups as health;
 use crate::findings::volumes::Volumes;
+use crate::jobs::{backups::Backup, checks};
 use crate::refusal::Refusal;
 use crate::testing::{self, apply, running, state_of};
 use api::model::*;
@@ -231,12 +232,12 @@ fn a_repository_is_checked_daily_and_only_a_full_check_refutes_another() {
             checked: Some(check(failure, false)),
             ..Repository::default()
         };
-        assert!(!upkeep::is_due(&repository, hours(hours_to_next - 1)));
-        assert!(upkeep::is_due(&repository, hours(hours_to_next)));
+        assert!(!checks::is_due(&repository, hours(hours_to_next - 1)));
+        assert!(checks::is_due(&repository, hours(hours_to_next)));
     }
     let damage = check("damaged", true);
-    assert_eq!(upkeep::after(Some(&damage), check("", false)), damage);
-    assert_eq!(upkeep::after(Some(&damage), check("", true)).failure, "");
+    assert_eq!(checks::after(Some(&damage), check("", false)), damage);
+    assert_eq!(checks::after(Some(&damage), check("", true)).failure, "");
 }
 
 #[test]
@@ -374,7 +375,7 @@ fn the_volume_of_a_plugin_is_refused_or_left_out() {
         ..BackUpVolumeRequest::default()
     };
     let refusals = [
-        Backup::asked(&state, &request, NOW).err().unwrap().text,
+        backup::asked(&state, &request, NOW).err().unwrap().text,
         restore(&state, &[snapshot("aa", 1, "")], |_| {})
             .unwrap_err()
             .text,

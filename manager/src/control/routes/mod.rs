@@ -1,78 +1,21 @@
 //! Routes: their state on the nodes, and their list.
 
 mod logs;
-mod problems;
 mod trials;
 
 pub use logs::logs;
-pub(crate) use problems::findings;
 
 use super::{Control, lookup};
 use crate::certificates;
+use crate::leader::proxies::{agent, in_time, inspect, serving_nodes};
 use crate::refusal::Refusal;
-use api::model::{Node, NodeState};
-use api::proto::agent_client::AgentClient;
-use api::proto::{
-    InspectProxyRequest, ListRoutesReply, ListRoutesRequest, ProxyState, RouteError, RouteRow,
-};
+use api::model::Node;
+use api::proto::{ListRoutesReply, ListRoutesRequest, RouteError, RouteRow};
 use api::state::State;
-use futures_util::future::join_all;
 use scheduler::routes::is_manager;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
-use tonic::transport::Channel;
-use tonic::{Response, Status};
-
-/// Longest wait for a node's answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Largest answer of a node in bytes.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
-
-/// Returns the nodes that serve routes, also those that are down.
-pub(crate) fn serving_nodes(state: &State) -> Vec<Arc<Node>> {
-    let nodes = state.nodes().values();
-    nodes
-        .filter(|node| scheduler::routes::serves(state, node))
-        .cloned()
-        .collect()
-}
-
-/// Asks each ready node that serves routes for the state of its proxy, and whether these ports are free for it.
-pub(crate) async fn inspect(
-    control: &Control,
-    ports: &[u16],
-) -> Vec<(Arc<Node>, Result<ProxyState, Status>)> {
-    let nodes = control.local.handle.read(|state| {
-        // The dashboard alone starts no proxy on a worker.
-        let asks_workers = !ports.is_empty() || state.routed_services().next().is_some();
-        let mut nodes = serving_nodes(state);
-        nodes.retain(|node| {
-            node.status.state == NodeState::Ready && (asks_workers || is_manager(node))
-        });
-        nodes
-    });
-    let asked = nodes.into_iter().map(|node| async move {
-        let ports = ports.iter().copied().map(u32::from).collect();
-        let mut agent = agent(control, &node);
-        let answer = in_time(agent.inspect_proxy(InspectProxyRequest { ports })).await;
-        (node, answer)
-    });
-    join_all(asked).await
-}
-
-fn agent(control: &Control, node: &Node) -> AgentClient<Channel> {
-    let addr = format!("{}:{}", node.addr, node.port);
-    AgentClient::new(control.local.dialer.node(&addr, node.id))
-        .max_decoding_message_size(ANSWER_BYTES_MAX)
-}
-
-async fn in_time<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, Status> {
-    match tokio::time::timeout(ANSWER_TIMEOUT, call).await {
-        Ok(answer) => answer.map(Response::into_inner),
-        Err(_) => Err(Status::deadline_exceeded("no answer in time")),
-    }
-}
+use tonic::Status;
 
 /// Returns a node's text in a form that is safe for a terminal.
 fn printable(text: &str) -> String {

@@ -1,11 +1,9 @@
 //! Creates, exports, imports and forgets volumes. Archives pass through the leader without being stored.
 
-use super::{
-    caller, check_level, choose, data_client, data_node, failed_on, find, refuse_plugin,
-    wait_for_report,
-};
+use super::{caller, check_level, choose, find, refuse_plugin};
 use crate::ReplyStream;
 use crate::control::{Change, Control, lookup, validate};
+use crate::leader::{data_node, failed_on};
 use crate::refusal::Refusal;
 use api::model::{CopyState, LEVEL_GUARDS, Node, NodeId, NodeState, VolumeCopy, VolumeReport};
 use api::proto::{CreateVolumeRequest, DataChunk, VolumePlace};
@@ -65,14 +63,18 @@ pub async fn create(
         )));
     }
     let is_reported = has_plugin || request.driver_opts.is_empty();
-    data_client(control, &node)
+    control
+        .data_client(&node)
         .create_volume(request)
         .await
         .map_err(failed_on(&node))?;
-    wait_for_report(control, node.id, |known| {
-        !is_reported || known.volumes.contains(&place.name) || known.shares.contains(&place.name)
-    })
-    .await;
+    control
+        .wait_for_report(node.id, |known| {
+            !is_reported
+                || known.volumes.contains(&place.name)
+                || known.shares.contains(&place.name)
+        })
+        .await;
     Ok(VolumePlace {
         node: lookup::name(&node),
         ..place
@@ -91,7 +93,8 @@ pub async fn export(
         )
     };
     let node = control.read(holder).await??;
-    let archive = data_client(control, &node)
+    let archive = control
+        .data_client(&node)
         .export_volume(place)
         .await
         .map_err(failed_on(&node))?;
@@ -113,15 +116,17 @@ pub async fn import(
         })
         .await??;
     let archive = chunks::request(chunks::header(&place.name, ""), input);
-    let report = data_client(control, &node)
+    let report = control
+        .data_client(&node)
         .import_volume(archive)
         .await
         .map_err(failed_on(&node))?;
     let report = VolumeReport::try_from(report.into_inner()).map_err(Refusal::from)?;
-    wait_for_report(control, node.id, |known| {
-        known.volume_reports.get(&place.name) == Some(&report)
-    })
-    .await;
+    control
+        .wait_for_report(node.id, |known| {
+            known.volume_reports.get(&place.name) == Some(&report)
+        })
+        .await;
     // The import takes the place of a missing copy, so that its tasks start with the imported files.
     let replace = |state: &State, _| {
         let volume = observe(state).volumes.remove(&place.name);

@@ -1,6 +1,5 @@
 //! Named volumes: list and remove. The nodes have them; the state knows the names, also of nodes that are down.
 
-use super::wait_for_report;
 use crate::control::{Control, lookup};
 use crate::refusal::{Refusal, reason};
 use api::convert;
@@ -90,7 +89,7 @@ pub async fn list(
     // Read after the answers, so that each listed volume has its users.
     let state = control.local.handle.read(State::clone);
     let mut reply = merge(&request.names, places.into_iter().zip(answers), &state);
-    super::standby::add_to_rows(&control.standbys, &state, &mut reply.volumes);
+    crate::jobs::standbys::rows::add_to_rows(&control.standbys, &state, &mut reply.volumes);
     if let Some(worker) = control.strict_worker(&state) {
         let own = convert::id_bytes(worker.0);
         reply.volumes.retain(|row| row.node_id == own);
@@ -139,7 +138,7 @@ fn merge(
             }));
     }
     add_state(state, names, &mut reply.volumes);
-    crate::control::repositories::health::add_to_rows(state, rpc::now(), &mut reply.volumes);
+    crate::findings::backups::add_to_rows(state, rpc::now(), &mut reply.volumes);
     let key = |row: &VolumeRow| {
         (
             row.volume.as_ref().map(|v| v.name.clone()),
@@ -310,10 +309,9 @@ pub async fn remove(
     let removed = client.remove_volume(AgentRemoveVolumeRequest { name });
     let removed = timeout(REMOVE_BOUND, removed).await;
     if matches!(removed, Ok(Ok(_))) {
-        wait_for_report(control, place.node, |known| {
-            !known.volumes.contains(&names[0])
-        })
-        .await;
+        control
+            .wait_for_report(place.node, |known| !known.volumes.contains(&names[0]))
+            .await;
     }
     match removed {
         Ok(Ok(reply)) => Ok(RemoveVolumeReply {

@@ -1,7 +1,8 @@
 //! Starts, shows and cancels moves of volumes, and plans the drain of a node.
 
-use super::{check_level, choose, data_node, find, refuse_plugin};
+use super::{check_level, choose, find, refuse_plugin};
 use crate::control::{Change, Control, lookup};
+use crate::leader::data_node;
 use crate::refusal::Refusal;
 use api::model::{Availability, CopyState, MoveStep, Node, NodeState, data_title, is_folder};
 use api::proto::{DrainPlan, MoveStatus, PlanDrainRequest, VolumePlace};

@@ -1,15 +1,13 @@
-//! Remarks about the data of services, for deploys, for the removal of a node, and for the status. Pure.
+//! Remarks about the data of services, for deploys and for the removal of a node. Pure.
 
 use crate::control::lookup;
-use crate::findings::volumes::Volumes;
 use api::model::{
-    CopyState, Finding, FindingKind, MountSource, NodeId, PathKind, Service, Severity, StackSpec,
-    UpdateOrder, data_title, is_folder, slot_data_note,
+    MountSource, NodeId, PathKind, Service, StackSpec, UpdateOrder, data_title, is_folder,
+    slot_data_note,
 };
 use api::state::State;
-use scheduler::volumes::standby::Set;
 use scheduler::volumes::{
-    Data, Observed, SlotRef, hidden_data, is_shared_by_plugin, loss_cure, observe, replicas_share,
+    Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, observe, replicas_share,
 };
 
 /// Returns the remarks of a deploy that changes the state from `before` to `after`.
@@ -255,72 +253,4 @@ pub fn repositories_on(state: &State, node: NodeId) -> impl Iterator<Item = Stri
             name = it.name
         )
     })
-}
-
-/// Returns the findings about missing and unused copies.
-pub fn findings(volumes: &Volumes<'_>) -> Vec<Finding> {
-    let (state, observed) = (volumes.state, &volumes.observed);
-    let mut found = Vec::new();
-    for volume in observed.volumes.values() {
-        let (name, title) = (&volume.name, data_title(&volume.name));
-        for copy in &volume.copies {
-            let node = &copy.hostname;
-            let is_unused = || {
-                !is_folder(name)
-                    && copy.state != CopyState::Missing
-                    && !copy.state.is_transient()
-                    && volume.is_stale(copy.node)
-                    && observed.demand.users(volume, copy).is_empty()
-            };
-            let hidden = || {
-                let users = observed.demand.users(volume, copy);
-                hidden_data(state, users, copy.node).filter(|_| !is_folder(name))
-            };
-            // The warnings about standbys name such a loss.
-            let has_standby =
-                || !volume.standbys.is_empty() && Set::of(state, observed, volume).is_ok();
-            if copy.state == CopyState::Missing && !has_standby() {
-                let place = if state.nodes().contains_key(&copy.node) {
-                    "has disappeared from"
-                } else {
-                    "is on the removed"
-                };
-                let cure = match volume
-                    .copies
-                    .iter()
-                    .find(|other| other.state == CopyState::Present && volume.is_stale(other.node))
-                {
-                    Some(other) => format!(
-                        "run `clusterctl volume forget {name}` to continue with the copy on node {}",
-                        other.hostname
-                    ),
-                    None => loss_cure(state, name),
-                };
-                found.push(volumes.subject(name).finding(
-                    Severity::Fault,
-                    FindingKind::VolumeLost,
-                    format!("{title} {place} node {node}"),
-                    format!("bring it back, or {cure}"),
-                ));
-            } else if let Some((cause, cure)) = hidden() {
-                let object = volumes.subject(name);
-                found.push(object.finding(
-                    Severity::Warning,
-                    FindingKind::UnprotectedData,
-                    cause,
-                    cure,
-                ));
-            } else if is_unused() {
-                found.push(volumes.subject(name).finding(
-                    Severity::Warning,
-                    FindingKind::UnusedCopy,
-                    format!("{title} has another copy on node {node}, which no task uses"),
-                    format!(
-                        "read it with `clusterctl volume export`, or remove it with `clusterctl volume rm --node {node} {name}`"
-                    ),
-                ));
-            }
-        }
-    }
-    found
 }

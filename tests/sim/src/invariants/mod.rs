@@ -8,6 +8,7 @@ mod everything_is_bounded;
 mod exclusive_slots_run_once;
 mod failed_releases_cost_no_capacity;
 mod healthy_nodes_stay_up;
+mod moves_lose_no_write;
 mod nodes_receive_only_their_own;
 mod one_leader_per_term;
 mod only_users_change_specs;
@@ -70,5 +71,6 @@ pub fn all(managers: usize) -> Vec<Box<dyn Invariant>> {
         Box::new(tasks_find_their_data::State::default()),
         Box::new(standbys_never_write_twice::State::default()),
         Box::new(standbys_are_whole::State),
+        Box::new(moves_lose_no_write::State::default()),
     ]
 }

@@ -1,8 +1,8 @@
 //! A task never starts without the data that its predecessor had: once a slot's task has run with a volume, the slot's next
 //! tasks with that volume get the same node. That holds after a drain, a loss or the removal of the node, and at 0 replicas.
 //!
-//! The simulated users never move or forget a volume. They give one up by removing its slot or its mount. A promotion
-//! gives the slots the standby's node.
+//! The simulated users never forget a volume. They give one up by removing its slot or its mount. A move or a promotion
+//! gives the slots the new node.
 //! Volumes are stored, and so this holds, once all managers have reported a level that has them.
 
 use super::Invariant;
@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 pub struct State {
     /// Node on which each slot has last run with each volume.
     homes: BTreeMap<(ServiceId, u32, String), NodeId>,
-    /// Node on which the database was last promoted. Tasks on its former node may report their start later.
-    promoted: Option<NodeId>,
+    /// Node on which the database has last arrived. Tasks on its former node may report their start later.
+    switched_to: Option<NodeId>,
 }
 
 impl Invariant for State {
@@ -49,11 +49,11 @@ impl Invariant for State {
                 }),
                 Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
                 Event::Volume(_, old, Some(new)) => {
-                    if let Some(promoted) = crate::standby::promoted(old.as_deref(), new) {
-                        self.promoted = Some(promoted);
+                    if let Some(last) = crate::standby::switched(old.as_deref(), new) {
+                        self.switched_to = Some(last.to);
                         let homes = self.homes.iter_mut();
                         for (_, home) in homes.filter(|((_, _, name), _)| *name == new.name) {
-                            *home = promoted;
+                            *home = last.to;
                         }
                     }
                 }
@@ -89,7 +89,7 @@ impl State {
                 }
                 _ if may_write(new) && state.level() >= LEVEL_VOLUMES => {
                     let home = self
-                        .promoted
+                        .switched_to
                         .filter(|_| crate::standby::is_database(&key.2));
                     self.homes.insert(key, home.unwrap_or(node));
                 }

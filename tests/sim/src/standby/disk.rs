@@ -4,7 +4,7 @@ use crate::bug::{Bug, is_active};
 use api::model::{CopyId, NodeDescription, StandbyReport, TaskId, Timestamp, VolumeReport};
 use api::proto::standby_change::Action;
 use scheduler::volumes::standby::promote::Instants;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Number of steps in which a volume arrives.
 pub const PARTS: usize = 3;
@@ -15,11 +15,15 @@ struct Standby {
     parts: [u64; PARTS],
     /// Source and time of the whole instant.
     instant: Option<(CopyId, Timestamp)>,
+    /// Number of the last write in that instant.
+    written: u64,
 }
 
 #[derive(Debug)]
 struct Volume {
     id: CopyId,
+    /// Number of the last write.
+    written: u64,
     /// The standby from which it has come, until a container uses it.
     unused: Option<Standby>,
 }
@@ -29,8 +33,8 @@ struct Volume {
 pub struct Disk {
     volumes: BTreeMap<String, Volume>,
     standbys: BTreeMap<String, Standby>,
-    /// Tasks that have opened the volumes.
-    pub users: BTreeSet<TaskId>,
+    /// Tasks that have opened volumes, with their names.
+    pub users: BTreeMap<TaskId, Vec<String>>,
 }
 
 impl Disk {
@@ -53,10 +57,11 @@ impl Disk {
 
     /// Lets a task use volumes. Returns the parts of those that have just come from a standby.
     pub fn open(&mut self, task: TaskId, names: Vec<String>, new_id: CopyId) -> Vec<u64> {
-        self.users.insert(task);
+        self.users.insert(task, names.clone());
         for name in names {
             self.volumes.entry(name).or_insert(Volume {
                 id: new_id,
+                written: 0,
                 unused: None,
             });
         }
@@ -67,10 +72,31 @@ impl Disk {
         unused.flat_map(|standby| standby.parts).collect()
     }
 
-    /// Returns true if the volume has this identity.
+    /// Returns the number of a volume's last write, if the volume has this identity.
     #[must_use]
-    pub fn has(&self, name: &str, id: CopyId) -> bool {
-        self.volumes.get(name).is_some_and(|volume| volume.id == id)
+    pub fn written(&self, name: &str, id: CopyId) -> Option<u64> {
+        let volume = self.volumes.get(name).filter(|volume| volume.id == id);
+        volume.map(|volume| volume.written)
+    }
+
+    fn has(&self, name: &str, id: CopyId) -> bool {
+        self.written(name, id).is_some()
+    }
+
+    /// Writes to a volume, and returns the number of the write before.
+    pub fn write(&mut self, name: &str, number: u64) -> u64 {
+        let volume = self.volumes.get_mut(name);
+        volume.map_or(0, |volume| std::mem::replace(&mut volume.written, number))
+    }
+
+    /// Takes a volume from another node, unless it has arrived already.
+    pub fn adopt(&mut self, name: &str, id: CopyId, written: u64) {
+        let unused = None;
+        (self.volumes.entry(name.to_owned())).or_insert(Volume {
+            id,
+            written,
+            unused,
+        });
     }
 
     /// Returns the whole instants.
@@ -91,10 +117,11 @@ impl Disk {
     }
 
     /// Applies the journal of a round that has arrived completely.
-    pub fn commit(&mut self, name: &str, number: u64, instant: (CopyId, Timestamp)) {
+    pub fn commit(&mut self, name: &str, number: u64, instant: (CopyId, Timestamp), written: u64) {
         let standby = Standby {
             parts: [number; PARTS],
             instant: Some(instant),
+            written,
         };
         self.standbys.insert(name.to_owned(), standby);
     }
@@ -104,7 +131,15 @@ impl Disk {
         let instant = self.standbys.get(name).and_then(|standby| standby.instant);
         if !self.has(name, id) && instant.is_some_and(|(_, at)| at == taken_at) {
             let unused = self.standbys.remove(name);
-            self.volumes.insert(name.to_owned(), Volume { id, unused });
+            let written = unused.as_ref().map_or(0, |standby| standby.written);
+            self.volumes.insert(
+                name.to_owned(),
+                Volume {
+                    id,
+                    written,
+                    unused,
+                },
+            );
         }
         self.has(name, id)
     }

@@ -1,4 +1,6 @@
-//! The leader's work for standbys, in steps. It reads its own state, so a stale leader goes on with the nodes that it reaches.
+//! The leader's jobs for the database, in steps. The product's rules say which run; their calls to nodes act on the model.
+//!
+//! The leader reads its own state, so a stale one goes on with the nodes that it reaches.
 
 use super::disk::PARTS;
 use crate::bug::{Bug, is_active};
@@ -7,24 +9,36 @@ use crate::manager::Waiter;
 use crate::raft::Origin;
 use crate::world::World;
 use api::convert;
-use api::model::{CopyId, CopyState, Failover, MoveStep, NodeId, Timestamp};
+use api::model::{ClusterVolume, CopyId, MoveStep, NodeId, Timestamp};
+use api::proto::StandbyRound;
+use api::proto::standby_change::Action;
 use api::state::{Op, State, Transaction};
-use manager::decisions::plan;
+use manager::decisions::{Agenda, Cause, Failure, Outcome, Rules, Task, moves, standbys};
+use scheduler::volumes::observe;
 use scheduler::volumes::standby::promote::{self, Request};
-use scheduler::volumes::standby::{Set, sets, work};
-use scheduler::volumes::{Observed, moves, observe, put};
+use scheduler::volumes::standby::{Set, work};
 use std::collections::BTreeMap;
 
 const STEP_MS: u64 = 200;
-/// Number of steps between two deploys of the database.
-const DEPLOY_STEPS: u64 = 20;
+/// Number of steps in which the target of a move has to report its copy.
+const REPORT_STEPS: u32 = 50;
 
 /// Work in progress of one leader.
 #[derive(Debug, Default)]
 pub struct Work {
     steps: u64,
-    /// Rounds by the standby's node.
+    moves: Agenda<moves::Job, Run>,
+    standbys: Agenda<standbys::Job, Run>,
+}
+
+/// An attempt in progress.
+#[derive(Debug)]
+struct Run {
+    task: Task,
+    /// Rounds by the receiving node.
     rounds: BTreeMap<NodeId, Round>,
+    /// Number of steps since the nodes have done their part.
+    steps_since_done: u32,
 }
 
 #[derive(Debug)]
@@ -32,11 +46,27 @@ struct Round {
     /// Number of the instant.
     number: u64,
     taken_at: Timestamp,
-    /// Names and identities of the volumes.
-    volumes: Vec<(String, CopyId)>,
+    /// Names, identities and last writes of the volumes.
+    volumes: Vec<(String, CopyId, u64)>,
     parts_sent: usize,
     /// Starts of the source's and the standby's daemons.
     boots: [u64; 2],
+}
+
+/// One step of a leader.
+pub(super) struct Step<'a> {
+    pub world: &'a mut World,
+    pub leader: usize,
+    pub state: &'a State,
+    /// Transactions to propose.
+    pub changes: Vec<Vec<Op>>,
+}
+
+/// Result of a step of an attempt: true once the attempt has succeeded.
+type Progress = Result<bool, Failure>;
+
+fn refused(text: &str) -> Failure {
+    Failure::new(Cause::Refused, text)
 }
 
 impl World {
@@ -44,189 +74,266 @@ impl World {
     pub(crate) fn standby_step(&mut self, host: usize, term: u64, mut work: Box<Work>) {
         let manager = self.hosts[host].manager.as_ref();
         let leading = manager.filter(|own| own.lead.as_ref().is_some_and(|own| own.term == term));
-        let (Some(manager), Some(database)) = (leading, self.script.database) else {
+        let Some(state) = leading.map(|manager| manager.state.clone()) else {
             return;
         };
-        let (state, now) = (manager.state.clone(), self.clock(host));
-        let observed = observe(&state);
-        let mut rounds = std::mem::take(&mut work.rounds);
-        let mut changes = vec![self.finish_promotion(host, &observed)];
-        for set in sets(&state, &observed) {
-            for node in work::targets(&state, &observed, &set) {
-                let round = rounds.remove(&node);
-                let round = self.continue_round(host, (&state, &observed, &set), node, round);
-                work.rounds.extend(round.map(|round| (node, round)));
-            }
-            changes.push(self.begin_promotion(host, &state, &observed, &set));
-        }
-        changes.extend(self.remove_copies(host, &state));
+        self.write_to_database();
+        let mut step = Step {
+            world: self,
+            leader: host,
+            state: &state,
+            changes: Vec::new(),
+        };
+        step.advance(&mut work.moves, Step::of_move);
+        step.advance(&mut work.standbys, Step::of_standby);
         work.steps += 1;
-        if work.steps % DEPLOY_STEPS == 5 && !self.repaired && state.cluster().is_some() {
-            let planned = plan(
-                &state,
-                &database.stack(self.now),
-                &Default::default(),
-                now,
-                || self.random.id(),
-            );
-            changes.extend(planned.ok().map(|(ops, _)| ops));
-        }
+        step.act_as_user(work.steps);
+        let (changes, at) = (step.changes, self.clock(host));
         self.later(host, STEP_MS, Timer::Standbys { term, work });
         for ops in changes.into_iter().filter(|ops| !ops.is_empty()) {
-            let change = Transaction { at: now, ops };
-            self.propose(host, Origin::User, change, Waiter::Nobody);
+            self.propose(host, Origin::User, Transaction { at, ops }, Waiter::Nobody);
         }
+    }
+}
+
+impl Step<'_> {
+    /// Does what the manager's runner does.
+    fn advance<J: Rules>(
+        &mut self,
+        agenda: &mut Agenda<J, Run>,
+        perform: fn(&mut Self, &J, &mut Run) -> Progress,
+    ) {
+        let (due, now_ms) = (J::due(self.state, self.now()), self.world.now);
+        agenda.update(&due.jobs, now_ms, |_, task| Run {
+            task,
+            rounds: BTreeMap::new(),
+            steps_since_done: 0,
+        });
+        let mut ended: Vec<(J, Outcome)> = Vec::new();
+        for (job, run) in agenda.running() {
+            let progress = match &run.task {
+                Task::Attempt(_) => perform(self, job, run),
+                // Repeated until it is committed, which ends the job.
+                Task::Undo(reason) => {
+                    self.changes.push(job.undo(self.state, reason));
+                    Err(Failure::new(Cause::Other, "the result is unknown"))
+                }
+            };
+            if progress != Ok(false) {
+                ended.push((job.clone(), progress.map(drop)));
+            }
+        }
+        for (job, outcome) in ended {
+            agenda.finish(&job, outcome, now_ms);
+        }
+    }
+
+    pub fn now(&self) -> Timestamp {
+        self.world.clock(self.leader)
     }
 
     /// Returns the host of a node if it answers the calls of a host.
-    fn reach(&self, from: usize, node: NodeId) -> Option<usize> {
-        let to = self.hosts.iter().position(|host| host.node == node)?;
-        let connects = self.network.connects(from, to) && self.network.connects(to, from);
-        (self.is_up(to) && self.hosts[to].paused == 0 && (from == to || connects)).then_some(to)
+    fn reach(&self, from: usize, node: NodeId) -> Result<usize, Failure> {
+        let (world, network) = (&*self.world, &self.world.network);
+        let answers = |to: &usize| {
+            let connects = network.connects(from, *to) && network.connects(*to, from);
+            world.is_up(*to) && world.hosts[*to].paused == 0 && (from == *to || connects)
+        };
+        let to = world.hosts.iter().position(|host| host.node == node);
+        (to.filter(answers)).ok_or_else(|| Failure::new(Cause::Other, "a node doesn't answer"))
     }
 
-    /// Sends the next part of a round, or starts one. Returns the round unless it has ended or was interrupted.
+    fn of_standby(&mut self, job: &standbys::Job, run: &mut Run) -> Progress {
+        let (state, observed) = (self.state, observe(self.state));
+        let set = |name: &String| {
+            let volume = observed.volumes.get(name);
+            let set = volume.and_then(|volume| Set::of(state, &observed, volume).ok());
+            set.ok_or_else(|| refused("the set is gone"))
+        };
+        match job {
+            standbys::Job::Rounds(rounds) => {
+                let set = set(&rounds.set)?;
+                for node in &rounds.targets {
+                    let request = work::round(state, &observed, &set, *node);
+                    // A round that has failed begins again with the next step.
+                    drop(self.continue_round(run, request, *node));
+                }
+                return Ok(false);
+            }
+            standbys::Job::Promote(name) => self.promote(&set(name)?, Request::AUTOMATIC),
+            standbys::Job::Remove(it) => self.remove(&it.name, it.node, it.action, it.id)?,
+            standbys::Job::Image(..) => {}
+        }
+        Ok(true)
+    }
+
+    /// Starts a promotion with the instants of the standbys that answer, if it is allowed.
+    pub fn promote(&mut self, set: &Set<'_>, request: Request) {
+        let (state, observed, now) = (self.state, observe(self.state), self.now());
+        if promote::check(state, &observed, set, request, now).is_err() {
+            return;
+        }
+        let offers = set.nodes(&observed).into_iter().filter_map(|node| {
+            let host = self.reach(self.leader, node).ok()?;
+            Some((node, self.world.hosts[host].machine.database.instants()))
+        });
+        let (offers, random) = (offers.collect(), &mut self.world.random);
+        let choice = (request, &offers);
+        let ops = promote::begin(state, &observed, set, choice, now, &mut || random.id());
+        self.changes.extend(ops.ok());
+    }
+
+    /// Sends the next part of a round, or starts one. Returns the time of its instant once it is complete.
     fn continue_round(
         &mut self,
-        leader: usize,
-        (state, observed, set): (&State, &Observed<'_>, &Set<'_>),
+        run: &mut Run,
+        request: Option<StandbyRound>,
         node: NodeId,
-        round: Option<Round>,
-    ) -> Option<Round> {
-        let to = self.reach(leader, node)?;
-        let from = self.reach(to, set.home)?;
-        let boots = [from, to].map(|host| self.hosts[host].boot);
+    ) -> Result<Option<Timestamp>, Failure> {
+        let round = run.rounds.remove(&node);
+        let request = request.ok_or_else(|| Failure::new(Cause::Gone, "a node was removed"))?;
+        let source = convert::node_id(&request.source).map_err(|_| refused("no source"))?;
+        let to = self.reach(self.leader, node)?;
+        let from = self.reach(to, source)?;
+        let world = &mut *self.world;
+        let boots = [from, to].map(|host| world.hosts[host].boot);
         let Some(mut round) = round.filter(|round| round.boots == boots) else {
-            let instants = self.hosts[to].machine.database.instants();
-            let mut volumes = Vec::new();
-            for volume in work::round(state, observed, set, node)?.volumes {
+            let instants = world.hosts[to].machine.database.instants();
+            let volumes = request.volumes.into_iter().map(|volume| {
                 let id = convert::copy_id(&volume.id).ok()?;
                 let replaces = volume.replaces.and_then(|id| convert::copy_id(&id).ok());
-                let source = instants.get(&volume.name).map(|(source, _)| *source);
-                if !self.hosts[from].machine.database.has(&volume.name, id)
-                    || (source.is_some() && source != Some(id) && source != replaces)
-                {
-                    return None;
-                }
-                volumes.push((volume.name, id));
-            }
-            return Some(Round {
-                number: self.checker.next_number(),
-                taken_at: self.clock(from),
-                volumes,
+                let held = instants.get(&volume.name).map(|(source, _)| *source);
+                let written = world.hosts[from]
+                    .machine
+                    .database
+                    .written(&volume.name, id)?;
+                (held.is_none() || held == Some(id) || held == replaces).then_some((
+                    volume.name,
+                    id,
+                    written,
+                ))
+            });
+            let round = Round {
+                volumes: (volumes.collect::<Option<_>>()).ok_or_else(|| refused("other data"))?,
+                number: world.checker.next_number(),
+                taken_at: world.clock(from),
                 parts_sent: 0,
                 boots,
-            });
+            };
+            run.rounds.insert(node, round);
+            return Ok(None);
         };
-        let disk = &mut self.hosts[to].machine.database;
-        if let Some((name, _)) = round.volumes.get(round.parts_sent / PARTS) {
+        let disk = &mut world.hosts[to].machine.database;
+        if let Some((name, ..)) = round.volumes.get(round.parts_sent / PARTS) {
             disk.receive(name, round.parts_sent % PARTS, round.number);
             round.parts_sent += 1;
-            return Some(round);
+            run.rounds.insert(node, round);
+            return Ok(None);
         }
-        for (name, id) in &round.volumes {
-            disk.commit(name, round.number, (*id, round.taken_at));
+        for (name, id, written) in &round.volumes {
+            disk.commit(name, round.number, (*id, round.taken_at), *written);
         }
-        self.checker.count("rounds of standbys");
-        self.send_description(to);
-        None
+        world.checker.count("rounds of standbys");
+        world.send_description(to);
+        Ok(Some(round.taken_at))
     }
 
-    /// Starts an automatic promotion, or that of a user who reacts at once.
-    fn begin_promotion(
-        &mut self,
-        leader: usize,
-        state: &State,
-        observed: &Observed<'_>,
-        set: &Set<'_>,
-    ) -> Vec<Op> {
-        let now = self.clock(leader);
-        let policy = set
-            .policy
-            .filter(|_| !is_active(Bug::PromotedBeforeLeaseEnds));
-        let request = Request {
-            failover: policy.map_or(Failover::Manual, |own| own.failover),
-            ..Request::AUTOMATIC
-        };
-        if promote::check(state, observed, set, request, now).is_err() {
-            return Vec::new();
+    fn of_move(&mut self, job: &moves::Job, run: &mut Run) -> Progress {
+        let is_done = run.steps_since_done > 0
+            || match job {
+                moves::Job::Copy(id, step) => self.transfer(*id, *step, run)?,
+                moves::Job::Discard(name, node, id) => self.discard(name, *node, *id)?,
+            };
+        if is_done {
+            // Repeated until it is committed, which ends the job.
+            self.changes.push(job.complete(self.state));
+            run.steps_since_done += 1;
         }
-        let offers = set.nodes(observed).into_iter().filter_map(|node| {
-            let host = self.reach(leader, node)?;
-            Some((node, self.hosts[host].machine.database.instants()))
-        });
-        let (offers, random) = (offers.collect(), &mut self.random);
-        let choice = (request, &offers);
-        promote::begin(state, observed, set, choice, now, &mut || random.id()).unwrap_or_default()
-    }
-
-    /// Activates the standbys of a promotion in its last step.
-    fn finish_promotion(&mut self, leader: usize, observed: &Observed<'_>) -> Vec<Op> {
-        let volumes = || observed.volumes.values();
-        let Some(moving) = volumes().find_map(|volume| volume.moving()) else {
-            return Vec::new();
-        };
-        let enter = |step| {
-            let entered = moves::enter(observed, moving.id, step, "the instant has changed");
-            entered.into_iter().map(put).collect()
-        };
-        let is_early = is_active(Bug::PromotedBeforeLeaseEnds);
-        let (Some(promotion), Some(to)) = (&moving.promotion, self.reach(leader, moving.to)) else {
-            return Vec::new();
-        };
-        if moving.step != MoveStep::Finishing && !is_early {
-            return Vec::new();
-        }
-        let disk = &mut self.hosts[to].machine.database;
-        let mut own = volumes().filter(|own| own.moving().is_some_and(|own| own.id == moving.id));
-        let are_active = own.all(|volume| {
-            let id = volume.copy_on(moving.to).and_then(|copy| copy.id);
-            id.is_some_and(|id| disk.activate(&volume.name, id, promotion.taken_at))
-        });
-        self.send_description(to);
-        match are_active {
-            false => enter(MoveStep::Undone),
-            true if is_early => enter(MoveStep::Done),
-            true => Vec::new(),
+        match run.steps_since_done > REPORT_STEPS {
+            true => Err(Failure::new(Cause::Other, "the state hasn't followed")),
+            false => Ok(false),
         }
     }
 
-    /// Removes superseded and obsolete copies. Returns the transactions that drop the latter from the state.
-    fn remove_copies(&mut self, leader: usize, state: &State) -> Vec<Vec<Op>> {
-        let (mut removals, mut changes) = (work::removals(state), Vec::new());
-        for volume in state.volumes().values() {
-            let copies = volume.copies.iter();
-            for copy in copies.filter(|copy| copy.state == CopyState::Obsolete) {
-                let (name, node, id) = (volume.name.clone(), copy.node, copy.id);
-                let Some(host) = self.reach(leader, node) else {
-                    continue;
-                };
-                let stored = state.nodes().get(&node);
-                let report = stored.and_then(|own| own.description.volume_reports.get(&name));
-                if report.map(|report| report.id) != id
-                    && !id.is_some_and(|id| self.hosts[host].machine.database.has(&name, id))
-                {
-                    let mut volume = (**volume).clone();
-                    volume.copies.retain(|other| other.node != node);
-                    changes.push(vec![put(volume)]);
-                } else if let Some(action) = work::demotion(volume, node) {
-                    removals.push(work::Removal {
-                        name,
-                        node,
-                        action,
-                        id,
-                    });
-                }
+    /// Takes a step of a move's rounds. After the last one, the target has the volumes.
+    fn transfer(&mut self, id: CopyId, step: MoveStep, run: &mut Run) -> Progress {
+        let all = self.state.volumes().values().map(AsRef::as_ref);
+        let volumes = Vec::from_iter(all.filter(|it| it.moving().is_some_and(|it| it.id == id)));
+        let moving = volumes.first().and_then(|volume| volume.moving());
+        let moving = moving.ok_or_else(|| refused("the move has ended"))?;
+        let is_final = step == MoveStep::Finishing;
+        let taken_at = match &moving.promotion {
+            Some(promotion) => Some(promotion.taken_at),
+            None if moving.uses_standby => {
+                let request = work::round_of_move(self.state, moving, is_final);
+                self.continue_round(run, request, moving.to)?
             }
+            None => return self.pull(&volumes, [moving.from, moving.to], is_final),
+        };
+        match taken_at.filter(|_| is_final) {
+            Some(taken_at) => self.activate(&volumes, moving.to, taken_at).map(|()| true),
+            None => Ok(taken_at.is_some()),
         }
-        for removal in removals {
-            let host = self.reach(leader, removal.node);
-            if let Some(host) = host.filter(|host| !self.hosts[*host].machine.has_writer()) {
-                let disk = &mut self.hosts[host].machine.database;
-                disk.remove(&removal.name, removal.action, removal.id);
-                self.send_description(host);
-            }
+    }
+
+    /// Copies volumes to a node without their standbys. Only the last round makes them visible there.
+    fn pull(&mut self, volumes: &[&ClusterVolume], nodes: [NodeId; 2], is_final: bool) -> Progress {
+        let to = self.reach(self.leader, nodes[1])?;
+        let from = self.reach(to, nodes[0])?;
+        for volume in volumes.iter().filter(|_| is_final) {
+            let [old, new] = nodes.map(|node| volume.copy_on(node).and_then(|copy| copy.id));
+            let source = &self.world.hosts[from].machine.database;
+            let written = old.and_then(|id| source.written(&volume.name, id));
+            let (id, written) = new.zip(written).ok_or_else(|| refused("no such copy"))?;
+            let written = written - u64::from(written > 0 && is_active(Bug::MoveSkipsLastChanges));
+            (self.world.hosts[to].machine.database).adopt(&volume.name, id, written);
+            self.world.send_description(to);
         }
-        changes
+        Ok(true)
+    }
+
+    /// Makes a node's standbys the new copies of a move.
+    pub fn activate(&mut self, volumes: &[&ClusterVolume], to: NodeId, at: Timestamp) -> Outcome {
+        let host = self.reach(self.leader, to)?;
+        let disk = &mut self.world.hosts[host].machine.database;
+        let are_active = volumes.iter().all(|volume| {
+            let id = volume.copy_on(to).and_then(|copy| copy.id);
+            id.is_some_and(|id| disk.activate(&volume.name, id, at))
+        });
+        self.world.send_description(host);
+        are_active
+            .then_some(())
+            .ok_or_else(|| refused("the instant has changed"))
+    }
+
+    /// Deletes an obsolete copy. Returns true once the state lacks its report.
+    fn discard(&mut self, name: &str, node: NodeId, id: CopyId) -> Progress {
+        let host = self.reach(self.leader, node)?;
+        let disk = &self.world.hosts[host].machine.database;
+        if disk.written(name, id).is_some() {
+            let volume = self.state.volumes().get(name);
+            let demotion = volume.and_then(|volume| work::demotion(volume, node));
+            self.remove(
+                name,
+                node,
+                demotion.unwrap_or(Action::SetVolumeAside),
+                Some(id),
+            )?;
+            return Ok(false);
+        }
+        let stored = self.state.nodes().get(&node);
+        let report = stored.and_then(|own| own.description.volume_reports.get(name));
+        Ok(report.is_none_or(|report| report.id != id))
+    }
+
+    fn remove(&mut self, name: &str, node: NodeId, action: Action, id: Option<CopyId>) -> Outcome {
+        let host = self.reach(self.leader, node)?;
+        let machine = &mut self.world.hosts[host].machine;
+        if machine.has_writer() {
+            return Err(refused("a container uses the volume"));
+        }
+        machine.database.remove(name, action, id);
+        self.world.send_description(host);
+        Ok(())
     }
 }

@@ -1,10 +1,11 @@
 //! A database with standby copies, in the worlds whose script has one.
 //!
-//! Product code decides on nodes, rounds, promotions and removals. The nodes' files are a model (`disk`), and `leader` moves
-//! data between the two. Two services with different leases write to the volumes. The second volume arrives with a later deploy.
+//! Product code decides on nodes, rounds, moves, promotions and removals. The nodes' files are a model (`disk`), and `leader`
+//! moves data between the two. Two services with different leases write to the volumes. The second volume arrives with a later deploy.
 
 mod disk;
 mod leader;
+mod user;
 
 pub use disk::Disk;
 pub use leader::Work;
@@ -14,8 +15,8 @@ use crate::random::Random;
 use crate::world::World;
 use api::model::{
     ClusterVolume, ContainerSpec, CopyId, Disconnect, Failover, Mount, MountOptions, MountSource,
-    MoveStep, NodeId, ServiceMode, ServiceSpec, StackService, StackSpec, StandbyPolicy, TaskId,
-    TaskTemplate, VolumePolicy,
+    MoveStep, ServiceMode, ServiceSpec, StackService, StackSpec, StandbyPolicy, TaskId,
+    TaskTemplate, VolumeMove, VolumePolicy,
 };
 use std::collections::BTreeMap;
 
@@ -29,11 +30,11 @@ pub fn is_database(name: &str) -> bool {
     name.starts_with("db_")
 }
 
-/// Returns the new node of a volume if this change completes its promotion.
+/// Returns the move or promotion that this change of a volume completes.
 #[must_use]
-pub fn promoted(old: Option<&ClusterVolume>, new: &ClusterVolume) -> Option<NodeId> {
+pub fn switched<'a>(old: Option<&ClusterVolume>, new: &'a ClusterVolume) -> Option<&'a VolumeMove> {
     let last = new.last_move.as_ref()?;
-    (last.step == MoveStep::Done && old?.moving().is_some()).then_some(last.to)
+    (last.step == MoveStep::Done && old?.moving().is_some()).then_some(last)
 }
 
 /// Settings of the database in a script.
@@ -44,6 +45,8 @@ pub struct Database {
     pub lease_ms: u64,
     /// Time from which the stack has the second volume, ms.
     grows_at: u64,
+    /// Its user moves the volumes now and then.
+    is_moved: bool,
     /// Index of the first fault that hits whichever host has the volumes then.
     pub first_fault: usize,
 }
@@ -64,6 +67,7 @@ impl Database {
             },
             lease_ms: if random.chance(40) { 16_000 } else { 4_000 },
             grows_at: random.below(20_000),
+            is_moved: random.chance(50),
             first_fault,
         }
     }
@@ -129,6 +133,23 @@ impl World {
         self.checker
             .observe(&Observation::DatabaseOpened { node, task, parts });
         self.send_description(host);
+    }
+
+    /// Lets each container that runs write to its volumes of the database.
+    fn write_to_database(&mut self) {
+        for host in &mut self.hosts {
+            let names: Vec<String> = host.machine.written_volumes().cloned().collect();
+            for volume in &names {
+                let (node, number) = (host.node, self.checker.next_number());
+                let found = host.machine.database.write(volume, number);
+                self.checker.observe(&Observation::DatabaseWritten {
+                    node,
+                    volume,
+                    found,
+                    number,
+                });
+            }
+        }
     }
 
     /// Returns the host on which a container writes to the database.

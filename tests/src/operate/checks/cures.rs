@@ -36,9 +36,14 @@ pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
         };
         let text = finding.text();
         (cluster.print)(&format!("   finding: {text}"));
-        let Some(output) = follow(cluster, &text)? else {
+        let Some(mut output) = follow(cluster, &text)? else {
             continue;
         };
+        // A restore after the loss of a node says that the volume's move has to be cancelled first.
+        if output.stderr.contains("volume move --cancel") && text.contains("volume restore ") {
+            follow(cluster, &output.stderr)?;
+            output = follow(cluster, &text)?.unwrap_or(output);
+        }
         let cure = output.command.clone();
         let ended = match output.success() {
             true => poll(&format!("`{cure}` has ended the finding"), || {

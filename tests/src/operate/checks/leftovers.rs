@@ -8,8 +8,9 @@ use crate::{
     operate::cluster::{Cluster, clusterctl, poll},
 };
 
-/// Prints a node's containers, their mounts, and the files of its volumes, standby copies and local copies.
-const LEFT: &str = "clusterctl ps --all --quiet; cd /var/lib/clusterd
+/// Prints a node's containers, their mounts, and the files of its volumes, standby copies and local copies. Leaves out ended
+/// tasks: a node that had no session at their removal lists them until their logs expire.
+const LEFT: &str = "clusterctl ps | tail -n +2; cd /var/lib/clusterd
 grep -o ' /var/lib/clusterd/[^ ]*' /proc/self/mounts
 find volumes slots ! -type d 2>/dev/null | head";
 

@@ -1,7 +1,7 @@
 //! The orderly stop of a node that has volumes with automatic failover.
 
 use crate::control::Control;
-use crate::control::volumes::{caller, moves, wait_for_report};
+use crate::control::volumes::{caller, moves};
 use api::model::LEVEL_RELEASES;
 use api::proto::{AnnounceStopRequest, Done, VolumePlace};
 use api::state::State;
@@ -22,7 +22,10 @@ pub async fn announce(
     if control.local.handle.read(State::level) < LEVEL_RELEASES {
         return Err(Status::unimplemented("a manager runs an earlier release"));
     }
-    if !wait_for_report(control, node, |known| known.is_stopping).await {
+    if !control
+        .wait_for_report(node, |known| known.is_stopping)
+        .await
+    {
         return Err(Status::unavailable("the node's report has not arrived"));
     }
     if !request.get_ref().is_shutdown {

@@ -1,14 +1,14 @@
-//! Reads and changes of the replicated state, on which all calls are built.
+//! Reads and changes of the replicated state, on which all calls and jobs are built.
 
-use super::{Control, actor, one_off, room};
+use super::{Leader, actor};
 use crate::quorum::Quorum;
 use crate::refusal::{Refusal, propose_status};
 use api::model::Timestamp;
 use api::state::{ErrorKind, Op, State, Transaction};
 use raft_store::ProposeError;
-use rpc::proxy::STALE_HEADER;
+use rpc::auth::Principal;
 use rpc::{blocking, now};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Status};
 
 /// Maximum number of attempts while the state keeps changing.
 const ATTEMPTS: usize = 16;
@@ -19,39 +19,36 @@ pub(crate) struct Change<T> {
     pub answer: T,
 }
 
+impl Change<()> {
+    pub fn of(ops: Vec<Op>) -> Self {
+        Self { ops, answer: () }
+    }
+}
+
 /// Number of tasks above which a read runs as blocking work.
 const FEW: usize = 2_000;
 
-impl Control {
-    /// Returns a copy that honours the request's `stale` header.
-    pub(super) fn as_asked<T>(&self, request: &Request<T>) -> Self {
-        Self {
-            stale: request.metadata().contains_key(STALE_HEADER),
-            ..self.clone()
-        }
+impl Leader {
+    /// Reads the state with all writes acknowledged so far.
+    pub async fn read<T>(&self, look: impl FnOnce(&State) -> T) -> Result<T, Status> {
+        self.ask().await?;
+        Ok(self.read_own(look))
     }
 
-    /// Reads the state with all writes acknowledged so far, or this manager's own state for a stale read.
-    pub(crate) async fn read<T>(&self, look: impl FnOnce(&State) -> T) -> Result<T, Status> {
-        if !self.stale {
-            self.ask().await?;
-        }
+    /// Reads this manager's own state, which may be stale.
+    pub fn read_own<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         // Reads a copy, so that a slow read blocks nothing.
         let state = self.local.handle.read(State::clone);
-        Ok(match state.tasks().len() {
+        match state.tasks().len() {
             ..=FEW => look(&state),
             _ => blocking(|| look(&state)),
-        })
+        }
     }
 
-    /// Like [`Self::change`], but changes of the same stack wait for each other.
-    pub(crate) async fn change_stack<T>(
-        &self,
-        stack: &str,
-        build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal>,
-    ) -> Result<T, Status> {
-        let _turn = self.stacks.take(stack).await;
-        self.change(build).await
+    /// Makes a change that has no answer and can't be refused, as the cluster's own work.
+    pub async fn commit(&self, ops: impl Fn(&State, Timestamp) -> Vec<Op>) -> Result<(), Status> {
+        let build = |state: &State, now| Ok(Change::of(ops(state, now)));
+        self.change_by(None, build).await
     }
 
     /// Reads the state, computes a change and proposes it, and repeats this while the state keeps changing. Changes run
@@ -60,8 +57,9 @@ impl Control {
     ///
     /// A leader with a current state proposes without asking a quorum first: the write itself needs the quorum. Answers
     /// without a write (refusals, and requests that change nothing) are computed again after a quorum has answered.
-    pub(crate) async fn change<T>(
+    pub async fn change_by<T>(
         &self,
+        user: Option<&Principal>,
         mut build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal>,
     ) -> Result<T, Status> {
         self.within().await?;
@@ -76,12 +74,7 @@ impl Control {
             // Works on a copy, so that entries can be applied meanwhile.
             let state = self.local.handle.read(State::clone);
             let built = build(&state, at);
-            let built = built.and_then(|change| {
-                room::check(&state, &change.ops)?;
-                one_off::check_exclusive(&state, &change.ops)?;
-                Ok(change)
-            });
-            let actor = actor::op(&state, &self.principal);
+            let actor = user.and_then(|user| actor::op(&state, user));
             drop(state);
             let Change { mut ops, answer } = match built {
                 Ok(change) if !change.ops.is_empty() => change,

@@ -1,9 +1,9 @@
 //! Remarks about standbys, promotions and copies that were set aside, for deploys and for the status.
 
-use super::{StandbyProgress, rows};
-use crate::control::lookup;
 use crate::findings::down_node;
 use crate::findings::volumes::Volumes;
+use crate::jobs::standbys::{StandbyProgress, rows};
+use crate::lookup;
 use api::findings::{event_severity, of_text};
 use api::model::{
     Availability, ClusterVolume, CopyState, Failover, Finding, FindingKind as Kind, MountSource,
@@ -187,6 +187,10 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
     }
     let found = found.into_iter().filter_map(|(origin, copies)| {
         let (name, node) = copies.iter().min()?;
+        let option = match copies.iter().filter(|(other, _)| other == name).count() {
+            1 => String::new(),
+            _ => format!("--node {node} "),
+        };
         let subject = match copies.len() {
             1 => format!("a copy of volume {origin} is set aside as"),
             count => format!(
@@ -197,14 +201,14 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
             Severity::Warning,
             Kind::UnusedCopy,
             format!("{subject} {name} on node {node}"),
-            format!("read it with `clusterctl volume export`, or remove it with `clusterctl volume rm {name}`"),
+            format!("read it with `clusterctl volume export`, or remove it with `clusterctl volume rm {option}{name}`"),
         ))
     });
     found.collect()
 }
 
 /// Returns why no standby of a set receives rounds, as the rest of a sentence about its volume.
-pub(super) fn why_no_rounds(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> String {
+pub fn why_no_rounds(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> String {
     let name = set.name();
     let nodes = set.nodes(observed);
     if set.policy.is_none() {

@@ -1,6 +1,6 @@
 //! Text that names the user behind a change in the cluster's events. Pure.
 
-use super::lookup;
+use crate::lookup;
 use api::model::LEVEL_GUARDS;
 use api::state::{Op, State};
 use rpc::auth::{Principal, User, Via};

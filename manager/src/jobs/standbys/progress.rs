@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 /// Rounds of one standby since this manager leads.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Rounds {
+pub(crate) struct Rounds {
     /// Start of the first round.
     pub since: Timestamp,
     /// Start of the last round that has ended.
@@ -24,7 +24,7 @@ pub(super) struct Rounds {
 }
 
 #[derive(Default)]
-pub(super) struct Results {
+pub(crate) struct Results {
     /// By the name of the volume and the standby's node.
     pub rounds: BTreeMap<(String, NodeId), Rounds>,
     /// Reasons why automatic failovers wait, by the name of the set.
@@ -42,11 +42,11 @@ pub(crate) struct StandbyProgress {
 }
 
 impl StandbyProgress {
-    pub(super) fn results(&self) -> MutexGuard<'_, Results> {
+    pub fn results(&self) -> MutexGuard<'_, Results> {
         self.results.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn rounds(&self, volume: &str, node: NodeId) -> Option<Rounds> {
+    pub fn rounds(&self, volume: &str, node: NodeId) -> Option<Rounds> {
         let key = (volume.to_owned(), node);
         self.results().rounds.get(&key).cloned()
     }
@@ -78,7 +78,7 @@ impl StandbyProgress {
         });
     }
 
-    pub(super) fn request(&self, set: &str) {
+    pub fn request(&self, set: &str) {
         self.requests
             .send_if_modified(|sets| sets.insert(set.to_owned()));
     }

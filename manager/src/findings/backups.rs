@@ -1,13 +1,13 @@
 //! State of the backups for `volume ls`, `status`, `doctor` and `deploy`. Pure.
 
-use super::restore;
 use crate::findings::down_node;
 use crate::findings::volumes::Volumes;
+use crate::lookup;
 use api::convert;
 use api::model::{
     BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_GUARDS, LEVEL_RELEASES,
-    NodeId, NodeState, PAUSE_MAX_MS, Repository, STOPPED_MAX_MS, Severity, StackSpec, Subject,
-    SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
+    NodeId, NodeState, PAUSE_MAX_MS, Repository, RestoreStep, STOPPED_MAX_MS, Severity, StackSpec,
+    Subject, SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
 };
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
@@ -24,7 +24,7 @@ const NAMED_MAX: usize = 20;
 type Problem = (String, String);
 
 /// Adds the last backup and the schedule to each row that has one.
-pub(in crate::control) fn add_to_rows(state: &State, now: Timestamp, rows: &mut [VolumeRow]) {
+pub(crate) fn add_to_rows(state: &State, now: Timestamp, rows: &mut [VolumeRow]) {
     if state.repositories().is_empty() {
         return;
     }
@@ -52,6 +52,30 @@ pub(in crate::control) fn add_to_rows(state: &State, now: Timestamp, rows: &mut 
     }
 }
 
+/// Returns the reason why a restore waits: a node is down, or the switch fails.
+pub(crate) fn restore_wait(state: &State, volume: &ClusterVolume) -> Option<String> {
+    let restore = volume.restoring()?;
+    let to = state.nodes().get(&restore.to)?;
+    if restore.step == RestoreStep::Switching && to.status.state == NodeState::Down {
+        let node = lookup::name(to);
+        return Some(format!(
+            "node {node} went down during the switch; bring it back, or if it is lost for good, run `clusterctl node rm {node}`"
+        ));
+    }
+    if restore.step == RestoreStep::Switching && !restore.message.is_empty() {
+        return Some(format!(
+            "the switch is repeated, and the services stay stopped, until this error ends: {}; `clusterctl volume restore \
+             --cancel {}` returns to the former data",
+            restore.message, volume.name
+        ));
+    }
+    let task = restores::tasks_in_the_way(state, volume).find(|task| state.may_still_run(task))?;
+    Some(format!(
+        "task {} may still run on its node, which is down; the end of its lease or the node's removal frees it",
+        task.name()
+    ))
+}
+
 /// Returns the findings about backups and restores.
 pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
     let (state, observed) = (volumes.state, &volumes.observed);
@@ -72,7 +96,7 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
         })
     });
     let waiting = observed.volumes.values().filter_map(|volume| {
-        let cure = restore::wait(state, volume)?;
+        let cure = restore_wait(state, volume)?;
         let cause = format!("the restore of {} waits", data_title(&volume.name));
         Some(warning(&volume.name, FindingKind::Restore, (cause, cure)))
     });
@@ -332,7 +356,7 @@ fn unprotected<'o>(state: &'o State, observed: &'o Observed<'_>, now: Timestamp)
 }
 
 /// Returns the problems and the remarks of a deploy's `x-backup` keys. `state` is the one after the deploy.
-pub(in crate::control) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<String>, Vec<String>) {
+pub(crate) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<String>, Vec<String>) {
     let (mut problems, mut notes) = (BTreeSet::new(), BTreeSet::new());
     let stack = state.stacks().get(spec.name.as_str());
     let observed = observe(state);

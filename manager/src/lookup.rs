@@ -1,11 +1,12 @@
 //! Lookup of objects by name, id or id prefix. Errors suggest the most similar name.
 
-use super::cluster::OLD_MANAGER;
-use crate::refusal::Refusal;
+use crate::refusal::{OLD_MANAGER, Refusal};
+use api::model::ClusterVolume;
 use api::model::{
     LEVEL_RELEASES, Network, Node, Payload, PayloadKind, Release, Service, Stack, Task,
 };
 use api::state::{Lookup, State};
+use scheduler::volumes::Observed;
 use std::sync::Arc;
 
 fn found<'a, T>(
@@ -224,6 +225,30 @@ pub fn rollback_target<'a>(
         Refusal::first(format!(
             "stack {name} has no earlier release that worked; choose one of `clusterctl stack history {name}` with --to"
         ))
+    })
+}
+
+/// Returns whether each worker is limited to its own tasks.
+pub(crate) fn are_workers_strict(state: &State) -> bool {
+    let cluster = state.cluster();
+    cluster.is_some_and(|cluster| cluster.spec.strict_workers)
+}
+
+/// Finds a volume or folder that has copies.
+pub fn volume<'o>(observed: &'o Observed<'_>, name: &str) -> Result<&'o ClusterVolume, Refusal> {
+    let known = || {
+        observed
+            .volumes
+            .values()
+            .filter(|volume| !volume.copies.is_empty())
+    };
+    known().find(|volume| volume.name == name).ok_or_else(|| {
+        Refusal::not_found(
+            match nearest(name, known().map(|volume| volume.name.as_str())) {
+                Some(similar) => format!("no volume {name:?}; did you mean {similar:?}?"),
+                None => format!("no volume {name:?}; see `clusterctl volume ls`"),
+            },
+        )
     })
 }
 

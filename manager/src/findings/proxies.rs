@@ -1,6 +1,6 @@
 //! Findings about routes. Pure.
 
-use super::serving_nodes;
+use crate::leader::proxies::serving_nodes;
 use api::model::{
     Finding, FindingKind, LEVEL_GUARDS, Node, NodeState, RouteFailure, Severity, Subject,
     SubjectKind,

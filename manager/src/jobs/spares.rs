@@ -1,63 +1,75 @@
 //! Keeps what no registry has on two nodes: the images and project files of services and of their previous configurations.
 
-use super::{changed, data_client, failed_on, files};
-use crate::control::images::origin::{Trust, tagged_at};
-use crate::control::{Control, are_workers_strict};
-use api::model::{ContainerSpec, LEVEL_VOLUMES, Node, NodeState, Role, TaskTemplate};
+use super::{Due, History, Next, Outcome, Rules, Work};
+use crate::images::origin::{Trust, tagged_at};
+use crate::leader::{Leader, failed_on};
+use crate::lookup::are_workers_strict;
+use api::model::{
+    Availability, ContainerSpec, LEVEL_VOLUMES, Node, NodeId, NodeState, Role, TaskTemplate,
+    Timestamp,
+};
 use api::proto::{self, FilesRequest};
 use api::state::{Event, State};
 use scheduler::volumes::image_key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 /// Number of nodes that should have each image and each archive.
 const COPIES: usize = 2;
-/// Time for which changes are collected.
-const DEBOUNCE: Duration = Duration::from_millis(300);
 /// Longest time between two checks.
-const RESYNC: Duration = Duration::from_secs(60);
+const RESYNC_MS: u64 = 60_000;
 
-fn matters(event: &Event) -> bool {
-    let key = |node: &Arc<Node>| {
-        (
-            node.status.state,
-            node.spec.availability,
-            node.cert.role,
-            node.description.level,
-        )
-    };
-    match event {
-        Event::Template(_, _, new) => new.is_some(),
-        Event::Node(_, old, new) => old.as_ref().map(key) != new.as_ref().map(key),
-        _ => false,
+/// The check of all copies. A new template, or a change of the nodes that could take copies, makes a new one due.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Job {
+    last_template: u64,
+    nodes: Vec<(NodeId, Availability, bool)>,
+}
+
+impl Rules for Job {
+    const FINISHES: bool = true;
+
+    fn due(state: &State, _: Timestamp) -> Due<Self> {
+        let revisions = state.services().values().map(|it| it.template_revision);
+        let last = revisions.max().filter(|_| state.nodes().len() >= COPIES);
+        let key = |node: &Node| {
+            (
+                node.id,
+                node.spec.availability,
+                node.cert.role == Role::Manager,
+            )
+        };
+        Due::new(last.map(|last_template| Self {
+            last_template,
+            nodes: candidates(state, &[]).into_iter().map(key).collect(),
+        }))
+    }
+
+    fn after(&self, outcome: &Outcome, _: &mut History, _: u64) -> Next {
+        Next::Repeat(outcome.as_ref().map_or(1_000, |()| RESYNC_MS))
+    }
+
+    fn has_room(&self, running: usize) -> bool {
+        running == 0
     }
 }
 
-/// Runs until it is dropped.
-pub(crate) async fn run(control: &Control) {
-    loop {
-        sleep(DEBOUNCE).await;
-        let mut watcher = control.local.handle.watch();
-        let state = control.local.handle.read(State::clone);
-        if state.nodes().len() >= COPIES {
-            let digests: BTreeSet<String> = state
-                .kept_specs()
-                .flat_map(|spec| spec.template.project_digests())
-                .map(str::to_owned)
-                .collect();
-            for (digest, holders) in files::holders(control, &state, Vec::from_iter(digests)).await
-            {
-                copy_files(control, &state, &digest, &holders).await;
-            }
-            copy_images(control, &state).await;
+impl Work for Job {
+    const SETTLE_MS: u64 = 300;
+
+    fn matters(event: &Event, _: bool) -> bool {
+        matches!(event, Event::Template(..) | Event::Node(..))
+    }
+
+    async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {
+        let digests = (state.kept_specs()).flat_map(|spec| spec.template.project_digests());
+        let digests = BTreeSet::from_iter(digests.map(str::to_owned));
+        for (digest, holders) in leader.file_holders(&state, Vec::from_iter(digests)).await {
+            copy_files(leader, &state, &digest, &holders).await;
         }
-        drop(state);
-        if timeout(RESYNC, changed(&mut watcher, matters)).await == Ok(false) {
-            return;
-        }
+        copy_images(leader, &state).await;
+        Ok(())
     }
 }
 
@@ -81,15 +93,16 @@ fn candidates<'s>(state: &'s State, holders: &[Arc<Node>]) -> Vec<&'s Node> {
 }
 
 /// Copies project files to another manager if too few nodes have them.
-pub(super) async fn copy_files(
-    control: &Control,
+pub(crate) async fn copy_files(
+    leader: &Leader,
     state: &State,
     digest: &str,
     holders: &[Arc<Node>],
 ) {
     for node in candidates(state, holders) {
         if holders.len() < COPIES && node.cert.role == Role::Manager {
-            match data_client(control, node)
+            match leader
+                .data_client(node)
                 .fetch_files(FilesRequest {
                     digest: digest.to_owned(),
                 })
@@ -108,7 +121,7 @@ pub(super) async fn copy_files(
 
 /// Lets a node fetch the image of a container. The node receives no other setting.
 pub(super) async fn fetch_image(
-    control: &Control,
+    leader: &Leader,
     node: &Node,
     container: &ContainerSpec,
 ) -> Result<(), Status> {
@@ -118,8 +131,9 @@ pub(super) async fn fetch_image(
         pull_policy: api::model::PullPolicy::Never,
         ..ContainerSpec::default()
     });
-    let _grant = control.images.grants.add(node.id, container);
-    data_client(control, node)
+    let _grant = leader.grants.add(node.id, container);
+    leader
+        .data_client(node)
         .fetch_image(request)
         .await
         .map(drop)
@@ -142,13 +156,13 @@ pub(crate) fn unpublished<'a>(
         .collect()
 }
 
-async fn copy_images(control: &Control, state: &State) {
+async fn copy_images(leader: &Leader, state: &State) {
     let wanted = unpublished(state.kept_specs().map(|spec| &spec.template));
     if wanted.is_empty() {
         return;
     }
     let keys = wanted.keys().map(|key| (*key).to_owned()).collect();
-    let found = control.images.surveys.find(&control.local, keys, 0).await;
+    let found = leader.surveys.find(&leader.local, keys, 0).await;
     for (key, container) in wanted {
         let image = container
             .pinned_image
@@ -173,7 +187,7 @@ async fn copy_images(control: &Control, state: &State) {
             ..container.clone()
         };
         for node in candidates(state, holders) {
-            match fetch_image(control, node, &container).await {
+            match fetch_image(leader, node, &container).await {
                 Ok(()) => break,
                 Err(status) => tracing::warn!(
                     image = container.image,

@@ -32,7 +32,7 @@ pub fn add_to_rows(progress: &StandbyProgress, state: &State, rows: &mut [Volume
 }
 
 /// Describes a standby of the copy on the node `home`.
-pub(super) fn row(
+pub fn row(
     progress: &StandbyProgress,
     volume: &ClusterVolume,
     home: NodeId,

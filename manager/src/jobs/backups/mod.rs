@@ -1,0 +1,66 @@
+//! Scheduled backups of volumes. The state has their failures, and `scheduler::volumes::backups` says when they are repeated.
+
+mod backup;
+
+pub(crate) use backup::Backup;
+
+use super::{Due, Failure, History, Next, Outcome, Rules, Work, brings_policies};
+use crate::leader::Leader;
+use crate::leader::repositories::printable;
+use api::model::{NodeId, Timestamp};
+use api::state::{Event, State};
+use scheduler::volumes::{backups, observe, put};
+
+/// The backup that serves this volume first, on its node.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Job(String, NodeId);
+
+impl Rules for Job {
+    fn due(state: &State, now: Timestamp) -> Due<Self> {
+        let mut policies = state.stacks().values().flat_map(|it| it.policies.values());
+        let is_used = policies.any(|policy| policy.backup.is_some());
+        let due = is_used.then(|| backups::due(state, &observe(state), now));
+        let backups::Due { runs, next } = due.unwrap_or_default();
+        Due {
+            jobs: Vec::from_iter(runs.into_keys().map(|(volume, node)| Self(volume, node))),
+            next_at: next,
+            is_used,
+        }
+    }
+
+    /// An attempt fails only if the state lacks its result.
+    fn after(&self, outcome: &Outcome, _: &mut History, _: u64) -> Next {
+        Next::Repeat(outcome.as_ref().map_or(10_000, |()| Self::SETTLE_MS))
+    }
+}
+
+impl Work for Job {
+    const SETTLE_MS: u64 = 200;
+
+    fn matters(event: &Event, is_used: bool) -> bool {
+        match event {
+            Event::Stack(..) => is_used || brings_policies(event),
+            Event::Volume(..) | Event::Node(..) | Event::Service(..) => is_used,
+            Event::Repository(..) => is_used,
+            _ => false,
+        }
+    }
+
+    async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {
+        let (volume, node) = (self.0.as_str(), self.1);
+        let mut runs = backups::due(&state, &observe(&state), rpc::now()).runs;
+        let run = (runs.remove(&(self.0.clone(), node))).ok_or_else(Failure::outdated)?;
+        let backup = Backup::scheduled(&state, (volume, node), &run);
+        drop(state);
+        let Err(status) = async { backup?.run(leader, None, drop).await }.await else {
+            return Ok(());
+        };
+        let reason = printable(status.message());
+        tracing::warn!(volume, reason, "a scheduled backup has failed");
+        let note = |state: &State, now| {
+            let noted = backups::note_failure(state, &observe(state), (&run, node), &reason, now);
+            noted.into_iter().map(put).collect()
+        };
+        Ok(leader.commit(note).await?)
+    }
+}

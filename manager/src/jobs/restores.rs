@@ -1,0 +1,280 @@
+//! The steps of restores that need a node: the download and the switch.
+
+use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
+use crate::leader::repositories::{Session, able_node, check_release, client, find, printable};
+use crate::leader::{Leader, failed_on};
+use crate::lookup;
+use api::convert::id_bytes;
+use api::model::{
+    ClusterVolume, CopyId, RestoreStep, Timestamp, VolumeRestore, data_title, is_folder,
+};
+use api::proto::{FillRequest, RepositoryReport, RestoredCopy, SwitchRequest};
+use api::state::{Event, Op, State};
+use scheduler::volumes::{Observed, observe, put, restores};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tonic::Status;
+
+/// Time after the first error at which a download is given up. Long enough for a reboot.
+const PATIENCE_MS: u64 = 300_000;
+/// Duration of a download after which its error counts as the first one again.
+const RECOVERY_MS: u64 = 60_000;
+/// Maximum number of such recoveries, so that an error that always comes late ends the restore too.
+const RECOVERIES_MAX: u32 = 10;
+/// Time for which the state keeps the result, for the command that follows the restore.
+const RESULT_TIME: Duration = Duration::from_secs(120);
+const RETRY_MS: u64 = 1_000;
+
+/// Last report and last error of a restore.
+#[derive(Clone, Default)]
+pub(crate) struct RestoreProgress {
+    pub report: RepositoryReport,
+    /// A report with bytes clears it.
+    pub trouble: String,
+}
+
+/// A step of a restore. That of an ended one removes its result from the state.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Job(CopyId, RestoreStep);
+
+/// A restore and its new copies.
+type Restore = (VolumeRestore, Vec<RestoredCopy>);
+
+impl Rules for Job {
+    fn due(state: &State, _: Timestamp) -> Due<Self> {
+        let volumes = || state.volumes().values();
+        let held = volumes().filter_map(|it| Some(restores::failed_without_data(it)?.id));
+        let held = BTreeSet::from_iter(held);
+        // A scheduling pass ends the step `Stopping`.
+        let all = volumes().flat_map(|it| &it.last_restore);
+        let due = all.filter(|it| it.step != RestoreStep::Stopping && !held.contains(&it.id));
+        Due::new(BTreeSet::from_iter(due.map(|it| Self(it.id, it.step))))
+    }
+
+    fn after(&self, outcome: &Outcome, history: &mut History, now_ms: u64) -> Next {
+        let Err(failure) = outcome else {
+            return Next::Done;
+        };
+        let is_long = now_ms.saturating_sub(history.began_ms) > RECOVERY_MS;
+        if failure.has_progressed && is_long && history.recoveries < RECOVERIES_MAX {
+            history.forgive();
+        }
+        // A switch may have replaced files, so only its node can say that it is hopeless.
+        let is_late = history.fail(now_ms) > PATIENCE_MS && self.1 == RestoreStep::Filling;
+        match is_late || failure.cause == Cause::Refused {
+            true => Next::Undo,
+            false => Next::Repeat(RETRY_MS),
+        }
+    }
+
+    fn undo(&self, state: &State, reason: &str) -> Vec<Op> {
+        let undone = restores::enter(&observe(state), self.0, RestoreStep::Undone, reason);
+        undone.into_iter().map(put).collect()
+    }
+}
+
+impl Work for Job {
+    fn matters(event: &Event, _: bool) -> bool {
+        matches!(event, Event::Volume(..))
+    }
+
+    async fn perform(&self, leader: &Leader, state: State, _: History) -> Outcome {
+        let Self(id, step) = *self;
+        let restore = read(&state, id, step).ok_or_else(Failure::outdated)?;
+        drop(state);
+        let result = match step {
+            RestoreStep::Filling => fill(leader, restore).await,
+            RestoreStep::Switching => switch(leader, restore).await,
+            _ => return forget(leader, id).await,
+        };
+        let Err(mut failure) = result else {
+            return Ok(());
+        };
+        failure.text = printable(&failure.text);
+        if step == RestoreStep::Switching && failure.cause != Cause::Refused {
+            // The services are down, so `status` needs the cause. The next attempt stores it if this one can't.
+            let note = |it: &Observed<'_>| restores::note_failed_switch(it, id, &failure.text);
+            store(leader, note).await.ok();
+        }
+        leader.restores.update(id, |progress| {
+            failure.has_progressed = progress.trouble.is_empty();
+            progress.trouble.clone_from(&failure.text);
+        });
+        Err(failure)
+    }
+}
+
+/// Stores changed volumes. No error of it undoes the restore.
+async fn store(leader: &Leader, change: impl Fn(&Observed<'_>) -> Vec<ClusterVolume>) -> Outcome {
+    let ops = |state: &State, _| change(&observe(state)).into_iter().map(put).collect();
+    leader.commit(ops).await.map_err(Failure::passing)
+}
+
+/// Returns a restore if it is in this step.
+fn read(state: &State, id: CopyId, step: RestoreStep) -> Option<Restore> {
+    let all = || restores::volumes_of(state.volumes().values().map(AsRef::as_ref), id);
+    let copies = all().map(|(volume, restore)| RestoredCopy {
+        name: volume.name.clone(),
+        source: restore.source.clone(),
+        id: id_bytes(restore.copy.0),
+    });
+    let (_, first) = all().next().filter(|(_, it)| it.step == step)?;
+    Some((first.clone(), copies.collect()))
+}
+
+async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
+    let id = restore.id;
+    let mut session = match restore.snapshot.is_empty() {
+        true => Session::without_repository(leader, restore.to)?,
+        false => {
+            let repository = leader.local.handle.read(|it| find(it, &restore.repository));
+            Session::on(leader, &*repository?, restore.to).await?
+        }
+    };
+    let request = FillRequest {
+        access: session.access.take(),
+        snapshot: restore.snapshot,
+        copies,
+    };
+    let call = session.client.fill(request).await;
+    let show = |report: RepositoryReport| {
+        leader.restores.update(id, |progress| {
+            if report.bytes > 0 {
+                progress.trouble.clear();
+            }
+            progress.report = report;
+        });
+    };
+    session.follow(call, show).await?;
+    (leader.restores).update(id, |progress| *progress = RestoreProgress::default());
+    store(leader, |it| {
+        restores::enter(it, id, RestoreStep::Stopping, "")
+    })
+    .await
+}
+
+async fn switch(leader: &Leader, (restore, copies): Restore) -> Outcome {
+    let id = restore.id;
+    let node = leader.local.handle.read(|it| able_node(it, restore.to));
+    let node = node.map_err(Failure::passing)?;
+    let request = SwitchRequest {
+        snapshot: restore.snapshot,
+        copies: copies.clone(),
+        undo: false,
+    };
+    let switched = client(leader, &node).switch(request).await;
+    let kept = switched.map_err(failed_on(&node))?.into_inner().kept;
+    // With an earlier report, the new copies would count as missing. They become present with a later one in any case.
+    leader
+        .wait_for_report(node.id, |known| {
+            let mut volumes = copies.iter().filter(|copy| !is_folder(&copy.name));
+            volumes.all(|copy| {
+                let report = known.volume_reports.get(&copy.name);
+                report.is_some_and(|report| id_bytes(report.id.0) == copy.id)
+            })
+        })
+        .await;
+    let place = |volume: &ClusterVolume, restore: &VolumeRestore| {
+        let here = kept.get(&volume.name).map(|name| {
+            let title = data_title(&printable(name));
+            format!("as {title} on node {}", lookup::name(&node))
+        });
+        let former = restore.from.filter(|from| *from != node.id);
+        let former = former.and_then(|from| volume.copy_on(from));
+        let there = former.map(|copy| format!("on node {}, if it still has it", copy.hostname));
+        let places: Vec<String> = here.into_iter().chain(there).collect();
+        match places.is_empty() {
+            true => String::new(),
+            false => format!(
+                "The former data of {} is kept {}.{}",
+                data_title(&volume.name),
+                places.join(", and "),
+                (kept.get(&volume.name).filter(|name| !is_folder(name))).map_or_else(
+                    String::new,
+                    |name| format!(
+                        " `clusterctl volume restore {}` puts it back.",
+                        printable(name)
+                    )
+                )
+            ),
+        }
+    };
+    store(leader, |it| {
+        restores::finish(it, (id, &node), rpc::now(), place)
+    })
+    .await
+}
+
+/// Lets the node take an incomplete switch back.
+pub(crate) async fn undo_switch(leader: &Leader, id: CopyId) -> Result<(), Status> {
+    let found = leader
+        .read(|state| read(state, id, RestoreStep::Switching))
+        .await?;
+    let (restore, copies) =
+        found.ok_or_else(|| Status::aborted("the restore has left this step"))?;
+    (leader.local.handle).read(|state| check_release(state, restore.to))?;
+    let mut session = Session::without_repository(leader, restore.to)?;
+    let request = SwitchRequest {
+        snapshot: restore.snapshot,
+        copies: copies.clone(),
+        undo: true,
+    };
+    (session.client.switch(request).await).map_err(failed_on(&session.node))?;
+    // With an earlier report, the standbys would count as those of other data.
+    leader
+        .wait_for_report(restore.to, |known| {
+            let mut reports = copies
+                .iter()
+                .filter_map(|it| Some((it, known.volume_reports.get(&it.name)?)));
+            reports.all(|(copy, report)| id_bytes(report.id.0) != copy.id)
+        })
+        .await;
+    Ok(())
+}
+
+/// Removes the result from the state. The node deletes unused files by itself.
+async fn forget(leader: &Leader, id: CopyId) -> Outcome {
+    tokio::time::sleep(RESULT_TIME).await;
+    store(leader, |observed| {
+        let all = restores::volumes_of(observed.volumes.values(), id);
+        Vec::from_iter(all.map(|(volume, _)| ClusterVolume {
+            last_restore: None,
+            ..volume.clone()
+        }))
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Cause::{Gone, Other, Refused};
+    use RestoreStep::{Filling, Switching};
+
+    /// Returns the number of failed attempts of this length after which the restore is undone.
+    fn attempts(step: RestoreStep, failure: &Failure, length_ms: u64) -> Option<u64> {
+        let (job, history) = (Job(CopyId(1), step), &mut History::default());
+        (1..1_000).find(|number| {
+            history.began_ms = (number - 1) * length_ms;
+            job.after(&Err(failure.clone()), history, number * length_ms) == Next::Undo
+        })
+    }
+
+    #[test]
+    fn a_download_is_given_up_in_time_and_a_switch_only_after_a_refusal() {
+        for (step, cause, has_progressed, length_ms, expected) in [
+            (Filling, Refused, false, 1, Some(1)),
+            (Filling, Gone, false, 100_000, Some(5)),
+            (Filling, Other, true, 50_000, Some(8)),
+            (Filling, Other, true, 100_000, Some(14)),
+            (Switching, Refused, false, 1, Some(1)),
+            (Switching, Gone, false, 100_000, None),
+        ] {
+            let failure = Failure {
+                has_progressed,
+                ..Failure::new(cause, "")
+            };
+            assert_eq!(attempts(step, &failure, length_ms), expected, "{failure:?}");
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The cluster's findings: gathers what the leader knows, and applies all rules that need no call to a node.
+
+use super::Leader;
+use crate::findings::troubles::troubles;
+use crate::findings::volumes::{self, Volumes};
+use crate::findings::{backups, causes, data_path, jobs, proxies, services, standbys};
+use crate::{backup, lookup};
+use api::convert;
+use api::findings::{of_status, settle};
+use api::model::{Finding, NodeState, Timestamp};
+use api::proto::{ClusterStatus, HealthReply, ManagerStatus};
+use api::state::State;
+use raft_store::ManagerState;
+use rpc::now;
+use tonic::Status;
+
+/// Number of tasks above which the rules run as blocking work.
+const FEW_TASKS: usize = 2_000;
+
+/// Returns the findings of all stacks: the gravest first, each key once, and limited in number.
+///
+/// # Errors
+/// Without a quorum.
+pub(crate) async fn current(leader: &Leader) -> Result<Vec<Finding>, Status> {
+    leader
+        .read(|state| linked(state, gather(leader, state)))
+        .await
+}
+
+/// Returns all findings, with the managers as Raft reaches them.
+pub fn gather(leader: &Leader, state: &State) -> Vec<Finding> {
+    let local = &leader.local;
+    let managers = local.handle.managers().into_iter().map(|known| {
+        let is_own = known.peer.node_id == local.id;
+        let health = is_own.then(|| Ok(crate::raft_rpc::health(&local.handle, &local.boot_id)));
+        manager(state, known, health)
+    });
+    all(leader, state, &facts(leader, state, managers.collect()))
+}
+
+/// Returns a manager's row. `health` is its answer or the reason for none, if it was asked.
+pub fn manager(
+    state: &State,
+    known: ManagerState,
+    health: Option<Result<HealthReply, String>>,
+) -> ManagerStatus {
+    let id = known.peer.node_id;
+    let node = state.nodes().get(&id);
+    let hostname = node.map(|node| node.description.hostname.clone());
+    let (health, trouble) = match health.transpose() {
+        Ok(health) => (health, String::new()),
+        Err(trouble) => (None, trouble),
+    };
+    ManagerStatus {
+        node_id: convert::id_bytes(id.0),
+        hostname: hostname.unwrap_or_default(),
+        addr: known.peer.addr,
+        leader: known.leader,
+        voter: known.voter,
+        reachable: known.reachable,
+        lag: known.lag,
+        health,
+        trouble,
+    }
+}
+
+/// Returns the parts of the status that [`of_status`] reads, with all nodes that have a problem.
+pub fn facts(leader: &Leader, state: &State, managers: Vec<ManagerStatus>) -> ClusterStatus {
+    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    let clocks = leader.overview.wrong_clocks();
+    let nodes = state.nodes().values();
+    let ready = nodes.filter(|node| node.status.state == NodeState::Ready);
+    ClusterStatus {
+        managers,
+        nodes_ready: count(ready.count()),
+        troubles: troubles(state, &clocks),
+        wrong_clocks: count(clocks.len()),
+        backups: Some(backup::show(state)),
+        ..ClusterStatus::default()
+    }
+}
+
+/// Applies all rules. `facts` is the result of [`facts`].
+pub fn all(leader: &Leader, state: &State, facts: &ClusterStatus) -> Vec<Finding> {
+    let now = now();
+    let mut found = of_status(facts, now);
+    found.extend(data_path::findings(state, &leader.overview.session_ages()));
+    found.extend(of_workloads(leader, state, now));
+    found
+}
+
+/// Returns the findings about services, volumes, routes and alerts.
+pub fn of_workloads(leader: &Leader, state: &State, now: Timestamp) -> Vec<Finding> {
+    let mut found = Vec::new();
+    // The caller of a one-off command receives its result.
+    for service in lookup::services(state).filter(|it| it.spec.template.one_off.is_none()) {
+        found.extend(services::findings(state, service, now));
+        found.extend(jobs::findings(service, now));
+    }
+    let data = Volumes::of(state);
+    found.extend(standbys::findings(&leader.standbys, &data, now));
+    found.extend(backups::findings(&data, now));
+    found.extend(volumes::findings(&data));
+    found.extend(proxies::findings(state));
+    found.extend(crate::certificates::findings(state, now));
+    found.extend(crate::alerts::findings(state, now));
+    found
+}
+
+pub fn linked(state: &State, found: Vec<Finding>) -> Vec<Finding> {
+    let mut found = settle(found);
+    causes::link(state, &mut found);
+    found
+}
+
+/// Runs work that takes time in proportion to the state's tasks.
+pub fn sized<T>(state: &State, work: impl FnOnce() -> T) -> T {
+    match state.tasks().len() {
+        ..=FEW_TASKS => work(),
+        _ => rpc::blocking(work),
+    }
+}

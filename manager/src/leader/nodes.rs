@@ -1,0 +1,126 @@
+//! Calls to the nodes that have data, and waits for their reports.
+
+use super::Leader;
+use crate::lookup;
+use crate::refusal::{Refusal, reason};
+use api::model::{LEVEL_VOLUMES, Node, NodeId, NodeState, Role};
+use api::proto::Digests;
+use api::proto::data_client::DataClient;
+use api::state::State;
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+use tonic::Status;
+use tonic::transport::Channel;
+
+/// Time for which a call waits until a node's report is in the state.
+const REPORT_BOUND: Duration = Duration::from_secs(5);
+/// Timeout of a node's list of its files.
+const ANSWER_BOUND: Duration = Duration::from_secs(3);
+
+pub fn address(node: &Node) -> String {
+    format!("{}:{}", node.addr, node.port)
+}
+
+/// Returns a function that adds the node to the error of a call.
+pub fn failed_on(node: &Node) -> impl Fn(Status) -> Status + use<> {
+    let name = lookup::name(node);
+    move |status| Status::new(status.code(), format!("node {name}: {}", reason(&status)))
+}
+
+/// Returns a node that can exchange files now.
+pub fn data_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
+    let node = state
+        .nodes()
+        .get(&id)
+        .ok_or_else(|| Refusal::first("the volume's node was removed; see `clusterctl status`"))?;
+    let problem = match node.status.state {
+        NodeState::Down => "is down; start it first",
+        _ if node.description.level < LEVEL_VOLUMES => {
+            "runs an earlier release; upgrade clusterd there"
+        }
+        _ => return Ok(node.clone()),
+    };
+    Err(Refusal::first(format!(
+        "node {} {problem}",
+        lookup::name(node)
+    )))
+}
+
+impl Leader {
+    /// Returns a client with a connection of its own, so that a stream of files delays no other call.
+    pub fn data_client(&self, node: &Node) -> DataClient<Channel> {
+        DataClient::new(self.local.dialer.unshared(&address(node), node.id))
+    }
+
+    /// Waits until a condition holds for the state. Returns false after the timeout.
+    pub async fn wait_until(&self, bound: Duration, holds: impl Fn(&State) -> bool) -> bool {
+        let handle = &self.local.handle;
+        let mut watcher = handle.watch();
+        let wait = async {
+            while !handle.read(&holds) {
+                if matches!(watcher.next().await, raft_store::WatchEvent::Closed) {
+                    return false;
+                }
+            }
+            true
+        };
+        tokio::time::timeout(bound, wait).await.unwrap_or(false)
+    }
+
+    /// Waits until the state has a node's report of a change, so that the user's next command sees it.
+    pub async fn wait_for_report(
+        &self,
+        node: NodeId,
+        holds: impl Fn(&api::model::NodeDescription) -> bool,
+    ) -> bool {
+        self.wait_until(REPORT_BOUND, |state| {
+            state
+                .nodes()
+                .get(&node)
+                .is_none_or(|node| holds(&node.description))
+        })
+        .await
+    }
+
+    /// Returns the nodes that have each of these project files, managers first.
+    pub async fn file_holders(
+        &self,
+        state: &State,
+        digests: Vec<String>,
+    ) -> BTreeMap<String, Vec<Arc<Node>>> {
+        let mut nodes: Vec<_> = state
+            .nodes()
+            .keys()
+            .filter_map(|id| data_node(state, *id).ok())
+            .collect();
+        nodes.retain(|_| !digests.is_empty());
+        nodes.sort_by_key(|node| (node.id != self.local.id, node.cert.role != Role::Manager));
+        let mut calls = Vec::new();
+        for node in &nodes {
+            let mut client = DataClient::new(self.local.dialer.node(&address(node), node.id));
+            let request = Digests {
+                digests: digests.clone(),
+            };
+            calls.push(async move {
+                timeout(ANSWER_BOUND, client.find_files(request))
+                    .await
+                    .ok()?
+                    .ok()
+            });
+        }
+        let mut holders: BTreeMap<String, Vec<Arc<Node>>> = BTreeMap::new();
+        for (reply, node) in join_all(calls).await.into_iter().zip(nodes) {
+            let found: BTreeSet<String> = reply
+                .into_iter()
+                .flat_map(|reply| reply.into_inner().digests)
+                .collect();
+            for digest in found {
+                holders.entry(digest).or_default().push(node.clone());
+            }
+        }
+        holders
+    }
+}

@@ -148,7 +148,7 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
     all.chain(repositories).collect()
 }
 
-/// Returns the finding of a repository whose node is gone, or whose last check has failed.
+/// Returns the finding of a repository whose node is gone or down, or whose last check has failed.
 fn of_repository(state: &State, repository: &Repository) -> Option<Finding> {
     let Repository { name, hostname, .. } = repository;
     let (cause, cure) = if repository
@@ -160,6 +160,16 @@ fn of_repository(state: &State, repository: &Repository) -> Option<Finding> {
             format!(
                 "name the node that has the folder now with `clusterctl repository update --node NODE {name}`, or remove it with `clusterctl repository rm {name}`"
             ),
+        )
+    } else if repository
+        .node
+        .is_some_and(|id| down_node(state, id).is_some())
+    {
+        (
+            format!(
+                "repository {name} with all its snapshots is a folder of node {hostname}, which is down"
+            ),
+            "bring the node back; until then, its backups and restores fail".into(),
         )
     } else {
         let last = repository

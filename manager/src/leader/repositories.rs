@@ -79,7 +79,7 @@ pub fn check_release(state: &State, node: NodeId) -> Result<(), Refusal> {
 }
 
 /// Returns the node that has a repository's folder, or `None` if all nodes reach the location.
-fn holder(state: &State, repository: &Repository) -> Result<Option<Arc<Node>>, Refusal> {
+pub fn holder(state: &State, repository: &Repository) -> Result<Option<Arc<Node>>, Refusal> {
     let Some(id) = repository.node else {
         return Ok(None);
     };

@@ -12,7 +12,8 @@ use std::io::{self, IsTerminal};
 /// Write a dump from a volume's backups to standard output
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-A dump is the output of the command `dump` in the volume's x-backup. The exit code is 0 only if all of it was written.
+A dump is the output of the command `dump` in the volume's x-backup. The exit code is 0 only if all of it was written. Load it \
+into an empty database: tables that exist may get their rows twice.
 
 Examples:
   clusterctl volume dump shop_db | clusterctl exec -i shop_db psql -U postgres

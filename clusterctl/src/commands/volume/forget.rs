@@ -32,7 +32,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     .await?;
     let done = client.control().forget_volume(place).await?.into_inner();
     output::line(format!(
-        "Tasks no longer wait for {} on node {}. No file was deleted.",
+        "Tasks no longer wait for {} on node {}. No file was deleted: a task that returns to that node uses what is still there.",
         data_title(&done.name),
         done.node
     ))

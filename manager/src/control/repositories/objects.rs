@@ -4,7 +4,7 @@ use crate::backup::PASSPHRASE_MIN;
 use crate::control::volumes::caller;
 use crate::control::{Change, Control, lookup, validate};
 use crate::leader::failed_on;
-use crate::leader::repositories::{Session, able_node, client, find, printable};
+use crate::leader::repositories::{Session, able_node, client, find, holder, printable};
 use crate::refusal::Refusal;
 use api::model::{LEVEL_GUARDS, NodeId, REPOSITORIES_MAX, Repository};
 use api::proto::{
@@ -170,7 +170,14 @@ async fn open(
         create: repository.id.is_empty(),
     };
     let opened = session.client.open(request).await;
-    Ok(opened.map_err(failed_on(&session.node))?.into_inner())
+    // The node may only have borrowed the folder.
+    let holder = control
+        .local
+        .handle
+        .read(|state| holder(state, repository))?;
+    Ok(opened
+        .map_err(failed_on(&holder.unwrap_or(session.node)))?
+        .into_inner())
 }
 
 /// Proves that all nodes that are up find the same repository at its path. The leader has opened it with its secrets, so

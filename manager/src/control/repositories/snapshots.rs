@@ -48,7 +48,9 @@ pub(super) fn title(snapshot: &VolumeSnapshot) -> String {
 /// Returns the way to continue from a dump.
 pub(super) fn dump_cure(id: &str, name: &str) -> String {
     let id = short_snapshot(id);
-    format!("pipe `clusterctl volume dump --snapshot {id} {name}` into the database's client")
+    format!(
+        "pipe `clusterctl volume dump --snapshot {id} {name}` into the client of an empty database"
+    )
 }
 
 /// Returns a dump, after a message with its title.
@@ -81,7 +83,19 @@ pub async fn read_dump(
     };
     let dump = session.client.read_dump(wanted).await;
     let dump = dump.map_err(failed_on(&session.node))?.into_inner();
-    let header = tokio_stream::once(Ok(rpc::chunks::header(&title(snapshot), "")));
+    // The latest dump may be that of a database that has just lost its data.
+    let warning = control.local.handle.read(|state| {
+        let records = state
+            .volumes()
+            .get(name.as_str())
+            .into_iter()
+            .flat_map(|it| &it.backups);
+        let mut lasts = records.filter_map(|record| record.last.as_ref());
+        let last = lasts.find(|it| it.snapshot == snapshot.id && !it.warning.is_empty());
+        last.map(|last| format!(". Warning: {}", last.warning))
+    });
+    let title = title(snapshot) + &warning.unwrap_or_default();
+    let header = tokio_stream::once(Ok(rpc::chunks::header(&title, "")));
     Ok(Box::pin(
         header.chain(dump.map_err(failed_on(&session.node))),
     ))

@@ -241,13 +241,25 @@ fn a_repository_is_checked_daily_and_only_a_full_check_refutes_another() {
 }
 
 #[test]
-fn the_removal_of_a_node_names_its_repository() {
+fn the_loss_and_the_removal_of_a_node_name_its_repository() {
     let mut state = cluster(&[2]);
     let notes = crate::control::volumes::notes::of_removal(&state, NodeId(1));
     assert!(
         notes[0].contains("repository near with all its snapshots"),
         "{notes:?}"
     );
+    let down = Op::SetNodeStatus {
+        id: NodeId(1),
+        status: NodeStatus {
+            state: NodeState::Down,
+            ..NodeStatus::default()
+        },
+        description: None,
+        addr: None,
+    };
+    apply(&mut state, vec![down]);
+    let findings = health::findings(&Volumes::of(&state), NOW);
+    assert!(findings[0].cause.ends_with("which is down"), "{findings:?}");
     lose(&mut state, 1);
     let findings = health::findings(&Volumes::of(&state), NOW);
     assert!(

@@ -1,7 +1,7 @@
 //! Runs one backup of a volume, and records its result.
 
 use crate::leader::repositories::{
-    Session, check_release, cluster_of, find, printable, series_suffix,
+    Session, check_release, cluster_of, find, holder, printable, series_suffix,
 };
 use crate::leader::{Change, Leader};
 use crate::refusal::Refusal;
@@ -59,9 +59,9 @@ impl Backup {
             (options.before, options.after, options.dump) = Default::default();
         }
         let is_dumped = !options.dump.is_empty();
-        if let Some(holder) = repository.node.filter(|_| is_dumped) {
+        if is_dumped && let Some(holder) = holder(state, &repository)? {
             // It lists the snapshots, and would leave the dumps out.
-            check_release(state, holder)?;
+            check_release(state, holder.id)?;
         }
         let mut parts = Parts::of_kind(state, observed, (name, node), options.binds, is_dumped);
         if let Some(reason) = parts.obstacle(state, observed, node) {

@@ -1,4 +1,4 @@
-//! ARCHITECTURE.md names the real dependencies of the product's crates.
+//! ARCHITECTURE.md names the real dependencies of the product's crates, and the manager keeps its layers.
 
 use anyhow::{Context, Result};
 use serde::Deserialize;
@@ -80,5 +80,25 @@ fn the_tables_of_crates_and_libraries_match_the_manifests() -> Result<()> {
             }
         }
     }
+    Ok(())
+}
+
+#[test]
+fn only_the_managers_assembly_imports_from_the_control_api() -> Result<()> {
+    let found = Command::new("grep")
+        .args([
+            "-rl",
+            "crate::control",
+            "--exclude-dir=control",
+            "--exclude-dir=tests",
+            ".",
+        ])
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../manager/src"))
+        .output()?;
+    let files = String::from_utf8(found.stdout)?;
+    assert_eq!(
+        BTreeSet::from_iter(files.lines()),
+        BTreeSet::from(["./decisions.rs", "./leader_tasks.rs", "./manager.rs"])
+    );
     Ok(())
 }

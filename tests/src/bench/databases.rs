@@ -2,7 +2,12 @@
 //!
 //! The database runs on node2 and its standby on node3. `VOLUMES_DIVISOR` applies.
 
-use std::{fs, path::Path, thread, time::Duration};
+use std::{
+    fs,
+    path::Path,
+    thread,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, Result, anyhow};
 use serde_json::{Value, json};
@@ -23,14 +28,17 @@ pub const ROWS: [&str; 4] = [
 
 /// Bytes of pgbench's tables and indexes for each unit of its scale.
 const SCALE_BYTES: u64 = 15_700_000;
+/// Shortest time of a load. With a standby, it lasts until the end of a round.
+const LOAD_TIME: Duration = Duration::from_secs(40);
 /// Time from the end of a round to the next one.
 const ROUND_REST: Duration = Duration::from_secs(10);
 const DUMP: &str = "pg_dumpall -h 127.0.0.1 -U postgres";
 
-/// Prints pgbench's transactions a second, and the times at which the server has answered a query that needs no disk.
+/// Runs pgbench while a file exists. Prints its transactions a second, and the times at which the server has answered a query
+/// that needs no disk.
 const LOAD: &str = r"
 printf '%s\n' 'select extract(epoch from clock_timestamp()) \watch 0.02' | psql -At >/tmp/ticks &
-pgbench --no-vacuum --client 4 --time 60 | grep '^tps'
+while [ -e /srv/load ]; do pgbench --no-vacuum --client 4 --time 5 | grep '^tps'; done
 cat /tmp/ticks";
 
 /// Measures one size on one file system.
@@ -59,7 +67,7 @@ pub fn measure(bin_dir: &Path, row: &str) -> Result<Vec<Figure>> {
         bytes.div_ceil(SCALE_BYTES)
     ))?;
     let mut samples = Samples::default();
-    samples.add(run.load("")?);
+    samples.add(run.load("", || thread::sleep(LOAD_TIME))?);
     if !is_xfs {
         samples.add(run.dumps()?);
     }
@@ -106,13 +114,20 @@ impl Run<'_> {
 
     /// Runs a script in a container on node1.
     fn client(&self, script: &str) -> Result<String> {
-        let run = "clusterctl run --rm --network host -u root --entrypoint sh -e PGHOST=127.0.0.1 -e PGUSER=postgres";
+        let run = "clusterctl run --rm --network host -v /srv:/srv -u root --entrypoint sh -e PGHOST=127.0.0.1 -e PGUSER=postgres";
         let script = script.replace('\'', r"'\''");
         self.sh(1, &format!("{run} postgres:15 -ec '{script}'"))
     }
 
-    fn load(&self, variant: &str) -> Result<Vec<Sample>> {
-        let output = self.client(LOAD)?;
+    /// Measures the load for as long as `meanwhile` runs.
+    fn load(&self, variant: &str, meanwhile: impl FnOnce()) -> Result<Vec<Sample>> {
+        self.sh(1, "touch /srv/load")?;
+        let output = thread::scope(|scope| {
+            let load = scope.spawn(|| self.client(LOAD));
+            meanwhile();
+            self.sh(1, "rm /srv/load")?;
+            load.join().map_err(|_| anyhow!("a thread panicked"))?
+        })?;
         let (rate, pause_s) =
             read_load(&output).with_context(|| format!("pgbench printed {output}"))?;
         Ok(vec![
@@ -128,9 +143,9 @@ impl Run<'_> {
         let round = || seconds(|| self.clusterctl("volume sync shop_data"));
         let first_s = round()?;
         let (mut rounds, mut failed) = (Vec::new(), 0.0);
-        let mut samples = thread::scope(|scope| {
-            let load = scope.spawn(|| self.load("-standby"));
-            while !load.is_finished() {
+        let mut samples = self.load("-standby", || {
+            let start = Instant::now();
+            while start.elapsed() < LOAD_TIME {
                 thread::sleep(ROUND_REST);
                 match round() {
                     Ok(round_s) => rounds.push(self.sample("-standby-round", "s", round_s)),
@@ -140,14 +155,13 @@ impl Run<'_> {
                     }
                 }
             }
-            load.join().map_err(|_| anyhow!("a thread panicked"))?
         })?;
         samples.push(self.sample("-standby-first-copy", "s", first_s));
         samples.push(self.sample("-standby-failed-rounds", "requests", failed));
         Ok([samples, rounds].concat())
     }
 
-    /// Saves the same dump into two new repositories. restic reads it from `clusterctl exec`.
+    /// Saves the same dump into two new repositories. restic reads it from `docker exec` on the database's node.
     fn dumps(&self) -> Result<Vec<Sample>> {
         let server = S3Server::start(self.lab)?;
         let create = format!(
@@ -158,7 +172,7 @@ impl Run<'_> {
         self.deploy(json!({"x-backup": {"to": "bench", "schedule": "0 0 1 1 *", "dump": DUMP}}))?;
         let restic = restic(&server)?;
         self.sh(2, &format!("{}; {restic} init", variables()))?;
-        let dump = format!("clusterctl exec $(clusterctl ps -q -f name=shop_db) {DUMP}");
+        let dump = format!("docker exec $(docker ps -q -f name=shop_db) {DUMP}");
         // The first reader also fills the page cache.
         let mut bytes = String::new();
         let alone_s = seconds(|| {
@@ -183,10 +197,14 @@ impl Run<'_> {
 
 /// Returns the transactions a second and the longest pause from the output of [`LOAD`].
 fn read_load(output: &str) -> Option<(f64, f64)> {
-    let mut lines = output.lines();
-    let rate = lines.next()?.split(' ').nth(2)?.parse().ok()?;
+    let rate = |line: &str| line.strip_prefix("tps = ")?.split(' ').next()?.parse().ok();
+    let rates: Vec<f64> = output.lines().filter_map(rate).collect();
+    let rate = rates.iter().sum::<f64>() / rates.len() as f64;
     // The last line may be incomplete, which makes its gap negative.
-    let ticks: Vec<f64> = lines.filter_map(|line| line.parse().ok()).collect();
+    let ticks: Vec<f64> = output
+        .lines()
+        .filter_map(|line| line.parse().ok())
+        .collect();
     let gaps = ticks.windows(2).map(|pair| pair[1] - pair[0]);
     Some((rate, gaps.max_by(f64::total_cmp)?))
 }

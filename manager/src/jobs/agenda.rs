@@ -1,4 +1,4 @@
-//! Which jobs of one kind run, wait or are done. Pure.
+//! Tracks which jobs of one kind run, wait or are done. Pure.
 
 use super::{Next, Outcome, Rules};
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 /// Result of an attempt.
 pub type Outcome = Result<(), Failure>;
 
-/// Why an attempt has failed.
+/// Cause of a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
     /// A node refuses, and would do so again.
@@ -42,7 +42,7 @@ impl Failure {
         }
     }
 
-    /// Converts an error of the leader's own, which never says that the job is hopeless.
+    /// Converts an error of the leader itself, such as a lost quorum. No rule undoes a job for it at once.
     pub(crate) fn passing(error: impl Into<Status>) -> Self {
         Self::new(Cause::Other, error.into().message())
     }

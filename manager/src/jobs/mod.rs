@@ -59,7 +59,7 @@ impl<J> Due<J> {
     }
 }
 
-/// What follows an attempt.
+/// Decision after an attempt of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Next {
     /// Nothing, for as long as the job stays due.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Longest wait for a time of day, so that a step of the clock delays a job only briefly.
-const WAIT_MAX_MS: u64 = 60_000;
+const WAIT_MAX_MS: u64 = 5_000;
 
 /// Runs until it is dropped, or the store ends.
 pub(super) async fn run<J: Work>(leader: &Leader) {

@@ -202,7 +202,7 @@ fn read_file(path: &Path) -> anyhow::Result<SpecFile> {
     if path.extension().is_some_and(|end| end == "json") {
         return Ok(serde_json::from_str(&text)?);
     }
-    let tree = api::compose::yaml_to_json(&text).map_err(anyhow::Error::msg)?;
+    let tree = api::yaml::to_json(&text).map_err(anyhow::Error::msg)?;
     Ok(serde_json::from_value(tree)?)
 }
 

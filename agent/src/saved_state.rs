@@ -165,7 +165,7 @@ fn replace_file(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
 }
 
 pub(crate) fn replace_file_blocking(path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
-    atomic_file::write(path, bytes).map_err(|source| StorageError::Io {
+    support::atomic_file::write(path, bytes).map_err(|source| StorageError::Io {
         action: "write",
         path: path.to_owned(),
         source,
@@ -212,7 +212,7 @@ mod tests {
         let contained = |state: &SavedState| [1, 2].map(|task| state.may_contain(TaskId(task)));
         state.save_assignments(&with(1)).unwrap();
         assert_eq!(contained(&state), [true, false]);
-        let temporary = atomic_file::draft_of(&state.assignments_file());
+        let temporary = support::atomic_file::draft_of(&state.assignments_file());
         std::os::unix::fs::symlink("/dev/full", &temporary).unwrap();
         state.save_assignments(&with(2)).unwrap_err();
         assert_eq!(contained(&state), [true, true]);
@@ -244,7 +244,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         fs::write(&path, "old").unwrap();
-        std::os::unix::fs::symlink("/dev/full", atomic_file::draft_of(&path)).unwrap();
+        std::os::unix::fs::symlink("/dev/full", support::atomic_file::draft_of(&path)).unwrap();
         let error = replace_file(&path, b"x").unwrap_err();
         assert!(error.to_string().contains("can't write"), "{error}");
         assert_eq!(fs::read_to_string(&path).unwrap(), "old");

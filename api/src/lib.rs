@@ -5,7 +5,7 @@
 //! - [`proto`]: the protobuf messages, in which nodes communicate and managers store the state.
 //! - [`wire`]: conversions between the fields of the model and of protobuf messages.
 //! - [`convert`]: conversions of whole messages, and the bytes of the log and of snapshots.
-//! - [`compose`]: the reader of Compose files.
+//! - [`yaml`]: YAML as a tree with positions, for Compose files and CDI specs.
 //! - [`syntax`]: sizes, durations, ports, mounts and detach keys as users write them.
 //! - [`template`]: placeholders in the settings of services.
 //! - [`content_template`]: templates in secrets and configs.
@@ -19,7 +19,7 @@
 //! and the sample values for tests are derived from these.
 
 pub mod backup;
-pub mod compose;
+
 pub mod content_template;
 pub mod convert;
 pub mod findings;
@@ -34,3 +34,4 @@ pub mod syntax;
 pub mod template;
 pub mod text;
 pub mod wire;
+pub mod yaml;

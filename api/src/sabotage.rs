@@ -43,11 +43,17 @@ pub enum Bug {
     RemovedNodeHoldsNothing,
     /// Each new task gets the service's current revision, also one that is known to fail.
     NoWayBack,
+    /// The tasks of a volume whose only restore has failed start empty.
+    FailedRestoreHoldsNothing,
+    /// After a restore, the next round overwrites the standbys that were the only copy of lost data.
+    HeldStandbyOverwritten,
+    /// A switch that keeps failing holds the services down without a finding.
+    FailedSwitchIsSilent,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 21] = [
         Self::AddressLeaked,
         Self::AddressLeasedTwice,
         Self::StatusMovesBack,
@@ -66,6 +72,9 @@ impl Bug {
         Self::SuccessorNotAwaited,
         Self::RemovedNodeHoldsNothing,
         Self::NoWayBack,
+        Self::FailedRestoreHoldsNothing,
+        Self::HeldStandbyOverwritten,
+        Self::FailedSwitchIsSilent,
     ];
 }
 

@@ -65,6 +65,17 @@ pub fn few<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     }
 }
 
+/// Returns a text of another machine or a user as one line: at most 1,000 characters, with spaces for control characters.
+pub fn printable(text: &str) -> String {
+    printable_within(text, 1_000)
+}
+
+/// Does the same as [`printable`] with another limit.
+pub fn printable_within(text: &str, chars_max: usize) -> String {
+    let shown = |c: char| if c.is_control() { ' ' } else { c };
+    text.chars().take(chars_max).map(shown).collect()
+}
+
 /// Returns the singular for a count of one, and the plural otherwise.
 pub fn plural<'a, N: From<u8> + PartialEq>(count: N, one: &'a str, many: &'a str) -> &'a str {
     if count == N::from(1) { one } else { many }

@@ -72,7 +72,7 @@ impl Contexts {
         edit(&mut contexts)?;
         let write = || -> io::Result<()> {
             let text = serde_json::to_string_pretty(&contexts)? + "\n";
-            atomic_file::write(&folder.join(FILE), text.as_bytes())
+            support::atomic_file::write(&folder.join(FILE), text.as_bytes())
         };
         write().with_context(failed)
     }

@@ -7,6 +7,7 @@ mod contexts;
 mod credentials;
 mod engine;
 mod exit;
+mod follow;
 mod host;
 mod names;
 mod output;

@@ -2,13 +2,17 @@
 
 use indicatif::{ProgressBar, ProgressStyle};
 use std::io::{IsTerminal, Write};
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+/// Interval of the lines with counts, where stderr is no terminal.
+const COUNT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The current status of one running command.
 pub struct Progress {
     bar: Option<ProgressBar>,
     last: String,
     is_quiet: bool,
+    counted: Instant,
 }
 
 impl Progress {
@@ -26,6 +30,7 @@ impl Progress {
             bar,
             last: String::new(),
             is_quiet: false,
+            counted: Instant::now(),
         }
     }
 
@@ -35,6 +40,7 @@ impl Progress {
             bar: None,
             last: String::new(),
             is_quiet: true,
+            counted: Instant::now(),
         }
     }
 
@@ -55,6 +61,17 @@ impl Progress {
     pub fn show_on_terminal(&mut self, text: &str) {
         if let Some(bar) = &self.bar {
             bar.set_message(text.to_owned());
+        }
+    }
+
+    /// Shows an activity with its count, such as of bytes. A log gets the count only now and then.
+    pub fn count(&mut self, activity: &str, count: &str) {
+        self.show(activity);
+        let counted = format!("{activity}: {count}");
+        self.show_on_terminal(&counted);
+        if self.bar.is_none() && self.counted.elapsed() > COUNT_INTERVAL {
+            self.print(&counted);
+            self.counted = Instant::now();
         }
     }
 

@@ -18,6 +18,7 @@ use rpc::proxy::{Upstream, control};
 use rpc::tls::verify_chain;
 use std::sync::Arc;
 use std::time::Duration;
+use support::Backoff;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -27,9 +28,7 @@ const RENEW_BOUND: Duration = Duration::from_secs(15);
 const NEWS_BOUND: Duration = Duration::from_secs(3);
 /// Timeout for joining the consensus.
 const JOIN_BOUND: Duration = Duration::from_secs(60);
-/// First and last pause after failures. It doubles each time.
-const RETRY_MIN: Duration = Duration::from_millis(250);
-const RETRY_MAX: Duration = Duration::from_secs(60);
+const RETRY: Backoff = Backoff::ms(250, 60_000);
 /// Maximum interval between two checks, as the clock may be changed.
 const LOOK: Duration = Duration::from_secs(600);
 
@@ -102,7 +101,7 @@ pub struct IdentityReconciler {
 impl IdentityReconciler {
     /// Runs until it is stopped.
     pub async fn run(mut self, stop: CancellationToken) {
-        let mut pause = RETRY_MIN;
+        let mut pause = RETRY;
         let mut told = String::new();
         let mut random = rand_u32();
         loop {
@@ -111,12 +110,12 @@ impl IdentityReconciler {
                 Ok(Done::Changed) => {
                     random = rand_u32();
                     told.clear();
-                    pause = RETRY_MIN;
+                    pause = RETRY;
                     continue;
                 }
                 Ok(Done::Until(at)) => {
                     told.clear();
-                    pause = RETRY_MIN;
+                    pause = RETRY;
                     (
                         Duration::from_millis(at.since_ms(rpc::now())).min(LOOK),
                         false,
@@ -129,8 +128,7 @@ impl IdentityReconciler {
                         tracing::warn!("this node's identity can't be updated yet: {why}");
                         told = why;
                     }
-                    let wait = pause;
-                    pause = (pause * 2).min(RETRY_MAX);
+                    let wait = pause.advance();
                     (wait, true)
                 }
             };
@@ -141,7 +139,7 @@ impl IdentityReconciler {
                     // The agent has stopped because the node leaves the cluster.
                     return;
                 } else if is_retry {
-                    pause = RETRY_MIN;
+                    pause = RETRY;
                 },
             }
         }

@@ -7,7 +7,7 @@ use crate::address::{self, Place};
 use crate::identity::{Identity, Who};
 use anyhow::{Context, Result, anyhow, bail};
 use api::convert;
-use api::model::{DataPath, JoinToken, LEVEL, LEVEL_GUARDS, Role, ca_digest, data_path_port};
+use api::model::{DataPath, JoinToken, LEVEL, LEVEL_0_2, Role, ca_digest, data_path_port};
 use api::proto::ca_client::CaClient;
 use api::proto::{GetRootRequest, IssueRequest, Root};
 use ipnet::Ipv4Net;
@@ -87,7 +87,7 @@ pub async fn ask(manager: &str, token: &JoinToken, joiner: &Joiner) -> Result<Id
     if let Some(text) = clocks(manager, fetched.at, rpc::now().0) {
         bail!("{text}");
     }
-    if joiner.availability.is_some() && fetched.level < LEVEL_GUARDS {
+    if joiner.availability.is_some() && fetched.level < LEVEL_0_2 {
         bail!(
             "a manager of an earlier release would make this node active; upgrade clusterd on all managers, or join without --availability"
         );

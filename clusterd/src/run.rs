@@ -19,6 +19,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use support::Backoff;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio_stream::wrappers::UnixListenerStream;
@@ -32,8 +33,6 @@ const DRAIN_BOUND: Duration = Duration::from_secs(3);
 const START_BOUND: Duration = Duration::from_secs(5);
 /// Unread bytes of all calls of one client. Far above the limit of one call, so that a paused tunnel delays no other.
 const CONNECTION_WINDOW: u32 = 256 << 20;
-/// Longest pause between two returns of free memory to the system.
-const MEMORY_PAUSE: Duration = Duration::from_secs(15);
 
 /// Runs the daemon until it is stopped.
 ///
@@ -188,16 +187,15 @@ fn make_state_private(places: &Paths, socket: &Path) -> Result<()> {
 
 /// Returns free memory to the system, soon after the start and then periodically.
 async fn give_memory_back() {
-    let mut pause = Duration::from_secs(2);
+    let mut pauses = Backoff::ms(2_000, 15_000);
     loop {
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(pauses.advance()).await;
         if tokio::task::spawn_blocking(runtime::memory::release_unused)
             .await
             .is_err()
         {
             return;
         }
-        pause = (pause * 2).min(MEMORY_PAUSE);
     }
 }
 

@@ -20,7 +20,7 @@ use api::model::NodeId;
 use api::proto::HealthRequest;
 use futures_util::future::join_all;
 use raft_store::{Handle, Peer};
-use rpc::dialer::{Dialer, root_cause, was_not_sent};
+use rpc::dialer::{Dialer, was_not_sent};
 use rpc::removed_node::{GONE_FOR_GOOD, GONE_KEY};
 use std::collections::BTreeMap;
 use std::fs;
@@ -181,8 +181,10 @@ impl Fence {
         );
         loop {
             let (mark, by) = (self.mark.clone(), by.clone());
-            match tokio::task::spawn_blocking(move || atomic_file::write(&mark, by.as_bytes()))
-                .await
+            match tokio::task::spawn_blocking(move || {
+                support::atomic_file::write(&mark, by.as_bytes())
+            })
+            .await
             {
                 Ok(Err(error)) => {
                     tracing::error!("the removal can't be stored on disk, trying again: {error}");
@@ -235,8 +237,8 @@ pub(crate) enum Answer {
     Here,
     /// It refuses them.
     Refused(Status),
-    /// No answer, for this reason.
-    Silence(String),
+    /// No answer, with the error of the connection.
+    Silence(Status),
 }
 
 /// Asks another manager whether it accepts this one's calls. If another manager answers at that address, its refusal
@@ -255,7 +257,10 @@ pub(crate) async fn ask(dialer: &Dialer, peer: &Peer, bound: Duration) -> Answer
     };
     match timeout(bound, asked).await {
         Ok(answer) => answer,
-        Err(_) => Answer::Silence(format!("{} does not answer", peer.addr)),
+        Err(_) => Answer::Silence(Status::unavailable(format!(
+            "{} does not answer",
+            peer.addr
+        ))),
     }
 }
 
@@ -266,7 +271,7 @@ pub(crate) async fn answer(channel: Channel) -> Answer {
         Ok(_) => Answer::Here,
         // An older version without this call is up, too.
         Err(status) if status.code() == tonic::Code::Unimplemented => Answer::Here,
-        Err(status) if was_not_sent(&status) => Answer::Silence(root_cause(&status)),
+        Err(status) if was_not_sent(&status) => Answer::Silence(status),
         Err(status) => Answer::Refused(status),
     }
 }
@@ -316,7 +321,7 @@ mod tests {
         fence.open();
         assert_eq!(fence.outside().as_deref(), Some("192.0.2.2:2377"));
         assert!(fence.check().is_err());
-        atomic_file::write(&fence.mark, b"192.0.2.2:2377").unwrap();
+        support::atomic_file::write(&fence.mark, b"192.0.2.2:2377").unwrap();
         let again = Fence::look(dir.path()).unwrap();
         assert_eq!(again.outside().as_deref(), Some("192.0.2.2:2377"));
         again.open();

@@ -2,9 +2,7 @@
 
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::ClusterVolume;
-use api::model::{
-    LEVEL_RELEASES, Network, Node, Payload, PayloadKind, Release, Service, Stack, Task,
-};
+use api::model::{LEVEL_0_3, Network, Node, Payload, PayloadKind, Release, Service, Stack, Task};
 use api::state::{Lookup, State};
 use scheduler::volumes::Observed;
 use std::sync::Arc;
@@ -22,6 +20,9 @@ fn found<'a, T>(
         ))),
         Lookup::Missing => Err(Refusal::not_found(match nearest(text, names) {
             Some(name) => format!("no {what} {text:?}; did you mean {name:?}?"),
+            None if what == "task" => {
+                format!("no task {text:?}; see `clusterctl service ps SERVICE`")
+            }
             None => format!("no {what} {text:?}; see `clusterctl {what} ls`"),
         })),
     }
@@ -90,17 +91,8 @@ pub fn stack(state: &State, name: &str) -> Result<Arc<Stack>, Refusal> {
 /// Finds a task.
 pub fn task(state: &State, text: &str) -> Result<Arc<Task>, Refusal> {
     let names: Vec<String> = state.tasks().values().map(|t| t.name()).collect();
-    match found(
-        "task",
-        text,
-        state.find_task(text),
-        names.iter().map(String::as_str),
-    ) {
-        Err(refusal) if refusal.text.contains("`clusterctl task ls`") => Err(Refusal::not_found(
-            format!("no task {text:?}; see `clusterctl service ps SERVICE`"),
-        )),
-        other => other,
-    }
+    let names = names.iter().map(String::as_str);
+    found("task", text, state.find_task(text), names)
 }
 
 /// Target of `logs` and `exec`.
@@ -201,7 +193,7 @@ pub fn releases<'a>(state: &'a State, name: &str) -> Result<Vec<&'a Release>, Re
     let kept: Vec<_> = state.releases(name).map(|it| it.content).collect();
     match kept.is_empty() {
         false => Ok(kept),
-        true if state.level() < LEVEL_RELEASES => Err(Refusal::first(format!(
+        true if state.level() < LEVEL_0_3 => Err(Refusal::first(format!(
             "stack {name} has no releases: {OLD_MANAGER}"
         ))),
         true => Err(Refusal::first(format!(

@@ -57,7 +57,7 @@ impl Quorum {
             quorum.others += 1;
             match answer {
                 Answer::Here => {}
-                Answer::Silence(why) => quorum.down.push(why),
+                Answer::Silence(why) => quorum.down.push(crate::refusal::reason(&why)),
                 Answer::Refused(status) if status.metadata().contains_key(GONE_KEY) => {
                     fence.heard(addr, &status);
                     let down = format!("{addr} has removed this machine");

@@ -14,6 +14,7 @@ use raft_store::{Handle, LeaderTerm, ProposeError, WatchEvent, Watcher};
 use rpc::now;
 use std::future::Future;
 use std::time::Duration;
+use support::Backoff;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
@@ -23,9 +24,8 @@ const DEBOUNCE: Duration = Duration::from_millis(25);
 const RESYNC: Duration = Duration::from_secs(30);
 /// Maximum number of a pass's transactions that are proposed at once.
 const AHEAD: usize = 3;
-/// First pause after a refused pass. It doubles each time.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Pauses after refused passes.
+const PAUSES: Backoff = Backoff::ms(20, 1_000);
 
 /// Result of a pass.
 enum Pass {
@@ -81,7 +81,7 @@ pub async fn run(handle: Handle, counters: &PassCounters, stop: CancellationToke
 
 async fn passes(handle: &Handle, counters: &PassCounters) {
     let mut watcher = handle.watch();
-    let mut pause = PAUSE_MIN;
+    let mut pause = PAUSES;
     let mut last: Option<Instant> = None;
     let mut next: Option<Timestamp> = None;
     // An earlier loop in this term may have left an open proposal.
@@ -95,10 +95,9 @@ async fn passes(handle: &Handle, counters: &PassCounters) {
         counters.count(began.elapsed(), matches!(outcome, Pass::Again));
         last = Some(Instant::now());
         match outcome {
-            Pass::Done(at) => (pause, next) = (PAUSE_MIN, at),
+            Pass::Done(at) => (pause, next) = (PAUSES, at),
             Pass::Again => {
-                sleep(pause).await;
-                pause = (pause * 2).min(PAUSE_MAX);
+                sleep(pause.advance()).await;
                 next = Some(now());
             }
         }

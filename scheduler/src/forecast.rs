@@ -4,7 +4,8 @@ use crate::orchestrate::{Outgoing, TaskRequest, starts_first};
 use crate::place::Placer;
 use crate::view::{ClusterView, Condition, TaskView};
 use crate::volumes::observe;
-use api::model::{Service, ServiceMode, Timestamp, WAITS_FOR_PATHS};
+use api::model::Reason;
+use api::model::{Service, ServiceMode, Timestamp};
 use api::state::State;
 
 /// Obstacle to the next task of a service.
@@ -35,9 +36,7 @@ pub fn obstacles(
         let mut refusals = placer.refusals(tasks);
         let mut reason = |request| {
             let reason = refusals.of(&mut placer, &request);
-            reason.filter(|text| {
-                !text.starts_with(WAITS_FOR_PATHS) && !text.starts_with("waits for service")
-            })
+            reason.filter(|text| !Reason::is_turn(text))
         };
         let mut outdated = tasks.tasks.iter().filter(|t| {
             !t.is_current && t.task.is_ready() && t.condition == Some(Condition::Ready)

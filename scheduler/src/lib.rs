@@ -32,7 +32,7 @@ pub mod volumes;
 #[cfg(test)]
 mod tests;
 
-use api::model::{LEVEL, LEVEL_VOLUMES, NodeId, Role, Service, ServiceMode, Task, Timestamp};
+use api::model::{LEVEL, LEVEL_0_2_PRE, NodeId, Role, Service, ServiceMode, Task, Timestamp};
 use api::state::{Op, State, Transaction};
 use batch::Batch;
 use orchestrate::TaskRequest;
@@ -114,7 +114,7 @@ fn raised_level(state: &State) -> Option<u32> {
         .map(|node| node.description.level)
         .min()?
         .min(LEVEL);
-    (level >= LEVEL_VOLUMES && level > state.level()).then_some(level)
+    (level >= LEVEL_0_2_PRE && level > state.level()).then_some(level)
 }
 
 /// Returns true if a slot of a service is done: its last task completed, and the restart policy allows no successor.

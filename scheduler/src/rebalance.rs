@@ -7,7 +7,7 @@ use crate::companions;
 use crate::place::{Placer, accepts_tasks};
 use crate::view::{ClusterView, ServiceTasks, is_live};
 use crate::volumes::{has_data, observe};
-use api::model::{LEVEL_GUARDS, Service, TaskMove, Timestamp, UpdateStatus};
+use api::model::{LEVEL_0_2, Service, TaskMove, Timestamp, UpdateStatus};
 use api::state::{Op, State};
 
 /// Milliseconds for which a node has to be back before tasks move to it.
@@ -95,7 +95,7 @@ fn pinned_by(tasks: &ServiceTasks<'_, '_>, has_companions: bool) -> Option<Pinne
 /// Returns the changes that rebalance after a node has joined or returned, and the time at which they will be due.
 pub(crate) fn automatic(state: &State, now: Timestamp) -> (Vec<Op>, Option<Timestamp>) {
     let is_on =
-        state.level() >= LEVEL_GUARDS && state.cluster().is_some_and(|c| c.spec.auto_rebalance);
+        state.level() >= LEVEL_0_2 && state.cluster().is_some_and(|c| c.spec.auto_rebalance);
     if !is_on {
         return (Vec::new(), None);
     }

@@ -2,7 +2,7 @@
 
 use crate::{allocate::bounds, place::matches};
 use api::model::{
-    ContainerEndpoint, LEVEL_GUARDS, Network, NetworkId, Node, NodeId, Role, proxy_endpoint,
+    ContainerEndpoint, LEVEL_0_2, Network, NetworkId, Node, NodeId, Role, proxy_endpoint,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ pub fn serves(state: &State, node: &Node) -> bool {
     let is_strict = state
         .cluster()
         .is_some_and(|cluster| cluster.spec.strict_workers);
-    node.description.feature_level() >= LEVEL_GUARDS
+    node.description.feature_level() >= LEVEL_0_2
         && constraints
             .iter()
             .all(|constraint| matches(node, constraint))

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use api::{compose, model::StackSpec};
+use api::model::StackSpec;
 use cluster_tests::{Lab, paths};
 use serde_json::json;
 

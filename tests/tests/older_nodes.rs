@@ -2,7 +2,7 @@
 
 use crate::shell::{Shell, in_lab_of};
 use anyhow::Result;
-use api::model::{LEVEL, LEVEL_GUARDS};
+use api::model::{LEVEL, LEVEL_0_2};
 use cluster_tests::machines::files;
 use cluster_tests::{Lab, lab::Programs};
 
@@ -84,7 +84,7 @@ fn new_settings_wait([manager, new, _]: [Shell<'_>; 3]) -> Result<()> {
 fn settings_of_level_4_work([manager, new, old]: [Shell<'_>; 3]) -> Result<()> {
     let level = "c status --format json | jq .level";
     new.ok("c deploy logs")?;
-    new.prints(level, &LEVEL_GUARDS.to_string())?;
+    new.prints(level, &LEVEL_0_2.to_string())?;
 
     upgrade(manager)?;
     new.prints_soon(level, &LEVEL.to_string())?;

@@ -6,9 +6,9 @@ use images::Auth;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
+use support::Backoff;
 
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
-const PAUSE_MAX: Duration = Duration::from_secs(180);
+const BACKOFF: Backoff = Backoff::ms(2_000, 180_000);
 /// Time after the end of a pause at which a failure no longer counts.
 const MEMORY: Duration = Duration::from_secs(600);
 const FAILURES_MAX: usize = 256;
@@ -33,7 +33,7 @@ pub(crate) struct PullBackoff {
 
 struct Failure {
     message: String,
-    pause: Duration,
+    backoff: Backoff,
     until: Instant,
 }
 
@@ -48,10 +48,10 @@ impl PullBackoff {
     pub fn failed(&mut self, attempt: &Attempt<'_>, message: String, now: Instant) {
         self.failures.retain(|_, old| now < old.until + MEMORY);
         let key = self.hasher.hash_one(attempt);
-        let pause = match self.failures.get(&key) {
+        let mut backoff = match self.failures.get(&key) {
             Some(last) if now < last.until => return,
-            Some(last) => (last.pause * 2).min(PAUSE_MAX),
-            None => FIRST_PAUSE,
+            Some(last) => last.backoff,
+            None => BACKOFF,
         };
         self.failures.remove(&key);
         if self.failures.len() == FAILURES_MAX
@@ -61,8 +61,8 @@ impl PullBackoff {
         }
         let failure = Failure {
             message,
-            pause,
-            until: now + pause,
+            until: now + backoff.advance(),
+            backoff,
         };
         self.failures.insert(key, failure);
     }
@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(attempts_s, [0, 2, 6, 14, 30, 62, 126, 254, 434, 614]);
         let later = start + Duration::from_secs(3600);
         backoff.failed(&APP, "refused".to_owned(), later);
-        assert_eq!(backoff.paused(&APP, later + FIRST_PAUSE), None);
+        assert_eq!(backoff.paused(&APP, later + Duration::from_secs(2)), None);
     }
 
     #[test]

@@ -261,8 +261,8 @@ impl Record {
     pub(crate) fn save(&self, dir: &TaskDir) -> Result<()> {
         let path = dir.record();
         let options = match self.config.auto_remove || self.is_task() {
-            true => atomic_file::Options::UNTIL_REBOOT,
-            false => atomic_file::Options::DURABLE,
+            true => support::atomic_file::Options::UNTIL_REBOOT,
+            false => support::atomic_file::Options::DURABLE,
         };
         let write = || options.write(&path, &serde_json::to_vec(self)?);
         write().map_err(Error::io("write", &path))

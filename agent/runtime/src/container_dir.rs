@@ -149,7 +149,8 @@ impl ContainerDir {
             path: path.clone(),
             source,
         })?;
-        atomic_file::write(&path, &bytes).context(|| format!("can't write {}", path.display()))
+        support::atomic_file::write(&path, &bytes)
+            .context(|| format!("can't write {}", path.display()))
     }
 }
 

@@ -97,7 +97,7 @@ pub(crate) fn read_renewal(run_dir: &Path) -> Option<BootMs> {
 pub(crate) fn write_renewal(run_dir: &Path, at: BootMs) -> Result<()> {
     let path = lease_file(run_dir);
     // The file is on a tmpfs.
-    atomic_file::Options::UNTIL_REBOOT
+    support::atomic_file::Options::UNTIL_REBOOT
         .write(&path, at.to_string().as_bytes())
         .context(|| format!("can't write {}", path.display()))
 }

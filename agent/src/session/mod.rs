@@ -7,6 +7,7 @@ mod heartbeats;
 mod reconnect_probe;
 mod timing;
 
+use support::Backoff;
 pub use timing::{HeartbeatTiming, ManagerLiveness};
 
 use crate::known_managers::KnownManagers;
@@ -47,8 +48,7 @@ const STATUS_BATCH_MAX: usize = 1_000;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for the manager to confirm that this node leaves the cluster.
 const GOODBYE_TIMEOUT: Duration = Duration::from_secs(5);
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::ms(100, 2_000);
 /// Pause before following a manager's redirect, so that two managers that name each other don't cause a busy loop.
 const REDIRECT_DELAY: Duration = Duration::from_millis(20);
 /// Maximum size of a manager's message in bytes. The assignments of a large network are large.
@@ -102,7 +102,7 @@ impl Session {
     /// Runs until `stop` is cancelled or this node has left the cluster. Returns true if the managers have confirmed that it
     /// has left.
     pub async fn run(self, stop: CancellationToken) -> bool {
-        let mut backoff = BACKOFF_MIN;
+        let mut backoff = BACKOFF;
         let mut queue: VecDeque<String> = VecDeque::new();
         let mut lost = None;
         let mut last_reason = String::new();
@@ -111,9 +111,8 @@ impl Session {
                 queue = with_last(self.known_managers.all(), lost.as_deref()).into();
                 tokio::select! {
                     () = stop.cancelled() => return false,
-                    () = tokio::time::sleep(backoff) => {}
+                    () = tokio::time::sleep(backoff.advance()) => {}
                 }
-                backoff = (backoff * 2).min(BACKOFF_MAX);
                 continue;
             };
             let began = Instant::now();
@@ -141,8 +140,8 @@ impl Session {
             if had_session {
                 // Start over with the managers that this session has named.
                 queue.clear();
-                if began.elapsed() > BACKOFF_MAX {
-                    backoff = BACKOFF_MIN;
+                if began.elapsed() > BACKOFF.longest() {
+                    backoff = BACKOFF;
                 }
             }
             match end {

@@ -22,6 +22,7 @@ mod task_network;
 mod task_state;
 mod templates;
 
+use api::model::Reason;
 pub use health::HealthProbe;
 pub use offline_restart::{OFFLINE_AFTER, OfflineRestarts};
 pub use probe::{CheckResult, Prober};
@@ -30,7 +31,6 @@ pub use task_state::{Action, End, Exit, InitialState, Input, ProbeResult, TaskMa
 use crate::assignments::Desired;
 use crate::node_context::NodeContext;
 use crate::owner::Owner;
-use crate::volumes::instant::STOP_REASON;
 use api::convert;
 use api::model::{RestartPolicy, START_ORDER_MS, ServiceId, TaskId, TaskState};
 use assigned_task::{AssignedTask, assigned_tasks};
@@ -252,7 +252,7 @@ impl Supervisor {
                 continue;
             }
             let always = RestartPolicy::default();
-            let policy = match end.message.ends_with(STOP_REASON) {
+            let policy = match Reason::StoppedForCopy.is_in(&end.message) {
                 true => &always,
                 false => &assigned.template.restart,
             };

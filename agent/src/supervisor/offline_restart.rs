@@ -7,12 +7,12 @@
 use api::model::{RestartCondition, RestartPolicy, TaskId, TaskState};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
+use support::Backoff;
 
 /// Time without a manager after which a node restarts tasks by itself. An election and a reconnection take less.
 pub const OFFLINE_AFTER: Duration = Duration::from_secs(5);
-/// Backoff between restarts, which doubles from the first to the maximum. A policy with a delay overrides it.
-const BACKOFF_FIRST: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// Pauses between restarts. A policy with a delay overrides them.
+const BACKOFF: Backoff = Backoff::ms(100, 5_000);
 /// Minimum duration of a run that resets the backoff.
 const HEALTHY_RUN: Duration = Duration::from_secs(10);
 /// Maximum number of restarts of one task that are remembered for its policy's window.
@@ -88,12 +88,7 @@ impl OfflineRestarts {
 
 impl History {
     fn delay(&self, policy: &RestartPolicy) -> Duration {
-        match policy.delay_ms {
-            Some(ms) => Duration::from_millis(ms),
-            None => BACKOFF_FIRST
-                .saturating_mul(2u32.saturating_pow(self.short_runs))
-                .min(BACKOFF_MAX),
-        }
+        Duration::from_millis(policy.delay_ms.unwrap_or(BACKOFF.ms_after(self.short_runs)))
     }
 }
 

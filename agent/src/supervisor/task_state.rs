@@ -14,10 +14,10 @@
 
 mod end;
 
+use api::model::Reason;
 pub use end::{End, Exit};
 
 use super::health::{Health, HealthProbe, Verdict};
-use crate::volumes::instant::STOP_REASON;
 use api::model::{TaskState, TaskStatus, Timestamp};
 
 /// Result of a health check; the error says why it failed.
@@ -394,8 +394,10 @@ impl TaskMachine {
     }
 
     fn exited(&mut self, out: &mut Vec<Action>, now: Timestamp, exit: &Exit) {
-        let interrupted =
-            exit.message.starts_with(runtime::lease::EXPIRED) || exit.message == STOP_REASON;
+        let interrupted = matches!(
+            Reason::of(&exit.message),
+            Some(Reason::LeaseExpired | Reason::StoppedForCopy)
+        );
         let (state, message) = match (self.must_stop(), exit.code) {
             (true, _) => (TaskState::Shutdown, exit.message.clone()),
             // An exit with 0 after the stop signal completes no work.

@@ -4,7 +4,7 @@ use super::copies::IDENTITY;
 use super::error::VolumeError;
 use super::local::{Volumes, check_name, save};
 use super::record::VolumeRecord;
-use api::model::{ASIDE_LABEL, aside_name};
+use api::model::{ASIDE_LABEL, Timestamp, aside_name};
 use std::fs::{self, File};
 use std::path::Path;
 
@@ -15,12 +15,11 @@ impl Volumes {
         name: &str,
         reason: &str,
     ) -> Result<Option<String>, VolumeError> {
-        self.set_aside_as(name, self.free_aside_name(name), reason)
+        self.set_aside_as(name, self.free_aside_name(name, rpc::now()), reason)
     }
 
-    /// Returns the name for the next copy of a volume that is set aside.
-    pub(super) fn free_aside_name(&self, name: &str) -> String {
-        let mut at = rpc::now();
+    /// Returns the name for a copy of a volume that is set aside with the data of this time.
+    pub(super) fn free_aside_name(&self, name: &str, mut at: Timestamp) -> String {
         while self.dir_of(&aside_name(name, at)).exists() {
             at = at.plus_ms(1_000);
         }
@@ -47,12 +46,12 @@ impl Volumes {
     /// Turns a directory with the layout of a volume into a copy that is set aside, and returns its name.
     pub(super) fn rename_aside(
         &self,
-        name: &str,
+        (name, at): (&str, Timestamp),
         dir: &Path,
         record: VolumeRecord,
         reason: &str,
     ) -> Result<String, VolumeError> {
-        self.rename_to((name, self.free_aside_name(name)), dir, record, reason)
+        self.rename_to((name, self.free_aside_name(name, at)), dir, record, reason)
     }
 
     fn rename_to(

@@ -70,7 +70,7 @@ impl Volumes {
                 (created.and_then(|()| fs::rename(files, &to))).map_err(failed())?;
                 let reason =
                     format!("older files at {target}, which the image declares as a volume");
-                self.rename_aside(name, &dir, VolumeRecord::default(), &reason)
+                self.rename_aside((name, rpc::now()), &dir, VolumeRecord::default(), &reason)
             };
             let mut outside = slot.last_files(target);
             // A slot keeps its files on a node that its service has left since.

@@ -47,7 +47,7 @@ impl VolumeRecord {
     /// Writes the file.
     pub fn save(&self, dir: &Path) -> io::Result<()> {
         // The options may contain the password of a share.
-        let private = atomic_file::Options::DURABLE.mode(0o600);
+        let private = support::atomic_file::Options::DURABLE.mode(0o600);
         private.write(&dir.join(FILE), &serde_json::to_vec_pretty(self)?)
     }
 

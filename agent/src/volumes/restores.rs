@@ -276,7 +276,7 @@ impl Volumes {
                 return Ok(());
             }
             let json = serde_json::to_vec(&Replaced { kept, id }).unwrap_or_default();
-            atomic_file::write(&dir.join(REPLACED), &json)
+            support::atomic_file::write(&dir.join(REPLACED), &json)
                 .map_err(VolumeError::io(name, "write to", &dir))
         };
         let cleared =
@@ -348,7 +348,7 @@ impl Volumes {
         if !is_folder(name) {
             let data = data_path(target);
             if data.is_dir() && !directory_is_empty(name, &data)? {
-                let aside = self.free_aside_name(name);
+                let aside = self.free_aside_name(name, rpc::now());
                 record(Some(aside.clone()))?;
                 return self.set_aside_as(name, aside, reason).map(drop);
             }

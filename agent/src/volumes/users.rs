@@ -23,7 +23,7 @@ impl VolumeUser {
         if fs::read(&path).is_ok_and(|saved| saved == bytes) {
             return Ok(());
         }
-        atomic_file::write(&path, &bytes)
+        support::atomic_file::write(&path, &bytes)
     }
 
     /// Reads the file and removes it. Returns `None` if there is none.

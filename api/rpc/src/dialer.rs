@@ -52,12 +52,50 @@ pub enum Lane {
 
 /// Reason that a node can't be reached.
 #[derive(Debug, thiserror::Error)]
-#[error("{addr} can't be reached: {cause}")]
+#[error("{addr} can't be reached: {cause}{}", .kind.cure())]
 pub struct DialError {
     /// `host:port`.
     pub addr: String,
     /// Message of the network or of TLS.
     pub cause: String,
+    /// Kind of the cause.
+    pub kind: DialFault,
+}
+
+/// Causes of a failed connection that callers tell apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DialFault {
+    /// A certificate isn't valid at the time of the machine that checks it.
+    Clocks,
+    /// A node of this cluster was called as a manager, and isn't one.
+    NoManager,
+    /// Anything else.
+    Other,
+}
+
+impl DialFault {
+    /// Returns the text that follows the cause.
+    fn cure(self) -> &'static str {
+        match self {
+            Self::Clocks => {
+                "; one of the two machines' clocks may be wrong: compare them, and set the wrong one (`timedatectl set-ntp true`)"
+            }
+            Self::NoManager | Self::Other => "",
+        }
+    }
+}
+
+impl DialError {
+    /// Returns the failed connection among the causes of an error, if it is of this kind.
+    pub fn find<'e>(
+        error: &'e (dyn std::error::Error + 'static),
+        kind: DialFault,
+    ) -> Option<&'e Self> {
+        let mut causes = std::iter::successors(Some(error), |it| it.source());
+        causes
+            .find_map(|it| it.downcast_ref::<Self>())
+            .filter(|it| it.kind == kind)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -220,9 +258,10 @@ async fn connect(
     config: Arc<ClientConfig>,
     revoked: &Revoked,
 ) -> Result<Guarded<TlsStream<TcpStream>>, DialError> {
-    let failed = |cause: String| DialError {
+    let failed = |(kind, cause)| DialError {
         addr: addr.to_owned(),
         cause,
+        kind,
     };
     let opened = tokio::time::timeout(CONNECT_BOUND, async {
         let tcp = tokio::time::timeout(REACH_BOUND, TcpStream::connect(addr));
@@ -248,59 +287,55 @@ async fn connect(
     match opened {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(failed(explain(&error, name))),
-        Err(_) => Err(failed(format!(
-            "no answer within {} s",
-            CONNECT_BOUND.as_secs()
+        Err(_) => Err(failed((
+            DialFault::Other,
+            format!("no answer within {} s", CONNECT_BOUND.as_secs()),
         ))),
     }
 }
 
 /// Returns the message for a failed connection, with cause and cure where TLS gives only a code.
-fn explain(error: &io::Error, name: &str) -> String {
+fn explain(error: &io::Error, name: &str) -> (DialFault, String) {
+    use DialFault::{Clocks, NoManager, Other};
     use rustls::CertificateError as Bad;
-    let tls = error
-        .get_ref()
-        .and_then(|inner| inner.downcast_ref::<rustls::Error>());
-    match tls {
-        Some(rustls::Error::InvalidCertificate(Bad::UnknownIssuer)) => {
-            "its certificate is not of this cluster".into()
-        }
-        Some(rustls::Error::InvalidCertificate(
-            Bad::NotValidForName | Bad::NotValidForNameContext { .. },
-        )) => {
-            if name == MANAGER_NAME {
-                NO_MANAGER.into()
-            } else {
+    let Some(tls) = error.get_ref().and_then(|inner| inner.downcast_ref()) else {
+        return (Other, error.to_string());
+    };
+    let other = || refusal_of_ours(tls).unwrap_or_else(|| (Other, format!("TLS: {tls}")));
+    let rustls::Error::InvalidCertificate(bad) = tls else {
+        return other();
+    };
+    match bad {
+        Bad::UnknownIssuer => (Other, "its certificate is not of this cluster".into()),
+        Bad::NotValidForName | Bad::NotValidForNameContext { .. } => match name {
+            MANAGER_NAME => (NoManager, "it is not a manager".into()),
+            _ => (
+                Other,
                 format!(
                     "it is another node than {}",
                     name.split('.').next().unwrap_or(name)
-                )
-            }
-        }
-        Some(rustls::Error::InvalidCertificate(Bad::ExpiredContext { time, not_after })) => {
+                ),
+            ),
+        },
+        Bad::ExpiredContext { time, not_after } => {
             let (then, now) = (shown(not_after.as_secs()), shown(time.as_secs()));
-            format!("its certificate has expired, at {then}, and here it is {now}; {CLOCKS}")
+            (
+                Clocks,
+                format!("its certificate has expired, at {then}, and here it is {now}"),
+            )
         }
-        Some(rustls::Error::InvalidCertificate(Bad::Expired)) => {
-            format!("its certificate has expired; {CLOCKS}")
-        }
-        Some(rustls::Error::InvalidCertificate(Bad::NotValidYetContext { time, not_before })) => {
+        Bad::Expired => (Clocks, "its certificate has expired".into()),
+        Bad::NotValidYetContext { time, not_before } => {
             let (then, now) = (shown(not_before.as_secs()), shown(time.as_secs()));
-            format!("its certificate is not valid before {then}, and here it is {now}; {CLOCKS}")
+            (
+                Clocks,
+                format!("its certificate is not valid before {then}, and here it is {now}"),
+            )
         }
-        Some(rustls::Error::InvalidCertificate(Bad::NotValidYet)) => {
-            format!("its certificate is not valid yet; {CLOCKS}")
-        }
-        Some(other) => refusal_of_ours(other).unwrap_or_else(|| format!("TLS: {other}")),
-        None => error.to_string(),
+        Bad::NotValidYet => (Clocks, "its certificate is not valid yet".into()),
+        _ => other(),
     }
 }
-
-/// Message for a node of this cluster that was called as a manager and isn't one.
-pub const NO_MANAGER: &str = "it is not a manager";
-/// Cure for certificates that aren't valid at the local time.
-pub const CLOCKS: &str = "one of the two machines' clocks may be wrong: compare them, and set the wrong one \
-                      (`timedatectl set-ntp true`)";
 
 /// Formats a time in seconds since the Unix epoch for messages.
 fn shown(seconds: u64) -> String {
@@ -317,15 +352,16 @@ const STRANGER: &str = "it does not know the CA of this node's certificate: it i
                         join again)";
 
 /// Returns the message for an alert with which the peer rejected this node's certificate.
-fn refusal_of_ours(error: &rustls::Error) -> Option<String> {
+fn refusal_of_ours(error: &rustls::Error) -> Option<(DialFault, String)> {
     match error {
         // Servers send the same alert for a certificate that isn't valid yet.
-        rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired) => Some(
-            format!("it says that this node's certificate is not valid now; {CLOCKS}"),
-        ),
+        rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired) => Some((
+            DialFault::Clocks,
+            "it says that this node's certificate is not valid now".into(),
+        )),
         rustls::Error::AlertReceived(
             rustls::AlertDescription::UnknownCA | rustls::AlertDescription::DecryptError,
-        ) => Some(STRANGER.into()),
+        ) => Some((DialFault::Other, STRANGER.into())),
         _ => None,
     }
 }
@@ -348,7 +384,7 @@ pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
         .and_then(|inner| inner.downcast_ref())
         .or_else(|| deepest.downcast_ref());
     tls.and_then(refusal_of_ours)
-        .unwrap_or_else(|| deepest.to_string())
+        .map_or_else(|| deepest.to_string(), |(kind, cause)| cause + kind.cure())
 }
 
 /// Returns whether a call failed before anything was sent, because there was no connection.
@@ -371,7 +407,8 @@ mod tests {
     use rustls::{AlertDescription, CertificateError, Error};
 
     fn told(error: Error) -> String {
-        explain(&io::Error::other(error), MANAGER_NAME)
+        let (kind, cause) = explain(&io::Error::other(error), MANAGER_NAME);
+        cause + kind.cure()
     }
 
     #[test]

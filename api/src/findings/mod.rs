@@ -12,8 +12,7 @@ mod tests;
 
 pub use groups::{Group, groups};
 pub use services::{
-    ROLLBACK_REQUESTED, START_TIME_MS, has_no_node, is_slow_start, of_update, tasks_missing,
-    update_effect,
+    START_TIME_MS, has_no_node, is_slow_start, of_update, tasks_missing, update_effect,
 };
 
 use crate::model::{Finding, FindingKey, FindingKind, Severity, Subject, SubjectKind, Timestamp};

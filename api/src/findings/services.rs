@@ -1,14 +1,13 @@
 //! Findings about missing tasks and about updates.
 
 use super::event_severity;
+use crate::model::Reason;
 use crate::model::{
     Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState, Timestamp,
-    UpdateState, WAITS_FOR_PATHS,
+    UpdateState,
 };
 use crate::text::plural;
 
-/// Message of a rollback that no failure has caused.
-pub const ROLLBACK_REQUESTED: &str = "a user asked for it";
 /// Milliseconds that a service gets for its first ready task, besides the start period of its health check.
 pub const START_TIME_MS: u64 = 60_000;
 /// Milliseconds after which a start that hasn't failed is a problem all the same.
@@ -34,10 +33,7 @@ pub fn tasks_missing(
 /// Returns true if no node accepts a task. False for a task that only waits for its turn in a normal start.
 pub fn has_no_node(task: &Task) -> bool {
     let why = task.status.message.as_str();
-    task.status.state == TaskState::Pending
-        && !why.is_empty()
-        && !why.starts_with(WAITS_FOR_PATHS)
-        && !why.starts_with("waits for service ")
+    task.status.state == TaskState::Pending && !why.is_empty() && !Reason::is_turn(why)
 }
 
 /// Returns true if a start that began at `since` takes too long.
@@ -89,7 +85,7 @@ pub fn of_update(
         return Some(object.finding(Severity::Warning, Kind::Update, cause, cure));
     }
     let (severity, tense) = match update.state {
-        _ if update.message == ROLLBACK_REQUESTED => return None,
+        _ if Reason::RollbackRequested.is_in(&update.message) => return None,
         UpdateState::RollingBack => (Severity::Warning, "is being"),
         UpdateState::RolledBack => (event_severity(update.ended_at, now)?, "was"),
         _ => return None,

@@ -19,13 +19,7 @@ pub struct Account {
     pub known_clients: Vec<String>,
 }
 
-impl Account {
-    /// Returns true if role, stacks and password are equal. Logins and logouts change none of them.
-    #[must_use]
-    pub fn has_same_access(&self, other: &Self) -> bool {
-        self.role == other.role && self.stacks == other.stacks && self.password == other.password
-    }
-}
+impl Account {}
 
 /// Argon2id hash of a password, with its parameters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]

@@ -1,6 +1,6 @@
 //! The data path, on which nodes exchange the packets of containers: its settings, and the probes that test it.
 
-use super::{ClusterSpec, DATA_PATH_PORT, LEVEL_GUARDS, Node, NodeState};
+use super::{ClusterSpec, DATA_PATH_PORT, LEVEL_0_2, Node, NodeState};
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -74,6 +74,6 @@ impl Node {
     /// Returns true if other nodes can expect probes from this node.
     #[must_use]
     pub fn sends_probes(&self) -> bool {
-        self.status.state == NodeState::Ready && self.description.feature_level() >= LEVEL_GUARDS
+        self.status.state == NodeState::Ready && self.description.feature_level() >= LEVEL_0_2
     }
 }

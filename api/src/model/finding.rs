@@ -1,6 +1,7 @@
 //! Findings: problems of the cluster and its machines, each with object, cause and cure. They are computed on demand and
 //! never stored.
 
+use crate::text::printable;
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 
@@ -190,13 +191,6 @@ impl Subject {
     pub fn not_checked(&self, cause: impl AsRef<str>, cure: impl AsRef<str>) -> Finding {
         self.finding(Severity::Note, FindingKind::NotChecked, cause, cure)
     }
-}
-
-/// Returns one line of limited length. Parts of the texts come from other nodes, and are printed on terminals.
-fn printable(text: &str) -> String {
-    const CHARS_MAX: usize = 1_000;
-    let shown = |c: char| if c.is_control() { ' ' } else { c };
-    text.chars().take(CHARS_MAX).map(shown).collect()
 }
 
 /// Weight of a finding, the gravest first.

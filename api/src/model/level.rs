@@ -7,33 +7,33 @@ use super::{
     ContainerSpec, Mount, MountOptions, MountSource, NodeDescription, Resources, TaskTemplate,
 };
 
-/// Level of the first release.
-const LEVEL_FIRST: u32 = 1;
-/// Level that adds most settings of containers, a node's own containers, and the exchange of images.
-const LEVEL_CONTAINERS: u32 = 2;
-/// Level that adds volumes as objects of the cluster, and project files.
-pub const LEVEL_VOLUMES: u32 = 3;
-/// Level that adds delayed replacement, rebalancing, strict workers and the settings of the data path.
-pub const LEVEL_GUARDS: u32 = 4;
-/// Level that adds the releases of stacks, and the return of a slot to the revision that last worked.
-pub const LEVEL_RELEASES: u32 = 5;
+/// Level of 0.1.0.
+const LEVEL_0_1: u32 = 1;
+/// Level of the release 8d19223: most settings of containers, a node's own containers, and the exchange of images.
+const LEVEL_8D19223: u32 = 2;
+/// Level of builds before 0.2.0: volumes as objects of the cluster, and project files.
+pub const LEVEL_0_2_PRE: u32 = 3;
+/// Level of 0.2.0: delayed replacement, rebalancing, strict workers and the settings of the data path.
+pub const LEVEL_0_2: u32 = 4;
+/// Level of 0.3.0: the releases of stacks, and the return of a slot to the revision that last worked.
+pub const LEVEL_0_3: u32 = 5;
 /// Level of this release.
-pub const LEVEL: u32 = LEVEL_RELEASES;
+pub const LEVEL: u32 = LEVEL_0_3;
 
 impl NodeDescription {
     /// Returns the node's level, also for releases that don't report one.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
         match self.level {
-            0 if self.stores_containers => LEVEL_CONTAINERS,
-            0 => LEVEL_FIRST,
+            0 if self.stores_containers => LEVEL_8D19223,
+            0 => LEVEL_0_1,
             level => level,
         }
     }
 }
 
 impl ContainerSpec {
-    /// Returns the first setting that needs [`LEVEL_GUARDS`].
+    /// Returns the first setting that needs [`LEVEL_0_2`].
     #[must_use]
     pub fn guards_setting(&self) -> Option<&'static str> {
         let shares = self.pid_service.is_some() || self.ipc_service.is_some();
@@ -53,7 +53,7 @@ impl ContainerSpec {
 }
 
 impl super::ServiceSpec {
-    /// Returns the first setting that a leader before [`LEVEL_GUARDS`] would drop without an error.
+    /// Returns the first setting that a leader before [`LEVEL_0_2`] would drop without an error.
     #[must_use]
     pub fn guards_setting(&self) -> Option<&'static str> {
         let container = &self.template.container;
@@ -75,16 +75,16 @@ impl TaskTemplate {
     pub fn required_level(&self) -> (u32, &'static str) {
         let spec = &self.container;
         if self.one_off.is_some() {
-            return (LEVEL_RELEASES, "one-off commands");
+            return (LEVEL_0_3, "one-off commands");
         }
         if let Some(setting) = spec.guards_setting() {
-            return (LEVEL_GUARDS, setting);
+            return (LEVEL_0_2, setting);
         }
         if self.payloads.iter().any(|file| file.templating.is_some()) {
-            return (LEVEL_GUARDS, "templates in secrets and configs");
+            return (LEVEL_0_2, "templates in secrets and configs");
         }
         if self.project_digests().next().is_some() {
-            return (LEVEL_VOLUMES, "project files");
+            return (LEVEL_0_2_PRE, "project files");
         }
         let has_plain_mounts = spec.mounts.iter().all(|mount| {
             let MountOptions {
@@ -117,16 +117,16 @@ impl TaskTemplate {
             ..ContainerSpec::default()
         };
         if !has_plain_mounts {
-            (LEVEL_CONTAINERS, "options of mounts")
+            (LEVEL_8D19223, "options of mounts")
         } else if !self.network_mode.is_default() {
-            (LEVEL_CONTAINERS, "network_mode")
+            (LEVEL_8D19223, "network_mode")
         } else if *spec != first {
             (
-                LEVEL_CONTAINERS,
+                LEVEL_8D19223,
                 "settings other than image, command, environment and labels",
             )
         } else {
-            (LEVEL_FIRST, "containers")
+            (LEVEL_0_1, "containers")
         }
     }
 }

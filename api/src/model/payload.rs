@@ -121,6 +121,28 @@ pub const STACK_DATA_MAX: usize = 6 << 20;
 /// Maximum total size in bytes of a cluster's secrets and configs, because new managers receive them in a snapshot.
 pub const ALL_DATA_MAX: usize = 512 << 20;
 
+/// Returns an error message with the largest secrets and configs if their total size is too large for one deploy.
+#[must_use]
+pub fn too_much_data(own: &[PayloadSpec]) -> Option<String> {
+    let size = |spec: &PayloadSpec| spec.data.as_bytes().len();
+    let total: usize = own.iter().map(size).sum();
+    if total <= STACK_DATA_MAX {
+        return None;
+    }
+    let mut largest: Vec<&PayloadSpec> = own.iter().collect();
+    largest.sort_by_key(|spec| std::cmp::Reverse(size(spec)));
+    let largest: Vec<String> = largest
+        .iter()
+        .take(3)
+        .map(|spec| format!("{} ({} bytes)", spec.key(), size(spec)))
+        .collect();
+    Some(format!(
+        "secrets and configs have {total} bytes in total, but the limit for one deploy is {STACK_DATA_MAX}; the \
+         largest are {}",
+        largest.join(", ")
+    ))
+}
+
 /// Kind and name, by which users refer to a secret or a config.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Proto)]
 pub struct PayloadKey {

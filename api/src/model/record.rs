@@ -3,7 +3,7 @@
 use super::{Account, Alert, Certificate, Issuer, Meta, Release, RouteSettings};
 use crate::wire::Proto;
 
-/// A record. All need [`LEVEL_GUARDS`](super::LEVEL_GUARDS).
+/// A record. All need [`LEVEL_0_2`](super::LEVEL_0_2).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// Name, unique among the records of its kind.

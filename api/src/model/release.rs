@@ -14,7 +14,7 @@ pub const RELEASE_PATIENCE_MS: u64 = 30_000;
 /// Label of an image that a deploy has built. Its value is the names that it was built with, separated by spaces.
 pub const DEPLOY_BUILD_LABEL: &str = "clusterd.deploy.names";
 
-/// A release. Needs [`LEVEL_RELEASES`](super::LEVEL_RELEASES).
+/// A release. Needs [`LEVEL_0_3`](super::LEVEL_0_3).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
 pub struct Release {
     /// Name of the stack.
@@ -102,11 +102,7 @@ impl Release {
 /// Returns a message or a reason as a release keeps it: one line of limited length.
 #[must_use]
 pub fn release_text(text: &str) -> String {
-    const CHARS_MAX: usize = 500;
-    let chars = text.chars().take(CHARS_MAX);
-    chars
-        .map(|c| if c.is_control() { ' ' } else { c })
-        .collect()
+    crate::text::printable_within(text, 500)
 }
 
 /// Returns the number by which a release remembers a notice.

@@ -29,7 +29,7 @@ pub struct Repository {
     pub ca: String,
     /// Managers never return them to clients, and send them to a node only with its work.
     pub secrets: RepositorySecrets,
-    /// Result of the last check. Needs [`LEVEL_RELEASES`](super::LEVEL_RELEASES).
+    /// Result of the last check. Needs [`LEVEL_0_3`](super::LEVEL_0_3).
     pub checked: Option<RepositoryCheck>,
 }
 

@@ -227,6 +227,10 @@ impl ClusterVolume {
 
     /// Supersedes the standbys with data that a node's copy lacks, before a restore gives that copy the identity `new`.
     pub fn supersede_held_standbys(&mut self, node: NodeId, new: CopyId) {
+        #[cfg(feature = "sabotage")]
+        if crate::sabotage::has(crate::sabotage::Bug::HeldStandbyOverwritten) {
+            return;
+        }
         let copy = self.copy_on(node);
         if self.is_stale(node) || copy.is_some_and(|copy| copy.id == Some(new)) {
             return;

@@ -4,13 +4,6 @@ use super::{NodeId, TaskId, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 
-/// Message of a `start-first` update that has stopped a task before starting its successor.
-pub const STOPPED_FIRST: &str =
-    "no node has room for a new task beside the old one, so the old one stops first";
-
-/// Beginning of the message of a rebalance that has ended at a failed task.
-pub const REBALANCE_STOPPED: &str = "the rebalance was stopped";
-
 /// Way in which tasks are replaced after a change of their service. The defaults are Swarm's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Proto)]
 #[serde(default)]

@@ -254,9 +254,6 @@ pub struct VolumeReport {
 /// Maximum number of paths that a node reports.
 pub const REPORTED_PATHS_MAX: usize = 1_024;
 
-/// Beginning of the message of a task during the moment in which the nodes inspect the source of its bind.
-pub const WAITS_FOR_PATHS: &str = "waits for the nodes to report whether they have";
-
 /// Source of a bind on one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Proto)]
 #[serde(rename_all = "lowercase")]

@@ -76,7 +76,7 @@ pub struct BackupOptions {
     /// Includes the folders that the services write through binds.
     pub binds: bool,
     /// Command whose output is saved in place of the files; empty for none. Needs
-    /// [`LEVEL_RELEASES`](super::LEVEL_RELEASES).
+    /// [`LEVEL_0_3`](super::LEVEL_0_3).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dump: Vec<String>,
 }

@@ -12,7 +12,7 @@ mod volumes;
 
 use super::{ApplyError, ErrorKind, Event, Holder, Op, State, Transaction};
 use crate::model::{
-    JobRuns, LEVEL_RELEASES, Meta, NetworkId, Node, NodeId, Role, Service, ServiceId, ServiceSpec,
+    JobRuns, LEVEL_0_3, Meta, NetworkId, Node, NodeId, Role, Service, ServiceId, ServiceSpec,
     Stack, Task, TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
 };
 use std::collections::BTreeMap;
@@ -253,7 +253,7 @@ impl Run<'_> {
                 let old = self.state.level;
                 self.state.level = old.max(level);
                 self.events.push(Event::Level(old, self.state.level));
-                if old < LEVEL_RELEASES && level >= LEVEL_RELEASES {
+                if old < LEVEL_0_3 && level >= LEVEL_0_3 {
                     self.find_proven_revisions();
                 }
                 Ok(())

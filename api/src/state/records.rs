@@ -67,7 +67,7 @@ impl State {
 
 impl Op {
     /// `at_revision` of the update of a service that the same transaction has updated before. Needs
-    /// [`LEVEL_GUARDS`](crate::model::LEVEL_GUARDS).
+    /// [`LEVEL_0_2`](crate::model::LEVEL_0_2).
     pub const SAME_TRANSACTION: u64 = u64::MAX;
 
     /// Returns the operation that removes a record.

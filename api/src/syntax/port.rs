@@ -1,7 +1,7 @@
 //! Published ports: `8080:80`, `127.0.0.1:8000-8002:80-82/udp`.
 
-use crate::compose::shorten;
 use crate::model::Protocol;
+use crate::yaml::shorten;
 use std::net::IpAddr;
 
 /// First and last port.

@@ -9,7 +9,7 @@ use crate::engine::Engine;
 use crate::exit::Interrupted;
 use crate::output::{self, Format, FormatArg};
 use anyhow::{Context, Result, ensure};
-use api::compose::{Build, FILE_LIMIT};
+use compose::{Build, FILE_LIMIT};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 

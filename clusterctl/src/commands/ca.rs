@@ -1,7 +1,7 @@
 //! `clusterctl ca ...`
 
 use crate::client::Client;
-use crate::exit::Interrupted;
+use crate::follow;
 use crate::output::{self, Format, FormatArg};
 use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
@@ -12,8 +12,6 @@ use serde::Serialize;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// Interval between two requests for the rotation's progress.
-const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// Time without progress after which the command stops waiting.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -229,9 +227,10 @@ async fn rotate(client: &Client, own: &OwnCa, detach: bool) -> Result<()> {
     if detach {
         return output::line(ca.digest);
     }
-    let mut progress = Progress::start();
     let mut last_change = (usize::MAX, Instant::now());
-    while ca.rotating {
+    follow::until("the rotation", async |progress| {
+ca = fetch(client).await?;
+if !ca.rotating { return Ok(Some(())); }
         let is_down = ca.nodes_left.iter().any(|node| !node.ready);
         let hint = if is_down {
             "; Ctrl-C stops waiting, the rotation continues"
@@ -243,23 +242,14 @@ async fn rotate(client: &Client, own: &OwnCa, detach: bool) -> Result<()> {
             last_change = (ca.nodes_left.len(), Instant::now());
         }
         if last_change.1.elapsed() >= PROGRESS_TIMEOUT {
-            progress.finish();
-            bail!(
-                "the CA rotation is not finished: {}; it continues when these nodes are back, or removed with \
+            bail!("the CA rotation is not finished: {}; it continues when these nodes are back, or removed with \
                  `clusterctl node rm`; see `clusterctl ca show` for its progress",
                 ca.progress()
             );
         }
-        tokio::select! {
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
-            _ = tokio::signal::ctrl_c() => {
-                return Err(Interrupted("interrupted; the rotation continues".into()).into());
-            }
-        }
-        ca = fetch(client).await?;
-    }
-    progress.finish();
-    progress.print(
+        Ok(None)
+}).await?;
+    Progress::start().print(
         "Every node has a certificate of the new CA. Earlier join tokens are invalid. Digest of the new CA:",
     );
     output::line(ca.digest)

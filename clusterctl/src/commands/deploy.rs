@@ -303,7 +303,7 @@ async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) 
 async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<()> {
     let mut backups = stack.policies.values().filter_map(|it| it.backup.as_ref());
     if backups.any(|backup| !backup.options.dump.is_empty()) {
-        super::level::require(client, api::model::LEVEL_RELEASES, "dump in x-backup").await?;
+        super::level::require(client, api::model::LEVEL_0_3, "dump in x-backup").await?;
     }
     let template = stack.payloads.iter().any(|payload| payload.is_template);
     let mut services = stack.services.values();
@@ -319,7 +319,7 @@ async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<(
 /// Refuses a setting of this release while a manager runs an earlier one.
 pub(super) async fn check_setting(client: &Client, setting: Option<&str>) -> Result<()> {
     if let Some(setting) = setting {
-        super::level::require(client, api::model::LEVEL_GUARDS, setting).await?;
+        super::level::require(client, api::model::LEVEL_0_2, setting).await?;
     }
     Ok(())
 }

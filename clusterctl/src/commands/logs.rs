@@ -87,7 +87,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 }
 
 pub async fn run_stack(client: &Client, args: StackArgs) -> Result<()> {
-    level::require(client, api::model::LEVEL_RELEASES, "logs of a stack").await?;
+    level::require(client, api::model::LEVEL_0_3, "logs of a stack").await?;
     let target = LogsRequest {
         target: args.stack,
         is_stack: true,

@@ -1,11 +1,12 @@
 //! `clusterctl rebalance`
 
 use super::rows::ServiceRow;
-use super::{service, wait};
+use super::service;
 use crate::client::Client;
+use crate::follow;
 use crate::output::{self, Format, FormatArg, few, plural};
-use crate::progress::Progress;
 use anyhow::{Result, bail};
+use api::model::Reason;
 use api::proto::{ListServicesRequest, RebalanceRequest};
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -90,8 +91,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 /// # Errors
 /// If a moved task has failed, which stops the rebalance of its service.
 async fn until_moved(client: &Client, names: BTreeSet<&str>) -> Result<()> {
-    let mut progress = Progress::start();
-    loop {
+    follow::until("the rebalance", async |progress| {
         let rows: Vec<ServiceRow> = service::fetch(client, ListServicesRequest::default()).await?;
         let updates = rows.iter().filter_map(|row| {
             let name = names.get(row.service.spec.name.as_str())?;
@@ -100,10 +100,9 @@ async fn until_moved(client: &Client, names: BTreeSet<&str>) -> Result<()> {
         let (open, ended): (Vec<_>, Vec<_>) =
             updates.partition(|(_, update)| !update.moves.is_empty());
         if open.is_empty() {
-            progress.finish();
             let failed = ended
                 .iter()
-                .filter(|(_, update)| update.message.starts_with(api::model::REBALANCE_STOPPED));
+                .filter(|(_, update)| Reason::RebalanceStopped.is_in(&update.message));
             let failed: Vec<String> = failed
                 .map(|(name, update)| format!("service {name}: {}", update.message))
                 .collect();
@@ -113,12 +112,13 @@ async fn until_moved(client: &Client, names: BTreeSet<&str>) -> Result<()> {
                     failed.join("; ")
                 );
             }
-            return Ok(());
+            return Ok(Some(()));
         }
         progress.show(&format!(
             "moving tasks of {}",
             few(open.iter().map(|(name, _)| *name))
         ));
-        wait::pause("the rebalance").await?;
-    }
+        Ok(None)
+    })
+    .await
 }

@@ -18,10 +18,7 @@ pub async fn follow(mut stream: Streaming<RecoverProgress>) -> Result<RecoverDon
             progress.finish();
             return Ok(done);
         }
-        match step.message.starts_with("Warning: ") {
-            true => progress.print(&step.message),
-            false => progress.show(&step.message),
-        }
+        progress.show(&step.message);
     }
     Err(anyhow::anyhow!("see clusterd's log"))
         .context("clusterd ended the call before the recovery was complete")

@@ -6,7 +6,7 @@ pub mod reports;
 
 use super::{Errors, node};
 use crate::client::Client;
-use crate::exit::Interrupted;
+use crate::follow;
 use crate::output::{self, Format, FormatArg, plural};
 use crate::passphrase::{self, PassphraseArgs};
 use crate::progress::Progress;
@@ -262,10 +262,8 @@ async fn create(
     progress.show_on_terminal("opening the repository");
     let mut control = client.uploads();
     // The cluster must not keep a generated key that the user has never seen.
-    let created: Result<_> = tokio::select! {
-        created = control.create_repository(request) => created.map_err(Into::into),
-        _ = tokio::signal::ctrl_c() => Err(Interrupted("interrupted; see `clusterctl repository ls`".into()).into()),
-    };
+    let created = async { Ok(control.create_repository(request).await?) };
+    let created = follow::interruptible("see `clusterctl repository ls`", created).await;
     drop(progress);
     if generate_key && created.is_err() {
         let key = passphrase.as_str();

@@ -4,16 +4,13 @@ use super::Errors;
 use super::node::named;
 use super::rows::{NodeRow, convert_rows};
 use crate::client::Client;
-use crate::exit::Interrupted;
+use crate::follow;
 use crate::output;
-use crate::progress::Progress;
 use anyhow::{Result, bail};
 use api::convert;
 use api::model::{NodeState, Role};
 use api::proto::{self, ListNodesRequest, SetNodeRoleRequest};
 use std::time::{Duration, Instant};
-/// Interval between two requests for the node's progress.
-const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// Longest time to wait for one node.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -93,8 +90,7 @@ fn next_step(row: &NodeRow, role: Role) -> Option<&'static str> {
 
 async fn wait(client: &Client, name: &str, id: String, role: Role) -> Result<()> {
     let end = Instant::now() + TIMEOUT;
-    let mut progress = Progress::start();
-    loop {
+    follow::until(&format!("the role change of node {name}"), async |progress| {
         let rows: Vec<NodeRow> = convert_rows(
             client
                 .control()
@@ -107,13 +103,12 @@ async fn wait(client: &Client, name: &str, id: String, role: Role) -> Result<()>
             bail!("node {name} was removed in the meantime");
         };
         let Some(step) = next_step(row, role) else {
-            progress.finish();
             if rows.iter().filter(|row| row.voter).count() == 2 {
                 progress.print(
                     "The cluster has two managers now: if either fails, no changes are possible. Add a third manager, or demote one.",
                 );
             }
-            return Ok(());
+            return Ok(Some(()));
         };
         if row.node.spec.role != role {
             bail!(
@@ -129,7 +124,6 @@ async fn wait(client: &Client, name: &str, id: String, role: Role) -> Result<()>
         };
         progress.show(&format!("{name}: {step}{also}"));
         if Instant::now() >= end {
-            progress.finish();
             let cure = match (down, role) {
                 (true, Role::Manager) => format!(
                     "the node is down: the change continues once clusterd runs there again; to cancel it, run `clusterctl node demote {name}`"
@@ -145,11 +139,6 @@ async fn wait(client: &Client, name: &str, id: String, role: Role) -> Result<()>
                 TIMEOUT.as_secs()
             );
         }
-        tokio::select! {
-            () = tokio::time::sleep(POLL_INTERVAL) => {}
-            _ = tokio::signal::ctrl_c() => {
-                return Err(Interrupted(format!("interrupted; the role change of node {name} continues")).into());
-            }
-        }
-    }
+        Ok(None)
+}).await
 }

@@ -151,8 +151,3 @@ pub(super) async fn announce(client: &Client, service: &str) {
     }
     notes.iter().for_each(remark);
 }
-
-/// Returns text from the network without its control characters, which a terminal would obey.
-fn printable(text: &str) -> String {
-    text.replace(char::is_control, "\u{fffd}")
-}

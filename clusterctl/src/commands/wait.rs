@@ -10,7 +10,7 @@ use super::rows::{ServiceRow, convert_rows};
 use super::tasks::fetch;
 use crate::client::Client;
 use crate::exit::Interrupted;
-use crate::progress::Progress;
+use crate::follow;
 use anyhow::{Result, bail};
 use api::model::TaskId;
 use api::proto::{ListServicesRequest, ListStacksRequest, ListTasksRequest};
@@ -19,8 +19,6 @@ use stall::StallDetector;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// Interval between two requests for the current state.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Default of `--timeout`.
 const RUNNING_TIMEOUT: Duration = Duration::from_secs(300);
 /// Longest time to wait until removed tasks have stopped.
@@ -29,19 +27,6 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
 const FINDINGS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Factor for the time that tasks must run without interruption if some have failed in the meantime.
 const AFTER_FAILURE_FACTOR: u32 = 5;
-
-/// Waits for the next poll.
-///
-/// # Errors
-/// If Ctrl-C was pressed. `operation` continues in the cluster.
-pub async fn pause(operation: &str) -> Result<()> {
-    tokio::select! {
-        () = tokio::time::sleep(POLL_INTERVAL) => Ok(()),
-        _ = tokio::signal::ctrl_c() => {
-            Err(Interrupted(format!("interrupted; {operation} continues in the cluster")).into())
-        }
-    }
-}
 
 /// The `--timeout` option.
 #[derive(Debug, Clone, Copy, clap::Args)]
@@ -109,7 +94,8 @@ async fn until_running(
     let timeout = wait.timeout.timeout.map(Duration::from_secs);
     let mut stall = StallDetector::default();
     let mut settled: Option<(Instant, BTreeSet<TaskId>)> = None;
-    loop {
+    let patience = timeout.unwrap_or(follow::PATIENCE);
+    follow::until_within(patience, "the change", async |_| {
         let reply = client.control().list_services(filter.clone()).await?;
         let mut services: Vec<ServiceRow> = convert_rows(reply.into_inner().services)?;
         services.retain(|row| row.service.spec.schedule.is_none());
@@ -124,12 +110,12 @@ async fn until_running(
                 true => BTreeSet::new(),
                 false => running_tasks(client, &services).await?,
             };
-            let since = match settled {
+            let since = match settled.take() {
                 Some((since, before)) if before == running => since,
                 _ => Instant::now(),
             };
             if since.elapsed() >= stable_time && !poll.is_watched {
-                return Ok(());
+                return Ok(Some(()));
             }
             settled = Some((since, running));
         } else {
@@ -138,10 +124,11 @@ async fn until_running(
         let has_stalled = stall.observe(poll.slots(), Instant::now()) >= stall::TIMEOUT;
         let is_pointless = has_stalled && poll.stopping.is_empty() && timeout.is_none();
         if is_pointless || begin.elapsed() >= timeout.unwrap_or(RUNNING_TIMEOUT) {
-            return monitor.give_up(poll, begin.elapsed());
+            return monitor.give_up(poll, begin.elapsed()).map(Some);
         }
-        pause("the change").await?;
-    }
+        Ok(None)
+    })
+    .await
 }
 
 /// Returns the running tasks. Their ids show whether tasks were replaced: a service whose tasks keep restarting may
@@ -166,6 +153,36 @@ async fn running_tasks(client: &Client, services: &[ServiceRow]) -> Result<BTree
     Ok(running)
 }
 
+/// Waits until the services of a volume run again after its move or restore. `undo` is advice for the error.
+///
+/// # Errors
+/// After the timeout.
+pub async fn users_running(
+    client: &Client,
+    services: &[String],
+    timeout: TimeoutArg,
+    undo: &str,
+) -> Result<()> {
+    if services.is_empty() {
+        return Ok(());
+    }
+    let filter = ListServicesRequest {
+        services: services.to_vec(),
+        stack: None,
+    };
+    let wait = WaitOptions {
+        timeout,
+        stable_time: Duration::ZERO,
+        await_surplus: false,
+        await_jobs: false,
+        await_update: false,
+        stack_rollback: None,
+        is_quiet: false,
+        undo,
+    };
+    services_running(client, &filter, wait).await
+}
+
 /// Waits until all tasks of a drained node have been asked to stop. Those of a `start-first` service run until their
 /// successors are ready.
 ///
@@ -176,8 +193,7 @@ pub async fn node_vacated(client: &Client, node: &str, timeout: TimeoutArg) -> R
         Instant::now(),
         timeout.timeout.map_or(RUNNING_TIMEOUT, Duration::from_secs),
     );
-    let mut progress = Progress::start();
-    loop {
+    follow::until("the drain", async |progress| {
         let request = ListTasksRequest {
             node: Some(node.to_owned()),
             running_only: true,
@@ -189,8 +205,7 @@ pub async fn node_vacated(client: &Client, node: &str, timeout: TimeoutArg) -> R
             row.task.is_ready() && row.task.node.is_some_and(|node| !down.contains(&node))
         });
         let Some(first) = left.first() else {
-            progress.finish();
-            return Ok(());
+            return Ok(Some(()));
         };
         let names = crate::output::few(left.iter().map(|row| row.name.as_str()));
         if begin.elapsed() >= limit {
@@ -202,8 +217,8 @@ pub async fn node_vacated(client: &Client, node: &str, timeout: TimeoutArg) -> R
             );
         }
         progress.show(&format!("waiting for the successors of {names}"));
-        pause("the drain").await?;
-    }
+        Ok(None)
+}).await
 }
 
 /// Waits until tasks and stacks are removed from the cluster.
@@ -216,8 +231,7 @@ pub async fn tasks_removed(
     stacks: &[String],
 ) -> Result<()> {
     let end = Instant::now() + REMOVAL_TIMEOUT;
-    let mut progress = Progress::start();
-    loop {
+    follow::until("the removal", async |progress| {
         let left = match tasks.is_empty() {
             true => Vec::new(),
             false => {
@@ -247,8 +261,7 @@ pub async fn tasks_removed(
             }
         };
         if left.is_empty() && !has_stack {
-            progress.finish();
-            return Ok(());
+            return Ok(Some(()));
         }
         // Tasks that have stopped still wait for their removal from the cluster's state.
         let running = left.iter().filter(|r| !r.task.status.state.is_ended());
@@ -275,6 +288,7 @@ pub async fn tasks_removed(
                 names.join(", ")
             );
         }
-        pause("the removal").await?;
-    }
+        Ok(None)
+    })
+    .await
 }

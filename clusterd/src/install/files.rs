@@ -26,7 +26,7 @@ pub fn replace(path: &Path, content: &[u8], mode: u32) -> Result<bool> {
             .recursive(true)
             .mode(0o755)
             .create(folder)?;
-        atomic_file::Options::DURABLE
+        support::atomic_file::Options::DURABLE
             .mode(mode)
             .write(path, content)
     };

@@ -2,8 +2,7 @@
 
 use api::model::Timestamp;
 
-const FIRST_MS: u64 = 1_000;
-const LONGEST_MS: u64 = 300_000;
+const WAITS: support::Backoff = support::Backoff::ms(1_000, 300_000);
 /// Longest wait that a receiver can demand.
 const RETRY_AFTER_MS_MAX: u64 = 3_600_000;
 
@@ -25,7 +24,7 @@ impl Backoff {
 
     /// Doubles the wait, up to the interval of a ping. The receiver's `Retry-After` can only lengthen it.
     pub fn fail(&mut self, now_ms: u64, retry_after_ms: Option<u64>, every_ms: Option<u64>) {
-        let own = (FIRST_MS << self.failures.min(16)).min(LONGEST_MS);
+        let own = WAITS.ms_after(self.failures);
         let own = own.min(every_ms.unwrap_or(own));
         let demanded = retry_after_ms.unwrap_or(0).min(RETRY_AFTER_MS_MAX);
         self.until_ms = now_ms + own.max(demanded);

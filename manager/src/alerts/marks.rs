@@ -68,7 +68,7 @@ impl Marks {
         let text: String = lines.collect();
         let written = rpc::blocking(|| match text.is_empty() {
             true => std::fs::remove_file(&self.path),
-            false => atomic_file::write(&self.path, text.as_bytes()),
+            false => support::atomic_file::write(&self.path, text.as_bytes()),
         });
         if let Err(error) = written {
             tracing::warn!(%error, "{} can't be changed", self.path.display());

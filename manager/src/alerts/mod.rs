@@ -139,12 +139,12 @@ pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
 mod tests {
     use super::*;
     use crate::testing::{apply, state_of};
-    use api::model::LEVEL_GUARDS;
+    use api::model::LEVEL_0_2;
     use api::state::Op;
 
     #[test]
     fn a_receiver_that_keeps_failing_is_a_finding_until_it_succeeds() {
-        let mut state = state_of(vec![Op::RaiseLevel(LEVEL_GUARDS)]);
+        let mut state = state_of(vec![Op::RaiseLevel(LEVEL_0_2)]);
         let mut alert = Alert::default();
         let mut found = Vec::new();
         for error in [Some("500"), Some("500"), Some("404"), None] {

@@ -3,11 +3,12 @@
 use crate::backup::{self, Maker};
 use crate::jobs::spares;
 use crate::leader::Leader;
-use crate::leader::repositories::{Session, cluster_of, printable, series_suffix};
+use crate::leader::repositories::{Session, cluster_of, series_suffix};
 use crate::refusal::propose_status;
 use api::model::{BackupNote, ContainerSpec, Repository, short_snapshot};
 use api::proto::{RepositoryReport, SaveStateInput, StateContent};
 use api::state::State;
+use api::text::printable;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! Refusals of nodes that would not use the cluster's settings of the data path. Pure.
 
-use api::model::{ClusterSpec, DATA_PATH_PORT, LEVEL_GUARDS, NodeDescription, data_path_port};
+use api::model::{ClusterSpec, DATA_PATH_PORT, LEVEL_0_2, NodeDescription, data_path_port};
 use api::state::State;
 use tonic::Status;
 
 /// Returns the refusal of a joining node whose release would ignore the settings.
 pub fn refuse_join(spec: &ClusterSpec, level: u32) -> Option<Status> {
-    if level >= LEVEL_GUARDS {
+    if level >= LEVEL_0_2 {
         return None;
     }
     let setting = match (spec.data_path_port, spec.gateway_pool) {
@@ -23,7 +23,7 @@ pub fn refuse_join(spec: &ClusterSpec, level: u32) -> Option<Status> {
 pub fn refuse_session(state: &State, node: &NodeDescription) -> Option<Status> {
     let port = state.cluster()?.spec.data_path_port;
     let used = data_path_port(node.data_path_port.into()).filter(|used| *used != port)?;
-    let cure = match node.feature_level() < LEVEL_GUARDS {
+    let cure = match node.feature_level() < LEVEL_0_2 {
         true => "upgrade its clusterd",
         false => "run `clusterctl leave --force` on it, then join it again",
     };
@@ -49,7 +49,7 @@ mod tests {
         spec.data_path_port = 7_789;
         let refused = refuse_join(&spec, 0).unwrap();
         assert!(refused.message().contains("--data-path-port 7789"));
-        assert!(refuse_join(&spec, LEVEL_GUARDS).is_none());
+        assert!(refuse_join(&spec, LEVEL_0_2).is_none());
     }
 
     #[test]

@@ -3,12 +3,11 @@
 use super::{DAY_MS, MINUTE_MS, Problem, limits};
 use api::model::{AcmeFailure, Certificate, OrderOutcome, RouteSettings, Timestamp};
 use api::state::State;
+use support::Backoff;
 
 /// Waits after the first, second and further refusals, as Let's Encrypt recommends.
 const AFTER_REFUSAL_MS: [u64; 4] = [MINUTE_MS, 10 * MINUTE_MS, 100 * MINUTE_MS, DAY_MS];
-/// Wait after the first obstacle. It doubles with each further one.
-const AFTER_OBSTACLE_MS: u64 = 10_000;
-const AFTER_OBSTACLE_MAX_MS: u64 = 5 * MINUTE_MS;
+const AFTER_OBSTACLE: Backoff = Backoff::ms(10_000, 5 * MINUTE_MS);
 
 /// Effect of a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,13 +79,12 @@ pub(super) fn next(
     };
     let wait_ms = match setback.kind {
         Kind::Obstacle => {
-            let wait_ms = AFTER_OBSTACLE_MS << failure.obstacles.min(16);
             failure.obstacles = failure.obstacles.saturating_add(1);
-            wait_ms.min(AFTER_OBSTACLE_MAX_MS)
+            AFTER_OBSTACLE.ms_after(failure.obstacles - 1)
         }
         Kind::Limited { wait_ms } => {
             failure.limited_until = now.plus_ms(wait_ms);
-            AFTER_OBSTACLE_MS
+            AFTER_OBSTACLE.ms_after(0)
         }
         Kind::Refusal | Kind::UnknownAccount => {
             let step = (failure.refusals as usize).min(AFTER_REFUSAL_MS.len() - 1);

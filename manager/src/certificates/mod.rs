@@ -51,11 +51,7 @@ struct Problem {
 impl Problem {
     /// Keeps each text to one short line: parts of them come from other servers.
     fn new(cause: impl AsRef<str>, cure: impl AsRef<str>) -> Self {
-        const CHARS_MAX: usize = 900;
-        let line = |text: &str| {
-            let shown = |c: char| if c.is_control() { ' ' } else { c };
-            text.chars().take(CHARS_MAX).map(shown).collect()
-        };
+        let line = |text: &str| api::text::printable_within(text, 900);
         Self {
             cause: line(cause.as_ref()),
             cure: line(cure.as_ref()),

@@ -17,13 +17,13 @@ use instant_acme::{
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use std::time::Duration;
+use support::Backoff;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 /// Longest time that one job waits for the CA to finish an order.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL_PAUSE_MIN_MS: u64 = 250;
-const POLL_PAUSE_MAX_MS: u64 = 10_000;
+const POLL_PAUSES: Backoff = Backoff::ms(250, 10_000);
 
 /// Starts or continues the attempt for a host, and records the result.
 pub(super) async fn obtain(store: &Store<'_>, host: &str) -> Result<(), Status> {
@@ -189,7 +189,7 @@ impl Ordering<'_> {
     /// Takes the order to its end, and returns the chain.
     async fn finish(&mut self, mut order: Order) -> Result<String, Stop> {
         let end = Instant::now() + ORDER_TIMEOUT;
-        let (mut pause_ms, mut is_answered) = (POLL_PAUSE_MIN_MS, false);
+        let (mut pauses, mut is_answered) = (POLL_PAUSES, false);
         loop {
             let status = order.state().status;
             match status {
@@ -204,7 +204,7 @@ impl Ordering<'_> {
                         .finalize_csr(&request)
                         .await
                         .map_err(|error| self.failed(&error))?;
-                    pause_ms = POLL_PAUSE_MIN_MS;
+                    pauses = POLL_PAUSES;
                 }
                 OrderStatus::Valid => {
                     if let Some(chain) = order
@@ -224,12 +224,8 @@ impl Ordering<'_> {
                 )
                 .into());
             }
-            let asked_ms = self.client.retry_after_ms().unwrap_or(0);
-            sleep(Duration::from_millis(
-                pause_ms.max(asked_ms).min(POLL_PAUSE_MAX_MS),
-            ))
-            .await;
-            pause_ms = (pause_ms * 2).min(POLL_PAUSE_MAX_MS);
+            let asked = Duration::from_millis(self.client.retry_after_ms().unwrap_or(0));
+            sleep(pauses.advance().max(asked).min(POLL_PAUSES.longest())).await;
             order.refresh().await.map_err(|error| self.failed(&error))?;
         }
     }

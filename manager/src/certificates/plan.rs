@@ -2,7 +2,7 @@
 
 use super::source::Source;
 use super::{Problem, backoff, limits, private_ca};
-use api::model::{Certificate, Issuer, LEVEL_GUARDS, Route, Timestamp};
+use api::model::{Certificate, Issuer, LEVEL_0_2, Route, Timestamp};
 use api::state::{Op, State};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -137,7 +137,7 @@ pub(super) fn outlook(state: &State, host: &str, now: Timestamp) -> Outlook {
 
 pub(super) fn plan(state: &State, now: Timestamp) -> Plan {
     let mut plan = Plan::default();
-    if state.level() < LEVEL_GUARDS {
+    if state.level() < LEVEL_0_2 {
         return plan;
     }
     let (hosts, settings) = (state.https_hosts(), state.route_settings());

@@ -10,11 +10,11 @@ use rpc::dialer::root_cause;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
+use support::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 
 /// Longest wait for the nodes. It includes the start of their proxies.
 const NODES_TIMEOUT: Duration = Duration::from_secs(30);
-const PAUSE_MAX: Duration = Duration::from_secs(1);
 const DNS_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const ADDRESSES_MAX: usize = 16;
@@ -24,7 +24,7 @@ const BODY_BYTES_MAX: usize = 1_024;
 /// Waits until the proxies of all ready nodes that serve routes answer a challenge. After [`NODES_TIMEOUT`], one is enough.
 pub(super) async fn wait_for_nodes(leader: &Leader, token: &str) -> Result<(), Problem> {
     let end = Instant::now() + NODES_TIMEOUT;
-    let mut pause = Duration::from_millis(50);
+    let mut backoff = Backoff::ms(50, 1_000);
     loop {
         let (mut ready, mut missing) = (0, Vec::new());
         for (node, state) in proxies::inspect(leader, &[]).await {
@@ -33,7 +33,8 @@ pub(super) async fn wait_for_nodes(leader: &Leader, token: &str) -> Result<(), P
                 _ => missing.push(node.description.hostname.clone()),
             }
         }
-        if !missing.is_empty() && pause == PAUSE_MAX {
+        let pause = backoff.advance();
+        if !missing.is_empty() && pause == backoff.longest() {
             // A node on which another program has the port serves no route, and must not hold up all renewals.
             for (node, state) in proxies::inspect(leader, &[HTTP_PORT]).await {
                 if state.is_ok_and(|state| !state.taken_ports.is_empty()) {
@@ -57,7 +58,6 @@ pub(super) async fn wait_for_nodes(leader: &Leader, token: &str) -> Result<(), P
             return Err(Problem::new(cause, cure));
         }
         sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
     }
 }
 

@@ -4,7 +4,7 @@ use super::{Change, Control, validate};
 use crate::alerts::send_test;
 use crate::alerts::target::{self, Choices, Target};
 use crate::refusal::Refusal;
-use api::model::{Alert, LEVEL_GUARDS, Timestamp};
+use api::model::{Alert, LEVEL_0_2, Timestamp};
 use api::proto::{AddAlertRequest, AlertName, AlertRow, Done, ListAlertsReply, ListAlertsRequest};
 use api::state::{Op, State, Stored};
 use api::wire::read;
@@ -43,7 +43,7 @@ fn new_alert(request: &AddAlertRequest) -> Result<Alert, Refusal> {
 
 /// Checks that the alert can be added, and returns its name.
 fn free_name(state: &State, name: &str, alert: &Alert) -> Result<String, Refusal> {
-    if state.level() < LEVEL_GUARDS {
+    if state.level() < LEVEL_0_2 {
         return Err(Refusal::first(format!(
             "alerts: {}",
             crate::refusal::OLD_MANAGER

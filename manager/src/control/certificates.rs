@@ -4,14 +4,14 @@ use super::{Change, Control};
 use crate::certificates;
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
-use api::model::{LEVEL_GUARDS, Timestamp};
+use api::model::{LEVEL_0_2, Timestamp};
 use api::proto::{CertificateRow, GetRouteCaRequest, RetryCertificateRequest, RouteCa};
 use api::state::State;
 use tonic::Status;
 
 /// Returns the root for private hosts. The first call creates it, so that clients can trust it before any deploy.
 pub async fn ca(control: &Control, _: GetRouteCaRequest) -> Result<RouteCa, Status> {
-    let root = |state: &State, now: Timestamp| match state.level() < LEVEL_GUARDS {
+    let root = |state: &State, now: Timestamp| match state.level() < LEVEL_0_2 {
         true => Err(Refusal::first(format!("routes: {OLD_MANAGER}"))),
         false => certificates::root(state, now),
     };

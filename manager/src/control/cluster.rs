@@ -5,7 +5,7 @@ mod routes;
 use super::{Change, Control, validate};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::convert;
-use api::model::{Cluster, LEVEL_GUARDS, RouteSettings};
+use api::model::{Cluster, LEVEL_0_2, RouteSettings};
 use api::proto::{
     ClusterInfo, ClusterSpec, GetUnlockKeyReply, GetUnlockKeyRequest, InspectClusterRequest, Meta,
     UpdateClusterRequest,
@@ -60,7 +60,7 @@ pub async fn update(
             spec.strict_workers = request.strict_workers.unwrap_or(spec.strict_workers);
             spec.cert_expiry_ms = request.cert_expiry_ms.unwrap_or(spec.cert_expiry_ms);
             if let Some(tuning) = &request.docker_tuning
-                && state.level() >= LEVEL_GUARDS
+                && state.level() >= LEVEL_0_2
             {
                 spec.docker_tuning.clone_from(tuning);
             }
@@ -71,7 +71,7 @@ pub async fn update(
                     spec.strict_workers,
                 )
             };
-            if guards(spec) != guards(&old.spec) && state.level() < LEVEL_GUARDS {
+            if guards(spec) != guards(&old.spec) && state.level() < LEVEL_0_2 {
                 return Err(Refusal::first(OLD_MANAGER));
             }
             let mut problems = spec.problems();

@@ -28,9 +28,9 @@ use super::{lookup, networks, scheduled_jobs, size_limit, validate, volumes};
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::model::{
-    EndpointMode, LEVEL_GUARDS, Network, NetworkAttachment, NetworkId, Payload, PayloadId,
-    PayloadKey, PayloadRef, Protocol, Service, ServiceId, ServiceSpec, Stack, StackService,
-    StackSpec, TaskAddress, Timestamp, UpdateStatus,
+    EndpointMode, LEVEL_0_2, Network, NetworkAttachment, NetworkId, Payload, PayloadId, PayloadKey,
+    PayloadRef, Protocol, Service, ServiceId, ServiceSpec, Stack, StackService, StackSpec,
+    TaskAddress, Timestamp, UpdateStatus,
 };
 use api::proto::DeployStackReply;
 use api::state::{Op, State, Transaction};
@@ -322,7 +322,7 @@ impl Plan {
         }
         let scheduled = spec.schedule.as_ref().map(|_| "scheduled jobs");
         if let Some(setting) = spec.template.container.guards_setting().or(scheduled)
-            && self.state.level() < api::model::LEVEL_GUARDS
+            && self.state.level() < api::model::LEVEL_0_2
         {
             self.problems.push(format!(
                 "service {name}: {setting}: a manager runs an earlier release; upgrade clusterd on all managers first"
@@ -358,10 +358,10 @@ impl Plan {
 
     /// Leaves out or refuses the settings that a manager of an earlier release would forget.
     fn fit_level(&mut self, spec: &mut ServiceSpec) {
-        if self.state.level() < api::model::LEVEL_RELEASES {
+        if self.state.level() < api::model::LEVEL_0_3 {
             (spec.variables.0, spec.gives_up) = (None, false);
         }
-        if self.state.level() >= LEVEL_GUARDS {
+        if self.state.level() >= LEVEL_0_2 {
             return;
         }
         // Docker's clients send these two unasked.
@@ -420,7 +420,7 @@ impl Plan {
             .tasks_of_service(there.id)
             .filter(|task| task.is_running());
         let mut nodes = tasks.filter_map(|task| self.state.nodes().get(&task.node?));
-        if let Some(old) = nodes.find(|node| node.description.level < api::model::LEVEL_VOLUMES) {
+        if let Some(old) = nodes.find(|node| node.description.level < api::model::LEVEL_0_2_PRE) {
             spec.template
                 .container
                 .mounts

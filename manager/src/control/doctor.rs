@@ -17,6 +17,7 @@ use api::state::State;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use rpc::dialer::was_not_sent;
+use rpc::dialer::{DialError, DialFault};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
@@ -111,7 +112,14 @@ async fn ask(client: &mut MachineClient<Channel>) -> Observation {
     let mut seen = Observation::new(match reply {
         Ok(Ok(facts)) => Answer::Facts(Box::new(facts.into_inner())),
         Ok(Err(status)) if status.code() == Code::Unimplemented => Answer::EarlierRelease,
-        Ok(Err(status)) if was_not_sent(&status) => Answer::Unreachable(reason(&status)),
+        Ok(Err(status)) if was_not_sent(&status) => {
+            match DialError::find(&status, DialFault::Clocks) {
+                Some(DialError { addr, cause, .. }) => {
+                    Answer::ClocksDiffer(format!("{addr} can't be reached: {cause}"))
+                }
+                None => Answer::Unreachable(reason(&status)),
+            }
+        }
         Ok(Err(status)) => Answer::Failed(reason(&status)),
         Err(_) => Answer::Failed(format!("no answer within {} s", EXAMINE_BOUND.as_secs())),
     });

@@ -12,6 +12,7 @@ use api::proto::agent_client::AgentClient;
 use api::proto::{AgentLogsRequest, LogRecord};
 use api::state::State;
 use std::time::{Duration, Instant};
+use support::Backoff;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tonic::{Response, Streaming};
@@ -20,9 +21,7 @@ use tonic::{Response, Streaming};
 const OPEN_BOUND: Duration = Duration::from_secs(5);
 /// The same for a node that is known to be down, so that nobody waits for it.
 const DOWN_BOUND: Duration = Duration::from_secs(1);
-/// Delay of the first reconnection, which doubles up to the maximum.
-const RETRY_FIRST: Duration = Duration::from_millis(200);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+const RETRY: Backoff = Backoff::ms(200, 5_000);
 /// Duration of an interruption that is reported. A restart of clusterd takes less.
 const NOTICE_AFTER: Duration = Duration::from_secs(3);
 
@@ -83,7 +82,7 @@ pub struct LogSource {
     /// Time in milliseconds at which a followed log was opened first.
     opened_at: Option<i64>,
     outage: Option<Outage>,
-    retry: Duration,
+    retry: Backoff,
 }
 
 /// Time without a connection to the node.
@@ -111,7 +110,7 @@ impl LogSource {
             last_ns: None,
             opened_at: None,
             outage: None,
-            retry: RETRY_FIRST,
+            retry: RETRY,
         }
     }
 
@@ -133,10 +132,9 @@ impl LogSource {
                 }
             }
             tokio::select! {
-                () = sleep(self.retry) => {}
+                () = sleep(self.retry.advance()) => {}
                 () = self.tx.closed() => return,
             }
-            self.retry = (self.retry * 2).min(RETRY_MAX);
             if let (None, Some(opened_at)) = (self.last_ns, self.opened_at) {
                 // The log had no line, unless no earlier lines were wanted. All later ones are new.
                 if self.request.tail.take() == Some(0) {
@@ -248,7 +246,7 @@ impl LogSource {
         loop {
             match stream.message().await {
                 Ok(Some(record)) => {
-                    self.retry = RETRY_FIRST;
+                    self.retry = RETRY;
                     // Agents of earlier versions know no positions, and repeat all lines.
                     if record.position.is_empty() && before.is_some_and(|at| record.at_ns <= at) {
                         continue;

@@ -59,6 +59,7 @@ mod volumes;
 mod worker_view;
 
 pub use deploy::{Author, Rollback, plan, rollback};
+pub use repositories::restore_plan::begin as begin_restore;
 pub use services::scaling;
 pub use stacks::removal;
 pub use volumes::moves::begin as begin_move;

@@ -113,7 +113,7 @@ pub fn allocated(
         scheduler::allocate::network(state, spec, &addrs, &routes)?
     };
     let mut spec = spec.clone();
-    if state.level() < api::model::LEVEL_GUARDS {
+    if state.level() < api::model::LEVEL_0_2 {
         spec.docker_form.clear();
     }
     Ok(api::model::Network {

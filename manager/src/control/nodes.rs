@@ -3,7 +3,7 @@
 use super::{Change, Control, lookup, managers, validate, volumes};
 use crate::refusal::{Refusal, propose_status};
 use api::convert;
-use api::model::{Availability, Cluster, LEVEL_GUARDS, Node, NodeId, NodeState, Role};
+use api::model::{Availability, Cluster, LEVEL_0_2, Node, NodeId, NodeState, Role};
 use api::proto::{
     self, ListNodesReply, ListNodesRequest, NodeRow, RemoveNodeReply, RemoveNodeRequest,
     UpdateNodeRequest,
@@ -113,7 +113,7 @@ pub async fn update(control: &Control, request: UpdateNodeRequest) -> Result<pro
                 spec.availability = availability;
             }
             if let Some(name) = &request.name
-                && state.level() >= LEVEL_GUARDS
+                && state.level() >= LEVEL_0_2
             {
                 validate::node_name(name)?;
                 spec.name.clone_from(name);

@@ -4,7 +4,7 @@ use super::{Change, Control, lookup, validate};
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{LEVEL_GUARDS, Meta, Payload, PayloadId, PayloadKind, PayloadSpec};
+use api::model::{LEVEL_0_2, Meta, Payload, PayloadId, PayloadKind, PayloadSpec};
 use api::proto::{
     self, CreatePayloadRequest, ListPayloadsReply, ListPayloadsRequest, PayloadData, PayloadRow,
     ReadConfigRequest, RemovePayloadReply, RemovePayloadRequest, UpdatePayloadRequest,
@@ -99,7 +99,7 @@ pub async fn create(
                     key.kind, key.name
                 )));
             }
-            if spec.is_template && state.level() < LEVEL_GUARDS {
+            if spec.is_template && state.level() < LEVEL_0_2 {
                 return Err(Refusal::first(format!("{key}: templates: {OLD_MANAGER}")));
             }
             let payload = Payload {

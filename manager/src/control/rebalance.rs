@@ -2,7 +2,7 @@
 
 use super::{Change, Control, lookup};
 use crate::refusal::Refusal;
-use api::model::{LEVEL_GUARDS, NodeId, Timestamp};
+use api::model::{LEVEL_0_2, NodeId, Timestamp};
 use api::proto::{PlannedMove, RebalanceReply, RebalanceRequest};
 use api::state::State;
 use scheduler::rebalance::{self, Pinned};
@@ -21,7 +21,7 @@ fn plan(
     request: &RebalanceRequest,
     at: Timestamp,
 ) -> Result<Change<RebalanceReply>, Refusal> {
-    if state.level() < LEVEL_GUARDS {
+    if state.level() < LEVEL_0_2 {
         return Err(Refusal::first(
             "a manager of an earlier release can't continue a rebalance; upgrade clusterd on all managers",
         ));

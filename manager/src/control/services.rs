@@ -3,8 +3,9 @@
 use super::{Change, Control, deploy, images, lookup, shortage, validate};
 use crate::refusal::Refusal;
 use api::convert;
+use api::model::Reason;
 use api::model::{
-    LEVEL_GUARDS, Service, ServiceId, StackService, Timestamp, UpdateState, UpdateStatus,
+    LEVEL_0_2, Service, ServiceId, StackService, Timestamp, UpdateState, UpdateStatus,
 };
 use api::proto::{
     self, ListServicesReply, ListServicesRequest, PutServiceRequest, RemoveServiceReply,
@@ -146,7 +147,7 @@ pub async fn put(control: &Control, request: PutServiceRequest) -> Result<proto:
 
 /// Refuses the update of a client that has read a service without its routes, its schedule or its volume plugins.
 fn check_client_level(state: &State, name: &str, level: u32) -> Result<(), Refusal> {
-    let Some(service) = state.service_by_name(name).filter(|_| level < LEVEL_GUARDS) else {
+    let Some(service) = state.service_by_name(name).filter(|_| level < LEVEL_0_2) else {
         return Ok(());
     };
     let spec = &service.spec;
@@ -171,7 +172,7 @@ pub async fn rollback(
             let update = UpdateStatus {
                 state: UpdateState::RollingBack,
                 started_at: at,
-                message: api::findings::ROLLBACK_REQUESTED.into(),
+                message: Reason::RollbackRequested.to_string(),
                 ..UpdateStatus::default()
             };
             let op = scheduler::rollback(state, &service, update).map_err(Refusal::first);

@@ -4,7 +4,7 @@ use super::deploy_images::Resolved;
 use super::services::task_ids;
 use super::{Change, Control, actor, deploy, lookup};
 use crate::refusal::Refusal;
-use api::model::{LEVEL_GUARDS, ServiceMode, StackSpec};
+use api::model::{LEVEL_0_2, ServiceMode, StackSpec};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
     RemoveStackRequest, StackRow,
@@ -87,7 +87,7 @@ pub(super) fn check_client_level(
     level: u32,
 ) -> Result<(), Refusal> {
     let mut wanted = stack.services.values();
-    if level >= LEVEL_GUARDS || wanted.any(|service| !service.spec.routes.is_empty()) {
+    if level >= LEVEL_0_2 || wanted.any(|service| !service.spec.routes.is_empty()) {
         return Ok(());
     }
     let mut services = state.services_of_stack(&stack.name);

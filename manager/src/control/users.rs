@@ -4,7 +4,7 @@ use super::{Change, Control, lookup, validate};
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{Account, AccountRole, LEVEL_GUARDS, PasswordHash, Timestamp};
+use api::model::{Account, AccountRole, LEVEL_0_2, PasswordHash, Timestamp};
 use api::proto::{
     self, AddUserRequest, Done, ListUsersReply, ListUsersRequest, RemoveUserRequest,
     UpdateUserRequest, UserRow,
@@ -172,7 +172,7 @@ fn stacks(role: AccountRole, names: &[String]) -> Result<Vec<String>, Refusal> {
 }
 
 fn check_room(state: &State, name: &str) -> Result<(), Refusal> {
-    if state.level() < LEVEL_GUARDS {
+    if state.level() < LEVEL_0_2 {
         return Err(Refusal::first(format!("user {name}: {OLD_MANAGER}")));
     }
     if state.record::<Account>(name).is_some() {
@@ -243,7 +243,7 @@ mod tests {
         let mut state = State::new();
         let code = |state: &State, name| check_room(state, name).map_err(|refusal| refusal.code);
         assert_eq!(code(&state, "u0"), Err(Code::FailedPrecondition));
-        apply(&mut state, vec![Op::RaiseLevel(LEVEL_GUARDS)]);
+        apply(&mut state, vec![Op::RaiseLevel(LEVEL_0_2)]);
         assert_eq!(code(&state, "u0"), Ok(()));
         let all = (0..USERS_MAX).map(|n| state.put_record(&format!("u{n}"), Account::default()));
         let all = all.collect();

@@ -384,7 +384,7 @@ pub(super) mod tests {
     #[test]
     fn events_name_the_actor_and_have_the_time_of_their_transaction() {
         let mut state = state_of(vec![
-            Op::RaiseLevel(api::model::LEVEL_GUARDS),
+            Op::RaiseLevel(api::model::LEVEL_0_2),
             Op::CreateNode(Box::new(testing::node(1, "node1"))),
         ]);
         let label = |state: &State, value: &str| {

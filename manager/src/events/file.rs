@@ -87,7 +87,7 @@ impl EventFile {
         self.bytes = None;
         let mut content = HEADER.to_vec();
         self.encode(events, &mut content)?;
-        let options = atomic_file::Options::DURABLE.mode(0o600);
+        let options = support::atomic_file::Options::DURABLE.mode(0o600);
         options.write(&self.path, &content)?;
         self.bytes = Some(content.len());
         Ok(())

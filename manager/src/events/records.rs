@@ -110,7 +110,7 @@ mod tests {
     use super::super::describe::tests::told;
     use super::*;
     use crate::testing::state_of;
-    use api::model::{AcmeFailure, LEVEL_GUARDS};
+    use api::model::{AcmeFailure, LEVEL_0_2};
     use api::state::{Op, State};
 
     fn put<T: RecordContent>(state: &mut State, name: &str, content: T) -> Vec<String> {
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn bookkeeping_has_no_events() {
-        let state = &mut state_of(vec![Op::RaiseLevel(LEVEL_GUARDS)]);
+        let state = &mut state_of(vec![Op::RaiseLevel(LEVEL_0_2)]);
         let mut account = Account::default();
         let created = put(state, "ann", account.clone());
         assert_eq!(created, ["user created ann viewer"]);

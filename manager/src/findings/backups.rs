@@ -5,9 +5,9 @@ use crate::findings::volumes::Volumes;
 use crate::lookup;
 use api::convert;
 use api::model::{
-    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_GUARDS, LEVEL_RELEASES,
-    NodeId, NodeState, PAUSE_MAX_MS, Repository, RestoreStep, STOPPED_MAX_MS, Severity, StackSpec,
-    Subject, SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
+    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_0_2, LEVEL_0_3, NodeId,
+    NodeState, PAUSE_MAX_MS, Repository, RestoreStep, STOPPED_MAX_MS, Severity, StackSpec, Subject,
+    SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
 };
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
@@ -53,7 +53,7 @@ pub(crate) fn add_to_rows(state: &State, now: Timestamp, rows: &mut [VolumeRow])
 }
 
 /// Returns the reason why a restore waits: a node is down, or the switch fails.
-pub(crate) fn restore_wait(state: &State, volume: &ClusterVolume) -> Option<String> {
+pub fn restore_wait(state: &State, volume: &ClusterVolume) -> Option<String> {
     let restore = volume.restoring()?;
     let to = state.nodes().get(&restore.to)?;
     if restore.step == RestoreStep::Switching && to.status.state == NodeState::Down {
@@ -228,9 +228,9 @@ fn late(
     }
     let node = state.nodes().get(&copy.node);
     let level = if copy.policy.options.dump.is_empty() {
-        LEVEL_GUARDS
+        LEVEL_0_2
     } else {
-        LEVEL_RELEASES
+        LEVEL_0_3
     };
     if node.is_some_and(|node| node.description.feature_level() < level) {
         return Some((format!("{title} gets no backups"), obstacle()?));
@@ -380,7 +380,7 @@ pub(crate) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<String>, Vec<St
         };
         problems.extend(plugin_refusal(state, &name).map(|reason| format!("x-backup: {reason}")));
         if !policy.options.dump.is_empty() {
-            if state.level() < LEVEL_RELEASES {
+            if state.level() < LEVEL_0_3 {
                 problems.insert("dump in x-backup: a manager runs an earlier release; upgrade clusterd on all managers first".into());
             }
             let writers = backups::writers(&observed, &name).into_iter();

@@ -77,6 +77,8 @@ pub(crate) enum Answer {
     Failed(String),
     /// There is no connection, for this reason.
     Unreachable(String),
+    /// There is no connection, because a certificate isn't valid at the time of one side.
+    ClocksDiffer(String),
 }
 
 /// Outcome of a node's probes.
@@ -108,7 +110,10 @@ impl Observation {
     }
 
     pub fn is_reachable(&self) -> bool {
-        !matches!(self.answer, Answer::Unreachable(_))
+        !matches!(
+            self.answer,
+            Answer::Unreachable(_) | Answer::ClocksDiffer(_)
+        )
     }
 }
 

@@ -4,7 +4,6 @@ use super::{Answer, Observation, Survey, clocks, few, names, of_machine, subject
 use api::model::Severity::{Fault, Warning};
 use api::model::{Finding, FindingKind as Kind, Node, NodeState, Role, Subject};
 use api::proto::{MachineFacts, PortUse};
-use rpc::dialer::CLOCKS;
 use std::collections::BTreeMap;
 
 /// Duration of a disk sync above which a warning appears, microseconds. Every change waits for a sync.
@@ -148,7 +147,7 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
 fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> {
     let (object, examiner) = (subject(node), survey.examiner_name());
     let (name, port) = (&object.name, format!("{}/tcp", node.port));
-    let Answer::Unreachable(why) = &seen.answer else {
+    let (Answer::Unreachable(why) | Answer::ClocksDiffer(why)) = &seen.answer else {
         let severity = match node.status.state {
             _ if seen.has_session => return None,
             NodeState::Ready => return None,
@@ -160,8 +159,8 @@ fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> 
         let cure = format!("run `clusterctl doctor` on {name}, which shows the reason");
         return Some(object.finding(severity, Kind::NoSession, cause, cure));
     };
-    if let Some(why) = why.strip_suffix(CLOCKS) {
-        let cause = format!("from {examiner}, {}", why.trim_end_matches([';', ' ']));
+    if let Answer::ClocksDiffer(_) = seen.answer {
+        let cause = format!("from {examiner}, {why}");
         let cure = format!("compare `date -u` on both machines, and {}", clocks::CURE);
         return Some(object.finding(Fault, Kind::Clock, cause, cure));
     }
@@ -203,7 +202,7 @@ fn left_out(node: &Node, seen: &Observation) -> Option<Finding> {
             format!("the call failed ({why})"),
             "run `clusterctl doctor` on it",
         ),
-        Answer::Unreachable(_) => (
+        Answer::Unreachable(_) | Answer::ClocksDiffer(_) => (
             "it can't be reached".into(),
             "repeat this command when it can",
         ),

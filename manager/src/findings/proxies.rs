@@ -2,8 +2,7 @@
 
 use crate::leader::proxies::serving_nodes;
 use api::model::{
-    Finding, FindingKind, LEVEL_GUARDS, Node, NodeState, RouteFailure, Severity, Subject,
-    SubjectKind,
+    Finding, FindingKind, LEVEL_0_2, Node, NodeState, RouteFailure, Severity, Subject, SubjectKind,
 };
 use api::state::State;
 use scheduler::routes::{is_manager, networks};
@@ -34,7 +33,7 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
     });
     let old = state.nodes().values().filter(|node| {
         is_ready(node)
-            && node.description.feature_level() < LEVEL_GUARDS
+            && node.description.feature_level() < LEVEL_0_2
             && state.route_settings().constraints.is_empty()
     });
     let old = old.map(|node| {

@@ -1,11 +1,12 @@
 //! Checks each repository daily. The state has the result.
 
 use super::{Due, History, Next, Outcome, Rules, Work};
-use crate::leader::repositories::{Session, find, printable};
+use crate::leader::repositories::{Session, find};
 use crate::leader::{Change, Leader};
-use api::model::{LEVEL_RELEASES, Repository, RepositoryCheck, Timestamp};
+use api::model::{LEVEL_0_3, Repository, RepositoryCheck, Timestamp};
 use api::proto::{CheckRequest, RepositoryReport};
 use api::state::{Event, Op, State};
+use api::text::printable;
 use rpc::auth::Principal;
 use tonic::Status;
 
@@ -41,7 +42,7 @@ pub(super) struct Job(String);
 impl Rules for Job {
     fn due(state: &State, now: Timestamp) -> Due<Self> {
         let all = state.repositories();
-        let due = (all.values()).filter(|it| state.level() >= LEVEL_RELEASES && is_due(it, now));
+        let due = (all.values()).filter(|it| state.level() >= LEVEL_0_3 && is_due(it, now));
         Due {
             next_at: (!all.is_empty()).then_some(Timestamp(now.0.saturating_add_unsigned(LOOK_MS))),
             ..Due::new(due.map(|it| Self(it.name.clone())))
@@ -118,7 +119,7 @@ pub(crate) fn noted(state: &State, name: &str, check: RepositoryCheck) -> Option
     let old = state
         .repositories()
         .get(name)
-        .filter(|_| state.level() >= LEVEL_RELEASES)?;
+        .filter(|_| state.level() >= LEVEL_0_3)?;
     Some(Op::PutRepository(Box::new(Repository {
         checked: Some(after(old.checked.as_ref(), check)),
         ..Repository::clone(old)

@@ -4,12 +4,12 @@
 //! has pure [`Rules`] and a thin [`Work`]. The pure [`Agenda`] applies the rules, and `runner` does the waiting.
 
 mod agenda;
-pub(crate) mod backups;
+pub mod backups;
 pub(crate) mod checks;
 mod failure;
 pub mod moves;
 mod progress;
-pub(crate) mod restores;
+pub mod restores;
 mod runner;
 pub(crate) mod spares;
 pub mod standbys;

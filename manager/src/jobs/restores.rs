@@ -1,17 +1,18 @@
 //! The steps of restores that need a node: the download and the switch.
 
 use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
-use crate::leader::repositories::{Session, able_node, check_release, client, find, printable};
+use crate::leader::repositories::{Session, able_node, check_release, client, find};
 use crate::leader::{Leader, failed_on};
 use crate::lookup;
 use api::convert::id_bytes;
 use api::model::{
-    ClusterVolume, CopyId, RestoreStep, Timestamp, VolumeRestore, data_title, is_folder,
+    ClusterVolume, CopyId, Node, RestoreStep, Timestamp, VolumeRestore, data_title, is_folder,
 };
 use api::proto::{FillRequest, RepositoryReport, RestoredCopy, SwitchRequest};
 use api::state::{Event, Op, State};
-use scheduler::volumes::{Observed, observe, put, restores};
-use std::collections::BTreeSet;
+use api::text::printable;
+use scheduler::volumes::{observe, put, restores};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tonic::Status;
 
@@ -34,8 +35,11 @@ pub(crate) struct RestoreProgress {
 }
 
 /// A step of a restore. That of an ended one removes its result from the state.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Job(CopyId, RestoreStep);
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Job(pub CopyId, pub RestoreStep);
+
+/// Names of replaced data, by its volume.
+pub type Kept = BTreeMap<String, String>;
 
 /// A restore and its new copies.
 type Restore = (VolumeRestore, Vec<RestoredCopy>);
@@ -73,6 +77,65 @@ impl Rules for Job {
     }
 }
 
+impl Job {
+    /// Returns the transaction after a successful attempt. `kept` has the new names of the data that a switch has replaced.
+    #[must_use]
+    pub fn complete(&self, state: &State, now: Timestamp, kept: &Kept) -> Vec<Op> {
+        let (&Self(id, step), observed) = (self, observe(state));
+        let mut all = restores::volumes_of(observed.volumes.values(), id).peekable();
+        let node = all.peek().and_then(|(_, it)| state.nodes().get(&it.to));
+        let changed = match (step, node) {
+            (RestoreStep::Filling, _) => restores::enter(&observed, id, RestoreStep::Stopping, ""),
+            (RestoreStep::Switching, None) => Vec::new(),
+            (RestoreStep::Switching, Some(node)) => {
+                restores::finish(&observed, (id, node), now, |volume, restore| {
+                    former_data(volume, restore, node, kept.get(&volume.name))
+                })
+            }
+            // The node deletes unused files by itself.
+            _ => Vec::from_iter(all.map(|(volume, _)| ClusterVolume {
+                last_restore: None,
+                ..volume.clone()
+            })),
+        };
+        changed.into_iter().map(put).collect()
+    }
+
+    /// Returns the transaction that stores the error of a switch: the services are down, so `status` needs the cause.
+    #[must_use]
+    pub fn note_failure(&self, state: &State, failure: &Failure) -> Vec<Op> {
+        #[cfg(feature = "sabotage")]
+        if api::sabotage::has(api::sabotage::Bug::FailedSwitchIsSilent) {
+            return Vec::new();
+        }
+        let noted = restores::note_failed_switch(&observe(state), self.0, &failure.text);
+        noted.into_iter().map(put).collect()
+    }
+}
+
+/// Returns the sentence that says where a restore has left a volume's data.
+fn former_data(
+    volume: &ClusterVolume,
+    restore: &VolumeRestore,
+    node: &Node,
+    kept: Option<&String>,
+) -> String {
+    let kept = kept.map(|name| printable(name));
+    let here = (kept.as_ref())
+        .map(|name| format!("as {} on node {}", data_title(name), lookup::name(node)));
+    let former = restore.from.filter(|from| *from != node.id);
+    let former = former.and_then(|from| volume.copy_on(from));
+    let there = former.map(|copy| format!("on node {}, if it still has it", copy.hostname));
+    let places = Vec::from_iter(here.into_iter().chain(there)).join(", and ");
+    if places.is_empty() {
+        return places;
+    }
+    let cure = kept.filter(|name| !is_folder(name));
+    let cure = cure.map(|name| format!(" `clusterctl volume restore {name}` puts it back."));
+    let (title, cure) = (data_title(&volume.name), cure.unwrap_or_default());
+    format!("The former data of {title} is kept {places}.{cure}")
+}
+
 impl Work for Job {
     fn matters(event: &Event, _: bool) -> bool {
         matches!(event, Event::Volume(..))
@@ -83,18 +146,27 @@ impl Work for Job {
         let restore = read(&state, id, step).ok_or_else(Failure::outdated)?;
         drop(state);
         let result = match step {
-            RestoreStep::Filling => fill(leader, restore).await,
+            RestoreStep::Filling => fill(leader, restore).await.map(|()| Kept::new()),
             RestoreStep::Switching => switch(leader, restore).await,
-            _ => return forget(leader, id).await,
+            _ => {
+                tokio::time::sleep(RESULT_TIME).await;
+                Ok(Kept::new())
+            }
         };
-        let Err(mut failure) = result else {
-            return Ok(());
+        let mut failure = match result {
+            Ok(kept) => {
+                let stored = leader.commit(|state, now| self.complete(state, now, &kept));
+                return stored.await.map_err(Failure::passing);
+            }
+            Err(failure) => failure,
         };
         failure.text = printable(&failure.text);
         if step == RestoreStep::Switching && failure.cause != Cause::Refused {
-            // The services are down, so `status` needs the cause. The next attempt stores it if this one can't.
-            let note = |it: &Observed<'_>| restores::note_failed_switch(it, id, &failure.text);
-            store(leader, note).await.ok();
+            // The next attempt stores it if this one can't.
+            (leader
+                .commit(|state, _| self.note_failure(state, &failure))
+                .await)
+                .ok();
         }
         leader.restores.update(id, |progress| {
             failure.has_progressed = progress.trouble.is_empty();
@@ -102,12 +174,6 @@ impl Work for Job {
         });
         Err(failure)
     }
-}
-
-/// Stores changed volumes. No error of it undoes the restore.
-async fn store(leader: &Leader, change: impl Fn(&Observed<'_>) -> Vec<ClusterVolume>) -> Outcome {
-    let ops = |state: &State, _| change(&observe(state)).into_iter().map(put).collect();
-    leader.commit(ops).await.map_err(Failure::passing)
 }
 
 /// Returns a restore if it is in this step.
@@ -147,14 +213,10 @@ async fn fill(leader: &Leader, (restore, copies): Restore) -> Outcome {
     };
     session.follow(call, show).await?;
     (leader.restores).update(id, |progress| *progress = RestoreProgress::default());
-    store(leader, |it| {
-        restores::enter(it, id, RestoreStep::Stopping, "")
-    })
-    .await
+    Ok(())
 }
 
-async fn switch(leader: &Leader, (restore, copies): Restore) -> Outcome {
-    let id = restore.id;
+async fn switch(leader: &Leader, (restore, copies): Restore) -> Result<Kept, Failure> {
     let node = leader.local.handle.read(|it| able_node(it, restore.to));
     let node = node.map_err(Failure::passing)?;
     let request = SwitchRequest {
@@ -174,35 +236,7 @@ async fn switch(leader: &Leader, (restore, copies): Restore) -> Outcome {
             })
         })
         .await;
-    let place = |volume: &ClusterVolume, restore: &VolumeRestore| {
-        let here = kept.get(&volume.name).map(|name| {
-            let title = data_title(&printable(name));
-            format!("as {title} on node {}", lookup::name(&node))
-        });
-        let former = restore.from.filter(|from| *from != node.id);
-        let former = former.and_then(|from| volume.copy_on(from));
-        let there = former.map(|copy| format!("on node {}, if it still has it", copy.hostname));
-        let places: Vec<String> = here.into_iter().chain(there).collect();
-        match places.is_empty() {
-            true => String::new(),
-            false => format!(
-                "The former data of {} is kept {}.{}",
-                data_title(&volume.name),
-                places.join(", and "),
-                (kept.get(&volume.name).filter(|name| !is_folder(name))).map_or_else(
-                    String::new,
-                    |name| format!(
-                        " `clusterctl volume restore {}` puts it back.",
-                        printable(name)
-                    )
-                )
-            ),
-        }
-    };
-    store(leader, |it| {
-        restores::finish(it, (id, &node), rpc::now(), place)
-    })
-    .await
+    Ok(kept.into_iter().collect())
 }
 
 /// Lets the node take an incomplete switch back.
@@ -230,19 +264,6 @@ pub(crate) async fn undo_switch(leader: &Leader, id: CopyId) -> Result<(), Statu
         })
         .await;
     Ok(())
-}
-
-/// Removes the result from the state. The node deletes unused files by itself.
-async fn forget(leader: &Leader, id: CopyId) -> Outcome {
-    tokio::time::sleep(RESULT_TIME).await;
-    store(leader, |observed| {
-        let all = restores::volumes_of(observed.volumes.values(), id);
-        Vec::from_iter(all.map(|(volume, _)| ClusterVolume {
-            last_restore: None,
-            ..volume.clone()
-        }))
-    })
-    .await
 }
 
 #[cfg(test)]

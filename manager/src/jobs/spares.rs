@@ -5,7 +5,7 @@ use crate::images::origin::{Trust, tagged_at};
 use crate::leader::{Leader, failed_on};
 use crate::lookup::are_workers_strict;
 use api::model::{
-    Availability, ContainerSpec, LEVEL_VOLUMES, Node, NodeId, NodeState, Role, TaskTemplate,
+    Availability, ContainerSpec, LEVEL_0_2_PRE, Node, NodeId, NodeState, Role, TaskTemplate,
     Timestamp,
 };
 use api::proto::{self, FilesRequest};
@@ -79,7 +79,7 @@ fn candidates<'s>(state: &'s State, holders: &[Arc<Node>]) -> Vec<&'s Node> {
     nodes.retain(|node| {
         node.status.state == NodeState::Ready
             && (node.cert.role == Role::Manager || !are_workers_strict(state))
-            && node.description.level >= LEVEL_VOLUMES
+            && node.description.level >= LEVEL_0_2_PRE
             && holders.iter().all(|holder| holder.id != node.id)
     });
     nodes.sort_by_key(|node| {

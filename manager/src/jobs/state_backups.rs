@@ -144,7 +144,7 @@ async fn remove(paths: Vec<String>) {
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("/"));
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    atomic_file::Options::DURABLE
+    support::atomic_file::Options::DURABLE
         .mode(0o600)
         .read_back()
         .write(path, bytes)

@@ -1,7 +1,7 @@
 //! Text that names the user behind a change in the cluster's events. Pure.
 
 use crate::lookup;
-use api::model::LEVEL_GUARDS;
+use api::model::LEVEL_0_2;
 use api::state::{Op, State};
 use rpc::auth::{Principal, User, Via};
 
@@ -10,12 +10,13 @@ const NAME_MAX: usize = 80;
 
 /// Returns the operation that names a user. Returns `None` for the cluster's own work, and while a manager couldn't read it.
 pub fn op(state: &State, principal: &Principal) -> Option<Op> {
-    let is_readable = state.level() >= LEVEL_GUARDS;
+    let is_readable = state.level() >= LEVEL_0_2;
     is_readable.then(|| text(state, principal))?.map(Op::Actor)
 }
 
 /// Returns the text that names a user, or `None` for the cluster's own work.
 pub fn text(state: &State, principal: &Principal) -> Option<String> {
+    let printable = |name: &str| api::text::printable_within(name, NAME_MAX);
     let user = match (&principal.user, &principal.login) {
         (User::Node | User::Anonymous, _) => return None,
         (User::Account(name), _) => return Some(format!("{} (dashboard user)", printable(name))),
@@ -30,13 +31,6 @@ pub fn text(state: &State, principal: &Principal) -> Option<String> {
         Via::Dashboard => "dashboard",
     };
     Some(format!("{user}{} ({via})", place.unwrap_or_default()))
-}
-
-fn printable(name: &str) -> String {
-    let chars = name.chars().take(NAME_MAX);
-    chars
-        .map(|c| if c.is_control() { '?' } else { c })
-        .collect()
 }
 
 #[cfg(test)]
@@ -54,7 +48,7 @@ mod tests {
         };
         assert_eq!(op(&state, &local), None);
         let node = Op::CreateNode(Box::new(node(1, "node1")));
-        apply(&mut state, vec![node, Op::RaiseLevel(LEVEL_GUARDS)]);
+        apply(&mut state, vec![node, Op::RaiseLevel(LEVEL_0_2)]);
         let named = Principal {
             login: Some("ann".into()),
             ..local.clone()
@@ -63,7 +57,7 @@ mod tests {
             user: User::Certificate(format!("CN=\u{1b}{}", "é".repeat(5_000))),
             ..local.clone().through(Via::DockerApi)
         };
-        let long = format!("CN=?{} on node1 (Docker API)", "é".repeat(NAME_MAX - 4));
+        let long = format!("CN= {} on node1 (Docker API)", "é".repeat(NAME_MAX - 4));
         let account = Principal::of_account("bob", AccountRole::Admin, &[]);
         for (principal, expected) in [
             (local, "uid 1234 on node1 (clusterctl)"),

@@ -3,7 +3,7 @@
 use super::Leader;
 use crate::lookup;
 use crate::refusal::{Refusal, reason};
-use api::model::{LEVEL_VOLUMES, Node, NodeId, NodeState, Role};
+use api::model::{LEVEL_0_2_PRE, Node, NodeId, NodeState, Role};
 use api::proto::Digests;
 use api::proto::data_client::DataClient;
 use api::state::State;
@@ -38,7 +38,7 @@ pub fn data_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
         .ok_or_else(|| Refusal::first("the volume's node was removed; see `clusterctl status`"))?;
     let problem = match node.status.state {
         NodeState::Down => "is down; start it first",
-        _ if node.description.level < LEVEL_VOLUMES => {
+        _ if node.description.level < LEVEL_0_2_PRE => {
             "runs an earlier release; upgrade clusterd there"
         }
         _ => return Ok(node.clone()),

@@ -6,18 +6,17 @@ use super::{Leader, address, failed_on};
 use crate::lookup;
 use crate::refusal::Refusal;
 use api::convert::id_bytes;
-use api::model::{CopyId, LEVEL_GUARDS, LEVEL_RELEASES, Node, NodeId, NodeState, Repository};
+use api::model::{CopyId, LEVEL_0_2, LEVEL_0_3, Node, NodeId, NodeState, Repository};
 use api::proto::repositories_client::RepositoriesClient;
 use api::proto::{Done, FolderLoan, RepositoryAccess, RepositoryReport, VolumeSnapshot};
 use api::state::State;
+use api::text::printable;
 use std::sync::Arc;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 /// Maximum size of a node's reply, bytes. It holds about 100,000 snapshots.
 const REPLY_BYTES_MAX: usize = 32 << 20;
-/// Maximum length of a node's text that is stored or shown.
-const TEXT_CHARS_MAX: usize = 1_000;
 
 /// Finds a repository by its name.
 pub(crate) fn find(state: &State, name: &str) -> Result<Arc<Repository>, Refusal> {
@@ -56,7 +55,7 @@ pub fn able_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
     let node = node.ok_or_else(|| Refusal::first("the node was removed"))?;
     let problem = match node.status.state {
         NodeState::Down => "is down; start it first",
-        _ if node.description.level < LEVEL_GUARDS => {
+        _ if node.description.level < LEVEL_0_2 => {
             "runs an earlier release; upgrade clusterd there"
         }
         _ => return Ok(node.clone()),
@@ -68,9 +67,9 @@ pub fn able_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
 /// Refuses a call that needs this release on a node, and on all managers.
 pub fn check_release(state: &State, node: NodeId) -> Result<(), Refusal> {
     let node = able_node(state, node)?;
-    let old = match node.description.level < LEVEL_RELEASES {
+    let old = match node.description.level < LEVEL_0_3 {
         true => format!("node {}", lookup::name(&node)),
-        false if state.level() < LEVEL_RELEASES => "a manager".into(),
+        false if state.level() < LEVEL_0_3 => "a manager".into(),
         false => return Ok(()),
     };
     Err(Refusal::first(format!(
@@ -188,10 +187,4 @@ impl Session {
 pub fn client(leader: &Leader, node: &Node) -> RepositoriesClient<Channel> {
     RepositoriesClient::new(leader.local.dialer.unshared(&address(node), node.id))
         .max_decoding_message_size(REPLY_BYTES_MAX)
-}
-
-/// Returns a text of a node as one line of limited length.
-pub fn printable(text: &str) -> String {
-    let shown = |c: char| if c.is_control() { ' ' } else { c };
-    text.chars().take(TEXT_CHARS_MAX).map(shown).collect()
 }

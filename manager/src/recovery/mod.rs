@@ -21,7 +21,7 @@ use futures_util::future::{BoxFuture, join_all};
 use raft_store::recover::{self, NewStore};
 use raft_store::{DataKey, OpenError, Peer};
 use rpc::certificate::GRACE_MS;
-use rpc::dialer::{Dialer, NO_MANAGER};
+use rpc::dialer::{DialError, DialFault, Dialer, root_cause};
 use rpc::identity::{Identity, Material};
 use rpc::tls::{Tls, TlsError};
 use std::collections::BTreeMap;
@@ -155,8 +155,10 @@ pub async fn who_answers(
         match timeout(PROBE_BOUND, fence::answer(dialer.manager(addr))).await {
             Ok(Answer::Here | Answer::Refused(_)) => Some(addr.clone()),
             // The machine is a worker now, and has to join again.
-            Ok(Answer::Silence(why)) if why.contains(NO_MANAGER) => None,
-            Ok(Answer::Silence(why)) => Some(format!("{addr} ({why})")),
+            Ok(Answer::Silence(why)) if DialError::find(&why, DialFault::NoManager).is_some() => {
+                None
+            }
+            Ok(Answer::Silence(why)) => Some(format!("{addr} ({})", root_cause(&why))),
             Err(_) => Some(format!("{addr} (it is slow)")),
         }
     });

@@ -16,6 +16,7 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+use support::Backoff;
 use tokio::{
     sync::watch,
     task::JoinHandle,
@@ -27,8 +28,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait of a caller for the companion.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// First and longest pause between two starts of companions that keep failing.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::ms(100, 10_000);
 
 /// Entries by key, each with true if the daemon serves its sockets itself.
 type Entries = BTreeMap<String, (Arc<Entry>, bool)>;
@@ -235,7 +235,7 @@ struct Supervisor {
 
 impl Supervisor {
     async fn run<S: Service>(mut self) {
-        let (mut backoff, mut last_failure) = (Duration::ZERO, Instant::now());
+        let (mut backoff, mut last_failure) = (None, Instant::now());
         loop {
             let (entries, revision) = {
                 let desired = self.desired.borrow_and_update();
@@ -246,14 +246,13 @@ impl Supervisor {
                 done.unwrap_or_else(|elapsed| Err(Error::io("waiting for it")(elapsed.into())));
             if let Err(error) = done {
                 tracing::warn!(%error, "{} has failed; starting it again", S::NAME);
-                if last_failure.elapsed() > 2 * BACKOFF_MAX {
-                    backoff = Duration::ZERO;
+                match &mut backoff {
+                    Some(backoff) if last_failure.elapsed() <= 2 * BACKOFF.longest() => {
+                        sleep(Backoff::advance(backoff)).await
+                    }
+                    _ => backoff = Some(BACKOFF),
                 }
-                sleep(backoff).await;
-                (backoff, last_failure) = (
-                    (backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX),
-                    Instant::now(),
-                );
+                last_failure = Instant::now();
                 continue;
             }
             self.applied.send_replace(revision);

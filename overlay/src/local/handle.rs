@@ -345,7 +345,9 @@ impl LocalNetworks {
             self.wait_for_overlay(&net).await?;
         }
         let path = self.netns(&net.id).with_extension("json");
-        let save = || atomic_file::Options::UNTIL_REBOOT.write(&path, &serde_json::to_vec(&*net)?);
+        let save = || {
+            support::atomic_file::Options::UNTIL_REBOOT.write(&path, &serde_json::to_vec(&*net)?)
+        };
         save().map_err(Error::io(format!("writing {}", path.display())))
     }
 

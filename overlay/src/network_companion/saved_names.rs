@@ -47,7 +47,7 @@ fn save(path: &Path, networks: &Networks) -> io::Result<()> {
             _ => Ok(()),
         };
     }
-    atomic_file::Options::UNTIL_REBOOT
+    support::atomic_file::Options::UNTIL_REBOOT
         .mode(0o600)
         .write(path, &serde_json::to_vec(networks)?)
 }

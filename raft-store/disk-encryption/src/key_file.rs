@@ -106,7 +106,7 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 /// because it may contain an outdated key.
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let before = OpenOptions::new().write(true).open(path).ok();
-    let private = atomic_file::Options::DURABLE.mode(0o600);
+    let private = support::atomic_file::Options::DURABLE.mode(0o600);
     private
         .write(path, bytes)
         .map_err(|error| path_error(error, "write", path))?;
@@ -144,9 +144,13 @@ impl KeyFile {
     /// # Errors
     /// When the file can't be read, is damaged, or has a newer format.
     pub fn open(path: &Path) -> io::Result<KeyFileState> {
-        match fs::remove_file(atomic_file::draft_of(path)) {
+        match fs::remove_file(support::atomic_file::draft_of(path)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(path_error(error, "remove", &atomic_file::draft_of(path)));
+                return Err(path_error(
+                    error,
+                    "remove",
+                    &support::atomic_file::draft_of(path),
+                ));
             }
             _ => {}
         }
@@ -348,9 +352,9 @@ mod tests {
         fs::hard_link(&path, &other_name).unwrap();
         file.follow(1, Some(&[1; KEY])).unwrap();
         assert_eq!(fs::read(&other_name).unwrap(), vec![0; former.len()]);
-        fs::write(atomic_file::draft_of(&path), "half").unwrap();
+        fs::write(support::atomic_file::draft_of(&path), "half").unwrap();
         locked(&path);
-        assert!(!atomic_file::draft_of(&path).exists());
+        assert!(!support::atomic_file::draft_of(&path).exists());
         fs::remove_file(&other_name).unwrap();
         fs::hard_link(&path, &other_name).unwrap();
         remove(&path).unwrap();
@@ -385,9 +389,9 @@ mod tests {
         let (dir, path) = temporary();
         let file = KeyFile::create(&path).unwrap();
         // The temporary file can't be created.
-        fs::create_dir(atomic_file::draft_of(&path)).unwrap();
+        fs::create_dir(support::atomic_file::draft_of(&path)).unwrap();
         assert!(file.follow(1, Some(&[1; KEY])).is_err());
-        fs::remove_dir(atomic_file::draft_of(&path)).unwrap();
+        fs::remove_dir(support::atomic_file::draft_of(&path)).unwrap();
         assert!(!file.needs_unlock_key() && !open(&path).needs_unlock_key());
         drop(dir);
     }

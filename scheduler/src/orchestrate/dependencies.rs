@@ -9,6 +9,7 @@
 //! | any other | nothing, so a dependency that fails later stops nothing |
 
 use crate::view::{Condition, TaskView, is_live};
+use api::model::Reason;
 use api::model::{
     ClusterSpec, Dependency, DependencyCondition, NodeState, START_ORDER_MS, Service, Task,
     TaskState, Timestamp,
@@ -122,7 +123,7 @@ pub(crate) fn message(awaited: &Dependency) -> String {
         DependencyCondition::Healthy => "become healthy",
         DependencyCondition::Completed => "complete",
     };
-    format!("waits for service {} to {what}", awaited.service)
+    format!("{} {} to {what}", Reason::AwaitsService, awaited.service)
 }
 
 /// Returns true if a task shows that its service has started. Tasks that are about to be removed don't count: otherwise

@@ -6,10 +6,10 @@
 use api::model::{
     CRASH_LOOP_MS, RestartCondition, RestartPolicy, ServiceSpec, Task, TaskState, Timestamp,
 };
+use support::Backoff;
 
-/// Delay before the first restart, ms. Doubles with each quick end.
-const BACKOFF_FIRST_MS: u64 = 100;
-const BACKOFF_MAX_MS: u64 = 5_000;
+/// Delays of the restarts after quick ends.
+const BACKOFF: Backoff = Backoff::ms(100, 5_000);
 /// Number of quick ends in a row that reach the greatest delay: 100, 200, 400, 800, 1600, 3200, 5000.
 const BACKOFF_STEPS: usize = 7;
 /// A task that lived this long, ms, resets the backoff.
@@ -155,8 +155,7 @@ fn delay_ms(policy: &RestartPolicy, ends: &[TaskEnd<'_>]) -> u64 {
     }
     let backoff = || {
         let doublings = u32::try_from(quick_ends(ends).saturating_sub(1)).unwrap_or(u32::MAX);
-        let delay = BACKOFF_FIRST_MS.saturating_mul(2u64.saturating_pow(doublings));
-        delay.min(BACKOFF_MAX_MS)
+        BACKOFF.ms_after(doublings)
     };
     match policy.delay_ms {
         None => backoff(),

@@ -13,7 +13,7 @@ use super::plan::{Outgoing, Plan, TaskRequest, shut_down};
 use super::restart::{self, Restart, TaskEnd};
 use crate::view::{Condition, Slot, TaskView, suits};
 use crate::volumes::is_held;
-use api::model::{LEVEL_GUARDS, Node, ServiceMode, TaskState, Timestamp};
+use api::model::{LEVEL_0_2, Node, ServiceMode, TaskState, Timestamp};
 use std::sync::Arc;
 
 /// The tasks of a slot during a replacement.
@@ -132,7 +132,7 @@ fn attempt<'a>(
     let records = unrecorded.map(|end| shut_down(end.task.id));
     // The rejections that have paused the update may be older than a task that has returned to the slot.
     let is_rejected = |t: &TaskView<'_>| t.is_current && t.task.status.state == TaskState::Rejected;
-    let has_prefetches = |node: &Arc<Node>| node.description.level >= LEVEL_GUARDS;
+    let has_prefetches = |node: &Arc<Node>| node.description.level >= LEVEL_0_2;
     let is_retry = !attempts.is_empty()
         || (service.paused().is_some()
             && slot.tasks.iter().any(is_rejected)

@@ -9,9 +9,10 @@ use super::plan::{Plan, TaskRequest};
 use super::rollback::automatic_rollback;
 use super::{dependencies, jobs, slot};
 use crate::view::{Slot, TaskView, is_live};
+use api::model::Reason;
 use api::model::{
-    FailureAction, LEVEL_RELEASES, REBALANCE_STOPPED, RestartCondition, STOPPED_FIRST, Service,
-    Task, TaskMove, TaskState, Timestamp, UpdateOrder, UpdatePolicy, UpdateState, UpdateStatus,
+    FailureAction, LEVEL_0_3, RestartCondition, Service, Task, TaskMove, TaskState, Timestamp,
+    UpdateOrder, UpdatePolicy, UpdateState, UpdateStatus,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -284,14 +285,14 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
     let failure = fatal.as_ref().or(failure);
     let mut failure = failure.map(|failure| (policy.failure_action, reason(failure.task)));
     if let Some(held_up) = held_up.filter(|_| failure.is_none() && status.moves.is_empty()) {
-        is_final = held_up.is_final && state.level() >= LEVEL_RELEASES;
+        is_final = held_up.is_final && state.level() >= LEVEL_0_3;
         failure = Some((FailureAction::Pause, held_up.reason));
     }
     let next = match failure {
         // The configuration is not at fault, so there is nothing to roll back or to correct.
         Some((_, reason)) if !status.moves.is_empty() => {
             plan.update.outdated.clear();
-            let message = format!("{REBALANCE_STOPPED}: {reason}");
+            let message = format!("{}: {reason}", Reason::RebalanceStopped);
             with(status.clone(), UpdateState::Completed, message)
         }
         Some((FailureAction::Rollback, reason)) if !is_rollback => {
@@ -333,7 +334,8 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
         }
         _ if is_complete && status.moves.iter().any(is_unmoved) => {
             let message = format!(
-                "{REBALANCE_STOPPED}: a node no longer accepts the tasks that were to move there"
+                "{}: a node no longer accepts the tasks that were to move there",
+                Reason::RebalanceStopped
             );
             with(status.clone(), UpdateState::Completed, message)
         }
@@ -352,8 +354,8 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 false => UpdateState::Updating,
             };
             let is_reordered = plan.update.starts_first && plan.update.has_stopped_first;
-            let message = match is_reordered || status.message == STOPPED_FIRST {
-                true => STOPPED_FIRST.to_owned(),
+            let message = match is_reordered || Reason::StoppedFirst.is_in(&status.message) {
+                true => Reason::StoppedFirst.to_string(),
                 false => String::new(),
             };
             with(status.clone(), state, message)

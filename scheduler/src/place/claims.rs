@@ -8,9 +8,10 @@ use super::filters::ConstraintFilter;
 use super::volumes::Volumes;
 use crate::view::{ClusterView, Condition, ServiceTasks};
 use crate::volumes::{Data, SlotRef, is_shared_by_plugin, loss_cure, replicas_share};
+use api::model::Reason;
 use api::model::{
-    ClusterVolume, CopyState, LEVEL_VOLUMES, NodeId, NodeState, PathKind, REPORTED_PATHS_MAX,
-    Service, VolumeCopy, WAITS_FOR_PATHS, data_title, is_folder, split_slot,
+    ClusterVolume, CopyState, LEVEL_0_2_PRE, NodeId, NodeState, PathKind, REPORTED_PATHS_MAX,
+    Service, VolumeCopy, data_title, is_folder, split_slot,
 };
 use std::collections::BTreeSet;
 
@@ -265,10 +266,10 @@ impl<'a> Claims<'a> {
                     Some(PathKind::Folder) if !self.is_usable(source, node.id) => is_lacking = true,
                     Some(_) => drop(nodes.insert(node.id)),
                     None if node.status.state == NodeState::Ready
-                        && known.level >= LEVEL_VOLUMES
+                        && known.level >= LEVEL_0_2_PRE
                         && known.paths.len() < REPORTED_PATHS_MAX =>
                     {
-                        return Err(format!("{WAITS_FOR_PATHS} {path}"));
+                        return Err(format!("{} {path}", Reason::AwaitsPaths));
                     }
                     None => {}
                 }

@@ -2,13 +2,13 @@
 
 use super::resources::Amounts;
 use crate::view::ServiceTasks;
-use api::model::{LEVEL_GUARDS, Node, PullPolicy, TaskState, TaskTemplate};
+use api::model::{LEVEL_0_2, Node, PullPolicy, TaskState, TaskTemplate};
 use api::state::State;
 
 /// Returns true unless the node runs a task with the same image and files, and the successor needs no promise of ports or
 /// resources, and the update is not paused. Earlier releases would start a prefetch like any other task, so they get none.
 pub(super) fn is_needed(state: &State, tasks: &ServiceTasks<'_, '_>, node: &Node) -> bool {
-    if state.level().min(node.description.level) < LEVEL_GUARDS {
+    if state.level().min(node.description.level) < LEVEL_0_2 {
         return false;
     }
     let wanted = &tasks.service.spec.template;

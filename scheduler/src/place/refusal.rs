@@ -7,7 +7,8 @@ use super::reasons::Reasons;
 use crate::orchestrate::{TaskRequest, dependencies};
 use crate::view::ServiceTasks;
 use crate::volumes::{waits_for, waits_for_plugin};
-use api::model::{LEVEL_RELEASES, Service};
+use api::model::Reason;
+use api::model::{LEVEL_0_3, Service};
 
 /// The reasons for one service's tasks.
 pub(crate) struct Refusals<'a> {
@@ -32,7 +33,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             .node
             .description
             .feature_level();
-        if level < LEVEL_RELEASES && tasks.tasks.iter().any(|it| it.task.status.has_inner_volume) {
+        if level < LEVEL_0_3 && tasks.tasks.iter().any(|it| it.task.status.has_inner_volume) {
             return Some("runs an earlier release that would hide the volume's files".into());
         }
         self.reason_of_all(tasks, |placer, tasks| {
@@ -175,7 +176,11 @@ impl<'a> Refusals<'a> {
     /// Returns why no node of the cluster can run a task.
     fn of_any(&self, placer: &mut Placer<'_, 'a>) -> Option<String> {
         if let Some(hosts) = self.needs.hosts.as_ref().filter(|hosts| hosts.is_empty()) {
-            return Some(format!("waits for service {} to run", hosts.service));
+            return Some(format!(
+                "{} {} to run",
+                Reason::AwaitsService,
+                hosts.service
+            ));
         }
         let nodes = &placer.view.nodes;
         let mut reasons = Reasons::new(nodes.len());

@@ -2,6 +2,7 @@
 
 use super::cluster::TestCluster;
 use crate::rebalance::{self, Pinned};
+use api::model::Reason;
 use api::model::*;
 
 /// Starts a rebalance, and returns the number of its moves.
@@ -145,7 +146,10 @@ fn a_failure_ends_the_rebalance_and_rolls_nothing_back() {
     cluster.settle();
     assert_eq!(cluster.live(service), before);
     let update = cluster.state.services()[&service].update.clone().unwrap();
-    assert!(update.message.starts_with(REBALANCE_STOPPED), "{update:?}");
+    assert!(
+        Reason::RebalanceStopped.is_in(&update.message),
+        "{update:?}"
+    );
 }
 
 #[test]
@@ -189,7 +193,10 @@ fn a_rebalance_ends_beside_a_failed_slot_and_without_its_target() {
         cluster.settle();
         let update = cluster.state.services()[&service].update.clone().unwrap();
         assert_eq!(
-            (update.state, update.message.starts_with(REBALANCE_STOPPED)),
+            (
+                update.state,
+                Reason::RebalanceStopped.is_in(&update.message)
+            ),
             (UpdateState::Completed, loses_target)
         );
     }

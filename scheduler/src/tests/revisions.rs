@@ -434,7 +434,7 @@ fn a_failed_migration_stops_and_the_service_that_waits_for_it_keeps_its_revision
 fn an_update_that_waited_before_the_upgrade_gets_its_way_back() {
     let mut cluster = running(1, |_| {});
     cluster.state = State::from_tables(Tables {
-        level: LEVEL_GUARDS,
+        level: LEVEL_0_2,
         ..cluster.state.tables()
     });
     deploy(&mut cluster, "missing");

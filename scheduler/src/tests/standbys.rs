@@ -208,7 +208,7 @@ fn files_of_an_inner_volume_go_to_no_node_that_would_hide_them() {
         status,
     }]);
     for node in [2, 3] {
-        cluster.describe(NodeId(node), |it| it.level = api::model::LEVEL_GUARDS);
+        cluster.describe(NodeId(node), |it| it.level = api::model::LEVEL_0_2);
     }
     let state = cluster.state.clone();
     let observed = observe(&state);
@@ -227,7 +227,7 @@ fn files_of_an_inner_volume_go_to_no_node_that_would_hide_them() {
 fn a_standby_leaves_an_unfit_node_and_is_deleted_only_after_its_successor_is_whole() {
     let (mut cluster, _) = database(1);
     assert_eq!(standbys(&cluster), ["2 Active"]);
-    cluster.describe(NodeId(3), |node| node.level = LEVEL_VOLUMES);
+    cluster.describe(NodeId(3), |node| node.level = LEVEL_0_2_PRE);
     cluster.set_availability(NodeId(2), Availability::Drain);
     cluster.settle();
     assert_eq!(standbys(&cluster), ["2 Spare", "4 Active"]);
@@ -400,7 +400,7 @@ fn a_restore_sets_the_standby_of_an_emptied_or_missing_volume_aside() {
 #[test]
 fn a_node_of_an_earlier_release_gets_no_rounds() {
     let (mut cluster, _) = database(1);
-    cluster.describe(NodeId(1), |node| node.level = LEVEL_VOLUMES);
+    cluster.describe(NodeId(1), |node| node.level = LEVEL_0_2_PRE);
     cluster.settle();
     assert_eq!((targets(&cluster), removals(&cluster)), (vec![], vec![]));
 }

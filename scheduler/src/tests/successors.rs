@@ -2,6 +2,7 @@
 
 use super::cluster::{TestCluster, attached, tcp};
 use crate::forecast::{Obstacle, obstacles};
+use api::model::Reason;
 use api::model::*;
 
 /// Returns the ready tasks in order of their slots.
@@ -186,7 +187,7 @@ fn an_update_says_that_it_has_stopped_a_task_first() {
             .as_ref()
             .unwrap()
             .message,
-        STOPPED_FIRST
+        Reason::StoppedFirst.to_string()
     );
 }
 

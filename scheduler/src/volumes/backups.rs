@@ -7,9 +7,9 @@ use super::mounts::SlotRef;
 use super::{Observed, hidden_data, plugin_of, policies, policies_of_stack};
 use crate::place::ConstraintFilter;
 use api::model::{
-    BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup,
-    LEVEL_GUARDS, LEVEL_RELEASES, MountSource, NodeId, NodeState, PathKind, Service, Timestamp,
-    VolumeBackup, VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
+    BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup, LEVEL_0_2,
+    LEVEL_0_3, MountSource, NodeId, NodeState, PathKind, Service, Timestamp, VolumeBackup,
+    VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -194,11 +194,7 @@ impl<'a> Parts<'a> {
         if node.status.state != NodeState::Ready {
             return Some(format!("node {hostname} is not ready; bring it back"));
         }
-        let level = if self.is_dumped {
-            LEVEL_RELEASES
-        } else {
-            LEVEL_GUARDS
-        };
+        let level = if self.is_dumped { LEVEL_0_3 } else { LEVEL_0_2 };
         if node.description.feature_level() < level {
             return Some(format!(
                 "node {hostname} runs an earlier release; upgrade clusterd there"

@@ -4,7 +4,7 @@
 //! those files into the named volume. Until then, no backup, move or standby has them.
 
 use super::last_users;
-use api::model::{LEVEL_RELEASES, NodeId, Service, TaskState, covering_volume};
+use api::model::{LEVEL_0_3, NodeId, Service, TaskState, covering_volume};
 use api::state::State;
 
 /// Returns cause and cure if the last task of one of these services on a node has such data.
@@ -26,7 +26,7 @@ pub fn hidden_data<'a>(
             return None;
         }
         let service = &task.service_name;
-        let upgrade = match known.feature_level() < LEVEL_RELEASES {
+        let upgrade = match known.feature_level() < LEVEL_0_3 {
             true => format!("upgrade clusterd on node {}, then ", known.hostname),
             false => String::new(),
         };

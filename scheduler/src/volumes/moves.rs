@@ -12,7 +12,7 @@ use super::mounts::{SlotRef, is_data_on};
 use super::{Observed, put, standby};
 use crate::companions;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, LEVEL_VOLUMES, MoveStep, Node, NodeId, NodeState, Service,
+    ClusterVolume, CopyId, CopyState, LEVEL_0_2_PRE, MoveStep, Node, NodeId, NodeState, Service,
     Standby, StandbyState, Task, TaskId, VolumeCopy, VolumeMove, is_folder, split_slot,
 };
 use api::state::{Op, State};
@@ -93,7 +93,7 @@ pub fn begin(
 ) -> Result<Vec<Op>, String> {
     check_nodes(state, observed, group, [from, to])?;
     let (source, target) = (&from.description.hostname, &to.description.hostname);
-    let uses_standby = from.description.feature_level() >= api::model::LEVEL_GUARDS
+    let uses_standby = from.description.feature_level() >= api::model::LEVEL_0_2
         && uses_standby(observed, group, [from.id, to.id]);
     let mut first = None;
     let mut ops = Vec::new();
@@ -192,7 +192,7 @@ fn check_nodes(
         if node.status.state != NodeState::Ready {
             return Err(format!("node {name} is not ready; a move needs both nodes"));
         }
-        if node.description.feature_level() < LEVEL_VOLUMES {
+        if node.description.feature_level() < LEVEL_0_2_PRE {
             return Err(format!(
                 "node {name} runs an earlier release; upgrade clusterd there"
             ));

@@ -8,7 +8,7 @@ use super::mounts::{SlotRef, has_data, is_data_on};
 use super::standby;
 use crate::view::{is_live, newest_first};
 use api::model::{
-    ClusterVolume, CopyState, LEVEL_GUARDS, LEVEL_VOLUMES, Node, NodeState, PathKind,
+    ClusterVolume, CopyState, LEVEL_0_2, LEVEL_0_2_PRE, Node, NodeState, PathKind,
     REPORTED_VOLUMES_MAX, Service, Standby, StandbyState, Task, TaskState, Timestamp, VolumeCopy,
     VolumeUser, is_folder, split_slot,
 };
@@ -71,7 +71,7 @@ pub fn observe(state: &State) -> Observed<'_> {
             .filter(|name| !is_folder(name))
         {
             let volume = entry(&mut volumes, name);
-            if volume.standby_on(node.id).is_none() && state.level() >= LEVEL_GUARDS {
+            if volume.standby_on(node.id).is_none() && state.level() >= LEVEL_0_2 {
                 let found = Standby::new(node.id, "", StandbyState::Spare);
                 volume.standbys.push(found);
             }
@@ -97,7 +97,7 @@ pub(crate) fn changes(
     observed: &Observed<'_>,
     now: Timestamp,
 ) -> Vec<ClusterVolume> {
-    if state.level() < LEVEL_VOLUMES {
+    if state.level() < LEVEL_0_2_PRE {
         return Vec::new();
     }
     let changed = observed.volumes.iter().filter_map(|(name, volume)| {

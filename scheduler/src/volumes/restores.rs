@@ -10,6 +10,7 @@
 use super::moves::tasks_with;
 use super::{Observed, put};
 use crate::view::is_live;
+use api::model::Reason;
 use api::model::{
     ClusterVolume, CopyId, CopyState, Node, NodeId, NodeState, RestoreStep, Service, Task,
     TaskState, Timestamp, VolumeCopy, VolumeRestore, is_folder,
@@ -17,14 +18,16 @@ use api::model::{
 use api::state::{Op, State};
 use std::collections::BTreeSet;
 
-/// Message of a restore that a user has undone.
-pub const CANCELLED: &str = "a user has cancelled it";
-
 /// Returns the failed restore of a volume that has no other data. It holds the tasks until a user repeats or cancels it.
 #[must_use]
 pub fn failed_without_data(volume: &ClusterVolume) -> Option<&VolumeRestore> {
+    #[cfg(feature = "sabotage")]
+    if api::sabotage::has(api::sabotage::Bug::FailedRestoreHoldsNothing) {
+        return None;
+    }
     let last = volume.last_restore.as_ref()?;
-    let has_failed = last.step == RestoreStep::Undone && last.message != CANCELLED;
+    let has_failed =
+        last.step == RestoreStep::Undone && !Reason::RestoreCancelled.is_in(&last.message);
     let has_data = volume.copies.iter().any(|copy| copy.state.holds_data());
     (has_failed && last.from.is_none() && !has_data).then_some(last)
 }
@@ -35,7 +38,7 @@ pub fn cancel(observed: &Observed<'_>, id: CopyId) -> Vec<ClusterVolume> {
     let cancelled = |(volume, restore): (&ClusterVolume, &VolumeRestore)| ClusterVolume {
         last_restore: Some(VolumeRestore {
             step: RestoreStep::Undone,
-            message: CANCELLED.into(),
+            message: Reason::RestoreCancelled.to_string(),
             ..restore.clone()
         }),
         ..volume.clone()

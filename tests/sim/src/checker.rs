@@ -115,6 +115,9 @@ impl Checker {
             match event {
                 Event::Task(_, None, Some(_)) => self.count("created tasks"),
                 Event::Volume(_, old, Some(new)) => {
+                    if crate::standby::restored(old.as_deref(), new).is_some() {
+                        self.count("restored volumes");
+                    }
                     match crate::standby::switched(old.as_deref(), new) {
                         Some(last) if last.promotion.is_some() => self.count("promoted volumes"),
                         Some(_) => self.count("moved volumes"),

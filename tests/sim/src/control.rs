@@ -63,7 +63,7 @@ impl World {
             engine_labels: [("disk".to_owned(), disk.to_owned())].into(),
             // The last worker runs an earlier release.
             level: match host >= self.script.managers && host + 1 == self.hosts.len() {
-                true => api::model::LEVEL_VOLUMES,
+                true => api::model::LEVEL_0_2_PRE,
                 false => api::model::LEVEL,
             },
             volumes: self.hosts[host].machine.volumes.iter().cloned().collect(),

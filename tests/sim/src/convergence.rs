@@ -3,6 +3,7 @@
 use crate::event::Event;
 use crate::invariants::converges;
 use crate::world::World;
+use api::model::Reason;
 use api::model::START_ORDER_MS;
 
 /// Interval between checks, ms.
@@ -45,7 +46,7 @@ impl World {
         let managers = self.hosts.iter().filter_map(|host| host.manager.as_ref());
         managers
             .flat_map(|manager| manager.state.tasks().values())
-            .any(|task| task.node.is_none() && task.status.message.starts_with("waits for service"))
+            .any(|task| task.node.is_none() && Reason::AwaitsService.is_in(&task.status.message))
     }
 
     /// Returns true if the run is over: the cluster has converged, or an invariant was violated.

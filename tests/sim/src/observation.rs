@@ -137,6 +137,20 @@ pub enum Observation<'a> {
         /// Number of this write.
         number: u64,
     },
+    /// The repository has a new snapshot.
+    DatabaseSaved {
+        /// Its id.
+        snapshot: &'a str,
+        /// Number of the last write to each volume in it.
+        written: &'a std::collections::BTreeMap<String, u64>,
+    },
+    /// A round replaces the instant of a standby.
+    StandbyOverwritten {
+        /// Name of the volume.
+        volume: &'a str,
+        /// Identity of the copy from which the replaced instant has come.
+        source: api::model::CopyId,
+    },
     /// A container starts with the volumes of the database.
     DatabaseOpened {
         /// The container's node.

@@ -452,6 +452,9 @@ impl World {
         if self.hosts[host].disk_faults > 0 && self.random.chance(50) {
             return Input::StartFailed("write error".into());
         }
+        if (volumes.iter()).any(|name| self.hosts[host].machine.database.is_lost(name)) {
+            return Input::StartFailed("the volume's files are gone".into());
+        }
         if volumes.iter().any(|name| crate::standby::is_database(name)) {
             self.open_database(host, task, volumes);
         } else if !volumes.is_empty() {

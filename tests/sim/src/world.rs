@@ -90,6 +90,8 @@ pub struct World {
     pub settled: Option<u64>,
     /// A task has waited for a dependency after the repairs.
     pub awaits_start_order: bool,
+    /// Content of the repository, the oldest first.
+    pub snapshots: Vec<crate::standby::Snapshot>,
     queue: BinaryHeap<Scheduled>,
     order: u64,
 }
@@ -129,6 +131,7 @@ impl World {
             sessions: BTreeMap::new(),
             checker: Checker::new(script.managers),
             repaired: false,
+            snapshots: Vec::new(),
             settled: None,
             awaits_start_order: false,
             queue: BinaryHeap::new(),

@@ -9,7 +9,7 @@ const SEEDS: u64 = 100;
 #[test]
 fn all_invariants_hold_for_the_first_seeds() {
     let mut failed = run::seeds(1..SEEDS + 1, None);
-    for event in ["promoted volumes", "moved volumes"] {
+    for event in ["promoted volumes", "moved volumes", "restored volumes"] {
         let worlds = failed.iter().filter(|own| own.counts.contains_key(event));
         assert!(worlds.count() >= 3, "too few worlds have {event}");
     }

@@ -1,12 +1,10 @@
 //! Measures durable writes over clusterd's API.
 
+use compose::Input;
 use std::path::Path;
 
 use anyhow::{Result, anyhow};
-use api::{
-    compose::{self, Input},
-    proto::DeployStackRequest,
-};
+use api::proto::DeployStackRequest;
 use prost::Message;
 
 use super::{

@@ -28,7 +28,7 @@ pub(super) fn save(dir: &Path, network: &NetworkInfo) -> Result<()> {
     let path = dir.join(format!("{}.json", network.id));
     let write = || {
         fs::create_dir_all(dir)?;
-        atomic_file::write(&path, &serde_json::to_vec(network)?)
+        support::atomic_file::write(&path, &serde_json::to_vec(network)?)
     };
     write().map_err(Error::io("write", &path))
 }

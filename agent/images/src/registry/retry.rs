@@ -1,13 +1,14 @@
 //! Decides if and when a request is repeated.
 
 use std::time::{Duration, SystemTime};
+use support::Backoff;
 
 use reqwest::StatusCode;
 
 use crate::error::{Error, Result};
 
 const RETRIES_MAX: u32 = 4;
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const BACKOFF: Backoff = Backoff::ms(200, 120_000);
 /// Longest pause. If the server asks for more, the request fails at once.
 const PAUSE_MAX: Duration = Duration::from_secs(120);
 
@@ -75,7 +76,7 @@ impl Retry {
 
 /// Returns the pause before the next attempt, or `None` after too many retries.
 pub(crate) fn backoff(retries: u32) -> Option<Duration> {
-    (retries < RETRIES_MAX).then(|| FIRST_PAUSE * 2_u32.pow(retries))
+    (retries < RETRIES_MAX).then(|| Duration::from_millis(BACKOFF.ms_after(retries)))
 }
 
 /// Repeats an attempt until it succeeds or its failure is final.

@@ -138,7 +138,7 @@ impl Index {
         let path = dir.join(FILE);
         let bytes =
             serde_json::to_vec(&synced).map_err(|error| Error::io("write", &path)(error.into()))?;
-        atomic_file::write(&path, &bytes).map_err(Error::io("write", &path))
+        support::atomic_file::write(&path, &bytes).map_err(Error::io("write", &path))
     }
 
     /// Finds an image by name, name with a digest, id, or prefix of an id.

@@ -15,13 +15,14 @@ use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
+use support::Backoff;
 
 /// Number of attempts to kill all processes. New ones may start meanwhile.
 const KILL_ATTEMPTS: usize = 100;
 /// Time between two attempts.
 const KILL_INTERVAL: Duration = Duration::from_millis(5);
-/// Longest time between two attempts for a repeated command, whose container may be paused.
-const KILL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// Times between the attempts for a repeated command, whose container may be paused.
+const KILL_BACKOFF: Backoff = Backoff::ms(5, 1_000);
 
 /// The process that the helper has started. It leads a session and a process group.
 #[derive(Clone, Copy)]
@@ -98,7 +99,7 @@ fn exit_code(pid: i32) -> Option<i32> {
 /// too, they would stay as zombies of the container's first process, which need not reap any.
 fn end_repeated(pid: i32, dir: &ContainerDir) -> i32 {
     let cgroups = cgroups(dir);
-    let mut interval = KILL_INTERVAL;
+    let mut backoff = KILL_BACKOFF;
     loop {
         for process in started_by(pid, &cgroup::processes(&cgroups)) {
             let signal = match process.pid == pid {
@@ -109,12 +110,11 @@ fn end_repeated(pid: i32, dir: &ContainerDir) -> i32 {
             // Fails if the process has ended.
             let _ = process.signal(signal);
         }
-        sleep(interval);
+        sleep(backoff.advance());
         if let Some(code) = exit_code(pid) {
             kill_started(pid, dir);
             return code;
         }
-        interval = (interval * 2).min(KILL_INTERVAL_MAX);
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the state machine with fixed and random events.
 
 use super::*;
+use api::model::Reason;
 use proptest::prelude::*;
 
 const NOW: Timestamp = Timestamp(1_000);
@@ -373,7 +374,7 @@ fn a_reboot_or_an_expired_lease_is_reported_as_an_interruption() {
         (
             InitialState::Exited(Exit {
                 code: 0,
-                message: STOP_REASON.into(),
+                message: Reason::StoppedForCopy.to_string(),
             }),
             true,
         ),

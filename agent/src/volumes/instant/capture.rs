@@ -4,6 +4,7 @@ use super::hooks::is_of;
 use super::source::{OpenSource, describe};
 use super::staging::Staging;
 use super::{InstantError, Options, PAUSE_MAX};
+use api::model::Reason;
 use api::model::Timestamp;
 use futures_util::future::join_all;
 use runtime::{ContainerState, Runtime, StartHold};
@@ -13,9 +14,6 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use volume_data::{Mirror, Round, Writers};
-
-/// Exit message of a container that was stopped for a copy. Its task counts as interrupted, not as failed by itself.
-pub(crate) const STOP_REASON: &str = "stopped for a copy of its volumes";
 
 const LIVE_ROUNDS_MAX: usize = 5;
 /// After a round with less work than both of these, another one would hardly shorten the pause.
@@ -203,9 +201,10 @@ impl<'a> Capture<'a> {
     }
 
     async fn stop(&self, containers: &[ContainerState]) -> Result<(), InstantError> {
+        let reason = Reason::StoppedForCopy.to_string();
         let stops = containers
             .iter()
-            .map(|container| self.runtime.interrupt(&container.id, STOP_REASON));
+            .map(|container| self.runtime.interrupt(&container.id, &reason));
         for stopped in join_all(stops).await {
             match stopped {
                 // The supervisor has removed the container.

@@ -150,7 +150,7 @@ pub(super) fn save_pending(dir: &Path, hooks: &[Hook]) -> Result<(), InstantErro
     }
     let path = dir.join(PENDING);
     let json = serde_json::to_vec(hooks).map_err(io::Error::from);
-    json.and_then(|json| atomic_file::write(&path, &json))
+    json.and_then(|json| support::atomic_file::write(&path, &json))
         .map_err(|error| InstantError::Io(format!("the commands to {}", path.display()), error))
 }
 

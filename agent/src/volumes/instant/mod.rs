@@ -17,7 +17,6 @@ mod in_place;
 mod source;
 mod staging;
 
-pub(crate) use capture::STOP_REASON;
 pub(crate) use error::InstantError;
 pub(crate) use hooks::Hook;
 pub(crate) use source::Source;

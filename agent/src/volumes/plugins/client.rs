@@ -213,10 +213,7 @@ impl Client {
             Err(error) if is_ok => return Err(no_answer(error)),
             _ => String::from_utf8_lossy(&body).into_owned(),
         };
-        let words = message.trim().chars().take(ERROR_CHARS_MAX);
-        let message = words
-            .map(|c| if c.is_control() { ' ' } else { c })
-            .collect();
+        let message = api::text::printable_within(message.trim(), ERROR_CHARS_MAX);
         Err(PluginError::Refused { call, message })
     }
 }

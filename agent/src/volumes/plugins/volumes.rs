@@ -219,7 +219,7 @@ impl Volumes {
             let file = task.plugin_mounts();
             let written = serde_json::to_vec(&mounted).map_err(io::Error::from);
             written
-                .and_then(|bytes| atomic_file::write(&file, &bytes))
+                .and_then(|bytes| support::atomic_file::write(&file, &bytes))
                 .map_err(VolumeError::io(name, "write", &file))
         };
         note(None)?;
@@ -252,7 +252,7 @@ impl Volumes {
                 tracing::warn!(volume = name, plugin = record.plugin, %error, "the unmount is repeated later");
                 let folder = self.dir_of(name).join(UNMOUNTS);
                 fs::create_dir_all(&folder)
-                    .and_then(|()| atomic_file::write(&folder.join(&id), b""))
+                    .and_then(|()| support::atomic_file::write(&folder.join(&id), b""))
                     .map_err(VolumeError::io(name, "write to", &folder))
             })?;
         }

@@ -135,7 +135,7 @@ fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 }
 
 fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
-    atomic_file::write(path, &serde_json::to_vec(value)?)
+    support::atomic_file::write(path, &serde_json::to_vec(value)?)
 }
 
 /// Removes a file durably. Succeeds if it doesn't exist.

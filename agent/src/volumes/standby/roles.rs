@@ -94,7 +94,8 @@ impl Volumes {
                     ..VolumeRecord::default()
                 };
                 let reason = "a standby copy of data that the volume no longer has";
-                self.rename_aside(name, &store.volume, record, reason)?;
+                // With the time of now, it would seem later than the data that a restore has just replaced.
+                self.rename_aside((name, instant.taken_at), &store.volume, record, reason)?;
             }
             let removed = remove_all(name, &store.dir);
             self.notify();

@@ -151,6 +151,7 @@ fn another_source_neither_overwrites_nor_deletes_a_copy() {
     let [aside] = site.volumes.names_with_data().try_into().unwrap();
     assert_files(&site.volumes.mountpoint(&aside), 1);
     assert!(!site.volumes.is_dangling(&aside));
+    assert_eq!(aside, api::model::aside_name("a", Timestamp(1)));
 }
 
 #[test]

@@ -10,6 +10,7 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
+use support::Backoff;
 
 use jiff::Timestamp;
 use nix::errno::Errno;
@@ -82,7 +83,7 @@ impl Locks {
     pub fn acquire(self: &Arc<Self>, cipher: &Cipher, mode: Mode, wait: Duration) -> Result<()> {
         self.release();
         let start = Instant::now();
-        let mut backoff = Duration::from_millis(250);
+        let mut backoff = Backoff::ms(250, 10_000);
         while let Some(other) = self.attempt(cipher, mode)? {
             self.release();
             if start.elapsed() >= wait {
@@ -92,8 +93,7 @@ impl Locks {
                 )));
             }
             progress::begin(Phase::WaitingForLock);
-            thread::sleep(backoff.mul_f64(rand::random_range(0.5..1.5)));
-            backoff = (backoff * 2).min(Duration::from_secs(10));
+            thread::sleep(backoff.advance().mul_f64(rand::random_range(0.5..1.5)));
         }
         self.refresher.get_or_init(|| {
             let locks = self.clone();

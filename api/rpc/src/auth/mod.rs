@@ -4,7 +4,6 @@
 //! the file permissions of the local socket. The first caller named in a forwarded call is trusted only if a manager
 //! forwards it. A call passes two checks: [`decide`] by the node that it comes from, and [`authorize`] by its user.
 
-mod effects;
 mod layer;
 mod origin;
 mod passwd;
@@ -12,12 +11,11 @@ mod principal;
 mod rights;
 mod table;
 
-pub use effects::effect;
 pub use layer::{Calls, guard};
 pub use origin::{CALLER_HEADER, Origin, OriginKind};
 pub use principal::{PRINCIPAL_HEADER, Principal, User, Via};
 pub use rights::{Effect, Forbidden, HIDDEN, Rights, authorize};
-pub use table::{Access, TABLE, access};
+pub use table::{Access, access, effect};
 
 use crate::identity::Identity;
 use crate::removed_node;

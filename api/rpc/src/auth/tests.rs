@@ -1,3 +1,4 @@
+use super::table::{PACKAGE, TABLE};
 use super::*;
 use api::model::ClusterId;
 use std::collections::BTreeSet;
@@ -77,7 +78,10 @@ pub(super) fn all_methods() -> BTreeSet<String> {
 
 #[test]
 fn the_table_holds_every_method_and_no_other() {
-    let known: BTreeSet<_> = TABLE.iter().map(|(path, _)| (*path).to_owned()).collect();
+    let known: BTreeSet<_> = TABLE
+        .iter()
+        .map(|row| format!("{PACKAGE}{}", row.0))
+        .collect();
     assert_eq!(known, all_methods());
     assert_eq!(known.len(), TABLE.len(), "a path stands twice");
 }
@@ -293,9 +297,17 @@ fn reader() -> Principal {
 fn a_read_only_principal_only_reads_by_any_way_in() {
     let claim = reader().to_header();
     for caller in [Caller::Local, peer(Role::Manager), peer(Role::Worker)] {
-        let is_allowed =
-            |path: &&str| identify(path, &caller, Some(0), Some(&claim), &MANAGER).is_ok();
-        let paths = TABLE.iter().map(|(path, _)| *path).filter(is_allowed);
+        let is_allowed = |name: &&str| {
+            identify(
+                &format!("{PACKAGE}{name}"),
+                &caller,
+                Some(0),
+                Some(&claim),
+                &MANAGER,
+            )
+            .is_ok()
+        };
+        let paths = TABLE.iter().map(|row| row.0).filter(is_allowed);
         let verbs = [
             "Get",
             "List",

@@ -2,7 +2,7 @@
 
 use super::Run;
 use crate::model::{
-    LEVEL_RELEASES, Proven, ReleaseResult, Service, ServiceSpec, Task, TaskState, UpdateStatus,
+    LEVEL_0_3, Proven, ReleaseResult, Service, ServiceSpec, Task, TaskState, UpdateStatus,
 };
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl Run<'_> {
         if *spec == old.spec {
             return (kept(), proven);
         }
-        if has_same_tasks(spec, &old.spec) || self.state.level < LEVEL_RELEASES {
+        if has_same_tasks(spec, &old.spec) || self.state.level < LEVEL_0_3 {
             let keeps = old.proven.is_some() || (!is_rollback && self.is_under_way(old, spec));
             return (if keeps { kept() } else { replaced() }, proven);
         }
@@ -47,7 +47,7 @@ impl Run<'_> {
     }
 
     /// Returns true if an update is open, and none of its tasks are ready or the change concerns no task. Managers below
-    /// [`LEVEL_RELEASES`] keep `previous` by this rule alone, and all must apply the log alike.
+    /// [`LEVEL_0_3`] keep `previous` by this rule alone, and all must apply the log alike.
     fn is_under_way(&self, old: &Service, spec: &ServiceSpec) -> bool {
         let is_forward =
             |update: &UpdateStatus| !update.state.has_ended() && !update.state.is_rollback();
@@ -126,7 +126,7 @@ impl Run<'_> {
         }
     }
 
-    /// Finds the revisions that worked for the updates that were open when the cluster reached [`LEVEL_RELEASES`].
+    /// Finds the revisions that worked for the updates that were open when the cluster reached [`LEVEL_0_3`].
     pub(super) fn find_proven_revisions(&mut self) {
         for service in self.state.services.clone().values() {
             let is_open = service.update.iter().any(|it| !it.state.has_ended());

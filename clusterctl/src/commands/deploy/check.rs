@@ -3,8 +3,8 @@
 use super::files::Stack;
 use crate::output::{self, Format, plural};
 use anyhow::Result;
-use api::compose::{ComposeError, Position, Warning};
 use api::model::StackSpec;
+use compose::{ComposeError, Position, Warning};
 use serde::Serialize;
 use std::io::Write;
 use std::path::Path;

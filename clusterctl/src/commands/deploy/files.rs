@@ -2,8 +2,8 @@
 
 use crate::commands::payload;
 use anyhow::{Context, Result, bail};
-use api::compose::{self, ComposeError, FILE_LIMIT, Input, Warning};
 use api::model::StackSpec;
+use compose::{ComposeError, FILE_LIMIT, Input, Warning};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 

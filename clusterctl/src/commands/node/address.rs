@@ -3,16 +3,14 @@
 
 use super::{Update, fetch};
 use crate::client::Client;
-use anyhow::{Result, anyhow, bail};
+use crate::follow;
+use anyhow::{Context, Result, anyhow, bail};
 use api::convert;
 use api::proto::{DaemonInfo, GetInfoRequest, SetNodeAddressRequest, UpdateSelfRequest};
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
 
 /// Longest time to wait until the managers use the new address.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Interval between two checks of the address.
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 pub async fn update(client: &Client, update: &Update) -> Result<()> {
     if !update.changes_address() {
@@ -55,26 +53,19 @@ fn is_own(info: &DaemonInfo, node: &str) -> bool {
     !node.is_empty() && (info.hostname == node || id.is_ok_and(|id| id == node))
 }
 
-/// Waits until the managers use the node's new address. Errors are retried: there may be no leader for a moment.
+/// Waits until the managers use the node's new address.
 async fn wait(client: &Client, id: &str, addr: &str) -> Result<()> {
     let end = Instant::now() + TIMEOUT;
-    loop {
-        let last = match fetch(client, vec![id.to_owned()]).await {
-            Ok(rows) => match rows.first() {
-                Some(row) if row.node.addr.to_string() == addr => return Ok(()),
-                Some(row) => anyhow!("the managers still use {}", row.node.addr),
-                None => anyhow!("the node is not in the managers' list"),
-            },
-            Err(error) => error,
-        };
-        if Instant::now() >= end {
-            return Err(last.context(format!(
-                "the node accepted the address {addr}, but the managers don't use it after {} s; see clusterd's log on the node",
-                TIMEOUT.as_secs()
-            )));
+    let used = follow::until("the change", async |_| {
+        let rows = fetch(client, vec![id.to_owned()]).await?;
+        match rows.first() {
+            Some(row) if row.node.addr.to_string() == addr => Ok(Some(())),
+            _ if Instant::now() < end => Ok(None),
+            Some(row) => Err(anyhow!("the managers still use {}", row.node.addr)),
+            None => Err(anyhow!("the node is not in the managers' list")),
         }
-        sleep(POLL_INTERVAL).await;
-    }
+    });
+    used.await.with_context(|| format!("the node accepted the address {addr}, but the managers don't use it yet; see clusterd's log on the node"))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::commands::volume::restore::{outcome, until_ended};
-use crate::exit::Interrupted;
+use crate::follow;
 use crate::output;
 use anyhow::{Result, bail};
 use api::model::data_title;
@@ -13,13 +13,14 @@ use api::proto::{RestoreStep, ResumeRestoreRequest, VolumePlace};
 /// # Errors
 /// If data is left; the error lists it.
 pub async fn restore(client: &Client, start_empty: Vec<String>) -> Result<()> {
-    let left = tokio::select! {
-        left = rounds(client, start_empty) => left?,
-        _ = tokio::signal::ctrl_c() => {
-            let text = "interrupted; the running restores continue, and `clusterctl restore --resume` starts the others";
-            return Err(Interrupted(text.into()).into());
-        }
+    let resume = async {
+        Ok(
+            "The running restores continue, and `clusterctl restore --resume` starts the others"
+                .into(),
+        )
     };
+    let left = follow::interruptible("", rounds(client, start_empty)).await;
+    let left = follow::or_undo(left, resume).await?;
     if left.is_empty() {
         return output::line(
             "No service waits for data. To watch them start, run `clusterctl service ls`.",

@@ -1,11 +1,12 @@
 //! `clusterctl route logs`
 
-use super::{explained, printable};
+use super::explained;
 use crate::client::Client;
 use crate::commands::reconnect::reconnect;
 use crate::output::{self, Format};
 use anyhow::Result;
 use api::proto::{RouteLogsRequest, RouteRequest};
+use api::text::printable;
 use serde::Serialize;
 use tonic::Status;
 

@@ -1,11 +1,12 @@
 //! `clusterctl route ls`
 
-use super::{explained, printable};
+use super::explained;
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
 use crate::time::{ago, format_timestamp};
 use anyhow::Result;
 use api::proto::{CertificateRow, ListRoutesRequest, RouteRow};
+use api::text::printable;
 use serde::Serialize;
 
 /// List routes with their ready tasks, certificates and last errors

@@ -4,9 +4,9 @@ use super::routes;
 use super::settings::{Lists, Settings};
 use crate::commands::payload;
 use anyhow::{Context, Result, bail};
-use api::compose::{self, Input, Warning};
 use api::model::StackService;
 use api::syntax::mount::MountOption;
+use compose::{Input, Warning};
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 

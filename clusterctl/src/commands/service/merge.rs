@@ -1,133 +1,8 @@
 //! Applies the options of `service update` to an existing service. Pure.
 
 use super::settings::{Removals, Settings};
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use api::model::{Constraint, Labels, ServiceMode, ServiceSpec, StackService};
-use serde_json::Value;
-
-/// Places of the options in a service of a Compose file, and in a [`StackService`] as JSON.
-const PLACES: [(&str, &str); 44] = [
-    ("entrypoint", "/spec/template/container/entrypoint"),
-    ("deploy.endpoint_mode", "/spec/endpoint_mode"),
-    (
-        "healthcheck.test",
-        "/spec/template/container/healthcheck/test",
-    ),
-    (
-        "healthcheck.interval",
-        "/spec/template/container/healthcheck/interval_ms",
-    ),
-    (
-        "healthcheck.timeout",
-        "/spec/template/container/healthcheck/timeout_ms",
-    ),
-    (
-        "healthcheck.retries",
-        "/spec/template/container/healthcheck/retries",
-    ),
-    (
-        "healthcheck.start_period",
-        "/spec/template/container/healthcheck/start_period_ms",
-    ),
-    (
-        "healthcheck.start_interval",
-        "/spec/template/container/healthcheck/start_interval_ms",
-    ),
-    (
-        "healthcheck.disable",
-        "/spec/template/container/healthcheck",
-    ),
-    ("hostname", "/spec/template/container/hostname"),
-    ("init", "/spec/template/container/init"),
-    (
-        "deploy.resources.limits.cpus",
-        "/spec/template/container/resources/nano_cpus_max",
-    ),
-    (
-        "deploy.resources.limits.memory",
-        "/spec/template/container/resources/memory_bytes_max",
-    ),
-    (
-        "deploy.resources.limits.pids",
-        "/spec/template/container/resources/pids_max",
-    ),
-    (
-        "deploy.resources.reservations.cpus",
-        "/spec/template/container/resources/nano_cpus_reserved",
-    ),
-    (
-        "deploy.resources.reservations.memory",
-        "/spec/template/container/resources/memory_bytes_reserved",
-    ),
-    ("logging.driver", "/spec/template/container/logging/driver"),
-    ("oom_score_adj", "/spec/template/container/oom_score_adj"),
-    ("read_only", "/spec/template/container/read_only"),
-    ("deploy.replicas", "/spec/mode"),
-    (
-        "deploy.placement.max_replicas_per_node",
-        "/spec/template/placement/max_replicas_per_node",
-    ),
-    (
-        "deploy.restart_policy.condition",
-        "/spec/template/restart/condition",
-    ),
-    (
-        "deploy.restart_policy.delay",
-        "/spec/template/restart/delay_ms",
-    ),
-    (
-        "deploy.restart_policy.max_attempts",
-        "/spec/template/restart/max_attempts",
-    ),
-    (
-        "deploy.restart_policy.window",
-        "/spec/template/restart/window_ms",
-    ),
-    (
-        "deploy.update_config.parallelism",
-        "/spec/update/parallelism",
-    ),
-    ("deploy.update_config.delay", "/spec/update/delay_ms"),
-    ("deploy.update_config.monitor", "/spec/update/monitor_ms"),
-    (
-        "deploy.update_config.failure_action",
-        "/spec/update/failure_action",
-    ),
-    (
-        "deploy.update_config.max_failure_ratio",
-        "/spec/update/max_failure_permille",
-    ),
-    ("deploy.update_config.order", "/spec/update/order"),
-    (
-        "deploy.rollback_config.parallelism",
-        "/spec/rollback/parallelism",
-    ),
-    ("deploy.rollback_config.delay", "/spec/rollback/delay_ms"),
-    (
-        "deploy.rollback_config.monitor",
-        "/spec/rollback/monitor_ms",
-    ),
-    (
-        "deploy.rollback_config.failure_action",
-        "/spec/rollback/failure_action",
-    ),
-    (
-        "deploy.rollback_config.max_failure_ratio",
-        "/spec/rollback/max_failure_permille",
-    ),
-    ("deploy.rollback_config.order", "/spec/rollback/order"),
-    (
-        "stop_grace_period",
-        "/spec/template/container/stop_grace_ms",
-    ),
-    ("stop_signal", "/spec/template/container/stop_signal"),
-    ("tty", "/spec/template/container/tty"),
-    ("user", "/spec/template/container/user"),
-    ("working_dir", "/spec/template/container/working_dir"),
-    // Not of `Settings`.
-    ("image", "/spec/template/container/image"),
-    ("command", "/spec/template/container/command"),
-];
 
 /// Changes of a service. `options` holds the new values, as read from a Compose file, and defaults for all others.
 pub struct Changes<'a> {
@@ -142,14 +17,14 @@ pub struct Changes<'a> {
 ///
 /// # Errors
 /// If an option doesn't suit the service.
-pub fn apply(service: StackService, mut changes: Changes<'_>) -> Result<StackService> {
+pub fn apply(mut service: StackService, mut changes: Changes<'_>) -> Result<StackService> {
     if changes.settings.replicas.is_some() && service.spec.mode == ServiceMode::Global {
         bail!(
             "service {} is global: it runs one task on each suitable node, and has no number of replicas",
             service.spec.name
         );
     }
-    let mut service = set_values(&service, &changes)?;
+    set_values(&mut service.spec, &changes);
     let routes = std::mem::take(&mut changes.options.spec.routes);
     super::routes::merge(&mut service.spec, routes, &changes.removals.route)?;
     merge_lists(&mut service, changes.options, changes.removals);
@@ -157,35 +32,71 @@ pub fn apply(service: StackService, mut changes: Changes<'_>) -> Result<StackSer
 }
 
 /// Copies the values of the given options.
-fn set_values(service: &StackService, changes: &Changes<'_>) -> Result<StackService> {
-    let given = serde_json::to_value(changes.settings)?;
-    let is_given = |place: &str| match place {
-        "image" => changes.has_image,
-        "command" => changes.has_command,
-        _ => given.get(place).is_some_and(|value| !value.is_null()),
-    };
-    let options = serde_json::to_value(&changes.options)?;
-    let mut merged = serde_json::to_value(service)?;
-    for (_, place) in PLACES.iter().filter(|(name, _)| is_given(name)) {
-        copy(&options, &mut merged, place);
+fn set_values(spec: &mut ServiceSpec, changes: &Changes<'_>) {
+    let (given, new) = (changes.settings, &changes.options.spec);
+    /// Copies each field from `$from` to `$to` if its option is given.
+    macro_rules! copy {
+        ($to:expr, $from:expr; $($option:ident: $($field:ident).+,)+) => {$(
+            if given.$option.is_some() {
+                $to.$($field).+.clone_from(&$from.$($field).+);
+            }
+        )+};
     }
-    serde_json::from_value(merged).context("the changed service can't be read")
-}
-
-/// Copies the value at a place, or removes it if it is absent, which stands for the default.
-fn copy(from: &Value, to: &mut Value, place: &str) {
-    let (parent, key) = place.rsplit_once('/').unwrap_or(("", place));
-    let mut at = to;
-    for part in parent.split('/').skip(1) {
-        if !at.get(part).is_some_and(Value::is_object) {
-            at[part] = Value::Object(serde_json::Map::new());
-        }
-        at = &mut at[part];
+    copy! { spec, new;
+        endpoint_mode: endpoint_mode,
+        replicas: mode,
+        replicas_max_per_node: template.placement.max_replicas_per_node,
+        restart_condition: template.restart.condition,
+        restart_delay: template.restart.delay_ms,
+        restart_max_attempts: template.restart.max_attempts,
+        restart_window: template.restart.window_ms,
+        update_parallelism: update.parallelism,
+        update_delay: update.delay_ms,
+        update_monitor: update.monitor_ms,
+        update_failure_action: update.failure_action,
+        update_max_failure_ratio: update.max_failure_permille,
+        update_order: update.order,
+        rollback_parallelism: rollback.parallelism,
+        rollback_delay: rollback.delay_ms,
+        rollback_monitor: rollback.monitor_ms,
+        rollback_failure_action: rollback.failure_action,
+        rollback_max_failure_ratio: rollback.max_failure_permille,
+        rollback_order: rollback.order,
     }
-    match (from.pointer(place), at.as_object_mut()) {
-        (Some(value), _) => at[key] = value.clone(),
-        (None, Some(object)) => drop(object.remove(key)),
-        (None, None) => {}
+    let (container, new) = (&mut spec.template.container, &new.template.container);
+    let check = new.healthcheck.clone().unwrap_or_default();
+    copy! { container.healthcheck.get_or_insert_default(), check;
+        health_cmd: test,
+        health_interval: interval_ms,
+        health_timeout: timeout_ms,
+        health_retries: retries,
+        health_start_period: start_period_ms,
+        health_start_interval: start_interval_ms,
+    }
+    copy! { container, new;
+        no_healthcheck: healthcheck,
+        entrypoint: entrypoint,
+        hostname: hostname,
+        init: init,
+        limit_cpu: resources.nano_cpus_max,
+        limit_memory: resources.memory_bytes_max,
+        limit_pids: resources.pids_max,
+        reserve_cpu: resources.nano_cpus_reserved,
+        reserve_memory: resources.memory_bytes_reserved,
+        log_driver: logging.driver,
+        oom_score_adj: oom_score_adj,
+        read_only: read_only,
+        stop_grace_period: stop_grace_ms,
+        stop_signal: stop_signal,
+        tty: tty,
+        user: user,
+        workdir: working_dir,
+    }
+    if changes.has_image {
+        container.image.clone_from(&new.image);
+    }
+    if changes.has_command {
+        container.command.clone_from(&new.command);
     }
 }
 
@@ -350,10 +261,11 @@ mod tests {
     use super::super::compose;
     use super::super::settings::Lists;
     use super::*;
+    use serde_json::Value;
 
-    /// Returns an example value of each option, by its place in a Compose file.
-    fn examples() -> Vec<(&'static str, Value)> {
-        let example = |place: &str| match place {
+    /// Returns an example value of an option, by its place in a Compose file.
+    fn example(place: &str) -> Value {
+        match place {
             "deploy.endpoint_mode" => "dnsrr".into(),
             "healthcheck.disable" | "init" | "read_only" | "tty" => true.into(),
             "healthcheck.retries"
@@ -375,9 +287,7 @@ mod tests {
             place if place.contains("healthcheck.test") || place == "entrypoint" => "true".into(),
             "hostname" | "user" => "web".into(),
             _ => "7s".into(),
-        };
-        let places = PLACES.iter().map(|(place, _)| *place);
-        places.map(|place| (place, example(place))).collect()
+        }
     }
 
     fn create(settings: &Settings) -> StackService {
@@ -389,14 +299,9 @@ mod tests {
     #[test]
     fn an_update_sets_the_same_values_as_a_new_service() {
         let all = serde_json::to_value(Settings::default()).unwrap();
-        let names: Vec<String> = all.as_object().unwrap().keys().cloned().collect();
-        assert_eq!(names.len() + 2, PLACES.len(), "each option needs a place");
-        for (place, example) in examples() {
-            if !names.iter().any(|name| name == place) {
-                continue;
-            }
+        for place in all.as_object().unwrap().keys() {
             let mut values = all.clone();
-            values[place] = example;
+            values[place] = example(place);
             let settings: Settings = serde_json::from_value(values).unwrap();
             let created = create(&settings);
             assert_ne!(created, create(&Settings::default()), "{place}");

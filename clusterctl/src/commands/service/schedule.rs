@@ -2,9 +2,8 @@
 
 use super::fetch;
 use crate::client::Client;
-use crate::commands::wait;
+use crate::follow;
 use crate::output;
-use crate::progress::Progress;
 use crate::time::{ago, format_duration, format_timestamp, parse_interval_ms};
 use anyhow::{Context, Result, bail};
 use api::model::{JobRun, JobRunState, Overlap, Schedule, Service, ServiceSpec};
@@ -73,13 +72,16 @@ pub async fn run(client: &Client, name: &str, detach: bool, format: output::Form
         service: name.to_owned(),
     };
     let mut run = JobRun::try_from(client.control().run_job(request).await?.into_inner())?;
-    let (number, mut progress) = (run.number, Progress::start());
-    while run.is_running() && !detach {
+    let number = run.number;
+    follow::until("the run", async |progress| {
+        if detach || !run.is_running() {
+            return Ok(Some(()));
+        }
         progress.show(&format!(
             "run {number} of job {name}: {}",
             state_of_tasks(client, name, number).await?
         ));
-        wait::pause("the run").await?;
+
         let filter = ListServicesRequest {
             services: vec![name.to_owned()],
             stack: None,
@@ -93,8 +95,9 @@ pub async fn run(client: &Client, name: &str, detach: bool, format: output::Form
             .flat_map(|runs| runs.list)
             .find(|run| run.number == number);
         run = found.with_context(|| format!("job {name} no longer has run {number}"))?;
-    }
-    progress.finish();
+        Ok((!run.is_running()).then_some(()))
+    })
+    .await?;
     let is_json = format == output::Format::Json;
     if is_json {
         output::json(&run)?;

@@ -2,20 +2,13 @@
 
 use crate::client::Client;
 use crate::commands::{node, wait};
-use crate::exit::Interrupted;
+use crate::follow;
 use crate::output::{self, Format, FormatArg, plural};
-use crate::progress::Progress;
 use anyhow::{Context, Result, bail};
-use api::proto::{ListServicesRequest, MoveStatus, MoveStep, VolumePlace};
+use api::proto::{MoveStatus, MoveStep, VolumePlace};
 use serde::Serialize;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tonic::Code;
-
-const POLL: Duration = Duration::from_millis(100);
-/// Interval of the lines with the copied bytes, where stderr is no terminal.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
-/// Time for which the command waits for a leader, and for the deletion of the copy that is left.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Move a volume to another node, with the services that use it
 #[derive(Debug, clap::Args)]
@@ -134,16 +127,14 @@ pub async fn follow(
     timeout: wait::TimeoutArg,
 ) -> Result<MoveStatus> {
     first.notes.iter().for_each(output::note);
-    let status = tokio::select! {
-        status = until_ended(client, place, first) => status?,
-        _ = tokio::signal::ctrl_c() => {
-            let mut answer = client.control().cancel_move(place.clone()).await;
-            if answer.is_err() {
-                answer = client.control().get_move(place.clone()).await;
-            }
-            return Err(Interrupted(format!("interrupted. {}", outcome(answer?.get_ref()))).into());
+    let cancel = async {
+        let mut answer = client.control().cancel_move(place.clone()).await;
+        if answer.is_err() {
+            answer = client.control().get_move(place.clone()).await;
         }
+        Ok(outcome(answer?.get_ref()))
     };
+    let status = follow::or_undo(until_ended(client, place, first).await, cancel).await?;
     if let Some(state) = status
         .state
         .as_ref()
@@ -156,75 +147,47 @@ pub async fn follow(
             outcome(&status)
         );
     }
-    if !status.services.is_empty() {
-        let filter = ListServicesRequest {
-            services: status.services.clone(),
-            ..ListServicesRequest::default()
-        };
-        let undo = &match promotion(&status) {
-            Some(promotion) => format!("the volume has the copy from {}", promotion.instant()),
-            None => format!(
-                "`clusterctl volume move {} {}` moves back",
-                place.name, status.from
-            ),
-        };
-        let wait = wait::WaitOptions {
-            timeout,
-            stable_time: Duration::ZERO,
-            await_surplus: false,
-            await_jobs: false,
-            await_update: false,
-            stack_rollback: None,
-            is_quiet: false,
-            undo,
-        };
-        wait::services_running(client, &filter, wait)
-            .await
-            .with_context(|| format!("the data has moved to node {}", status.to))?;
-    }
+    let undo = match promotion(&status) {
+        Some(promotion) => format!("the volume has the copy from {}", promotion.instant()),
+        None => format!(
+            "`clusterctl volume move {} {}` moves back",
+            place.name, status.from
+        ),
+    };
+    let running = wait::users_running(client, &status.services, timeout, &undo).await;
+    running.with_context(|| format!("the data has moved to node {}", status.to))?;
     Ok(status)
 }
 
 async fn until_ended(
     client: &Client,
     place: &VolumePlace,
-    mut status: MoveStatus,
+    first: MoveStatus,
 ) -> Result<MoveStatus> {
-    let mut progress = Progress::start();
-    let (mut logged, mut answered, mut ended) = (Instant::now(), Instant::now(), None);
-    loop {
+    let (mut first, mut ended) = (Some(first), None);
+    follow::until("the move", async |progress| {
+        let status = match first.take() {
+            Some(status) => status,
+            None => (client.control().get_move(place.clone()).await)
+                .context("can't follow the move; run the same command again")?
+                .into_inner(),
+        };
         let has_ended = matches!(step(&status), MoveStep::Done | MoveStep::Undone);
+        // The deletion of the copy that is left may wait for its node.
         if has_ended
-            && (!status.has_obsolete || ended.get_or_insert_with(Instant::now).elapsed() > PATIENCE)
+            && (!status.has_obsolete
+                || ended.get_or_insert_with(Instant::now).elapsed() > follow::PATIENCE)
         {
-            return Ok(status);
+            return Ok(Some(status));
         }
-        let doing = activity(&status);
-        progress.show(&doing);
-        if !has_ended && promotion(&status).is_none() {
-            let counted = format!(
-                "{doing}: {} in {} files",
-                output::bytes(status.bytes),
-                status.files
-            );
-            progress.show_on_terminal(&counted);
-            if logged.elapsed() > LOG_INTERVAL
-                && !std::io::IsTerminal::is_terminal(&std::io::stderr())
-            {
-                progress.print(&counted);
-                logged = Instant::now();
-            }
+        let count = format!("{} in {} files", output::bytes(status.bytes), status.files);
+        match has_ended || promotion(&status).is_some() {
+            true => progress.show(&activity(&status)),
+            false => progress.count(&activity(&status), &count),
         }
-        tokio::time::sleep(POLL).await;
-        match client.control().get_move(place.clone()).await {
-            Ok(now) => (status, answered) = (now.into_inner(), Instant::now()),
-            // The next leader continues the move.
-            Err(error) if error.code() != Code::NotFound && answered.elapsed() < PATIENCE => {}
-            Err(error) => {
-                return Err(error).context("can't follow the move; run the same command again");
-            }
-        }
-    }
+        Ok(None)
+    })
+    .await
 }
 
 fn activity(status: &MoveStatus) -> String {

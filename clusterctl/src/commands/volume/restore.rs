@@ -1,24 +1,15 @@
 //! `clusterctl volume restore`
 
 use crate::client::Client;
-use crate::commands::repository::reports::Display;
+use crate::commands::repository::reports;
 use crate::commands::wait;
-use crate::exit::Interrupted;
+use crate::follow;
 use crate::output::{self, Format, FormatArg};
 use crate::time;
 use anyhow::{Context, Result, bail};
 use api::model::{aside_origin, short_snapshot};
-use api::proto::{
-    ListServicesRequest, RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest,
-    VolumePlace,
-};
+use api::proto::{RepositoryReport, RestoreStatus, RestoreStep, RestoreVolumeRequest, VolumePlace};
 use serde::Serialize;
-use std::time::{Duration, Instant};
-use tonic::Code;
-
-const POLL: Duration = Duration::from_millis(100);
-/// Time for which the command waits for a leader.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Restore a volume from a snapshot, or put a copy back that was set aside
 #[derive(Debug, clap::Args)]
@@ -160,38 +151,20 @@ pub async fn follow(
         name: name.to_owned(),
         ..VolumePlace::default()
     };
-    let status = tokio::select! {
-        status = until_ended(client, &place, first) => status?,
-        _ = tokio::signal::ctrl_c() => {
-            let text = match client.control().cancel_restore(place.clone()).await {
-                Ok(status) => outcome(status.get_ref()),
-                Err(status) => format!("The restore continues: {}", status.message()),
-            };
-            return Err(Interrupted(format!("interrupted. {text}")).into());
-        }
+    let cancel = async {
+        Ok(match client.control().cancel_restore(place.clone()).await {
+            Ok(status) => outcome(status.get_ref()),
+            Err(status) => format!("The restore continues: {}", status.message()),
+        })
     };
+    let status = follow::or_undo(until_ended(client, &place, first).await, cancel).await?;
     if step(&status) == RestoreStep::Undone {
         let reason = status.state.unwrap_or_default().message;
         bail!("the restore was undone, and no data was replaced: {reason}");
     }
-    if !status.services.is_empty() {
-        let filter = ListServicesRequest {
-            services: status.services.clone(),
-            ..ListServicesRequest::default()
-        };
-        let wait = wait::WaitOptions {
-            timeout,
-            stable_time: Duration::ZERO,
-            await_surplus: false,
-            await_jobs: false,
-            await_update: false,
-            stack_rollback: None,
-            is_quiet: false,
-            undo: "`clusterctl volume ls` shows the replaced data",
-        };
-        let running = wait::services_running(client, &filter, wait).await;
-        running.with_context(|| format!("the data is restored on node {}", status.node))?;
-    }
+    let undo = "`clusterctl volume ls` shows the replaced data";
+    let running = wait::users_running(client, &status.services, timeout, undo).await;
+    running.with_context(|| format!("the data is restored on node {}", status.node))?;
     Ok(status)
 }
 
@@ -199,28 +172,27 @@ pub async fn follow(
 pub async fn until_ended(
     client: &Client,
     place: &VolumePlace,
-    mut status: RestoreStatus,
+    first: RestoreStatus,
 ) -> Result<RestoreStatus> {
-    let (mut display, mut answered) = (Display::start(), Instant::now());
     let id = |status: &RestoreStatus| status.state.as_ref().map(|state| state.id.clone());
-    while !matches!(step(&status), RestoreStep::Done | RestoreStep::Undone) {
-        display.show(&activity(&status));
-        tokio::time::sleep(POLL).await;
-        match client.control().get_restore(place.clone()).await {
-            Ok(now) if id(now.get_ref()) != id(&status) => {
-                bail!(
-                    "the restore has ended, and another one has begun; see `clusterctl volume ls`"
-                )
-            }
-            Ok(now) => (status, answered) = (now.into_inner(), Instant::now()),
-            // The next leader continues the restore.
-            Err(error) if error.code() != Code::NotFound && answered.elapsed() < PATIENCE => {}
-            Err(error) => {
-                return Err(error).context("can't follow the restore; see `clusterctl volume ls`");
-            }
+    let (own, mut first) = (id(&first), Some(first));
+    follow::until("the restore", async |progress| {
+        let status = match first.take() {
+            Some(status) => status,
+            None => (client.control().get_restore(place.clone()).await)
+                .context("can't follow the restore; see `clusterctl volume ls`")?
+                .into_inner(),
+        };
+        if id(&status) != own {
+            bail!("the restore has ended, and another one has begun; see `clusterctl volume ls`");
         }
-    }
-    Ok(status)
+        if matches!(step(&status), RestoreStep::Done | RestoreStep::Undone) {
+            return Ok(Some(status));
+        }
+        reports::show(progress, &activity(&status));
+        Ok(None)
+    })
+    .await
 }
 
 fn activity(status: &RestoreStatus) -> RepositoryReport {

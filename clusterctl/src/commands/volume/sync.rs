@@ -2,13 +2,12 @@
 
 use super::standby_rows::StandbyRow;
 use crate::client::Client;
+use crate::follow;
 use crate::output::{self, Format, FormatArg};
-use crate::progress::Progress;
 use anyhow::{Result, bail};
 use api::proto::SyncVolumeRequest;
 use std::time::{Duration, Instant};
 
-const POLL: Duration = Duration::from_millis(100);
 /// Interval at which the request is repeated, for a new leader.
 const REPEAT: Duration = Duration::from_secs(10);
 
@@ -38,26 +37,26 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         start: true,
         overwrite: args.overwrite,
     };
-    let mut progress = Progress::start();
     let (mut since, mut asked) = (None, Instant::now());
-    let standbys = loop {
-        let reply = client.control().sync_volume(request.clone()).await?;
-        let reply = reply.into_inner();
-        let since = *since.get_or_insert(reply.now);
-        if reply.standbys.iter().all(|row| row.tried_at >= since) {
-            break reply.standbys;
-        }
-        let bytes = reply.standbys.iter().map(|row| row.bytes).sum();
-        let volumes = output::join(&reply.volumes);
-        progress.show(&format!("copying {volumes}"));
-        progress.show_on_terminal(&format!("copying {volumes}: {}", output::bytes(bytes)));
-        tokio::time::sleep(POLL).await;
+    let standbys = follow::until("the copy", async |progress| {
+        let reply = client
+            .control()
+            .sync_volume(request.clone())
+            .await?
+            .into_inner();
         (request.start, request.overwrite) = (asked.elapsed() > REPEAT, false);
         if request.start {
             asked = Instant::now();
         }
-    };
-    progress.finish();
+        let since = *since.get_or_insert(reply.now);
+        if reply.standbys.iter().all(|row| row.tried_at >= since) {
+            return Ok(Some(reply.standbys));
+        }
+        let bytes = output::bytes(reply.standbys.iter().map(|row| row.bytes).sum());
+        progress.count(&format!("copying {}", output::join(&reply.volumes)), &bytes);
+        Ok(None)
+    })
+    .await?;
     let rows: Vec<StandbyRow> = standbys.into_iter().map(StandbyRow::from).collect();
     if let Some(trouble) = rows.iter().find_map(|row| row.trouble.as_ref()) {
         bail!("can't copy volume {}: {trouble}", args.volume);

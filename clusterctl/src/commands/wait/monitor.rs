@@ -9,9 +9,8 @@ use crate::output::few;
 use crate::progress::Progress;
 use anyhow::{Result, bail};
 use api::findings::update_effect;
-use api::model::{
-    DependencyCondition, FailureAction, STOPPED_FIRST, TaskId, TaskState, UpdateState,
-};
+use api::model::Reason;
+use api::model::{DependencyCondition, FailureAction, TaskId, TaskState, UpdateState};
 use api::proto::{ListTasksRequest, LogsRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -186,7 +185,7 @@ impl<'c> Monitor<'c> {
             return Ok(());
         };
         let why = &update.message;
-        if why == STOPPED_FIRST
+        if Reason::StoppedFirst.is_in(why)
             && self.updating.contains(name)
             && self.reordered.insert(name.clone())
         {
@@ -388,9 +387,18 @@ impl<'c> Monitor<'c> {
             let undo = undo.map(|undo| format!(", or {undo}")).unwrap_or_default();
             bail!("{}{undo}", failed_for_good(task));
         }
+        let running = newest.iter().filter(|it| it.task.is_ready()).count();
+        let down = match running > row.running as usize {
+            true => down_nodes(self.client).await?,
+            false => BTreeSet::new(),
+        };
         poll.slots.extend(newest.into_iter().map(|row| {
-            let state = row.task.status.state;
-            (row.name.clone(), state, error_text(&row.task))
+            // A task stays on a node that is down if no other one can run it.
+            let (state, why) = match row.task.node.is_some_and(|node| down.contains(&node)) {
+                true => (TaskState::Pending, "its node is down".into()),
+                false => (row.task.status.state, error_text(&row.task)),
+            };
+            (row.name.clone(), state, why)
         }));
         Ok(has_stopped && !has_earlier_task && row.running + done >= row.wanted)
     }
@@ -407,7 +415,7 @@ impl<'c> Monitor<'c> {
             let why = error_text(&row.task);
             if !matches!(state, Pending | Rejected | Failed)
                 || why.is_empty()
-                || why.starts_with(api::model::WAITS_FOR_PATHS)
+                || Reason::AwaitsPaths.is_in(&why)
                 || self.errors.get(&row.name) == Some(&why)
             {
                 continue;

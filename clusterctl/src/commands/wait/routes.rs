@@ -1,10 +1,10 @@
 //! Waits until the tasks of services accept connections on the ports of their routes.
 
-use super::{WaitOptions, pause};
+use super::WaitOptions;
 use crate::client::Client;
 use crate::commands::rows::{ServiceRow, convert_rows};
+use crate::follow;
 use crate::output::{few, join, plural};
-use crate::progress::Progress;
 use anyhow::{Result, bail};
 use api::findings::START_TIME_MS;
 use api::proto::{ListRoutesRequest, ListServicesRequest, RouteRow};
@@ -56,11 +56,7 @@ pub async fn answer(
         .timeout
         .map_or(Duration::from_millis(START_TIME_MS), Duration::from_secs);
     let begin = Instant::now();
-    let mut progress = match wait.is_quiet {
-        true => Progress::quiet(),
-        false => Progress::start(),
-    };
-    loop {
+    follow::until_within(limit, "the change", async |progress| {
         let rows = client
             .control()
             .list_routes(request.clone())
@@ -74,12 +70,12 @@ pub async fn answer(
         let Some((url, Obstacle { cause, cure, age })) =
             urls.iter().zip(obstacles).max_by_key(|(_, it)| it.age)
         else {
-            for reason in untried(&rows) {
+            for reason in untried(&rows).into_iter().filter(|_| !wait.is_quiet) {
                 progress.print(&format!(
                     "warning: not all ports of the routes were tried: {reason}"
                 ));
             }
-            return Ok(());
+            return Ok(Some(()));
         };
         if begin.elapsed().max(age) >= limit {
             let others = few(urls
@@ -99,11 +95,12 @@ pub async fn answer(
                 cure: cure + &back,
             });
         }
-        if begin.elapsed() >= PATIENCE {
+        if begin.elapsed() >= PATIENCE && !wait.is_quiet {
             progress.show(&format!("waiting for route {url}: {cause}"));
         }
-        pause("the change").await?;
-    }
+        Ok(None)
+    })
+    .await
 }
 
 fn obstacle(row: &RouteRow) -> Option<Obstacle> {

@@ -7,10 +7,10 @@ use crate::response::{self, Response};
 use crate::session::{Session, within};
 use crate::view::parts::{self, Tone};
 use crate::view::text;
-use api::compose::FILE_LIMIT;
-use api::model::{LEVEL_GUARDS, StackSpec};
+use api::model::{LEVEL_0_2, StackSpec};
 use api::proto::stack_change::Action;
 use api::proto::{DeployStackReply, DeployStackRequest, GetStatusRequest, StackChange};
+use compose::FILE_LIMIT;
 use http::StatusCode;
 use hyper::body::Incoming;
 use maud::{Markup, html};
@@ -115,7 +115,7 @@ async fn check_level(session: &Session, spec: &StackSpec) -> Result<(), Status> 
             .await?
             .get_ref()
             .level
-            < LEVEL_GUARDS
+            < LEVEL_0_2
     {
         return Err(Status::failed_precondition(
             "the file has settings that a manager's release lacks; upgrade clusterd on all managers first",

@@ -1,7 +1,7 @@
 //! Reads a pasted Compose file. It has no folder and no environment: it must not reach those of the manager.
 
-use api::compose::{self, Input};
 use api::model::StackSpec;
+use compose::Input;
 use std::io::{Error, ErrorKind};
 use std::path::Path;
 

@@ -93,7 +93,7 @@ fn row(run: &JobRun) -> Markup {
             td { "#" (run.number) @if run.due.is_none() { " " span.tag { "by hand" } } }
             td { (parts::badge(services::run_tone(run.state), run.state.as_str())) }
             td { (text::ago(run.started_at.0)) }
-            td { @if let Some(end) = run.ended_at { (text::duration(end.since_ms(run.started_at))) } }
+            td { @if let Some(end) = run.ended_at { (api::text::format_duration((end.since_ms(run.started_at) / 1_000).cast_signed())) } }
             td.reason { (run.message) }
         }
     }

@@ -1,20 +1,7 @@
 //! Numbers, times and commands as text.
 
+pub use api::text::bytes;
 use maud::{Markup, html};
-
-/// Formats a number of bytes with a decimal unit, as `clusterctl` does.
-pub fn bytes(count: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
-    let (mut unit, mut tenths) = (0, u128::from(count) * 10);
-    while tenths >= 10_000 && unit + 1 < UNITS.len() {
-        tenths /= 1000;
-        unit += 1;
-    }
-    match tenths % 10 {
-        0 => format!("{} {}", tenths / 10, UNITS[unit]),
-        rest => format!("{}.{rest} {}", tenths / 10, UNITS[unit]),
-    }
-}
 
 /// Formats billionths of a processor.
 pub fn cpus(nano_cpus: u64) -> String {
@@ -33,16 +20,6 @@ pub fn cpus(nano_cpus: u64) -> String {
 pub fn count<N: From<u8> + PartialEq + std::fmt::Display>(number: N, noun: &str) -> String {
     let ending = if number == N::from(1) { "" } else { "s" };
     format!("{number} {noun}{ending}")
-}
-
-/// Formats milliseconds in their two largest units.
-pub fn duration(ms: u64) -> String {
-    match ms / 1000 {
-        0 => format!("{ms} ms"),
-        s @ ..60 => format!("{s} s"),
-        s @ ..3_600 => format!("{} min {} s", s / 60, s % 60),
-        s => format!("{} h {} min", s / 3_600, s % 3_600 / 60),
-    }
 }
 
 /// Returns a time that the script shows relative to now. The markup stays equal while time passes.
@@ -105,13 +82,8 @@ mod tests {
     #[test]
     fn amounts_have_units() {
         assert_eq!(
-            [bytes(999), bytes(1_500), bytes(2_000_000)],
-            ["999 B", "1.5 kB", "2 MB"]
-        );
-        assert_eq!(
             [cpus(500_000_000), cpus(1_000_000_000)],
             ["0.5 CPUs", "1 CPU"]
         );
-        assert_eq!([duration(20), duration(61_000)], ["20 ms", "1 min 1 s"]);
     }
 }

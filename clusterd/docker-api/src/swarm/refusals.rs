@@ -48,7 +48,7 @@ pub(super) async fn check_level(api: &crate::Api, setting: Option<&str>) -> Resu
         .control()
         .get_status(api::proto::GetStatusRequest {})
         .await?;
-    match status.get_ref().level < api::model::LEVEL_GUARDS {
+    match status.get_ref().level < api::model::LEVEL_0_2 {
         true => Err(ApiError::invalid(format!(
             "{setting}: a manager runs an earlier release; upgrade clusterd on all managers first"
         ))),

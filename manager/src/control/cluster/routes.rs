@@ -5,7 +5,7 @@ use crate::certificates;
 use crate::control::{Control, deploy, lookup};
 use crate::refusal::Refusal;
 use api::model::{
-    Constraint, LEVEL_GUARDS, Node, Protocol, ROUTE_SUBNETS_MAX, Route, RouteSettings, ServiceSpec,
+    Constraint, LEVEL_0_2, Node, Protocol, ROUTE_SUBNETS_MAX, Route, RouteSettings, ServiceSpec,
 };
 use api::proto::RouteSettingsChange;
 use api::state::{Op, State, Transaction};
@@ -66,7 +66,7 @@ pub(super) fn changed(
     state: &State,
     change: &RouteSettingsChange,
 ) -> Result<RouteSettings, Refusal> {
-    if state.level() < LEVEL_GUARDS {
+    if state.level() < LEVEL_0_2 {
         return Err(Refusal::first(format!("routes: {OLD_MANAGER}")));
     }
     let mut settings = state.route_settings().clone();

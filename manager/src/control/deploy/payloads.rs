@@ -3,8 +3,8 @@
 use super::{OLD_MANAGER, Plan, lookup};
 use api::content_template::reads_labels;
 use api::model::{
-    LEVEL_GUARDS, Meta, Payload, PayloadId, PayloadKey, PayloadSpec, Route, RouteSecret,
-    ServiceSpec, StackService, StackSpec, Templating,
+    LEVEL_0_2, Meta, Payload, PayloadId, PayloadKey, PayloadSpec, Route, RouteSecret, ServiceSpec,
+    StackService, StackSpec, Templating,
 };
 use api::state::Op;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +77,7 @@ impl Plan {
 
     fn payload(&mut self, wanted: &PayloadSpec, id: PayloadId) -> Option<PayloadId> {
         let key = wanted.key();
-        if wanted.is_template && self.state.level() < LEVEL_GUARDS {
+        if wanted.is_template && self.state.level() < LEVEL_0_2 {
             self.problems
                 .push(format!("{key}: templates: {OLD_MANAGER}"));
             return None;

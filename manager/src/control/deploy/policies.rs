@@ -2,7 +2,7 @@
 
 use super::{OLD_MANAGER, Plan};
 use crate::findings::backups;
-use api::model::{LEVEL_GUARDS, StackSpec, VolumePolicy};
+use api::model::{LEVEL_0_2, StackSpec, VolumePolicy};
 use api::state::State;
 use scheduler::volumes::policies_of_stack;
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ impl Plan {
         if spec.policies.is_empty() {
             return;
         }
-        if self.state.level() < LEVEL_GUARDS {
+        if self.state.level() < LEVEL_0_2 {
             let problem = format!("x-backup and x-standby: {OLD_MANAGER}");
             return self.problems.push(problem);
         }

@@ -2,7 +2,7 @@
 
 use super::Plan;
 use api::model::{
-    LEVEL_RELEASES, RELEASES_KEPT, Release, ReleaseResult, ServiceSpec, notice_digest, release_text,
+    LEVEL_0_3, RELEASES_KEPT, Release, ReleaseResult, ServiceSpec, notice_digest, release_text,
 };
 use api::state::{Op, State};
 use scheduler::releases::{closed, works};
@@ -31,7 +31,7 @@ fn specs(state: &State, stack: &str) -> Vec<ServiceSpec> {
 impl Plan {
     /// Adds a release if the plan changes the stack. `before` is the state without the plan.
     pub(super) fn record(&mut self, before: &State, stack: &str, author: &Author) {
-        if before.level() < LEVEL_RELEASES {
+        if before.level() < LEVEL_0_3 {
             return;
         }
         let own = self.reply.notes.iter().map(|note| notice_digest(note));

@@ -5,7 +5,7 @@
 use super::{Author, Plan, changes, keep_proven_tasks, ports, vips, volumes, warnings};
 use crate::control::{images, lookup};
 use crate::refusal::Refusal;
-use api::findings::ROLLBACK_REQUESTED;
+use api::model::Reason;
 use api::model::{
     MountSource, PayloadId, PayloadKey, Release, ReleaseResult, Route, Service, ServiceId,
     ServiceMode, ServiceSpec, StackService, StackSpec, Timestamp, UpdateState, UpdateStatus,
@@ -174,7 +174,7 @@ impl Plan {
             },
             started_at: self.at,
             ended_at: if is_skipped { self.at } else { Timestamp(0) },
-            message: ROLLBACK_REQUESTED.into(),
+            message: Reason::RollbackRequested.to_string(),
             is_final: is_skipped,
             ..UpdateStatus::default()
         };

@@ -3,7 +3,7 @@
 use crate::control::{Control, lookup};
 use crate::leader::proxies;
 use crate::refusal::Refusal;
-use api::model::{LEVEL_GUARDS, NetworkMode, Node, Protocol, Route, ServiceSpec};
+use api::model::{LEVEL_0_2, NetworkMode, Node, Protocol, Route, ServiceSpec};
 use api::state::State;
 use std::collections::BTreeSet;
 
@@ -64,7 +64,7 @@ pub(in crate::control) fn unchecked(
     ports.retain(|port| {
         !routed.contains(port) && state.ingress_port_holder(Protocol::Tcp, *port).is_none()
     });
-    if ports.is_empty() || state.level() < LEVEL_GUARDS {
+    if ports.is_empty() || state.level() < LEVEL_0_2 {
         return Vec::new();
     }
     let has_constraints = !state.route_settings().constraints.is_empty();

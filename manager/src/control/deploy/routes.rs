@@ -10,7 +10,7 @@ use super::{Ids, OLD_MANAGER, Plan};
 use crate::certificates;
 use crate::leader::proxies::serving_nodes;
 use api::model::{
-    HTTP_PORT, HTTPS_PORT, LEVEL_GUARDS, NetworkAttachment, NetworkId, NetworkSpec, Protocol,
+    HTTP_PORT, HTTPS_PORT, LEVEL_0_2, NetworkAttachment, NetworkId, NetworkSpec, Protocol,
     ROUTE_CA_NOTE, Route, Service, ServiceSpec, StackSpec, is_private_host,
 };
 use api::state::{Op, State};
@@ -83,7 +83,7 @@ impl Plan {
         let name = spec.name.clone();
         let there = self.state.service_by_name(&name).cloned();
         let old: &[Route] = there.as_ref().map_or(&[], |there| &there.spec.routes);
-        if !spec.routes.is_empty() && self.state.level() < LEVEL_GUARDS {
+        if !spec.routes.is_empty() && self.state.level() < LEVEL_0_2 {
             self.problems
                 .push(format!("service {name}: routes: {OLD_MANAGER}"));
             return false;

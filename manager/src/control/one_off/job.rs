@@ -4,7 +4,7 @@ use crate::control::validate;
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::model::{
-    EndpointMode, HealthCheck, LEVEL_RELEASES, LogSettings, Meta, MountSource, NodeState, OneOff,
+    EndpointMode, HealthCheck, LEVEL_0_3, LogSettings, Meta, MountSource, NodeState, OneOff,
     RestartCondition, RestartPolicy, Service, ServiceId, ServiceSpec, Task, TaskTemplate,
 };
 use api::proto::ExecStart;
@@ -26,7 +26,7 @@ pub fn create(
     start: &ExecStart,
     id: ServiceId,
 ) -> Result<Service, Refusal> {
-    if state.level() < LEVEL_RELEASES {
+    if state.level() < LEVEL_0_3 {
         return Err(Refusal::first(format!("one-off commands: {OLD_MANAGER}")));
     }
     let source = state.working_spec(service);

@@ -8,7 +8,7 @@ pub(super) mod backup;
 pub(super) mod objects;
 mod put_back;
 pub(super) mod restore;
-mod restore_plan;
+pub(super) mod restore_plan;
 pub(super) mod resume;
 pub(super) mod snapshots;
 #[cfg(test)]

@@ -4,14 +4,15 @@ use crate::backup::PASSPHRASE_MIN;
 use crate::control::volumes::caller;
 use crate::control::{Change, Control, lookup, validate};
 use crate::leader::failed_on;
-use crate::leader::repositories::{Session, able_node, client, find, holder, printable};
+use crate::leader::repositories::{Session, able_node, client, find, holder};
 use crate::refusal::Refusal;
-use api::model::{LEVEL_GUARDS, NodeId, REPOSITORIES_MAX, Repository};
+use api::model::{LEVEL_0_2, NodeId, REPOSITORIES_MAX, Repository};
 use api::proto::{
     Done, ListRepositoriesReply, ListRepositoriesRequest, OpenRequest, OpenedRepository,
     RemoveRepositoryRequest, RepositoryFolder, RepositoryRow, RepositorySettings,
 };
 use api::state::{Op, State};
+use api::text::printable;
 use futures_util::future::try_join_all;
 use tonic::{Request, Status};
 
@@ -59,7 +60,7 @@ fn check_new(state: &State, name: &str) -> Result<(), Refusal> {
     if !problems.is_empty() {
         return Err(Refusal::invalid(problems.join("\n")));
     }
-    if state.level() < LEVEL_GUARDS {
+    if state.level() < LEVEL_0_2 {
         return Err(Refusal::first(
             "repositories: a manager runs an earlier release; upgrade clusterd on all managers first",
         ));

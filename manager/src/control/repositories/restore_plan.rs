@@ -36,7 +36,7 @@ pub(super) fn target(request: &RestoreVolumeRequest) -> &str {
 }
 
 /// Returns the transaction that starts a restore, and remarks. `snapshots` are those with the volume, the oldest first.
-pub(super) fn begin(
+pub fn begin(
     state: &State,
     request: &RestoreVolumeRequest,
     snapshots: &[VolumeSnapshot],

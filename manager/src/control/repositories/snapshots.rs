@@ -4,7 +4,7 @@ use super::{find, repository_for, restore_plan};
 use crate::ReplyStream;
 use crate::control::Control;
 use crate::leader::failed_on;
-use crate::leader::repositories::{Session, check_release, generation, printable};
+use crate::leader::repositories::{Session, check_release, generation};
 use crate::refusal::Refusal;
 use api::model::{Repository, data_title, short_snapshot};
 use api::proto::{
@@ -12,6 +12,7 @@ use api::proto::{
     Snapshots, VolumeSnapshot,
 };
 use api::state::State;
+use api::text::printable;
 use futures_util::{StreamExt, TryStreamExt};
 use tonic::Status;
 

@@ -334,7 +334,7 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     assert!(warnings[0].cause.contains("overdue by 3 h"), "{warnings:?}");
 
     let mut node = Node::clone(&state.nodes()[&NodeId(1)]);
-    node.description.level = LEVEL_VOLUMES;
+    node.description.level = LEVEL_0_2_PRE;
     let downgrade = Op::SetNodeStatus {
         id: node.id,
         status: node.status,

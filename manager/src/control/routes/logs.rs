@@ -1,12 +1,13 @@
 //! The latest requests of all nodes' proxies.
 
-use super::{agent, in_time, printable, serving_nodes};
+use super::{agent, in_time, serving_nodes};
 use crate::ReplyStream;
 use crate::control::Control;
 use crate::refusal::Refusal;
 use api::model::{Node, NodeId, NodeState};
 use api::proto::{ProxyLog, ProxyLogRequest, RouteLogsRequest, RouteRequest, RouteRequests};
 use api::state::State;
+use api::text::printable;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

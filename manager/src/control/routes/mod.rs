@@ -3,6 +3,7 @@
 mod logs;
 mod trials;
 
+use api::text::printable;
 pub use logs::logs;
 
 use super::{Control, lookup};
@@ -16,13 +17,6 @@ use scheduler::routes::is_manager;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::Status;
-
-/// Returns a node's text in a form that is safe for a terminal.
-fn printable(text: &str) -> String {
-    const CHARS_MAX: usize = 400;
-    let shown = |c: char| if c.is_control() { '?' } else { c };
-    text.chars().take(CHARS_MAX).map(shown).collect()
-}
 
 pub async fn list(
     control: &Control,

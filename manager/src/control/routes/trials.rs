@@ -1,11 +1,12 @@
 //! Has the nodes connect to the ports of routes in their ready tasks.
 
-use super::{agent, printable};
+use super::agent;
 use crate::control::Control;
 use crate::dispatch::route_backend;
-use api::model::{LEVEL_RELEASES, Node, NodeId, Task};
+use api::model::{LEVEL_0_3, Node, NodeId, Task};
 use api::proto::{ClosedPort, PortTrial, RouteBackend, RouteRow, TryPortsRequest};
 use api::state::State;
+use api::text::printable;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -68,7 +69,7 @@ async fn ask(
     backends: Vec<RouteBackend>,
 ) -> Result<Vec<ClosedPort>, String> {
     let failed = |why: &str| printable(&format!("node {} {why}", node.description.hostname));
-    if node.description.feature_level() < LEVEL_RELEASES {
+    if node.description.feature_level() < LEVEL_0_3 {
         return Err(failed("runs an earlier release"));
     }
     let mut agent = agent(control, node);

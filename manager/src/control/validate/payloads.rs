@@ -70,7 +70,7 @@ pub(super) fn of_stack(spec: &StackSpec, problems: &mut Problems) {
         spec.external_payloads.len(),
         problems,
     );
-    if let Some(problem) = api::compose::too_much(&spec.payloads) {
+    if let Some(problem) = api::model::too_much_data(&spec.payloads) {
         problems.push(format!("stack {}: {problem}", spec.name));
     }
 }

@@ -5,7 +5,7 @@ use crate::ReplyStream;
 use crate::control::{Change, Control, lookup, validate};
 use crate::leader::{data_node, failed_on};
 use crate::refusal::Refusal;
-use api::model::{CopyState, LEVEL_GUARDS, Node, NodeId, NodeState, VolumeCopy, VolumeReport};
+use api::model::{CopyState, LEVEL_0_2, Node, NodeId, NodeState, VolumeCopy, VolumeReport};
 use api::proto::{CreateVolumeRequest, DataChunk, VolumePlace};
 use api::state::State;
 use futures_util::TryStreamExt;
@@ -56,7 +56,7 @@ pub async fn create(
         .read(|state| destination(state, &place, caller))
         .await??;
     let has_plugin = !request.driver.is_empty();
-    if has_plugin && node.description.level < LEVEL_GUARDS {
+    if has_plugin && node.description.level < LEVEL_0_2 {
         return Err(Status::failed_precondition(format!(
             "node {} runs an earlier release without volume plugins; upgrade clusterd there",
             lookup::name(&node)

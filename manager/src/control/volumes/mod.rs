@@ -19,7 +19,7 @@ pub(super) use crate::lookup::volume as find;
 
 use super::{Control, lookup};
 use crate::refusal::Refusal;
-use api::model::{ClusterVolume, LEVEL_VOLUMES, NodeId, Role, VolumeCopy, data_title};
+use api::model::{ClusterVolume, LEVEL_0_2_PRE, NodeId, Role, VolumeCopy, data_title};
 use api::state::State;
 use rpc::auth::Origin;
 use tonic::{Request, Status};
@@ -35,7 +35,7 @@ pub(super) fn caller<T>(control: &Control, request: &Request<T>) -> Result<NodeI
 
 /// Refuses a call that a manager of an earlier release couldn't follow.
 fn check_level(state: &State) -> Result<(), Refusal> {
-    if state.level() >= LEVEL_VOLUMES {
+    if state.level() >= LEVEL_0_2_PRE {
         return Ok(());
     }
     let mut managers = state
@@ -43,7 +43,7 @@ fn check_level(state: &State) -> Result<(), Refusal> {
         .values()
         .filter(|node| [node.cert.role, node.spec.role].contains(&Role::Manager));
     Err(Refusal::first(
-        match managers.find(|node| node.description.level < LEVEL_VOLUMES) {
+        match managers.find(|node| node.description.level < LEVEL_0_2_PRE) {
             Some(old) => format!(
                 "manager {} runs an earlier release; upgrade clusterd there",
                 lookup::name(old)

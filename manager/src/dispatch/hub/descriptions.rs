@@ -1,7 +1,7 @@
 //! Changed descriptions of nodes, such as a new volume.
 
 use super::Hub;
-use api::model::{LEVEL_RELEASES, NodeDescription, NodeId};
+use api::model::{LEVEL_0_3, NodeDescription, NodeId};
 use api::state::{Op, State};
 use std::borrow::Cow;
 use std::time::Instant;
@@ -49,7 +49,7 @@ pub(super) fn storable<'a>(
     description: &'a NodeDescription,
 ) -> Cow<'a, NodeDescription> {
     let mut stored = Cow::Borrowed(description);
-    if state.level() < LEVEL_RELEASES
+    if state.level() < LEVEL_0_3
         && (description.is_stopping || !description.failing_routes.is_empty())
     {
         stored.to_mut().failing_routes.clear();

@@ -2,7 +2,8 @@
 
 use super::*;
 use crate::testing::{node, service};
-use api::findings::{EVENT_SHOWN_MS, EVENT_WARNS_MS, ROLLBACK_REQUESTED};
+use api::findings::{EVENT_SHOWN_MS, EVENT_WARNS_MS};
+use api::model::Reason;
 use api::model::{
     HealthCheck, Meta, NodeId, NodeState, RestartCondition, ServiceMode, TaskId, TaskStatus,
     UpdateState, UpdateStatus,
@@ -286,7 +287,10 @@ fn an_update_is_a_finding_while_it_is_stuck_or_paused() {
 fn a_rollback_after_a_failure_is_a_warning_and_later_a_note() {
     let mut scene = Scene::new(1);
     scene.add(1, TaskState::Running, "");
-    scene.update(UpdateState::RolledBack, ROLLBACK_REQUESTED);
+    scene.update(
+        UpdateState::RolledBack,
+        &Reason::RollbackRequested.to_string(),
+    );
     scene.has(&[]);
     scene.update(UpdateState::RollingBack, "task web.1 failed");
     scene.has(&[

@@ -1,7 +1,7 @@
 //! Runs one backup of a volume, and records its result.
 
 use crate::leader::repositories::{
-    Session, check_release, cluster_of, find, holder, printable, series_suffix,
+    Session, check_release, cluster_of, find, holder, series_suffix,
 };
 use crate::leader::{Change, Leader};
 use crate::refusal::Refusal;
@@ -9,6 +9,7 @@ use api::convert::id_bytes;
 use api::model::{BackupOptions, NodeId, Repository, Timestamp, VolumeBackup, data_title};
 use api::proto::{RepositoryReport, SaveRequest, SnapshotPart};
 use api::state::State;
+use api::text::printable;
 use rpc::auth::Principal;
 use scheduler::volumes::backups::{self, Parts, Run};
 use scheduler::volumes::{Observed, observe, put};

@@ -2,18 +2,18 @@
 
 mod backup;
 
+use api::text::printable;
 pub(crate) use backup::Backup;
 
 use super::{Due, Failure, History, Next, Outcome, Rules, Work, brings_policies};
 use crate::leader::Leader;
-use crate::leader::repositories::printable;
 use api::model::{NodeId, Timestamp};
 use api::state::{Event, State};
 use scheduler::volumes::{backups, observe, put};
 
 /// The backup that serves this volume first, on its node.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Job(String, NodeId);
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Job(pub String, pub NodeId);
 
 impl Rules for Job {
     fn due(state: &State, now: Timestamp) -> Due<Self> {

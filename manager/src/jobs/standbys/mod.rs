@@ -9,6 +9,7 @@ pub(crate) mod rows;
 
 pub(crate) use progress::StandbyProgress;
 pub use rounds::Rounds;
+use support::Backoff;
 
 use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work, brings_policies, spares};
 use crate::leader::Leader;
@@ -40,8 +41,8 @@ pub enum Job {
     Image(NodeId, String),
 }
 
-fn backoff_ms(failures: u32) -> u64 {
-    RETRY_MS << failures.saturating_sub(1).min(20)
+fn backoff_ms(failures: u32, longest_ms: u64) -> u64 {
+    Backoff::ms(RETRY_MS, longest_ms).ms_after(failures.saturating_sub(1))
 }
 
 impl Rules for Job {
@@ -81,9 +82,9 @@ impl Rules for Job {
     fn after(&self, outcome: &Outcome, history: &mut History, _: u64) -> Next {
         match self {
             Self::Image(..) if outcome.is_ok() => Next::Done,
-            Self::Image(..) => Next::Repeat(backoff_ms(history.attempts).min(RETRY_MAX_MS)),
+            Self::Image(..) => Next::Repeat(backoff_ms(history.attempts, RETRY_MAX_MS)),
             // The node's report ends the job.
-            Self::Remove(_) => Next::Repeat(backoff_ms(history.attempts).min(RETRY_MAX_MS / 10)),
+            Self::Remove(_) => Next::Repeat(backoff_ms(history.attempts, RETRY_MAX_MS / 10)),
             Self::Promote(_) | Self::Rounds(_) => Next::Repeat(RETRY_MS),
         }
     }

@@ -37,7 +37,7 @@ fn rest_ms(every_ms: u64, took_ms: u64, failures: u32, is_full: bool) -> u64 {
     match failures {
         0 => (every_ms.saturating_sub(took_ms)).max(REST_MAX_MS.min(every_ms / 2)),
         _ if is_full => RETRY_MAX_MS.max(every_ms),
-        _ => backoff_ms(failures).min(RETRY_MAX_MS.max(every_ms)),
+        _ => backoff_ms(failures, RETRY_MAX_MS.max(every_ms)),
     }
 }
 

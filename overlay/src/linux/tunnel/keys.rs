@@ -65,7 +65,7 @@ impl KeyPair {
     /// # Errors
     /// If the file can't be written.
     pub fn save(&self, path: &Path) -> Result<()> {
-        atomic_file::Options::UNTIL_REBOOT
+        support::atomic_file::Options::UNTIL_REBOOT
             .mode(0o600)
             .write(path, &self.private.to_bytes())
             .map_err(Error::io(format!("writing {}", path.display())))

@@ -7,7 +7,7 @@ use crate::place::{Placer, accepts_tasks};
 use crate::view::ClusterView;
 use crate::volumes::{Observed, observe};
 use api::model::{
-    LEVEL_GUARDS, Node, NodeId, NodeState, Standby, StandbyPolicy, StandbyState, Timestamp,
+    LEVEL_0_2, Node, NodeId, NodeState, Standby, StandbyPolicy, StandbyState, Timestamp,
 };
 
 /// Milliseconds for which a standby's node may be down before another takes over. A reboot then costs no full copy.
@@ -30,7 +30,7 @@ impl<'v, 'a> Obstacles<'v, 'a> {
         if let Err(state) = accepts_tasks(node) {
             return Some(format!("is {state}"));
         }
-        if node.description.feature_level() < LEVEL_GUARDS {
+        if node.description.feature_level() < LEVEL_0_2 {
             return Some("runs an earlier release".into());
         }
         if let Some(path) = set.missing_path(view.state, observed, node) {
@@ -64,7 +64,7 @@ pub(crate) fn assign<'a>(
     now: Timestamp,
 ) -> Option<Timestamp> {
     let state = view.state;
-    if state.level() < LEVEL_GUARDS || !is_used(state) {
+    if state.level() < LEVEL_0_2 || !is_used(state) {
         return None;
     }
     let mut obstacles = Obstacles::new(view);

@@ -17,7 +17,7 @@ pub(super) use reports::{can_replace, note_reports, note_switch};
 use super::moves::{self, Group};
 use super::{Observed, policies};
 use api::model::{
-    ClusterVolume, CopyId, CopyState, LEVEL_GUARDS, Node, NodeId, NodeState, PathKind, Standby,
+    ClusterVolume, CopyId, CopyState, LEVEL_0_2, Node, NodeId, NodeState, PathKind, Standby,
     StandbyPolicy, is_folder,
 };
 use api::state::State;
@@ -169,7 +169,7 @@ impl<'a> Set<'a> {
     #[must_use]
     pub fn is_on_earlier_release(&self, state: &State) -> bool {
         let home = state.nodes().get(&self.home);
-        home.is_some_and(|home| home.description.feature_level() < LEVEL_GUARDS)
+        home.is_some_and(|home| home.description.feature_level() < LEVEL_0_2)
     }
 
     /// Returns true if one of the services should have a task.

@@ -1,4 +1,4 @@
-//! A running container is stopped only for a reason: a change by a user, a node that is lost or drained, a promotion, or
+//! A running container is stopped only for a reason: a change by a user, a node that is lost or drained, a promotion, a restore, a failed update, or
 //! an expired lease. Restarts of daemons and managers stop none.
 
 use super::Invariant;
@@ -88,9 +88,15 @@ fn has_reason_to_end(state: &Cluster, task: &Task) -> bool {
     let is_promoted = crate::standby::is_database(&task.service_name)
         && state.volumes().values().any(|volume| {
             let last = volume.last_move.as_ref();
-            last.is_some_and(|last| last.step != MoveStep::Undone && Some(last.from) == task.node)
+            volume.restoring().is_some()
+                || last.is_some_and(|last| {
+                    last.step != MoveStep::Undone && Some(last.from) == task.node
+                })
         });
+    // The slot returns to the revision that has worked.
+    let is_of_failed_update = service.proven.is_some() && !task.is_ready();
     is_node_unavailable
+        || is_of_failed_update
         || is_promoted
         || is_surplus()
         || !state.is_current(service, task)

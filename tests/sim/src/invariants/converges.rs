@@ -6,11 +6,11 @@ use super::nodes_receive_only_their_own::comparable;
 use crate::world::World;
 use agent::decisions::Desired;
 use api::model::{
-    Availability, NodeState, RestartCondition, Service, ServiceMode, Task, TaskId, TaskState,
-    Timestamp,
+    Availability, NodeState, RestartCondition, RestoreStep, Service, ServiceMode, Task, TaskId,
+    TaskState, Timestamp,
 };
 use api::state::State;
-use manager::decisions::{Core, sweep};
+use manager::decisions::{Core, restore_wait, sweep};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the first condition that doesn't hold yet.
@@ -43,6 +43,7 @@ pub fn open(world: &World) -> Option<String> {
             let mut services = state.services().values();
             services.find_map(|s| service(world, state, s))
         })
+        .or_else(|| restores(world, state))
         .or_else(|| leftovers(state))
         .or_else(|| (0..world.hosts.len()).find_map(|host| agent(world, state, host)))
 }
@@ -230,6 +231,21 @@ fn service(world: &World, state: &State, service: &Service) -> Option<String> {
         }
     }
     None
+}
+
+/// A restore ends, or a finding says why it waits. A download on a lost host is given up only after minutes.
+fn restores(world: &World, state: &State) -> Option<String> {
+    state.volumes().values().find_map(|volume| {
+        let restore = volume.restoring()?;
+        let is_lost = (world.hosts.iter()).any(|host| host.lost && host.node == restore.to);
+        let may_wait = is_lost && restore.step == RestoreStep::Filling;
+        (!may_wait && restore_wait(state, volume).is_none()).then(|| {
+            format!(
+                "the restore of volume {} waits without a finding",
+                volume.name
+            )
+        })
+    })
 }
 
 fn leftovers(state: &State) -> Option<String> {

@@ -8,7 +8,7 @@ mod everything_is_bounded;
 mod exclusive_slots_run_once;
 mod failed_releases_cost_no_capacity;
 mod healthy_nodes_stay_up;
-mod moves_lose_no_write;
+mod lost_data_stays_in_standbys;
 mod nodes_receive_only_their_own;
 mod one_leader_per_term;
 mod only_users_change_specs;
@@ -24,6 +24,7 @@ mod tasks_move_forward;
 mod updates_keep_services_up;
 mod used_templates_are_kept;
 mod watches_miss_nothing;
+mod writes_are_found;
 
 use crate::observation::Observation;
 use std::fmt::Debug;
@@ -71,6 +72,7 @@ pub fn all(managers: usize) -> Vec<Box<dyn Invariant>> {
         Box::new(tasks_find_their_data::State::default()),
         Box::new(standbys_never_write_twice::State::default()),
         Box::new(standbys_are_whole::State),
-        Box::new(moves_lose_no_write::State::default()),
+        Box::new(writes_are_found::State::default()),
+        Box::new(lost_data_stays_in_standbys::State::default()),
     ]
 }

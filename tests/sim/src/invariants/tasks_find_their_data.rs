@@ -1,14 +1,14 @@
 //! A task never starts without the data that its predecessor had: once a slot's task has run with a volume, the slot's next
 //! tasks with that volume get the same node. That holds after a drain, a loss or the removal of the node, and at 0 replicas.
 //!
-//! The simulated users never forget a volume. They give one up by removing its slot or its mount. A move or a promotion
+//! The simulated users never forget a volume. They give one up by removing its slot or its mount. A move, a promotion or a restore
 //! gives the slots the new node.
 //! Volumes are stored, and so this holds, once all managers have reported a level that has them.
 
 use super::Invariant;
 use crate::observation::Observation;
 use crate::stacks;
-use api::model::{LEVEL_VOLUMES, NodeId, Service, ServiceId, Task, TaskState};
+use api::model::{LEVEL_0_2_PRE, NodeId, Service, ServiceId, Task, TaskState};
 use api::state::{Event, State as Cluster};
 use std::collections::BTreeMap;
 
@@ -49,11 +49,13 @@ impl Invariant for State {
                 }),
                 Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
                 Event::Volume(_, old, Some(new)) => {
-                    if let Some(last) = crate::standby::switched(old.as_deref(), new) {
-                        self.switched_to = Some(last.to);
+                    let moved = crate::standby::switched(old.as_deref(), new).map(|it| it.to);
+                    let restored = crate::standby::restored(old.as_deref(), new).map(|it| it.to);
+                    if let Some(to) = moved.or(restored) {
+                        self.switched_to = Some(to);
                         let homes = self.homes.iter_mut();
                         for (_, home) in homes.filter(|((_, _, name), _)| *name == new.name) {
-                            *home = last.to;
+                            *home = to;
                         }
                     }
                 }
@@ -87,7 +89,7 @@ impl State {
                         key.2
                     ));
                 }
-                _ if may_write(new) && state.level() >= LEVEL_VOLUMES => {
+                _ if may_write(new) && state.level() >= LEVEL_0_2_PRE => {
                     let home = self
                         .switched_to
                         .filter(|_| crate::standby::is_database(&key.2));

@@ -4,7 +4,7 @@ use crate::bug::{Bug, is_active};
 use api::model::{CopyId, NodeDescription, StandbyReport, TaskId, Timestamp, VolumeReport};
 use api::proto::standby_change::Action;
 use scheduler::volumes::standby::promote::Instants;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Number of steps in which a volume arrives.
 pub const PARTS: usize = 3;
@@ -33,6 +33,10 @@ struct Volume {
 pub struct Disk {
     volumes: BTreeMap<String, Volume>,
     standbys: BTreeMap<String, Standby>,
+    /// Last writes in the files that restores have downloaded, by their new identity.
+    filled: BTreeMap<CopyId, u64>,
+    /// Names of the volumes whose files have vanished.
+    lost: BTreeSet<String>,
     /// Tasks that have opened volumes, with their names.
     pub users: BTreeMap<TaskId, Vec<String>>,
 }
@@ -97,6 +101,32 @@ impl Disk {
             written,
             unused,
         });
+    }
+
+    /// Keeps the files of a restore beside their volume.
+    pub fn fill(&mut self, id: CopyId, written: u64) {
+        self.filled.insert(id, written);
+    }
+
+    /// Replaces a volume with the files of a restore. Returns false if it lacks them.
+    pub fn switch(&mut self, name: &str, id: CopyId) -> bool {
+        if let Some(written) = self.filled.remove(&id) {
+            self.volumes.remove(name);
+            self.adopt(name, id, written);
+        }
+        self.has(name, id)
+    }
+
+    /// Deletes all volumes behind the daemon's back.
+    pub fn lose_volumes(&mut self) {
+        self.lost
+            .extend(std::mem::take(&mut self.volumes).into_keys());
+    }
+
+    /// Returns true if a volume's files have vanished. The agent starts no container with it.
+    #[must_use]
+    pub fn is_lost(&self, name: &str) -> bool {
+        self.lost.contains(name) && !self.volumes.contains_key(name)
     }
 
     /// Returns the whole instants.

@@ -6,6 +6,7 @@ use super::disk::PARTS;
 use crate::bug::{Bug, is_active};
 use crate::event::Timer;
 use crate::manager::Waiter;
+use crate::observation::Observation;
 use crate::raft::Origin;
 use crate::world::World;
 use api::convert;
@@ -13,7 +14,9 @@ use api::model::{ClusterVolume, CopyId, MoveStep, NodeId, Timestamp};
 use api::proto::StandbyRound;
 use api::proto::standby_change::Action;
 use api::state::{Op, State, Transaction};
-use manager::decisions::{Agenda, Cause, Failure, Outcome, Rules, Task, moves, standbys};
+use manager::decisions::{
+    Agenda, Cause, Failure, Outcome, Rules, Task, backups, moves, restores, standbys,
+};
 use scheduler::volumes::observe;
 use scheduler::volumes::standby::promote::{self, Request};
 use scheduler::volumes::standby::{Set, work};
@@ -21,7 +24,7 @@ use std::collections::BTreeMap;
 
 const STEP_MS: u64 = 200;
 /// Number of steps in which the target of a move has to report its copy.
-const REPORT_STEPS: u32 = 50;
+pub(super) const REPORT_STEPS: u32 = 50;
 
 /// Work in progress of one leader.
 #[derive(Debug, Default)]
@@ -29,16 +32,18 @@ pub struct Work {
     steps: u64,
     moves: Agenda<moves::Job, Run>,
     standbys: Agenda<standbys::Job, Run>,
+    backups: Agenda<backups::Job, Run>,
+    restores: Agenda<restores::Job, Run>,
 }
 
 /// An attempt in progress.
 #[derive(Debug)]
-struct Run {
+pub(super) struct Run {
     task: Task,
     /// Rounds by the receiving node.
     rounds: BTreeMap<NodeId, Round>,
     /// Number of steps since the nodes have done their part.
-    steps_since_done: u32,
+    pub steps_since_done: u32,
 }
 
 #[derive(Debug)]
@@ -63,9 +68,9 @@ pub(super) struct Step<'a> {
 }
 
 /// Result of a step of an attempt: true once the attempt has succeeded.
-type Progress = Result<bool, Failure>;
+pub(super) type Progress = Result<bool, Failure>;
 
-fn refused(text: &str) -> Failure {
+pub(super) fn refused(text: &str) -> Failure {
     Failure::new(Cause::Refused, text)
 }
 
@@ -86,6 +91,8 @@ impl World {
         };
         step.advance(&mut work.moves, Step::of_move);
         step.advance(&mut work.standbys, Step::of_standby);
+        step.advance(&mut work.backups, Step::of_backup);
+        step.advance(&mut work.restores, Step::of_restore);
         work.steps += 1;
         step.act_as_user(work.steps);
         let (changes, at) = (step.changes, self.clock(host));
@@ -133,7 +140,7 @@ impl Step<'_> {
     }
 
     /// Returns the host of a node if it answers the calls of a host.
-    fn reach(&self, from: usize, node: NodeId) -> Result<usize, Failure> {
+    pub fn reach(&self, from: usize, node: NodeId) -> Result<usize, Failure> {
         let (world, network) = (&*self.world, &self.world.network);
         let answers = |to: &usize| {
             let connects = network.connects(from, *to) && network.connects(*to, from);
@@ -141,6 +148,17 @@ impl Step<'_> {
         };
         let to = world.hosts.iter().position(|host| host.node == node);
         (to.filter(answers)).ok_or_else(|| Failure::new(Cause::Other, "a node doesn't answer"))
+    }
+
+    /// Fails unless the leader reaches a majority of the managers, as the runner's read before an attempt does.
+    pub fn check_quorum(&self) -> Outcome {
+        let managers = &self.world.hosts[..self.world.script.managers];
+        let reached = managers
+            .iter()
+            .filter(|it| self.reach(self.leader, it.node).is_ok());
+        (reached.count() * 2 > managers.len())
+            .then_some(())
+            .ok_or_else(|| Failure::new(Cause::Other, "no quorum"))
     }
 
     fn of_standby(&mut self, job: &standbys::Job, run: &mut Run) -> Progress {
@@ -231,6 +249,12 @@ impl Step<'_> {
             return Ok(None);
         }
         for (name, id, written) in &round.volumes {
+            if let Some((source, _)) = disk.instants().get(name) {
+                world.checker.observe(&Observation::StandbyOverwritten {
+                    volume: name,
+                    source: *source,
+                });
+            }
             disk.commit(name, round.number, (*id, round.taken_at), *written);
         }
         world.checker.count("rounds of standbys");

@@ -1,12 +1,14 @@
 //! A database with standby copies, in the worlds whose script has one.
 //!
-//! Product code decides on nodes, rounds, moves, promotions and removals. The nodes' files are a model (`disk`), and `leader`
+//! Product code decides on nodes, rounds, moves, promotions, removals, backups and restores. The nodes' files are a model (`disk`), and `leader`
 //! moves data between the two. Two services with different leases write to the volumes. The second volume arrives with a later deploy.
 
+mod backups;
 mod disk;
 mod leader;
 mod user;
 
+pub use backups::Snapshot;
 pub use disk::Disk;
 pub use leader::Work;
 
@@ -14,9 +16,9 @@ use crate::observation::Observation;
 use crate::random::Random;
 use crate::world::World;
 use api::model::{
-    ClusterVolume, ContainerSpec, CopyId, Disconnect, Failover, Mount, MountOptions, MountSource,
-    MoveStep, ServiceMode, ServiceSpec, StackService, StackSpec, StandbyPolicy, TaskId,
-    TaskTemplate, VolumeMove, VolumePolicy,
+    BackupPolicy, ClusterVolume, ContainerSpec, CopyId, Disconnect, Failover, Mount, MountOptions,
+    MountSource, MoveStep, RestoreStep, Schedule, ServiceMode, ServiceSpec, StackService,
+    StackSpec, StandbyPolicy, TaskId, TaskTemplate, VolumeMove, VolumePolicy, VolumeRestore,
 };
 use std::collections::BTreeMap;
 
@@ -37,6 +39,29 @@ pub fn switched<'a>(old: Option<&ClusterVolume>, new: &'a ClusterVolume) -> Opti
     (last.step == MoveStep::Done && old?.moving().is_some()).then_some(last)
 }
 
+/// Returns the restore that this change of a volume completes.
+#[must_use]
+pub fn restored<'a>(
+    old: Option<&ClusterVolume>,
+    new: &'a ClusterVolume,
+) -> Option<&'a VolumeRestore> {
+    let last = new.last_restore.as_ref()?;
+    (last.step == RestoreStep::Done && old?.restoring().is_some()).then_some(last)
+}
+
+/// Backups and restores in a script.
+#[derive(Debug, Clone, Copy, Default)]
+struct Restores {
+    /// The user begins to restore a snapshot of another cluster before the first deploy.
+    is_inherited: bool,
+    /// Time before which no snapshot can be read, ms.
+    is_readable_at: u64,
+    /// Each switch fails, also after the repair.
+    cannot_switch: bool,
+    /// Number of a leader's step in which the files of the volumes vanish.
+    vanish_at: Option<u64>,
+}
+
 /// Settings of the database in a script.
 #[derive(Debug, Clone, Copy)]
 pub struct Database {
@@ -47,6 +72,7 @@ pub struct Database {
     grows_at: u64,
     /// Its user moves the volumes now and then.
     is_moved: bool,
+    restores: Option<Restores>,
     /// Index of the first fault that hits whichever host has the volumes then.
     pub first_fault: usize,
 }
@@ -68,6 +94,12 @@ impl Database {
             lease_ms: if random.chance(40) { 16_000 } else { 4_000 },
             grows_at: random.below(20_000),
             is_moved: random.chance(50),
+            restores: random.chance(50).then(|| Restores {
+                is_inherited: random.chance(30),
+                is_readable_at: u64::from(random.chance(40)) * random.below(20_000),
+                cannot_switch: random.chance(10),
+                vanish_at: random.chance(40).then(|| random.between(30, 90)),
+            }),
             first_fault,
         }
     }
@@ -77,6 +109,14 @@ impl Database {
         let volumes = &VOLUMES[..1 + usize::from(now >= self.grows_at)];
         let policy = VolumePolicy {
             standby: Some(self.policy),
+            backup: self.restores.map(|_| BackupPolicy {
+                repository: backups::REPOSITORY.into(),
+                schedule: Schedule {
+                    cron: "* * * * *".into(),
+                    time_zone: "UTC".into(),
+                },
+                ..BackupPolicy::default()
+            }),
             ..VolumePolicy::default()
         };
         let services = [
@@ -138,7 +178,8 @@ impl World {
     /// Lets each container that runs write to its volumes of the database.
     fn write_to_database(&mut self) {
         for host in &mut self.hosts {
-            let names: Vec<String> = host.machine.written_volumes().cloned().collect();
+            let mut names: Vec<String> = host.machine.written_volumes().cloned().collect();
+            names.retain(|name| !host.machine.database.is_lost(name));
             for volume in &names {
                 let (node, number) = (host.node, self.checker.next_number());
                 let found = host.machine.database.write(volume, number);

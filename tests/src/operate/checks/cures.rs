@@ -1,6 +1,7 @@
 //! The command that a finding or an error prints as its cure works as printed, and ends the finding.
 
 use anyhow::{Result, ensure};
+use api::model::FindingKind;
 
 use super::Check;
 use crate::operate::{
@@ -54,6 +55,13 @@ pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
             }),
             // The finding may have ended by itself just before.
             false if current(cluster)?.is_none() => Ok(()),
+            // The cure begins with "free some space", which the end of the fault does.
+            false
+                if cure.contains("volume backup")
+                    && (cluster.findings()?.iter()).any(|it| it.kind == FindingKind::DiskFull) =>
+            {
+                Ok(())
+            }
             false => output.checked().map(drop),
         };
         Check::Cures.require(ended)?;

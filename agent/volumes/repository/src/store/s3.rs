@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use support::Backoff;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
@@ -22,7 +23,6 @@ use crate::request::Access;
 const FIRST_RETRY_TIME: Duration = Duration::from_secs(2);
 /// Counts from the first failure of a request.
 const RETRY_TIME: Duration = Duration::from_mins(4);
-const BACKOFF_MAX: Duration = Duration::from_secs(15);
 
 pub struct S3 {
     bucket: Bucket,
@@ -65,7 +65,7 @@ impl S3 {
             false => FIRST_RETRY_TIME,
         };
         let mut first_failure = None;
-        let mut backoff = Duration::from_millis(200);
+        let mut backoff = Backoff::ms(200, 15_000);
         let answer = loop {
             let found = self.found.get();
             let client = found.map_or(&self.client, |(_, client)| client);
@@ -88,8 +88,7 @@ impl S3 {
                     return Err(s3_errors::wrong_region(&self.bucket, &region));
                 }
                 Failure::Temporary(_) if failing < retry_time => {
-                    std::thread::sleep(backoff);
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
+                    std::thread::sleep(backoff.advance());
                 }
                 Failure::Temporary(error) | Failure::Permanent(error) => return Err(error),
             }

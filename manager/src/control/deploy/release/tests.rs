@@ -131,7 +131,7 @@ fn a_rollback_restores_services_and_runs_no_job_and_deletes_no_file() {
 #[test]
 fn the_first_deploy_after_an_upgrade_records_the_stack_as_it_was() {
     let mut state = cluster_state();
-    apply(&mut state, vec![Op::RaiseLevel(LEVEL_GUARDS)]);
+    apply(&mut state, vec![Op::RaiseLevel(LEVEL_0_2)]);
     assert_eq!(deploy(&mut state, &file(1, 0, &["web"])).release, None);
     assert!(roll_back(&mut state, None).unwrap_err().contains("upgrade"));
     apply(&mut state, vec![Op::RaiseLevel(LEVEL)]);

@@ -1,11 +1,11 @@
 use crate::control::deploy::{dry_run, plan, single, unchecked_ports};
 use crate::control::{removal, stacks};
 use crate::testing::{self, apply};
-use api::compose::{self, Input};
 use api::model::{LEVEL, ServiceSpec, StackService, StackSpec, Timestamp};
 use api::proto::DeployStackReply;
 use api::state::{Op, State};
 use api::syntax::route as syntax;
+use compose::Input;
 use proptest::prelude::*;
 use std::path::Path;
 

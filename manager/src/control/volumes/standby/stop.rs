@@ -2,7 +2,7 @@
 
 use crate::control::Control;
 use crate::control::volumes::{caller, moves};
-use api::model::LEVEL_RELEASES;
+use api::model::LEVEL_0_3;
 use api::proto::{AnnounceStopRequest, Done, VolumePlace};
 use api::state::State;
 use scheduler::volumes::observe;
@@ -19,7 +19,7 @@ pub async fn announce(
     request: Request<AnnounceStopRequest>,
 ) -> Result<Done, Status> {
     let node = caller(control, &request)?;
-    if control.local.handle.read(State::level) < LEVEL_RELEASES {
+    if control.local.handle.read(State::level) < LEVEL_0_3 {
         return Err(Status::unimplemented("a manager runs an earlier release"));
     }
     if !control

@@ -1,0 +1,82 @@
+//! `x-backup` of a volume.
+
+use super::*;
+use api::model::{BackupKeep, BackupOptions, BackupPolicy, Schedule};
+
+fn file(volume: &str) -> String {
+    format!(
+        "services: {{db: {{image: a, volumes: ['data:/data']}}}}\nvolumes: {{data: {{{volume}}}}}"
+    )
+}
+
+#[test]
+fn all_keys_reach_the_stack_and_change_no_service() {
+    let (spec, warnings) = read_file(&file(
+        "x-backup: {to: 'off${TWO}', schedule: '0 3 * * *', time_zone: Europe/Berlin, keep: {daily: 7, weekly: 4}, \
+         before: 'dump $$USER >/data/d', after: [rm, /data/d], service: db, timeout: 1m, stop: true, max_pause: 2s, binds: true}",
+    ))
+    .unwrap();
+    let expected = BackupPolicy {
+        repository: "off2".into(),
+        schedule: Schedule::new("0 3 * * *", "Europe/Berlin").unwrap(),
+        keep: Some(BackupKeep {
+            daily: 7,
+            weekly: 4,
+            ..BackupKeep::default()
+        }),
+        options: BackupOptions {
+            before: ["/bin/sh", "-c", "dump $USER >/data/d"]
+                .map(String::from)
+                .into(),
+            after: ["rm", "/data/d"].map(String::from).into(),
+            service: "shop_db".into(),
+            timeout_ms: Some(60_000),
+            stop: true,
+            max_pause_ms: Some(2_000),
+            binds: true,
+            dump: Vec::new(),
+        },
+    };
+    assert_eq!(spec.policies["shop_data"].backup, Some(expected));
+    assert_eq!(warnings, [""; 0]);
+    assert_eq!(spec.services, read_file(&file("")).unwrap().0.services);
+
+    let (spec, _) = read_file(&file("external: true, x-backup: false")).unwrap();
+    assert!(spec.policies["data"].skips_backup);
+}
+
+#[test]
+fn each_mistake_is_one_error_with_its_key() {
+    for (settings, error) in [
+        ("schedule: '@daily'", "x-backup: the repository is missing"),
+        ("to: a", "x-backup: the schedule is missing"),
+        (
+            "to: a, schedule: daily",
+            "schedule: \"daily\" is no schedule",
+        ),
+        ("@, time_zone: Bonn", "time_zone: \"Bonn\" is no time zone"),
+        ("@, keep: {dayly: 1}", "did you mean daily?"),
+        ("@, keep: {last: 0}", "keep: no snapshot would be kept"),
+        ("@, keep: 7", "keep: expected a mapping"),
+        ("@, max_pause: 0s", "max_pause: the limit is 0"),
+        ("@, befor: a", "did you mean before?"),
+        (
+            "@, dump: a, stop: true",
+            "remove before, after, stop and binds",
+        ),
+    ] {
+        let settings = settings.replace("@,", "to: a, schedule: '@daily',");
+        let errors = refused(&file(&format!("x-backup: {{{settings}}}")));
+        assert!(errors.len() == 1 && errors[0].contains(error), "{errors:?}");
+    }
+    let share = "driver_opts: {type: nfs, device: ':/a'}, x-backup: {to: a, schedule: '@daily'}";
+    assert!(refused(&file(share))[0].contains("can't read a share"));
+}
+
+#[test]
+fn a_key_that_would_make_no_backup_gets_a_warning() {
+    let (_, misspelled) = read_file(&file("x-backups: {to: a}")).unwrap();
+    assert!(misspelled[0].contains("did you mean x-backup?"));
+    let (_, misplaced) = taken(&web("x-backup: {to: a}"));
+    assert!(misplaced[0].contains("write it below the volume"));
+}

@@ -1,0 +1,181 @@
+//! `x-routes`.
+
+use super::*;
+use api::syntax::route::describe;
+
+const SECRETS: &str = "secrets: {users: {content: a}, tls: {external: true}}";
+
+fn described(service: &StackService) -> Vec<String> {
+    service.spec.routes.iter().map(describe).collect()
+}
+
+fn routes(list: &str) -> Vec<String> {
+    described(&taken(&(web(&format!("x-routes: {list}")) + SECRETS)).0)
+}
+
+#[test]
+fn urls_are_normalised_and_sorted() {
+    assert_eq!(
+        routes(
+            "['HTTPS://Shop.Test./Api/->80', 'http://10.0.0.1/ -> ${TWO}', 'https://*.a.test/é/%c3%a4 -> https://b.test/']"
+        ),
+        [
+            "http://10.0.0.1 -> 2",
+            "https://*.a.test/%C3%A9/%C3%A4 -> https://b.test/",
+            "https://shop.test/Api -> 80"
+        ]
+    );
+    assert_eq!(routes("https://a.test -> 1"), ["https://a.test -> 1"]);
+}
+
+#[test]
+fn all_options_are_read() {
+    let list = "[{url: 'https://a.test/v${TWO}', port: '${TWO}', strip_path: true, sticky_cookie: s, \
+        allow: ['2001:DB8::/32', 10.0.0.1], basic_auth: users, max_body_size: 1k, wait_timeout: 0s, \
+        response_timeout: 1m, idle_timeout: 1500ms, certificate: tls, key: tls}, \
+        {url: 'https://b.test', redirect: {to: 'https://a.test:8443', permanent: true}}]";
+    assert_eq!(
+        routes(list),
+        [
+            "https://a.test/v2 -> 2, strip_path: true, sticky_cookie: s, allow: 10.0.0.1/32 2001:db8::/32, \
+             basic_auth: shop_users, max_body_size: 1024, wait_timeout: 0s, response_timeout: 60s, \
+             idle_timeout: 1500ms, certificate: tls, key: tls",
+            "https://b.test -> https://a.test:8443, permanent: true"
+        ]
+    );
+}
+
+#[test]
+fn each_mistake_is_one_error_with_its_line() {
+    for (item, part) in [
+        ("a.test -> 80", "start it with https://"),
+        ("tcp://a.test -> 80", "publish a port"),
+        ("https://a.test:8080", "the URL has a port"),
+        ("https://a.test", "write \"https://a.test -> PORT\""),
+        ("https://a.test -> 65536", "from 1 to 65535"),
+        ("https://a.test?x=1 -> 80", "has a query"),
+        ("https://me:pw@a.test -> 80", "use basic_auth"),
+        ("https://bücher.test -> 80", "Punycode"),
+        ("https://a.*.test -> 80", "first label"),
+        ("https://a..test -> 80", "host name is not valid"),
+        ("http://10.0.0.256 -> 80", "host name is not valid"),
+        ("https://10.0.0.1 -> 80", "needs a host name"),
+        ("https:// -> 80", "host name is missing"),
+        ("https://a.test/api/* -> 80", "no wildcards"),
+        ("https://a.test/x/../y -> 80", "path is not valid"),
+        ("https://a.test/x%2Fy -> 80", "path is not valid"),
+        ("https://a.test -> https://a.test/", "to itself"),
+        ("{port: 80}", "add url:"),
+        ("{url: 'https://a.test'}", "add port:"),
+        ("{url: 'https://a.test', port: 0}", "from 1 to 65535"),
+        ("{url: 'https://a.test', prot: 1}", "did you mean port?"),
+        (
+            "{url: 'https://a.test', redirect: /new}",
+            "[0].redirect: the target",
+        ),
+        (
+            "{url: 'https://a.test', redirect: 'https://b', port: 1}",
+            "[0].port: a redirect",
+        ),
+        (
+            "{url: 'https://a.test', port: 1, allow: []}",
+            "admits no client",
+        ),
+        (
+            "{url: 'https://a.test', port: 1, allow: 10.0.0.1/8}",
+            "did you mean 10.0.0.0/8",
+        ),
+        (
+            "{url: 'https://a.test', port: 1, basic_auth: user}",
+            "did you mean users?",
+        ),
+        (
+            "{url: 'https://a.test', port: 1, sticky_cookie: true}",
+            "sticky_cookie: NAME",
+        ),
+        (
+            "{url: 'https://a.test', port: 1, idle_timeout: 0s}",
+            "fails every request",
+        ),
+        (
+            "{url: 'https://a.test', port: 1, wait_timeout: 50d}",
+            "at most 49d",
+        ),
+        (
+            "{url: 'https://a.test', port: 1, key: tls}",
+            "add certificate:",
+        ),
+        (
+            "{url: 'http://a.test', port: 1, certificate: tls}",
+            "use https://",
+        ),
+    ] {
+        let errors = refused(&(web(&format!("x-routes:\n  - {item}")) + SECRETS));
+        assert_eq!(errors.len(), 1, "{item}: {errors:?}");
+        let error = &errors[0];
+        assert!(
+            error.starts_with("stack.yml:5: services.web.x-routes[0]"),
+            "{error}"
+        );
+        assert!(
+            error.contains(part) && !error.contains("pw@"),
+            "{item}: {error}"
+        );
+    }
+}
+
+#[test]
+fn misplaced_routes_are_errors() {
+    const ROUTE: &str = "['https://a.test -> 80']";
+    for (lines, part) in [
+        (format!("x-route: {ROUTE}"), "did you mean x-routes?"),
+        (format!("routes: {ROUTE}"), "did you mean x-routes?"),
+        (format!("deploy: {{x-routes: {ROUTE}}}"), "beside image"),
+        (
+            format!("x-routes: {ROUTE}\nnetwork_mode: host"),
+            "remove the network mode",
+        ),
+        (
+            format!("x-routes: {ROUTE}\ndeploy: {{mode: replicated-job}}"),
+            "of a job",
+        ),
+        (
+            "x-routes: ['http://a -> 1', 'http://A/ -> 2']".into(),
+            "listed twice",
+        ),
+    ] {
+        let errors = refused(&web(&lines));
+        assert!(errors[0].contains(part), "{lines}: {errors:?}");
+    }
+    let two = "services:\n  a: {image: a, x-routes: ['http://a -> 1']}\n  b: {image: a, x-routes: ['http://a -> 2']}";
+    let errors = refused(two);
+    assert!(
+        errors[0].starts_with(
+            "stack.yml:3: services.b.x-routes: service a also has the route http://a;"
+        ),
+        "{errors:?}"
+    );
+}
+
+#[test]
+fn a_later_file_replaces_the_route_with_the_same_url() {
+    let first = "x-all: &all ['https://a.test -> ${TWO}', 'https://b.test -> 1']\n\
+        services: {web: {image: a, x-routes: *all}}";
+    let second =
+        "services: {web: {x-routes: [{url: 'https://B.test/', port: 3}, 'https://c.test -> 4']}}";
+    let (stack, _) = shown(input(&[("a.yml", first), ("b.yml", second)])).unwrap();
+    assert_eq!(
+        described(&stack.services["shop_web"]),
+        [
+            "https://a.test -> 2",
+            "https://b.test -> 3",
+            "https://c.test -> 4"
+        ]
+    );
+    let extended = "services:\n  base: {image: a, profiles: [never], x-routes: ['http://a -> 1']}\n  \
+        web: {extends: base, profiles: !reset [], x-routes: ['http://b -> 2']}";
+    assert_eq!(
+        described(&taken(extended).0),
+        ["http://a -> 1", "http://b -> 2"]
+    );
+}

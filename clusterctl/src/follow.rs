@@ -19,17 +19,18 @@ pub async fn until<T>(
     operation: &str,
     poll: impl AsyncFnMut(&mut Progress) -> Result<Option<T>>,
 ) -> Result<T> {
-    until_within(PATIENCE, operation, poll).await
+    until_with(Progress::start(), PATIENCE, operation, poll).await
 }
 
-/// Does the same as [`until`], with another time to wait for a leader.
-pub async fn until_within<T>(
+/// Does the same as [`until`], with another progress and a shorter time to wait for a leader.
+pub async fn until_with<T>(
+    mut progress: Progress,
     patience: Duration,
     operation: &str,
     mut poll: impl AsyncFnMut(&mut Progress) -> Result<Option<T>>,
 ) -> Result<T> {
     let polls = async {
-        let (mut progress, mut answered) = (Progress::start(), Instant::now());
+        let (patience, mut answered) = (patience.min(PATIENCE), Instant::now());
         loop {
             match poll(&mut progress).await {
                 Ok(Some(result)) => return Ok(result),
@@ -84,7 +85,7 @@ mod tests {
     /// Returns the result of polls whose first one fails.
     async fn after(error: &Status, patience: Duration) -> Result<()> {
         let mut first = Some(error.clone());
-        until_within(patience, "it", async |_| {
+        until_with(Progress::quiet(), patience, "it", async |_| {
             first.take().map_or(Ok(Some(())), |it| Err(it.into()))
         })
         .await

@@ -19,8 +19,6 @@ pub struct Account {
     pub known_clients: Vec<String>,
 }
 
-impl Account {}
-
 /// Argon2id hash of a password, with its parameters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
 pub struct PasswordHash {

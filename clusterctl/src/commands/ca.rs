@@ -229,8 +229,10 @@ async fn rotate(client: &Client, own: &OwnCa, detach: bool) -> Result<()> {
     }
     let mut last_change = (usize::MAX, Instant::now());
     follow::until("the rotation", async |progress| {
-ca = fetch(client).await?;
-if !ca.rotating { return Ok(Some(())); }
+        ca = fetch(client).await?;
+        if !ca.rotating {
+            return Ok(Some(()));
+        }
         let is_down = ca.nodes_left.iter().any(|node| !node.ready);
         let hint = if is_down {
             "; Ctrl-C stops waiting, the rotation continues"
@@ -242,13 +244,15 @@ if !ca.rotating { return Ok(Some(())); }
             last_change = (ca.nodes_left.len(), Instant::now());
         }
         if last_change.1.elapsed() >= PROGRESS_TIMEOUT {
-            bail!("the CA rotation is not finished: {}; it continues when these nodes are back, or removed with \
+            bail!(
+                "the CA rotation is not finished: {}; it continues when these nodes are back, or removed with \
                  `clusterctl node rm`; see `clusterctl ca show` for its progress",
                 ca.progress()
             );
         }
         Ok(None)
-}).await?;
+    })
+    .await?;
     Progress::start().print(
         "Every node has a certificate of the new CA. Earlier join tokens are invalid. Digest of the new CA:",
     );

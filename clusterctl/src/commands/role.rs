@@ -140,5 +140,6 @@ async fn wait(client: &Client, name: &str, id: String, role: Role) -> Result<()>
             );
         }
         Ok(None)
-}).await
+    })
+    .await
 }

@@ -11,6 +11,7 @@ use super::tasks::fetch;
 use crate::client::Client;
 use crate::exit::Interrupted;
 use crate::follow;
+use crate::progress::Progress;
 use anyhow::{Result, bail};
 use api::model::TaskId;
 use api::proto::{ListServicesRequest, ListStacksRequest, ListTasksRequest};
@@ -95,7 +96,8 @@ async fn until_running(
     let mut stall = StallDetector::default();
     let mut settled: Option<(Instant, BTreeSet<TaskId>)> = None;
     let patience = timeout.unwrap_or(follow::PATIENCE);
-    follow::until_within(patience, "the change", async |_| {
+    // The monitor shows the progress.
+    follow::until_with(Progress::quiet(), patience, "the change", async |_| {
         let reply = client.control().list_services(filter.clone()).await?;
         let mut services: Vec<ServiceRow> = convert_rows(reply.into_inner().services)?;
         services.retain(|row| row.service.spec.schedule.is_none());
@@ -218,7 +220,8 @@ pub async fn node_vacated(client: &Client, node: &str, timeout: TimeoutArg) -> R
         }
         progress.show(&format!("waiting for the successors of {names}"));
         Ok(None)
-}).await
+    })
+    .await
 }
 
 /// Waits until tasks and stacks are removed from the cluster.

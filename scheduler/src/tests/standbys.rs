@@ -398,6 +398,14 @@ fn a_restore_sets_the_standby_of_an_emptied_or_missing_volume_aside() {
 }
 
 #[test]
+fn the_download_of_a_restore_holds_up_no_failover() {
+    let (mut cluster, _) = database(1);
+    restores::begin(&mut cluster, Some(1), 1);
+    lose(&mut cluster, 1, STOPPED_MS);
+    promote(&mut cluster, Request::AUTOMATIC).unwrap();
+}
+
+#[test]
 fn a_node_of_an_earlier_release_gets_no_rounds() {
     let (mut cluster, _) = database(1);
     cluster.describe(NodeId(1), |node| node.level = LEVEL_0_2_PRE);

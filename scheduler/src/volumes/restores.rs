@@ -216,7 +216,10 @@ fn next_step(
     let may_have_replaced =
         first.step == RestoreStep::Switching && all.iter().any(|(_, it)| it.from == Some(it.to));
     let is_down = |node: &Node| node.status.state == NodeState::Down;
-    if first.step > RestoreStep::Filling && is_down(to) && !may_have_replaced {
+    // A download outlasts a reboot, unless it would hold up a failover.
+    let has_standby =
+        (all.iter()).any(|(volume, it)| it.from == Some(it.to) && !volume.standbys.is_empty());
+    if (first.step > RestoreStep::Filling || has_standby) && is_down(to) && !may_have_replaced {
         let reason = format!("node {} went down", to.description.hostname);
         return Some((RestoreStep::Undone, reason));
     }

@@ -65,7 +65,14 @@ async fn wait(client: &Client, id: &str, addr: &str) -> Result<()> {
             None => Err(anyhow!("the node is not in the managers' list")),
         }
     });
-    used.await.with_context(|| format!("the node accepted the address {addr}, but the managers don't use it yet; see clusterd's log on the node"))
+    let used = used.await;
+    if used
+        .as_ref()
+        .is_err_and(|it| it.is::<crate::exit::Interrupted>())
+    {
+        return used;
+    }
+    used.with_context(|| format!("the node accepted the address {addr}, but the managers don't use it yet; see clusterd's log on the node"))
 }
 
 #[cfg(test)]

@@ -174,7 +174,7 @@ mod tests {
         };
         assert_eq!(
             text(&request),
-            "1970-01-01T00:00:01.500Z node1 192.0.2.1 GET a.test/x\u{fffd}\u{fffd} 404 12.3ms 0B no route"
+            "1970-01-01T00:00:01.500Z node1 192.0.2.1 GET a.test/x   404 12.3ms 0B no route"
         );
     }
 }

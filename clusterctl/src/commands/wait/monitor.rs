@@ -392,14 +392,20 @@ impl<'c> Monitor<'c> {
             true => down_nodes(self.client).await?,
             false => BTreeSet::new(),
         };
-        poll.slots.extend(newest.into_iter().map(|row| {
+        for row in newest {
+            let (name, mut state, mut why) = (
+                row.name.clone(),
+                row.task.status.state,
+                error_text(&row.task),
+            );
             // A task stays on a node that is down if no other one can run it.
-            let (state, why) = match row.task.node.is_some_and(|node| down.contains(&node)) {
-                true => (TaskState::Pending, "its node is down".into()),
-                false => (row.task.status.state, error_text(&row.task)),
-            };
-            (row.name.clone(), state, why)
-        }));
+            if row.task.node.is_some_and(|node| down.contains(&node)) {
+                let node = row.hostname.as_deref().unwrap_or_default();
+                (state, why) = (TaskState::Pending, format!("its node {node} is down"));
+                self.errors.insert(name.clone(), why.clone());
+            }
+            poll.slots.push((name, state, why));
+        }
         Ok(has_stopped && !has_earlier_task && row.running + done >= row.wanted)
     }
 

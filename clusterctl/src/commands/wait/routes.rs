@@ -5,6 +5,7 @@ use crate::client::Client;
 use crate::commands::rows::{ServiceRow, convert_rows};
 use crate::follow;
 use crate::output::{few, join, plural};
+use crate::progress::Progress;
 use anyhow::{Result, bail};
 use api::findings::START_TIME_MS;
 use api::proto::{ListRoutesRequest, ListServicesRequest, RouteRow};
@@ -56,7 +57,11 @@ pub async fn answer(
         .timeout
         .map_or(Duration::from_millis(START_TIME_MS), Duration::from_secs);
     let begin = Instant::now();
-    follow::until_within(limit, "the change", async |progress| {
+    let progress = match wait.is_quiet {
+        true => Progress::quiet(),
+        false => Progress::start(),
+    };
+    follow::until_with(progress, limit, "the change", async |progress| {
         let rows = client
             .control()
             .list_routes(request.clone())
@@ -70,7 +75,7 @@ pub async fn answer(
         let Some((url, Obstacle { cause, cure, age })) =
             urls.iter().zip(obstacles).max_by_key(|(_, it)| it.age)
         else {
-            for reason in untried(&rows).into_iter().filter(|_| !wait.is_quiet) {
+            for reason in untried(&rows) {
                 progress.print(&format!(
                     "warning: not all ports of the routes were tried: {reason}"
                 ));
@@ -95,7 +100,7 @@ pub async fn answer(
                 cure: cure + &back,
             });
         }
-        if begin.elapsed() >= PATIENCE && !wait.is_quiet {
+        if begin.elapsed() >= PATIENCE {
             progress.show(&format!("waiting for route {url}: {cause}"));
         }
         Ok(None)

@@ -4,7 +4,7 @@ use super::{check_level, choose, find, refuse_plugin};
 use crate::control::{Change, Control, lookup};
 use crate::leader::data_node;
 use crate::refusal::Refusal;
-use api::model::{Availability, CopyState, MoveStep, Node, NodeState, is_folder};
+use api::model::{Availability, CopyState, MoveStep, Node, NodeState, data_title, is_folder};
 use api::proto::{DrainPlan, MoveStatus, PlanDrainRequest, VolumePlace};
 use api::state::{Op, State};
 use scheduler::volumes::{moves, observe, put};
@@ -195,22 +195,12 @@ pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<
     let plan = |state: &State| {
         let node = lookup::node(state, &request.node)?;
         let observed = observe(state);
-        let is_folder_here = |name: &str| {
-            let volume = observed.volumes.get(name).filter(|_| is_folder(name));
-            volume.is_some_and(|it| it.copy_on(node.id).is_some())
-        };
-        let has_folder = |task: &api::model::Task| {
-            let service = state.services().get(&task.service);
-            service.is_some_and(|it| {
-                scheduler::volumes::SlotRef::new(it, task.slot)
-                    .data()
-                    .any(|it| is_folder_here(&it.name))
-            })
-        };
+        let folders = observed.volumes.keys().filter(|name| is_folder(name));
+        let folders: Vec<String> = folders.map(|name| data_title(name)).collect();
         let mut plan = DrainPlan::default();
         for (task, reason) in scheduler::stopped_by_drain(state, &node) {
             let line = format!("{task} will stop: {reason}");
-            if (state.tasks_of_node(node.id)).any(|it| it.name() == task && has_folder(it)) {
+            if folders.iter().any(|folder| reason.contains(folder)) {
                 plan.immovable.push(line.clone());
             }
             plan.stops.push(line);

@@ -57,12 +57,11 @@ pub fn empty_volume(cluster: &mut Cluster<'_>) -> Result<()> {
     cluster.node(Place::Standby)?;
     let (node, name) = (cluster.node(Place::Home(Store::Db))?, Store::Db.name());
     cluster.may_fail_over = true;
-    // A round of the standby may have paused the task just now. A file that is left would make the volume a damaged one.
+    // PostgreSQL must not write meanwhile: one file that is left makes the volume a damaged one instead of an empty one.
     let script = format!(
-        "id=$(clusterctl ps -q -f name={name}); data=/var/lib/clusterd/volumes/{name}/_data
-        until clusterctl pause $id; do sleep 1; done
-        until [ -z \"$(ls -A $data)\" ]; do find $data -mindepth 1 -delete; done
-        clusterctl kill $id"
+        "set -e; id=$(clusterctl ps -q -f name={name})
+        clusterctl kill -s STOP $id; clusterctl exec $id sh -c 'kill -STOP -1'
+        find /var/lib/clusterd/volumes/{name}/_data -mindepth 1 -delete; clusterctl kill $id"
     );
     node.run_ok(["sh", "-c", &script]).map(drop)
 }

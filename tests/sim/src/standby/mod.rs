@@ -93,7 +93,7 @@ impl Database {
             },
             lease_ms: if random.chance(40) { 16_000 } else { 4_000 },
             grows_at: random.below(20_000),
-            is_moved: random.chance(50),
+            is_moved: random.chance(75),
             restores: random.chance(50).then(|| Restores {
                 is_inherited: random.chance(30),
                 is_readable_at: u64::from(random.chance(40)) * random.below(20_000),

@@ -16,7 +16,7 @@ use scheduler::volumes::{moves, observe, put};
 /// Number of steps between two deploys.
 const DEPLOY_STEPS: u64 = 20;
 /// Number of steps between two attempts to move the volumes.
-const MOVE_STEPS: u64 = 60;
+const MOVE_STEPS: u64 = 40;
 /// Number of steps between two backups.
 const BACKUP_STEPS: u64 = 15;
 /// Number of steps between two attempts to restore.

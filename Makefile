@@ -70,6 +70,7 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 soak: ## Run the long tests for about 90 minutes: simulator, black box, crashes, large state, failovers (root)
 	$(MAKE) sim SEEDS=20000
 	$(MAKE) sim BUGS=1
+	PROPTEST_RNG_SEED=$$(date +%s) $(MAKE) test
 	$(MAKE) test-long
 	$(MAKE) crashes
 	$(MAKE) large

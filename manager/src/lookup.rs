@@ -145,6 +145,9 @@ pub fn target(state: &State, text: &str) -> Result<Target, Refusal> {
 /// Returns the name with the smallest edit distance, if that is small enough for a typing error.
 pub fn nearest<'a>(text: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let allowed = (text.chars().count() / 3).clamp(1, 3);
+    // The work grows with the product of the lengths.
+    let short = |text: &str| String::from_iter(text.chars().take(80));
+    let slips = |a, b| strsim::osa_distance(&short(a), &short(b));
     names
         .map(|name| (slips(text, name), name))
         .filter(|(count, name)| {
@@ -152,29 +155,6 @@ pub fn nearest<'a>(text: &str, names: impl Iterator<Item = &'a str>) -> Option<&
         })
         .min()
         .map(|(_, name)| name)
-}
-
-/// Returns the edit distance: characters to insert, delete, replace, or swap with their neighbour.
-fn slips(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) =
-        (a.chars().take(80).collect(), b.chars().take(80).collect());
-    let width = b.len() + 1;
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..width).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut row = vec![i + 1; width];
-        for (j, y) in b.iter().enumerate() {
-            let mut best = (last[j] + usize::from(x != y))
-                .min(last[j + 1] + 1)
-                .min(row[j] + 1);
-            if i > 0 && j > 0 && *x == b[j - 1] && a[i - 1] == *y {
-                best = best.min(before[j - 1] + 1);
-            }
-            row[j + 1] = best;
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last.last().copied().unwrap_or(0)
 }
 
 /// Returns a release of a stack.
@@ -249,29 +229,6 @@ mod tests {
     use super::*;
     use crate::testing::{node as make_node, service as make_service, state_of};
     use api::state::Op;
-    use proptest::prelude::*;
-
-    #[test]
-    fn the_edit_distance_matches_typing_errors() {
-        for (a, b, count) in [
-            ("redis", "redis", 0),
-            ("rediss", "redis", 1),
-            ("rdeis", "redis", 1),
-            ("", "abc", 3),
-            ("flask", "redis", 5),
-        ] {
-            assert_eq!(slips(a, b), count, "{a} {b}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn the_edit_distance_is_symmetric_and_bounded(a in "[a-c]{0,8}", b in "[a-c]{0,8}") {
-            prop_assert_eq!(slips(&a, &b), slips(&b, &a));
-            prop_assert!(slips(&a, &b) <= a.len().max(b.len()));
-            prop_assert_eq!(slips(&a, &b) == 0, a == b);
-        }
-    }
 
     #[test]
     fn an_unknown_name_is_reported_with_the_most_similar_one() {

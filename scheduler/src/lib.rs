@@ -37,6 +37,7 @@ use api::state::{Op, State, Transaction};
 use batch::Batch;
 use orchestrate::TaskRequest;
 use place::Placer;
+use std::collections::BTreeSet;
 use view::ClusterView;
 
 pub use orchestrate::{rollback, run_now};
@@ -154,9 +155,20 @@ fn obstacle(state: &State, service: &Service, node: NodeId) -> Option<String> {
         .obstacle(tasks, view.node_index(node)?)
 }
 
-/// Returns the tasks of replicated services that would get no successor if their node were drained, each with the reason.
+/// A task that would get no successor if its node were drained.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stopped {
+    /// Its name.
+    pub task: String,
+    /// Why no other node suits.
+    pub reason: String,
+    /// It or a companion writes a folder of the node, which no command moves.
+    pub has_folder: bool,
+}
+
+/// Returns such tasks of replicated services.
 #[must_use]
-pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<(String, String)> {
+pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<Stopped> {
     let mut spec = node.spec.clone();
     spec.availability = api::model::Availability::Drain;
     let ops = vec![Op::UpdateNode {
@@ -178,7 +190,12 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<(String, 
         return Vec::new();
     }
     let view = ClusterView::new(&drained);
-    let mut placer = Placer::new(&view, volumes::observe(&drained), Timestamp::default());
+    let observed = volumes::observe(&drained);
+    let with_folders = BTreeSet::from_iter(observed.writers_of_folders(node).map(|service| {
+        let host = service.spec.template.host_service();
+        host.unwrap_or(&service.spec.name)
+    }));
+    let mut placer = Placer::new(&view, observed, Timestamp::default());
     let mut stopped = Vec::new();
     for tasks in view.services() {
         let spec = &tasks.service.spec;
@@ -194,7 +211,11 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<(String, 
                 ..TaskRequest::default()
             };
             let reason = placer.refusal(tasks, &request);
-            stopped.extend(reason.map(|reason| (on.task.name(), reason)));
+            stopped.extend(reason.map(|reason| Stopped {
+                task: on.task.name(),
+                reason,
+                has_folder: with_folders.contains(spec.name.as_str()),
+            }));
         }
     }
     stopped.sort();

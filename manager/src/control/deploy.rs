@@ -67,7 +67,7 @@ pub fn plan(
     // The tasks of a new service give their reasons themselves.
     plan.reply
         .notes
-        .extend(warnings::of(&plan.state, &plan.reply.updated));
+        .extend(warnings::of(&plan.state, &plan.ops, false));
     Ok((plan.ops, plan.reply))
 }
 
@@ -149,8 +149,9 @@ pub fn dry_run(
 ) -> Result<DeployStackReply, Refusal> {
     let mut plan = build(state, spec, at, new_id)?;
     size_limit::check(state, &plan.ops)?;
-    let changed = [plan.reply.created.as_slice(), &plan.reply.updated].concat();
-    plan.reply.notes.extend(warnings::of(&plan.state, &changed));
+    plan.reply
+        .notes
+        .extend(warnings::of(&plan.state, &plan.ops, true));
     let changes = changes::changes(state, &plan.state, spec, &plan.reply, show_values);
     Ok(DeployStackReply {
         changes,

@@ -351,7 +351,8 @@ impl TestCluster {
                 .tasks()
                 .get(id)
                 .is_some_and(|task| is_updated(task)),
-            _ => false,
+            // Such a slot may have been the last user of a volume, too.
+            op => matches!(op, Op::PutVolume(_)),
         };
         let mut ops = again.transactions.iter().flat_map(|t| &t.ops).peekable();
         if ops.peek().is_some() && ops.all(is_successor) {

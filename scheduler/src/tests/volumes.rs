@@ -368,6 +368,39 @@ fn a_volume_that_disappears_is_waited_for_unless_a_user_has_removed_it() {
 }
 
 #[test]
+fn a_vanished_volume_with_a_backup_is_waited_for_after_its_service_was_removed() {
+    for is_saved in [true, false] {
+        let (mut cluster, old) = database();
+        let mut volume = (*cluster.state.volumes()["data"]).clone();
+        volume.backups.push(BackupRecord {
+            last: is_saved.then(|| VolumeBackup {
+                at: cluster.now,
+                repository: "offsite".into(),
+                snapshot: "1a".into(),
+                pause_ms: 0,
+                warning: String::new(),
+            }),
+            ..BackupRecord::default()
+        });
+        cluster.apply(vec![
+            Op::PutVolume(Box::new(volume)),
+            Op::RemoveService(old),
+        ]);
+        cluster.settle();
+        report(&mut cluster, 1, &[]);
+        let new = cluster.service(1, 1, with(["data"]));
+        cluster.settle();
+        assert_eq!(cluster.running(new), usize::from(!is_saved));
+        if is_saved {
+            assert!(cluster.message(new, 1).contains("has disappeared"));
+            forget(&mut cluster, "data", 1);
+            cluster.settle();
+            assert_eq!(cluster.running(new), 1);
+        }
+    }
+}
+
+#[test]
 fn a_renamed_service_waits_for_the_end_of_the_old_one() {
     let (mut cluster, old) = database();
     cluster.apply(vec![Op::RemoveService(old)]);

@@ -28,6 +28,17 @@ pub struct Observed<'a> {
     pub demand: Demand<'a>,
 }
 
+impl<'a> Observed<'a> {
+    /// Returns the services that write a folder which only this node has.
+    pub(crate) fn writers_of_folders(&self, node: &Node) -> impl Iterator<Item = &'a Service> {
+        let folders = self.volumes.values().filter(|it| {
+            is_folder(&it.name) && node.description.paths.get(&it.name) != Some(&PathKind::Shared)
+        });
+        let users = folders.filter_map(|it| Some(self.demand.users(it, it.copy_on(node.id)?)));
+        users.flatten()
+    }
+}
+
 /// Returns the current volumes.
 #[must_use]
 pub fn observe(state: &State) -> Observed<'_> {
@@ -270,6 +281,7 @@ fn note_report(state: &State, volume: &mut ClusterVolume, node: &Node) {
 
 /// Marks the copies that their nodes have lost, and drops those that no task would wait for.
 fn check_copies(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) {
+    let is_saved = volume.backups.iter().any(|record| record.last.is_some());
     for copy in volume.copies.clone() {
         let is_awaited =
             || !demand.waiting(volume, &copy).is_empty() || standby::can_replace(volume, &copy);
@@ -289,7 +301,8 @@ fn check_copies(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) 
                 &volume.name,
                 &copy,
                 || !demand.users(volume, &copy).is_empty(),
-                is_awaited,
+                // The next deploy of a removed stack must not start empty while a backup has the data.
+                || is_awaited() || (is_saved && copy.state.holds_data() && has_slots()),
             ),
         };
         match next {

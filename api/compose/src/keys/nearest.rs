@@ -13,7 +13,7 @@ pub(crate) fn nearest<'k>(
     let word = plain(word);
     let rank = |candidate: &str| {
         let candidate = plain(candidate);
-        let slips = distance(&word, &candidate);
+        let slips = strsim::osa_distance(&word, &candidate);
         if slips <= 2 && slips * 2 < candidate.chars().count().max(3) {
             return Some(slips);
         }
@@ -28,28 +28,6 @@ pub(crate) fn nearest<'k>(
     ranked
         .min_by_key(|(rank, _)| *rank)
         .map(|(_, known)| known.to_owned())
-}
-
-/// Returns the number of insertions, deletions, substitutions and swaps of neighbours between two short texts.
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=b.len()).collect();
-    for (i, from) in a.iter().enumerate() {
-        let mut row = Vec::with_capacity(b.len() + 1);
-        row.push(i + 1);
-        for (j, to) in b.iter().enumerate() {
-            let mut best = (last[j] + usize::from(from != to))
-                .min(last[j + 1] + 1)
-                .min(row[j] + 1);
-            if i > 0 && j > 0 && a[i - 1] == *to && b[j - 1] == *from {
-                best = best.min(before[j - 1] + 1);
-            }
-            row.push(best);
-        }
-        before = std::mem::replace(&mut last, row);
-    }
-    last.last().copied().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -76,20 +54,6 @@ mod tests {
             ("", None),
         ] {
             assert_eq!(nearest(word, &known).as_deref(), want, "{word}");
-        }
-    }
-
-    #[test]
-    fn the_distance_is_the_number_of_typing_errors() {
-        for (a, b, want) in [
-            ("", "", 0),
-            ("", "ab", 2),
-            ("ab", "ba", 1),
-            ("kitten", "sitting", 3),
-            ("a", "a", 0),
-        ] {
-            assert_eq!(distance(a, b), want);
-            assert_eq!(distance(b, a), want);
         }
     }
 }

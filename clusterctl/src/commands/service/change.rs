@@ -99,12 +99,12 @@ pub struct Update {
     #[command(flatten)]
     lists: Lists,
     #[command(flatten)]
-    removals: Removals,
-    #[command(flatten)]
     common: Common,
     /// Name, id or id prefix
     #[arg(value_name = "SERVICE")]
     service: String,
+    #[command(flatten)]
+    removals: Removals,
 }
 
 /// Options of all commands that change a service.

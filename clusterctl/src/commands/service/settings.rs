@@ -241,150 +241,73 @@ pub struct Lists {
 
 /// Entries that `service update` removes, each named by its key.
 #[derive(Debug, Default, Args)]
+#[command(next_help_heading = "Removals")]
 pub struct Removals {
     /// Remove an environment variable
-    #[arg(
-        id = "env-rm",
-        long = "env-rm",
-        value_name = "NAME",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "env-rm", long = "env-rm", value_name = "NAME")]
     pub env: Vec<String>,
     /// Remove a label of the service
-    #[arg(
-        id = "label-rm",
-        long = "label-rm",
-        value_name = "KEY",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "label-rm", long = "label-rm", value_name = "KEY")]
     pub label: Vec<String>,
     /// Remove a label of the containers
     #[arg(
         id = "container-label-rm",
         long = "container-label-rm",
-        value_name = "KEY",
-        help_heading = "Removals"
+        value_name = "KEY"
     )]
     pub container_label: Vec<String>,
     /// Remove the mount at this path in the container
-    #[arg(
-        id = "mount-rm",
-        long = "mount-rm",
-        value_name = "PATH",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "mount-rm", long = "mount-rm", value_name = "PATH")]
     pub mount: Vec<String>,
     /// Remove the published port of this port in the container
-    #[arg(
-        id = "publish-rm",
-        long = "publish-rm",
-        value_name = "PORT",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "publish-rm", long = "publish-rm", value_name = "PORT")]
     pub publish: Vec<String>,
     /// Remove a route
-    #[arg(
-        id = "route-rm",
-        long = "route-rm",
-        value_name = "URL",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "route-rm", long = "route-rm", value_name = "URL")]
     pub route: Vec<String>,
     /// Detach the containers from a network
-    #[arg(
-        id = "network-rm",
-        long = "network-rm",
-        value_name = "NETWORK",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "network-rm", long = "network-rm", value_name = "NETWORK")]
     pub network: Vec<String>,
     /// Remove a secret
-    #[arg(
-        id = "secret-rm",
-        long = "secret-rm",
-        value_name = "SECRET",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "secret-rm", long = "secret-rm", value_name = "SECRET")]
     pub secret: Vec<String>,
     /// Remove a config
-    #[arg(
-        id = "config-rm",
-        long = "config-rm",
-        value_name = "CONFIG",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "config-rm", long = "config-rm", value_name = "CONFIG")]
     pub config: Vec<String>,
     /// Remove a constraint
     #[arg(
         id = "constraint-rm",
         long = "constraint-rm",
-        value_name = "CONSTRAINT",
-        help_heading = "Removals"
+        value_name = "CONSTRAINT"
     )]
     pub constraint: Vec<String>,
     /// Remove a placement preference
     #[arg(
         id = "placement-pref-rm",
         long = "placement-pref-rm",
-        value_name = "PREFERENCE",
-        help_heading = "Removals"
+        value_name = "PREFERENCE"
     )]
     pub placement_pref: Vec<String>,
     /// Remove a DNS server
-    #[arg(
-        id = "dns-rm",
-        long = "dns-rm",
-        value_name = "ADDRESS",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "dns-rm", long = "dns-rm", value_name = "ADDRESS")]
     pub dns: Vec<String>,
     /// Remove an option of the resolver
-    #[arg(
-        id = "dns-option-rm",
-        long = "dns-option-rm",
-        value_name = "OPTION",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "dns-option-rm", long = "dns-option-rm", value_name = "OPTION")]
     pub dns_option: Vec<String>,
     /// Remove a domain in which short names are searched
-    #[arg(
-        id = "dns-search-rm",
-        long = "dns-search-rm",
-        value_name = "DOMAIN",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "dns-search-rm", long = "dns-search-rm", value_name = "DOMAIN")]
     pub dns_search: Vec<String>,
     /// Remove a line from the containers' /etc/hosts
-    #[arg(
-        id = "host-rm",
-        long = "host-rm",
-        value_name = "NAME:ADDRESS",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "host-rm", long = "host-rm", value_name = "NAME:ADDRESS")]
     pub host: Vec<String>,
     /// Remove a kernel parameter
-    #[arg(
-        id = "sysctl-rm",
-        long = "sysctl-rm",
-        value_name = "NAME",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "sysctl-rm", long = "sysctl-rm", value_name = "NAME")]
     pub sysctl: Vec<String>,
     /// Remove a limit of the containers' processes
-    #[arg(
-        id = "ulimit-rm",
-        long = "ulimit-rm",
-        value_name = "NAME",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "ulimit-rm", long = "ulimit-rm", value_name = "NAME")]
     pub ulimit: Vec<String>,
     /// Remove a group from the containers' user
-    #[arg(
-        id = "group-rm",
-        long = "group-rm",
-        value_name = "GROUP",
-        help_heading = "Removals"
-    )]
+    #[arg(id = "group-rm", long = "group-rm", value_name = "GROUP")]
     pub group: Vec<String>,
 }
 

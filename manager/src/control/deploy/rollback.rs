@@ -60,7 +60,7 @@ pub fn rollback(
             .collect(),
     };
     plan.record(state, request.stack, &author);
-    let warnings = warnings::of(&plan.state, &plan.reply.updated);
+    let warnings = warnings::of(&plan.state, &plan.ops, false);
     plan.reply.notes.extend(warnings);
     let jobs = plan.state.services_of_stack(request.stack).filter(|job| {
         let old = state.services().get(&job.id);

@@ -1,19 +1,20 @@
 //! Warnings about tasks that a deploy can't start as its file says. Pure.
 
-use api::state::State;
+use api::state::{Op, State};
 use scheduler::forecast::{Obstacle, obstacles};
 use std::collections::BTreeSet;
 
-/// Returns the warnings for the state after a deploy. `changed` are objects as a reply lists them: `service shop_web`.
-pub(super) fn of(after: &State, changed: &[String]) -> Vec<String> {
-    let names = changed
-        .iter()
-        .filter_map(|text| text.strip_prefix("service ")?.split(' ').next());
-    let names: BTreeSet<&str> = names.collect();
-    if names.is_empty() {
+/// Returns the warnings for the state after a deploy, about the services that it changes, and `with_new` about those that it creates.
+pub(super) fn of(after: &State, ops: &[Op], with_new: bool) -> Vec<String> {
+    let ids = BTreeSet::from_iter(ops.iter().filter_map(|op| match op {
+        Op::UpdateService { id, .. } => Some(*id),
+        Op::CreateService(service) => with_new.then_some(service.id),
+        _ => None,
+    }));
+    if ids.is_empty() {
         return Vec::new();
     }
-    let found = obstacles(after, |service| names.contains(service.spec.name.as_str()));
+    let found = obstacles(after, |service| ids.contains(&service.id));
     let mut warnings: Vec<String> = found
         .into_iter()
         .map(|(service, obstacle)| {

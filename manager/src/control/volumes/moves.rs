@@ -4,7 +4,7 @@ use super::{check_level, choose, find, refuse_plugin};
 use crate::control::{Change, Control, lookup};
 use crate::leader::data_node;
 use crate::refusal::Refusal;
-use api::model::{Availability, CopyState, MoveStep, Node, NodeState, data_title, is_folder};
+use api::model::{Availability, CopyState, MoveStep, Node, NodeState, is_folder};
 use api::proto::{DrainPlan, MoveStatus, PlanDrainRequest, VolumePlace};
 use api::state::{Op, State};
 use scheduler::volumes::{moves, observe, put};
@@ -195,12 +195,10 @@ pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<
     let plan = |state: &State| {
         let node = lookup::node(state, &request.node)?;
         let observed = observe(state);
-        let folders = observed.volumes.keys().filter(|name| is_folder(name));
-        let folders: Vec<String> = folders.map(|name| data_title(name)).collect();
         let mut plan = DrainPlan::default();
-        for (task, reason) in scheduler::stopped_by_drain(state, &node) {
-            let line = format!("{task} will stop: {reason}");
-            if folders.iter().any(|folder| reason.contains(folder)) {
+        for it in scheduler::stopped_by_drain(state, &node) {
+            let line = format!("{} will stop: {}", it.task, it.reason);
+            if it.has_folder {
                 plan.immovable.push(line.clone());
             }
             plan.stops.push(line);

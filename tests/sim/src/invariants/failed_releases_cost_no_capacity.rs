@@ -60,7 +60,10 @@ impl Invariant for State {
                 continue;
             };
             let since = strict_update(state, service).filter(|at| task.meta.created_at >= *at);
-            let is_new = !old.status.state.is_ended() && has_failed_early(service, task);
+            // An earlier revision of the same series may have had data in the slot.
+            let is_new = !old.status.state.is_ended()
+                && has_failed_early(service, task)
+                && service.may_return(task.slot);
             let Some(since) = since.filter(|_| is_new) else {
                 continue;
             };

@@ -5,7 +5,7 @@ use super::Invariant;
 use crate::observation::Observation;
 use crate::standby::{restored, switched};
 use api::model::ClusterVolume;
-use api::state::Event;
+use api::state::{Event, State as Cluster};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
@@ -50,11 +50,12 @@ impl Invariant for State {
             }
             Observation::Applied {
                 outcome: Ok(events),
+                state,
                 ..
             } if first => {
                 for event in events.iter() {
                     if let Event::Volume(_, old, Some(new)) = event {
-                        self.change(old.as_deref(), new);
+                        self.change(state, old.as_deref(), new);
                     }
                 }
             }
@@ -65,9 +66,17 @@ impl Invariant for State {
 }
 
 impl State {
-    fn change(&mut self, old: Option<&ClusterVolume>, new: &ClusterVolume) {
+    fn change(&mut self, state: &Cluster, old: Option<&ClusterVolume>, new: &ClusterVolume) {
         if switched(old, new).is_some_and(|last| last.promotion.is_some()) {
-            self.written.remove(&new.name);
+            // A volume that its node has never reported is younger than the standby's instant.
+            let is_known = |name: &str| {
+                state
+                    .volumes()
+                    .get(name)
+                    .is_some_and(|it| it.copies.iter().any(|copy| copy.id.is_some()))
+            };
+            self.written
+                .retain(|name, _| *name != new.name && is_known(name));
         }
         let first = new.restoring().filter(|_| !self.used.contains(&new.name));
         if let Some(restore) = restored(old, new).or(first) {

@@ -89,7 +89,7 @@ impl Step<'_> {
         if is_awaited || number % RESTORE_STEPS == RESTORE_STEPS - 1 {
             self.restore();
         } else if let Some(home) = home.filter(|_| is_idle && self.check_quorum().is_ok()) {
-            // The cluster can miss only files of which it knows.
+            // The cluster can miss only files of which it knows, and waits for those of a removed stack only if it has a backup.
             let mut own = observed
                 .volumes
                 .values()
@@ -97,6 +97,8 @@ impl Step<'_> {
             let is_known = own.all(|it| {
                 it.copy_on(home)
                     .is_some_and(|it| it.state == CopyState::Present)
+                    && it.slots_on(home).next().is_some()
+                    && it.backups.iter().any(|it| it.last.is_some())
             });
             if restores.vanish_at == Some(number)
                 && is_known

@@ -1,5 +1,6 @@
 //! The connection to clusterd.
 
+use crate::contexts::Target;
 use crate::engine::Engine;
 use crate::host::Host;
 use crate::slow_reply::NoticeChannel;
@@ -21,6 +22,10 @@ const CONNECTION_WINDOW: u32 = 256 << 20;
 pub struct Client {
     channel: Channel,
     stale: bool,
+    /// Host of the first connection.
+    pub host: String,
+    /// That is another manager than the one which the context names.
+    pub stands_in: bool,
 }
 
 impl Client {
@@ -67,17 +72,22 @@ impl Client {
 /// # Errors
 /// Names the socket, why it can't be reached, and the cure.
 pub async fn connect(host: &str, stale: bool) -> Result<Client> {
-    let host = Host::parse(host)?;
+    let client = open(host, &[], Target::of_host(host)).await?;
+    Ok(Client { stale, ..client })
+}
+
+/// Connects with options for ssh. After a lost connection, the next call goes to `again`; none is sent twice.
+pub async fn open(host: &str, options: &[&str], again: Target) -> Result<Client> {
     // The channel's own error would hide the cause: make the first connection here.
-    let mut first = Some(host.connect().await?);
+    let mut first = Some(Host::parse(host)?.connect(options).await?);
     let endpoint =
         Endpoint::from_static("http://clusterd").initial_connection_window_size(CONNECTION_WINDOW);
     let connector = tower::service_fn(move |_: Uri| {
-        let (host, first) = (host.clone(), first.take());
+        let (again, first) = (again.clone(), first.take());
         async move {
             match first {
                 Some(first) => Ok(TokioIo::new(first)),
-                None => host.connect().await.map(TokioIo::new),
+                None => again.reconnect().await.map(TokioIo::new),
             }
         }
     });
@@ -85,5 +95,10 @@ pub async fn connect(host: &str, stale: bool) -> Result<Client> {
         .connect_with_connector(connector)
         .await
         .context("can't connect to clusterd")?;
-    Ok(Client { channel, stale })
+    Ok(Client {
+        channel,
+        stale: false,
+        host: host.to_owned(),
+        stands_in: false,
+    })
 }

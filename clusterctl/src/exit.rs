@@ -21,7 +21,10 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
     if is_broken_pipe(error) {
         return ExitCode::SUCCESS;
     }
-    let text = one_line(error);
+    let mut text = one_line(error);
+    if is_result_unknown(error) {
+        text += "; the connection to clusterd was lost, so a change may or may not have been made: check before you repeat it";
+    }
     let mut stderr = std::io::stderr().lock();
     // A closed stderr changes nothing about the exit code.
     let _ = writeln!(stderr, "clusterctl: {text}");
@@ -54,6 +57,14 @@ pub fn one_line(error: &anyhow::Error) -> String {
     text
 }
 
+/// Returns true if a call has ended without an answer, after it may have been sent. An answer of clusterd has no source.
+fn is_result_unknown(error: &anyhow::Error) -> bool {
+    let is_lost = |cause: &(dyn std::error::Error + 'static)| {
+        cause.is::<tonic::Status>() && cause.source().is_some()
+    };
+    error.chain().any(is_lost) && !error.chain().any(|cause| cause.is::<tonic::ConnectError>())
+}
+
 /// Returns whether the reader of our output has closed it, as in `clusterctl node ls | head -1`. A connection that clusterd
 /// has closed causes the same I/O error, below an error of the call.
 fn is_broken_pipe(error: &anyhow::Error) -> bool {
@@ -69,6 +80,20 @@ mod tests {
     use super::*;
     use anyhow::Context;
     use std::io::{Error, ErrorKind};
+
+    #[test]
+    fn only_a_lost_connection_leaves_the_result_unknown() {
+        let failed =
+            |cause| anyhow::Error::from(tonic::Status::from_error(cause)).context("can't scale");
+        let reset = || Box::new(Error::from(ErrorKind::ConnectionReset));
+        assert!(is_result_unknown(&failed(reset())));
+        assert!(!is_result_unknown(&failed(Box::new(tonic::ConnectError(
+            reset()
+        )))));
+        assert!(!is_result_unknown(
+            &tonic::Status::unavailable("no leader").into()
+        ));
+    }
 
     #[test]
     fn only_a_closed_output_counts_as_success() {

@@ -4,7 +4,7 @@ use crate::ssh;
 use anyhow::{Context, Result, anyhow};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use tokio::io::{AsyncRead, AsyncWrite};
+
 use tokio::net::UnixStream;
 use tokio_util::either::Either;
 
@@ -16,6 +16,9 @@ pub enum Host {
     Socket(PathBuf),
     Ssh(ssh::Destination),
 }
+
+/// A connection to a clusterd.
+pub type Stream = Either<UnixStream, ssh::Stream>;
 
 impl Host {
     pub fn parse(text: &str) -> Result<Self> {
@@ -30,13 +33,14 @@ impl Host {
         ))
     }
 
-    pub async fn connect(&self) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin + use<>> {
+    /// Connects. `options` are for ssh.
+    pub async fn connect(&self, options: &[&str]) -> Result<Stream> {
         match self {
             Self::Socket(path) => UnixStream::connect(path)
                 .await
                 .map(Either::Left)
                 .map_err(|error| unreachable_text(path, &error)),
-            Self::Ssh(destination) => destination.connect().await.map(Either::Right),
+            Self::Ssh(destination) => destination.connect(options).await.map(Either::Right),
         }
     }
 }

@@ -19,6 +19,9 @@ const TIMEOUTS: [&str; 2] = ["-oConnectTimeout=30", "-oServerAliveInterval=15"];
 /// sudo's own `PATH` lacks `/usr/local/bin` on some systems.
 const ROOT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
+/// The standard streams of an ssh that is connected to clusterd.
+pub type Stream = Join<BufReader<ChildStdout>, ChildStdin>;
+
 /// An open ssh connection that carries all later commands to its destination, so that the user logs in once.
 #[derive(Debug, Clone)]
 pub struct Shared {
@@ -36,6 +39,13 @@ fn shared() -> MutexGuard<'static, BTreeMap<Destination, Shared>> {
 /// Quotes a text as one word of a shell.
 pub fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// Returns a command that runs a script with sh. Login shells such as tcsh and fish differ in what they do with quoted line
+/// breaks and backslashes, so it has none.
+fn for_any_shell(script: &str) -> String {
+    let encoded = data_encoding::BASE64.encode(script.as_bytes());
+    format!(r#"sh -c 'script=$(echo {encoded} | base64 -d) && eval "$script"'"#)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,7 +121,7 @@ impl Destination {
     /// Returns the command that runs a shell script as root, through the connection of [`Self::share`].
     pub fn as_root(&self, script: &str) -> Command {
         let connection = shared().get(self).cloned();
-        let mut options = vec!["-oControlMaster=no".into(), "-oBatchMode=yes".into()];
+        let mut options = vec!["-oControlMaster=no".to_owned(), "-oBatchMode=yes".into()];
         options.extend(
             connection
                 .iter()
@@ -119,17 +129,17 @@ impl Destination {
         );
         let needs_sudo = connection.is_none_or(|open| open.needs_sudo);
         let sudo = if needs_sudo { "sudo -n " } else { "" };
-        let script = quote(&format!(
+        let script = for_any_shell(&format!(
             "set -e; export PATH={ROOT_PATH} LC_ALL=C; {script}"
         ));
-        let mut command = self.command(&options, &format!("{sudo}sh -c {script}"));
+        let mut command = self.command(&options, &format!("{sudo}{script}"));
         // An ssh that uses a shared connection ends at Ctrl-C, even if the signal is ignored.
         command.process_group(0);
         command
     }
 
     /// Returns the ssh command that gives `remote` to the shell of the login.
-    pub fn command(&self, options: &[String], remote: &str) -> Command {
+    pub fn command(&self, options: &[impl AsRef<std::ffi::OsStr>], remote: &str) -> Command {
         let mut command = Command::new("ssh");
         if let Ok(custom) = std::env::var("CLUSTERCTL_SSH_COMMAND")
             && !custom.is_empty()
@@ -138,9 +148,10 @@ impl Destination {
             command.args(["-c", &format!("exec {custom} \"$@\""), "ssh"]);
         }
         command
+            // The first value of an option counts.
+            .args(options)
             .args(TIMEOUTS)
             .args(self.port.map(|port| format!("-p{port}")))
-            .args(options)
             .args(["-T", "--", &self.login, remote]);
         // ssh stays in the terminal's process group to ask for passwords. It must survive a Ctrl-C that a command passes
         // on to a container, and so is ended with this process instead.
@@ -155,13 +166,13 @@ impl Destination {
     }
 
     /// Returns the connection once clusterd has answered.
-    pub async fn connect(&self) -> Result<Join<BufReader<ChildStdout>, ChildStdin>> {
+    pub async fn connect(&self, options: &[&str]) -> Result<Stream> {
         let host = self.socket.iter().map(|path| format!(" --host={path}"));
         let dial = format!("clusterctl dial-stdio{}", host.collect::<String>());
         let is_shared = shared().contains_key(self);
         let mut command = match is_shared {
             true => self.as_root(&format!("exec {dial}")),
-            false => self.command(&[], &dial),
+            false => self.command(options, &dial),
         };
         let child = command
             .stdin(Stdio::piped())
@@ -191,12 +202,15 @@ impl Destination {
             ),
             None => drop(input),
         }
-        let cure = match child.wait().await?.code() {
+        let (code, messages) = (child.wait().await?.code(), messages.await??);
+        let text = String::from_utf8_lossy(&messages);
+        let cure = match code {
             Some(2 | 127) => "; install a current clusterctl in that machine's PATH",
+            _ if text.contains("Host key verification failed") => {
+                "; log in there with ssh once, and check its host key"
+            }
             _ => "",
         };
-        let messages = messages.await??;
-        let text = String::from_utf8_lossy(&messages);
         bail!(
             "can't connect to {login} with ssh: {}{cure}",
             text.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -247,6 +261,20 @@ mod tests {
         for wrong in ["", "me@", "-v", "a b", "a:x", "me:password@a", "a/b;c"] {
             assert_eq!(Destination::parse(wrong), None, "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_script_reaches_sh_in_one_line_without_backslashes_and_stops_at_an_error() {
+        let command = for_any_shell("set -e\nprintf '%s!\\n' \"it's\"\nfalse\necho on");
+        assert!(!command.contains(['\n', '\\', '!']), "{command}");
+        let output = std::process::Command::new("sh")
+            .args(["-c", &command])
+            .output()
+            .unwrap();
+        assert_eq!(
+            (output.status.code(), &*output.stdout),
+            (Some(1), &b"it's!\n"[..])
+        );
     }
 
     #[test]

@@ -51,3 +51,11 @@ pub fn size() -> TerminalSize {
         .or_else(|| of(stdin().as_fd()))
         .unwrap_or_default()
 }
+
+/// Reads the answer to a question that ends with `[y/N]`.
+pub fn read_yes() -> anyhow::Result<bool> {
+    let mut answer = String::new();
+    let read = std::io::stdin().read_line(&mut answer);
+    anyhow::Context::context(read, "can't read the answer from standard input")?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}

@@ -160,6 +160,8 @@ fn obstacle(state: &State, service: &Service, node: NodeId) -> Option<String> {
 pub struct Stopped {
     /// Its name.
     pub task: String,
+    /// Name of its service.
+    pub service: String,
     /// Why no other node suits.
     pub reason: String,
     /// It or a companion writes a folder of the node, which no command moves.
@@ -213,6 +215,7 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<Stopped> 
             let reason = placer.refusal(tasks, &request);
             stopped.extend(reason.map(|reason| Stopped {
                 task: on.task.name(),
+                service: spec.name.clone(),
                 reason,
                 has_folder: with_folders.contains(spec.name.as_str()),
             }));

@@ -137,10 +137,8 @@ impl Device {
             .map(|host| host.trim_matches(['[', ']']))
             .filter(|host| !host.is_empty());
         let Some(host) = host else {
-            return Err(format!(
-                "the driver options don't name the server; add addr=SERVER to o: {}",
-                self.data.join(",")
-            ));
+            // The options may have a password.
+            return Err("the driver options don't name the server; add addr=SERVER to o".into());
         };
         self.data.push(format!("{key}={}", address_of(host)?));
         Ok(self)

@@ -1,7 +1,6 @@
 //! `clusterctl context`
 
-use crate::contexts::{Contexts, DEFAULT_NAME};
-use crate::host::DEFAULT_HOST;
+use crate::contexts::{Contexts, DEFAULT_NAME, Reach};
 use crate::output::{self, FormatArg};
 use anyhow::Result;
 use serde::Serialize;
@@ -15,14 +14,19 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Give a host a name
-    #[command(after_help = "Examples:\n  clusterctl context create production ssh://deploy@node1")]
+    /// Give a cluster a name
+    #[command(after_help = "\
+A context learns the cluster's other managers at each use, and turns to them when its own doesn't answer.
+
+Examples:
+  clusterctl context create production ssh://deploy@node1
+  clusterctl context create production ssh://deploy@node1 ssh://deploy@node2 ssh://deploy@node3")]
     Create {
         /// Name of the context
         name: String,
-        /// ssh://[USER@]HOST[:PORT] or unix:///PATH
-        #[arg(value_name = "HOST")]
-        url: String,
+        /// ssh://[USER@]HOST[:PORT] or unix:///PATH, each of a manager
+        #[arg(required = true, value_name = "HOST")]
+        urls: Vec<String>,
     },
     /// Send later commands to a context's host
     #[command(
@@ -53,14 +57,16 @@ enum Command {
 #[derive(Serialize)]
 struct Row<'a> {
     name: &'a str,
-    host: &'a str,
+    host: String,
+    /// Hosts that stand in for it.
+    others: Vec<String>,
     current: bool,
 }
 
 pub fn run(args: Args) -> Result<()> {
     match args.command {
-        Command::Create { name, url } => {
-            Contexts::change(|contexts| contexts.create(&name, &url))?;
+        Command::Create { name, urls } => {
+            Contexts::change(|contexts| contexts.create(&name, &urls))?;
             output::line(name)
         }
         Command::Use { name } => {
@@ -76,22 +82,35 @@ pub fn run(args: Args) -> Result<()> {
         }
         Command::Ls { format } => {
             let contexts = Contexts::load()?;
-            let named = contexts
-                .hosts
-                .iter()
-                .map(|(name, host)| (name.as_str(), host.as_str()));
-            let rows: Vec<_> = std::iter::once((DEFAULT_NAME, DEFAULT_HOST))
-                .chain(named)
-                .map(|(name, host)| Row {
+            let names = contexts.hosts.keys().map(String::as_str);
+            let mut rows = Vec::new();
+            for name in std::iter::once(DEFAULT_NAME).chain(names) {
+                let target = contexts.target(name, Reach::NamedFirst)?;
+                rows.push(Row {
                     name,
-                    host,
+                    others: target
+                        .hosts()
+                        .into_iter()
+                        .skip(1)
+                        .map(str::to_owned)
+                        .collect(),
+                    host: target.host,
                     current: name == contexts.current(),
-                })
-                .collect();
-            output::list(format.format, &rows, &["NAME", "HOST"], |row| {
-                let mark = if row.current { " *" } else { "" };
-                vec![format!("{}{mark}", row.name), row.host.to_owned()]
-            })
+                });
+            }
+            output::list(
+                format.format,
+                &rows,
+                &["NAME", "HOST", "OTHER MANAGERS"],
+                |row| {
+                    let mark = if row.current { " *" } else { "" };
+                    vec![
+                        format!("{}{mark}", row.name),
+                        row.host.clone(),
+                        row.others.join(", "),
+                    ]
+                },
+            )
         }
     }
 }

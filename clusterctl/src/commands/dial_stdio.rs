@@ -24,7 +24,7 @@ pub enum Command {
 pub async fn run(host: Option<&str>, command: &Command) -> Result<()> {
     let host = host.unwrap_or(DEFAULT_HOST);
     match command {
-        Command::DialStdio => relay(Host::parse(host)?.connect().await?).await,
+        Command::DialStdio => relay(Host::parse(host)?.connect(&[]).await?).await,
         Command::System { .. } => {
             let engine = client::connect(host, false).await?.engine(None);
             relay(engine.connect().await?).await

@@ -2,7 +2,8 @@
 
 mod without_daemon;
 
-use crate::client::{self, Client};
+use crate::client::Client;
+use crate::contexts::Target;
 use crate::host::Host;
 use crate::output::{self, Format, FormatArg, plural};
 use anyhow::Result;
@@ -15,7 +16,7 @@ use tonic::{Code, Status};
 #[command(after_help = "\
 Checks each node's kernel, cgroups, firewall, clock, disk, routes and version, and all ports and the MTU between each pair \
 of nodes. It adds the findings of `clusterctl status` about services, volumes, routes and alerts. On a worker, on a locked manager, outside a cluster and while clusterd is stopped, it checks this machine only. \
-Notes name the checks that were left out.
+Notes say what the loss of each machine would cost, and name the checks that were left out.
 
 The exit code is 1 if there is a fault, and 0 if there are only warnings and notes.
 
@@ -29,11 +30,11 @@ pub struct Args {
 }
 
 /// Runs the command and returns its exit code.
-pub async fn run(host: &str, stale: bool, args: Args) -> Result<u8> {
-    let parsed = Host::parse(host)?;
-    let diagnosis = match client::connect(host, stale).await {
+pub async fn run(target: &Target, stale: bool, args: Args) -> Result<u8> {
+    let parsed = Host::parse(&target.host)?;
+    let diagnosis = match target.connect(stale).await {
         Ok(client) => diagnose(&client).await?,
-        Err(error) => without_daemon::diagnose(host, &parsed, &error).await,
+        Err(error) => without_daemon::diagnose(&target.host, &parsed, &error).await,
     };
     let printed = match args.format.format {
         Format::Json => output::json(&diagnosis),

@@ -50,8 +50,7 @@ pub mod volume;
 pub mod wait;
 
 use crate::cli::{Cli, Command};
-use crate::client;
-use crate::contexts;
+use crate::contexts::{self, Reach};
 use crate::exit::{self, Interrupted};
 use anyhow::Result;
 
@@ -85,12 +84,23 @@ impl Errors {
     }
 }
 
+fn reach(command: &Command) -> Reach {
+    use Command::*;
+    match command {
+        Init(_) | Join(_) | Leave(_) | Restore(_) | Unlock(_) => Reach::Named,
+        Build(_) | Container(_) | Exec(_) | Image(_) | Images(_) | Load(_) | Pull(_) | Push(_)
+        | Rmi(_) | Save(_) | Tag(_) => Reach::NamedFirst,
+        _ => Reach::Any,
+    }
+}
+
 /// Runs the command and returns its exit code.
 ///
 /// # Errors
 /// The error to print; see [`crate::exit`].
 pub async fn run(cli: Cli) -> Result<u8> {
-    let host = || contexts::choose_host(cli.host.clone(), cli.context_name.as_deref());
+    let reach = reach(&cli.command);
+    let target = || contexts::choose(cli.host.clone(), cli.context_name.as_deref(), reach);
     // These commands need no connection to clusterd.
     let command = match cli.command {
         Command::Completions(args) => return completions::run(&args).map(|()| 0),
@@ -101,15 +111,15 @@ pub async fn run(cli: Cli) -> Result<u8> {
                 .await
                 .map(|()| 0);
         }
-        Command::Machine(args) => return machine::run(host, args).await,
+        Command::Machine(args) => return machine::run(target, args).await,
         Command::Man(args) => return man::run(&args).map(|()| 0),
-        Command::Backup(args) => return backup::run(&host()?, args).await.map(|()| 0),
-        Command::Doctor(args) => return doctor::run(&host()?, cli.stale, args).await,
+        Command::Backup(args) => return backup::run(&target()?, args).await.map(|()| 0),
+        Command::Doctor(args) => return doctor::run(&target()?, cli.stale, args).await,
         Command::Deploy(args) if args.is_check() => return args.check(),
         Command::Stack(args) if args.is_check() => return args.check(),
         command => command,
     };
-    let client = client::connect(&host()?, cli.stale).await?;
+    let client = target()?.connect(cli.stale).await?;
     match command {
         Command::Init(args) => init::run(&client, args).await?,
         Command::Join(args) => join::run(&client, args).await?,

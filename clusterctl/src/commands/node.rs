@@ -216,6 +216,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 /// If this machine belongs to no cluster.
 pub async fn named(client: &Client, mut nodes: Vec<String>) -> Result<Vec<String>> {
     if nodes.iter().any(|node| node == "self") {
+        if client.stands_in {
+            bail!(
+                "{} stands in for the context's machine, so `self` is unclear; name the node",
+                client.host
+            );
+        }
         let info = client
             .daemon()
             .get_info(GetInfoRequest {})

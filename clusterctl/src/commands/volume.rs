@@ -10,10 +10,13 @@ mod promote;
 mod prune;
 pub mod relocate;
 pub mod restore;
-mod rows;
+pub mod rows;
 mod snapshots;
 mod standby_rows;
+mod switches;
 mod sync;
+
+pub use switches::{Switch, switches};
 
 use super::Errors;
 use super::filter::Filters;
@@ -199,7 +202,10 @@ async fn remove(client: &Client, name: String, node: String, force: bool) -> Res
 }
 
 /// Returns the volumes with these names, or all if there are none, and the nodes that did not answer.
-async fn fetch(client: &Client, names: Vec<String>) -> Result<(Vec<VolumeRow>, Vec<SilentNode>)> {
+pub async fn fetch(
+    client: &Client,
+    names: Vec<String>,
+) -> Result<(Vec<VolumeRow>, Vec<SilentNode>)> {
     let request = ListVolumesRequest { names };
     let reply = client.control().list_volumes(request).await?.into_inner();
     Ok((rows::group(reply.volumes)?, reply.silent))

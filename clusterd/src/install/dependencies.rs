@@ -12,6 +12,11 @@ const CERTIFICATES: [&str; 4] = [
     "/etc/ssl/ca-bundle.pem",
 ];
 
+/// apt doesn't wait for this lock, which a new server's own update holds.
+const APT_LISTS_LOCK: &str = "/var/lib/apt/lists/lock";
+const REFRESHES_MAX: u32 = 30;
+const REFRESH_PAUSE: std::time::Duration = std::time::Duration::from_secs(10);
+
 struct PackageManager {
     program: &'static str,
     /// Arguments that fetch the lists of packages, where installing doesn't.
@@ -68,12 +73,19 @@ pub fn install_missing() -> Result<()> {
         .context("found none of apt-get, dnf, zypper and pacman")
         .context(cure.clone())?;
     report(format_args!("installing {names} with {}", manager.program));
-    // One broken source fails the refresh, while the others may have the packages.
-    if let Some(Err(error)) = manager
-        .refresh
-        .map(|args| system::run(manager.program, args))
-    {
+    for _ in 0..REFRESHES_MAX {
+        let Some(Err(error)) = manager
+            .refresh
+            .map(|args| system::run(manager.program, args))
+        else {
+            break;
+        };
         report(format_args!("{error:#}"));
+        // One broken source fails the refresh, while the others may have the packages.
+        if !error.to_string().contains(APT_LISTS_LOCK) {
+            break;
+        }
+        std::thread::sleep(REFRESH_PAUSE);
     }
     system::run(manager.program, &[manager.install, &missing].concat()).context(cure)?;
     Ok(())

@@ -1,4 +1,4 @@
-//! The systemd units in `/etc/systemd/system`.
+//! The systemd units in `/etc/systemd/system`, and their exception from needrestart.
 
 use super::files;
 use super::system::report;
@@ -20,6 +20,7 @@ const UNITS: [(&str, &str); 2] = [
         include_str!("../../packaging/clusterd-containers.service"),
     ),
 ];
+const NEEDRESTART: &str = "/etc/needrestart/conf.d/clusterd.conf";
 const KNOWN: &str = include_str!("../../packaging/known-units");
 
 /// Writes the units, except those that were edited. Returns true if a file changed.
@@ -27,6 +28,8 @@ const KNOWN: &str = include_str!("../../packaging/known-units");
 /// # Errors
 /// If one can't be read or written.
 pub fn write() -> Result<bool> {
+    let exception = include_bytes!("../../packaging/needrestart.conf");
+    files::replace(Path::new(NEEDRESTART), exception, 0o644)?;
     let mut changed = false;
     for (name, text) in UNITS {
         let path = Path::new(FOLDER).join(name);
@@ -50,6 +53,11 @@ pub fn write() -> Result<bool> {
 /// # Errors
 /// If one can't be read or removed.
 pub fn remove() -> Result<()> {
+    files::remove(Path::new(NEEDRESTART))?;
+    for folder in Path::new(NEEDRESTART).ancestors().skip(1).take(2) {
+        // It isn't empty if needrestart is installed.
+        let _ = std::fs::remove_dir(folder);
+    }
     for (name, _) in UNITS {
         let path = Path::new(FOLDER).join(name);
         if is_edited(&path)? {

@@ -55,6 +55,23 @@ impl Control {
         self.principal.sees(stack)
     }
 
+    /// Refuses to scale or restart a job for a caller who may not run jobs: both run it again.
+    pub(crate) fn check_may_run(
+        &self,
+        service: &api::model::Service,
+    ) -> Result<(), crate::refusal::Refusal> {
+        match service.spec.job && !self.principal.may_call("RunJob") {
+            true => Err(crate::refusal::Refusal {
+                code: tonic::Code::PermissionDenied,
+                text: format!(
+                    "service {} is a job, and only an admin may run it again",
+                    service.spec.name
+                ),
+            }),
+            false => Ok(()),
+        }
+    }
+
     /// Returns whether the caller is limited to some stacks.
     pub(crate) fn is_limited(&self) -> bool {
         self.principal.is_limited()

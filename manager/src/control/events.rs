@@ -35,6 +35,8 @@ pub async fn events(
             for event in batch {
                 last = last.max(event.revision);
                 let stack = Some(event.stack.as_str()).filter(|stack| !stack.is_empty());
+                // Only a caller without a limit sees the names of secrets and configs.
+                let stack = stack.filter(|_| !["secret", "config"].contains(&&*event.kind));
                 if caller.sees(stack) && tx.send(Ok(ClusterEvent::clone(&event))).await.is_err() {
                     return;
                 }

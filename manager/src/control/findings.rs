@@ -4,7 +4,7 @@ pub(super) use crate::leader::findings::{all, current, facts, manager, sized};
 
 use super::Control;
 use crate::backup;
-use crate::findings::backups;
+use crate::findings::{backups, losses};
 use crate::leader::findings::{gather, linked, of_workloads};
 use api::findings::of_status;
 use api::model::{Finding, FindingKind};
@@ -29,7 +29,7 @@ pub(super) fn for_doctor(control: &Control, state: &State) -> Vec<Finding> {
         let mut found = of_status(&only_backups, now);
         found.extend(of_workloads(control, state, now));
         found.retain(|found| found.kind != FindingKind::Starting);
-        found.extend(backups::unprotected_data(state, now));
+        found.extend(losses::of_nodes(state, now));
         found.extend(backups::unprotected_state(state));
         visible(control, state, found)
     })

@@ -218,7 +218,7 @@ pub async fn remove(
         control.local.handle.read(|state| check_off(state, &node))?;
         if node.spec.role == Role::Manager && is_manager {
             return Err(Refusal::first(format!(
-                "node {name} is a manager that is down, and its vote still counts: start it again and run `clusterctl leave` on it, or use --force if it is gone for good"
+                "node {name} is a manager that is down, and its vote still counts: start it again and run `clusterctl leave` on it, or use --force if it is gone for good; `clusterctl machine replace {name} NEW` also brings its services back"
             ))
             .into());
         }

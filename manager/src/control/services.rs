@@ -84,8 +84,9 @@ pub async fn scale(
 ) -> Result<proto::Service, Status> {
     let id = control
         .change(|state, _| {
-            let (ops, answer) =
-                scaling(&control.visible(state), &request.service, request.replicas)?;
+            let state = control.visible(state);
+            control.check_may_run(&*lookup::service(&state, &request.service)?)?;
+            let (ops, answer) = scaling(&state, &request.service, request.replicas)?;
             Ok(Change { ops, answer })
         })
         .await?;

@@ -5,20 +5,17 @@ use crate::findings::volumes::Volumes;
 use crate::lookup;
 use api::convert;
 use api::model::{
-    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_0_2, LEVEL_0_3, NodeId,
-    NodeState, PAUSE_MAX_MS, Repository, RestoreStep, STOPPED_MAX_MS, Severity, StackSpec, Subject,
+    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_0_2, LEVEL_0_3, NodeState,
+    PAUSE_MAX_MS, Repository, RestoreStep, STOPPED_MAX_MS, Severity, StackSpec, Subject,
     SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
 };
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
 use scheduler::volumes::backups::{self, Parts, Scheduled, current_copies};
 use scheduler::volumes::{
-    Observed, observe, plugin_of, plugin_refusal, policies, policies_of_stack, restores,
+    Observed, observe, plugin_refusal, policies, policies_of_stack, restores, source_of_move,
 };
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Maximum number of volumes that one finding names.
-const NAMED_MAX: usize = 20;
 
 /// A problem with backups, and its cure.
 type Problem = (String, String);
@@ -59,7 +56,7 @@ pub fn restore_wait(state: &State, volume: &ClusterVolume) -> Option<String> {
     if restore.step == RestoreStep::Switching && to.status.state == NodeState::Down {
         let node = lookup::name(to);
         return Some(format!(
-            "node {node} went down during the switch; bring it back, or if it is lost for good, run `clusterctl node rm {node}`"
+            "node {node} went down during the switch; bring it back, or if it is lost for good, run `clusterctl node rm --force {node}`"
         ));
     }
     if restore.step == RestoreStep::Switching && !restore.message.is_empty() {
@@ -288,6 +285,13 @@ fn of_nodes(
                     database's client; the last backup is of {at:.0}"
                 ),
             };
+            let restore = match source_of_move(volume, on.node) {
+                Some(source) => format!(
+                    "{restore}; node {} still has the files as they were at the last move, and `clusterctl volume forget {name}` continues with those",
+                    source.hostname
+                ),
+                None => restore,
+            };
             let cure = match volume.standbys.iter().any(|it| it.has_data_of(on.id)) {
                 true => format!(
                     "`clusterctl volume promote {name}` continues with its standby copy, which is usually newer; otherwise {restore}"
@@ -315,54 +319,6 @@ fn of_nodes(
     };
     let copies = current_copies(observed, volume).into_iter();
     copies.filter_map(problem).collect()
-}
-
-/// Returns the note of `doctor` about volumes without any copy.
-pub(crate) fn unprotected_data(state: &State, now: Timestamp) -> Option<Finding> {
-    let observed = observe(state);
-    let names = unprotected(state, &observed, now);
-    if names.is_empty() {
-        return None;
-    }
-    let mut list = names[..names.len().min(NAMED_MAX)].join(", ");
-    if names.len() > NAMED_MAX {
-        list += &format!(" and {} more", names.len() - NAMED_MAX);
-    }
-    Some(Subject::cluster().finding(
-        Severity::Note,
-        FindingKind::UnprotectedData,
-        format!("these volumes have neither a scheduled backup nor a standby copy, and are lost with their disk: {list}"),
-        "add x-backup or x-standby to each in its Compose file, or x-backup: false if it needs neither",
-    ))
-}
-
-/// Returns the named volumes that services write, and that no policy covers.
-fn unprotected<'o>(state: &'o State, observed: &'o Observed<'_>, now: Timestamp) -> Vec<&'o str> {
-    let scheduled = backups::scheduled(state, observed, now);
-    let saved = scheduled.iter().flat_map(|it| {
-        let binds = it.policy.options.binds;
-        let parts = Parts::of(state, observed, &it.volume.name, it.node, binds);
-        parts.copies.into_keys().map(|name| (name, it.node))
-    });
-    let (saved, policies) = (
-        BTreeSet::<(String, NodeId)>::from_iter(saved),
-        policies(state),
-    );
-    let is_unprotected = |volume: &&ClusterVolume| {
-        let name = &volume.name;
-        let is_saved = |node| saved.contains(&(name.clone(), node));
-        let mut writers = backups::writers(observed, name).into_iter();
-        !is_folder(name)
-            && !policies.contains_key(name)
-            && volume.standbys.is_empty()
-            && plugin_of(state, name).is_none()
-            && writers.any(|service| !service.spec.template.placement.ignore_volumes)
-            && !current_copies(observed, volume)
-                .iter()
-                .all(|(_, it)| is_saved(it.node))
-    };
-    let volumes = observed.volumes.values().filter(is_unprotected);
-    volumes.map(|volume| volume.name.as_str()).collect()
 }
 
 /// Returns the problems and the remarks of a deploy's `x-backup` keys. `state` is the one after the deploy.

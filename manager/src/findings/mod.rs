@@ -3,6 +3,7 @@
 //! - From the replicated state, at any time: `services` (with `slots`), `jobs`, `data_path`, `troubles`, `volumes`,
 //!   `backups`, `standbys` and `proxies`. `leader::findings` calls them all.
 //! - From the survey of `clusterctl doctor`, which asks each node: `clocks`, `machine`, `nodes`, `paths` and `routes`.
+//! - `losses` says what a machine's loss would cost.
 //! - `causes` links the findings of either source.
 //!
 //! Invariants: a check of a survey that couldn't be made gives a note, never a fault and never silence. Kind, object
@@ -13,6 +14,7 @@ pub(crate) mod causes;
 mod clocks;
 pub(crate) mod data_path;
 pub(crate) mod jobs;
+pub(crate) mod losses;
 mod machine;
 mod nodes;
 mod paths;

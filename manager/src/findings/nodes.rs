@@ -183,7 +183,7 @@ fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> 
     };
     let cure = format!(
         "start the machine and its clusterd{unlock}, run `clusterctl doctor` there, and check that {port} is open; if it is lost \
-         for good, run `clusterctl node rm {name}`"
+         for good, run `clusterctl machine replace {name} NEW` or `clusterctl node rm --force {name}`"
     );
     Some(object.finding(
         Fault,

@@ -2,7 +2,9 @@
 
 use super::put;
 use crate::view::is_live;
-use api::model::{ClusterVolume, CopyState, MoveStep, NodeId, NodeState, StandbyState, data_title};
+use api::model::{
+    ClusterVolume, CopyState, MoveStep, NodeId, NodeState, StandbyState, VolumeCopy, data_title,
+};
 use api::state::{Op, State};
 
 /// Returns the change that lets the slots of a copy start without it.
@@ -34,20 +36,23 @@ pub fn forget(state: &State, volume: &ClusterVolume, node: NodeId) -> Result<Op,
     }
     let mut volume = volume.clone();
     // The source of a move that has not been deleted yet is better than an empty volume.
-    let last = volume
-        .last_move
-        .as_ref()
-        .filter(|last| last.step == MoveStep::Done && last.to == node);
-    let source = last
-        .and_then(|last| volume.copy_on(last.from))
-        .filter(|copy| copy.state == CopyState::Obsolete);
-    let source = source.map(|copy| copy.node);
+    let source = source_of_move(&volume, node).map(|copy| copy.node);
     if let Some(source) = source {
         volume.set_state(source, CopyState::Present);
     }
     volume.set_state(node, CopyState::Forgotten);
     volume.reassign(node, source);
     Ok(put(volume))
+}
+
+/// Returns the copy from which a volume has just moved to a node, if that has not been deleted yet.
+#[must_use]
+pub fn source_of_move(volume: &ClusterVolume, node: NodeId) -> Option<&VolumeCopy> {
+    let last = volume.last_move.as_ref();
+    let last = last.filter(|last| last.step == MoveStep::Done && last.to == node)?;
+    volume
+        .copy_on(last.from)
+        .filter(|copy| copy.state == CopyState::Obsolete)
 }
 
 /// Returns the changes for a state that may be out of date, as in a backup. Its moves may have ended either way, so they

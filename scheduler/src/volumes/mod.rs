@@ -23,7 +23,7 @@ mod retained;
 pub mod standby;
 
 pub use demand::Demand;
-pub use forget::{after_recovery, forget};
+pub use forget::{after_recovery, forget, source_of_move};
 pub use hidden::hidden_data;
 pub use mounts::writes_remotely;
 pub use mounts::{Data, SlotRef, replicas_share};

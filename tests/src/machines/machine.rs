@@ -71,14 +71,19 @@ impl<'a> Machine<'a> {
     pub fn reboot(self) -> Result<()> {
         // The connection may end before the command.
         self.run("systemctl poweroff")?;
-        let holder = self.node.holder_pid()?;
-        let mounts = procfs::namespace(holder, "mnt");
         wait_for(format!("{} is off", self.name()), BOOT_LIMIT, || {
-            Ok(!procfs::processes()?.iter().any(|process| {
-                process.id.pid != holder && procfs::namespace(process.id.pid, "mnt") == mounts
-            }))
+            self.is_off()
         })?;
         self.power_on()
+    }
+
+    /// Returns true once the machine has shut down. After `systemctl reboot`, too, only [`Self::power_on`] boots it.
+    pub fn is_off(self) -> Result<bool> {
+        let holder = self.node.holder_pid()?;
+        let mounts = procfs::namespace(holder, "mnt");
+        Ok(!procfs::processes()?.iter().any(|process| {
+            process.id.pid != holder && procfs::namespace(process.id.pid, "mnt") == mounts
+        }))
     }
 
     /// Kills all processes of the machine and disconnects it.

@@ -16,6 +16,9 @@ mod stack;
 mod step;
 mod storage;
 
+pub use clients::{Clients, Record, read};
+pub use stack::Store;
+
 use std::{path::Path, time::Instant};
 
 use anyhow::Result;

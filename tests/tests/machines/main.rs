@@ -4,5 +4,6 @@ mod add_and_rm;
 mod harness;
 mod init;
 mod packages;
+mod second_week;
 mod shared;
 mod upgrade;

@@ -34,6 +34,12 @@ services:
     x-routes: ['http://$NAME.test -> 80']
     deploy:
       placement: {constraints: [node.hostname==none]}
+  migrate:
+    image: busybox:1
+    deploy: {mode: replicated-job, replicas: 0}
+    secrets: [hushed]
+secrets:
+  hushed: {environment: PLANTED}
 volumes:
   data:
 ";
@@ -111,6 +117,22 @@ async fn operate(admin: &Caller, operator: &Caller) -> Result<String> {
         operator.roll_back("shop_stuck").await?,
         operator.restart("shop_web").await?,
     );
+    for run in [
+        operator.restart("shop_migrate").await,
+        operator.scale("shop_migrate", 1).await,
+    ] {
+        ensure!(
+            code(run) == Code::PermissionDenied,
+            "an operator has run a job"
+        );
+    }
+    for (caller, sees) in [(admin, true), (operator, false)] {
+        let (events, _) = drain(caller.events(false).await?).await;
+        ensure!(
+            events.iter().any(|event| event.name.contains("hushed")) == sees,
+            "{events:?}"
+        );
+    }
     let request = ListServicesRequest {
         services: vec!["zebra_web".into()],
         stack: None,

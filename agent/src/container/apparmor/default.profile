@@ -5,6 +5,8 @@ profile clusterd-default flags=(attach_disconnected,mediate_deleted) {
   capability,
   network,
   unix,
+  # Seccomp can't see the family in `socketcall`.
+  deny network alg,
 
   umount,
   deny mount,

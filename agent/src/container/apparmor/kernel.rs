@@ -51,7 +51,12 @@ pub(super) fn load(name: &str, text: &str) -> Result<(), String> {
         warn_once("apparmor_parser is missing; install the package apparmor");
         return Ok(());
     };
-    run_parser(&parser, text).map_err(|error| format!("{}: {error}", parser.display()))?;
+    // Without this line, AppArmor 3 and later ignore rules for networks. Earlier ones lack the file.
+    let abi = Path::new("/etc/apparmor.d/abi/3.0")
+        .exists()
+        .then_some("abi <abi/3.0>,\n");
+    run_parser(&parser, &[abi.unwrap_or_default(), text].concat())
+        .map_err(|error| format!("{}: {error}", parser.display()))?;
     *was_loaded = true;
     Ok(())
 }

@@ -6,7 +6,7 @@ pub mod ls;
 mod schedule;
 mod to_repository;
 
-use crate::client;
+use crate::contexts::Target;
 use anyhow::Result;
 use clap::Subcommand;
 
@@ -50,16 +50,12 @@ enum Command {
     Ls(ls::Args),
 }
 
-pub async fn run(host: &str, args: Args) -> Result<()> {
+pub async fn run(target: &Target, args: Args) -> Result<()> {
     match args.command {
         // Reads only the file: works without clusterd.
         Some(Command::Inspect(args)) => inspect::run(&args),
-        Some(Command::Schedule(args)) => {
-            schedule::run(&client::connect(host, false).await?, args).await
-        }
-        Some(Command::Ls(args)) => {
-            schedule::list(&client::connect(host, false).await?, args.format).await
-        }
-        None => create::run(&client::connect(host, false).await?, args.create).await,
+        Some(Command::Schedule(args)) => schedule::run(&target.connect(false).await?, args).await,
+        Some(Command::Ls(args)) => schedule::list(&target.connect(false).await?, args.format).await,
+        None => create::run(&target.connect(false).await?, args.create).await,
     }
 }

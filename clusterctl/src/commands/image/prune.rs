@@ -4,7 +4,7 @@ use super::node::NodeArg;
 use super::rm::print_removed;
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use docker_types::{ImageOp, models::ImagePruneResponse};
 use std::collections::BTreeMap;
 
@@ -62,9 +62,5 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 fn confirm(all: bool) -> Result<bool> {
     let kind = if all { "named and unnamed" } else { "unnamed" };
     eprint!("Remove the {kind} images that no container uses? [y/N] ");
-    let mut answer = String::new();
-    std::io::stdin()
-        .read_line(&mut answer)
-        .context("can't read the answer from standard input")?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    crate::terminal::read_yes()
 }

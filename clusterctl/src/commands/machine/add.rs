@@ -6,7 +6,8 @@ use super::payload::PackagesArg;
 use super::report::Report;
 use super::roles::Wanted;
 use super::{board, cluster, facts, parse_host};
-use crate::client::{self, Client};
+use crate::client::Client;
+use crate::contexts::Target;
 use crate::output::{self, FormatArg};
 use crate::ssh::Destination;
 use anyhow::Result;
@@ -22,8 +23,8 @@ Examples:
   clusterctl machine add root@203.0.113.12
   clusterctl machine add --role worker --packages target/packages admin@arm1 admin@arm2")]
 pub struct Args {
-    /// Role of the machines [default: worker; a cluster that grows to three machines gets three managers, by promoting a
-    /// worker if necessary]
+    /// Role of the machines [default: worker; a cluster that grows to three machines, or has only two managers that aren't
+    /// down, gets three managers, by promoting a worker if necessary]
     #[arg(long)]
     role: Option<RoleArg>,
     #[command(flatten)]
@@ -43,9 +44,9 @@ enum RoleArg {
     Manager,
 }
 
-pub async fn run(host: &str, args: Args) -> Result<()> {
+pub async fn run(target: &Target, args: Args) -> Result<()> {
     let offer = args.packages.offer()?;
-    let manager = client::connect(host, false).await?;
+    let manager = target.connect(false).await?;
     // Fails on a worker and without a leader, before a machine is changed.
     manager
         .control()
@@ -69,6 +70,7 @@ pub async fn run(host: &str, args: Args) -> Result<()> {
         .install(&offer, Some(cluster), &cluster::nodes(&manager).await?)
         .await?;
     let nodes = growth.join(&manager, cluster).await?;
+    target.learn(&manager).await;
     drop(machines);
     let report = Report {
         nodes,

@@ -79,7 +79,7 @@ pub fn joining(machines: &[&Facts], cluster: Option<ClusterId>, nodes: &[NodeRow
             )),
             Some(_) => {}
             None if nodes.iter().any(|row| row.node.description.hostname == hostname) => problems.push(format!(
-                "the cluster already has a node {hostname}; {rename} {name}, or `clusterctl node rm {hostname}` if that node is gone"
+                "the cluster already has a node {hostname}; {rename} {name}, or `clusterctl machine replace {hostname} {name}` if that node is gone"
             )),
             None => problems.extend(earlier.iter().find(|other| other.node_name() == hostname).map(|twin| {
                 format!("{} and {name} both have the host name {hostname}; {rename} one of them", twin.name)

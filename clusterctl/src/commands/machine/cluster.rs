@@ -37,6 +37,22 @@ pub async fn find(client: &Client, name: &str) -> Result<NodeRow> {
         .with_context(|| format!("no node {name:?}; see `clusterctl node ls`"))
 }
 
+/// Does the same as [`find`], and also accepts the SSH destination with which a machine was added.
+pub async fn find_machine(client: &Client, nodes: &[NodeRow], name: &str) -> Result<NodeRow> {
+    let label = |row: &&NodeRow| {
+        row.node
+            .spec
+            .labels
+            .get(super::logins::LABEL)
+            .is_some_and(|it| it == name)
+    };
+    let at_destination = Vec::from_iter(nodes.iter().filter(label));
+    match (find(client, name).await, &at_destination[..]) {
+        (Err(_), [only]) => find(client, &only.node.id.to_string()).await,
+        (found, _) => found,
+    }
+}
+
 pub fn is_ready(row: &NodeRow) -> bool {
     row.node.status.state == NodeState::Ready && !row.suspect
 }
@@ -106,11 +122,11 @@ pub async fn retry<T>(timeout: Duration, call: impl AsyncFn() -> Result<T>) -> R
     }
 }
 
-/// Returns one node per letter, with ids from 1: `L` the leader, `m` a manager, `w` a worker, `d` a worker that is down.
+/// Returns one node per letter, with ids from 1: `L` the leader, `m` a manager, `w` a worker, `d` a worker and `D` a manager that is down.
 #[cfg(test)]
 pub fn sample_nodes(letters: &str) -> Vec<NodeRow> {
     let row = |(letter, number): (char, u8)| {
-        let is_manager = "Lm".contains(letter);
+        let is_manager = "LmD".contains(letter);
         let mut node = api::model::Node {
             id: NodeId(number.into()),
             meta: Default::default(),
@@ -126,7 +142,7 @@ pub fn sample_nodes(letters: &str) -> Vec<NodeRow> {
         } else {
             Role::Worker
         };
-        node.status.state = if letter == 'd' {
+        node.status.state = if "dD".contains(letter) {
             NodeState::Down
         } else {
             NodeState::Ready
@@ -136,7 +152,7 @@ pub fn sample_nodes(letters: &str) -> Vec<NodeRow> {
         let row = proto::NodeRow {
             node: Some((&node).into()),
             leader: letter == 'L',
-            reachable: letter != 'd',
+            reachable: !"dD".contains(letter),
             voter: is_manager,
             manager: is_manager,
             ..proto::NodeRow::default()

@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::commands::rows::NodeRow;
 use crate::ssh::Destination;
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use api::model::{ClusterId, NodeId, Role};
+use api::model::{ClusterId, NodeId, NodeState, Role};
 use api::proto::{GetJoinTokensRequest, JoinRequest, JoinTokens};
 use futures_util::future::join_all;
 use std::net::Ipv4Addr;
@@ -213,6 +213,15 @@ impl Growth<'_> {
 
     async fn rows(&self, manager: &Client, promoted: &[NodeId]) -> Result<Vec<Row>> {
         let nodes = cluster::nodes(manager).await?;
+        for row in nodes
+            .iter()
+            .filter(|row| row.voter && row.node.status.state == NodeState::Down)
+        {
+            board::print(format_args!(
+                "Warning: manager {0} is down, and its vote still counts; if it is lost for good, run `clusterctl machine replace {0} {1}`",
+                row.node.description.hostname, self.machines[0].facts.name
+            ));
+        }
         if nodes.iter().filter(|row| row.voter).count() == 2 {
             board::print(
                 "Warning: the cluster has two managers: if either fails, no changes are possible. Add a third.",
@@ -234,7 +243,7 @@ impl Growth<'_> {
 }
 
 /// Returns the id that a machine has in this cluster.
-async fn node_of(client: &Client, cluster: ClusterId) -> Result<Option<NodeId>> {
+pub async fn node_of(client: &Client, cluster: ClusterId) -> Result<Option<NodeId>> {
     let daemon = Daemon::try_from(facts::daemon_info(client).await?)?;
     Ok(daemon
         .member

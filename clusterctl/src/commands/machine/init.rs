@@ -11,7 +11,7 @@ use crate::client::Client;
 use crate::commands::cluster::Workers;
 use crate::commands::rows::NodeRow;
 use crate::commands::unlock_key;
-use crate::contexts::Contexts;
+use crate::contexts::{Contexts, Reach};
 use crate::output::{self, Format, FormatArg};
 use crate::ssh::Destination;
 use anyhow::{Context, Result, ensure};
@@ -104,7 +104,7 @@ pub async fn run(args: Args) -> Result<u8> {
         }
     };
     Contexts::change(|contexts| {
-        contexts.hosts.insert(context.clone(), urls[0].clone());
+        contexts.set(&context, &urls[0], Vec::new());
         contexts.select(&context)
     })?;
     let mut report = Report::default();
@@ -119,6 +119,10 @@ pub async fn run(args: Args) -> Result<u8> {
     }
     report.nodes = growth.join(&manager, cluster).await?;
     report.context = Some(context.clone());
+    Contexts::load()?
+        .target(&context, Reach::Any)?
+        .learn(&manager)
+        .await;
 
     let format = args.format.format;
     let (findings, is_healthy) = doctor(first, format).await?;
@@ -222,7 +226,7 @@ async fn create(
 }
 
 /// Runs the manager's `clusterctl doctor`, which is of the cluster's release. Returns its output, and whether it found no fault.
-async fn doctor(manager: &Machine, format: Format) -> Result<(String, bool)> {
+pub async fn doctor(manager: &Machine, format: Format) -> Result<(String, bool)> {
     let session = &manager.session;
     session.line.show("checking the cluster");
     let option = if format == Format::Json {
@@ -237,7 +241,7 @@ async fn doctor(manager: &Machine, format: Format) -> Result<(String, bool)> {
     let output = session
         .run(&script)
         .await
-        .context("the cluster is set up, but `clusterctl doctor` has failed")?;
+        .context("all is done, but `clusterctl doctor` has failed")?;
     let (code, findings) = output.split_once('\n').unwrap_or_default();
     Ok((findings.to_owned(), code == "0"))
 }

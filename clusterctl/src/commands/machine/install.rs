@@ -17,7 +17,9 @@ const LOCK: &str = "/run/clusterd-machine.lock";
 const DEB: &str = r#"
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 add() { apt-get install -qy --reinstall --no-install-recommends -o DPkg::Lock::Timeout=300 "$PWD/clusterd.deb"; }
-add || { apt-get update -q || true; add; }"#;
+# Lock::Timeout doesn't cover the lists, which a new server's own update holds.
+update() { for _ in $(seq 60); do apt-get update -q 2>&1 | grep /var/lib/apt/lists/lock || break; sleep 5; done; }
+add || { update; add; }"#;
 const RPM: &str = "
 if command -v dnf; then dnf install -y ./clusterd.rpm
 else zypper --non-interactive install --allow-unsigned-rpm ./clusterd.rpm; fi";

@@ -11,7 +11,7 @@ use crate::exit;
 use crate::host::Host;
 use crate::ssh::Destination;
 use anyhow::{Result, anyhow, ensure};
-use api::model::NodeId;
+use api::model::{NodeId, Role};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 
@@ -36,6 +36,19 @@ pub fn stored(row: &NodeRow) -> Option<Destination> {
     Destination::parse(row.node.spec.labels.get(LABEL)?)
 }
 
+/// Returns the host of each manager by its node's id, for a user who reaches the node `own` at `host`.
+pub fn hosts_of_managers(own: NodeId, host: &str, nodes: &[NodeRow]) -> BTreeMap<String, String> {
+    let Ok(Host::Ssh(destination)) = Host::parse(host) else {
+        return BTreeMap::new();
+    };
+    let logins = Logins::of_context(own, destination, nodes);
+    let managers = nodes
+        .iter()
+        .filter(|row| row.node.spec.role == Role::Manager);
+    let host = |row: &NodeRow| Some((row.node.id.to_string(), logins.destination(row)?.url()));
+    managers.filter_map(host).collect()
+}
+
 #[derive(Default)]
 pub struct Logins {
     given: BTreeMap<NodeId, Destination>,
@@ -46,10 +59,10 @@ pub struct Logins {
 }
 
 impl Logins {
-    /// Reads the option and the context. `client` is connected to `host`.
-    pub async fn new(arg: &SshArg, host: &str, client: &Client, nodes: &[NodeRow]) -> Result<Self> {
+    /// Reads the option, and the host to which `client` is connected.
+    pub async fn new(arg: &SshArg, client: &Client, nodes: &[NodeRow]) -> Result<Self> {
         let mut logins = Self::default();
-        if let Host::Ssh(destination) = Host::parse(host)? {
+        if let Host::Ssh(destination) = Host::parse(&client.host)? {
             let own = api::convert::node_id(&facts::daemon_info(client).await?.node_id)?;
             logins = Self::of_context(own, destination, nodes);
         }

@@ -1,4 +1,4 @@
-//! `clusterctl machine`: installs, joins, removes and upgrades machines through SSH.
+//! `clusterctl machine`: installs, joins, removes, replaces, reboots and upgrades machines through SSH.
 //!
 //! Each command first reads all machines ([`facts`]), then decides without I/O, and only then changes something. It keeps no
 //! record of its progress: a second run finds from the machines what is left to do.
@@ -10,12 +10,15 @@ mod checks;
 mod cluster;
 mod elf;
 mod facts;
+mod fleet;
 mod grow;
 mod init;
 mod install;
 mod logins;
 mod offer;
 mod payload;
+mod reboot;
+mod replace;
 mod report;
 mod rm;
 mod roles;
@@ -24,11 +27,15 @@ mod signals;
 mod upgrade;
 mod version;
 
+pub use cluster::nodes;
+pub use logins::hosts_of_managers;
+
+use crate::contexts::Target;
 use crate::ssh::Destination;
 use anyhow::Result;
 use signals::Signals;
 
-/// Set up, add, remove and upgrade machines through SSH
+/// Set up, add, remove, replace, reboot and upgrade machines through SSH
 #[derive(Debug, clap::Args)]
 #[command(subcommand_required = true, arg_required_else_help = true)]
 pub struct Args {
@@ -42,17 +49,21 @@ enum Command {
     Add(add::Args),
     #[command(visible_alias = "remove")]
     Rm(rm::Args),
+    Replace(replace::Args),
+    Reboot(reboot::Args),
     Upgrade(upgrade::Args),
 }
 
-/// Runs the command and returns its exit code. `host` returns the cluster's host, which `init` doesn't need.
-pub async fn run(host: impl Fn() -> Result<String>, args: Args) -> Result<u8> {
+/// Runs the command and returns its exit code. `target` returns the cluster, which `init` doesn't need.
+pub async fn run(target: impl Fn() -> Result<Target>, args: Args) -> Result<u8> {
     let signals = Signals::catch()?;
     match args.command {
         Command::Init(args) => return signals.cancel(1, init::run(args)).await,
-        Command::Add(args) => signals.cancel(1, add::run(&host()?, args)).await?,
-        Command::Rm(args) => signals.cancel(1, rm::run(&host()?, args)).await?,
-        Command::Upgrade(args) => upgrade::run(&host()?, args, &signals).await?,
+        Command::Add(args) => signals.cancel(1, add::run(&target()?, args)).await?,
+        Command::Rm(args) => signals.cancel(1, rm::run(&target()?, args)).await?,
+        Command::Replace(args) => return signals.cancel(1, replace::run(&target()?, args)).await,
+        Command::Reboot(args) => reboot::run(&target()?, args, &signals).await?,
+        Command::Upgrade(args) => upgrade::run(&target()?, args, &signals).await?,
     }
     Ok(0)
 }

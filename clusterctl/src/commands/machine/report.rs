@@ -16,6 +16,7 @@ pub enum Change {
     Added,
     Promoted,
     Removed,
+    Rebooted,
     Upgraded,
     Skipped,
     Unchanged,

@@ -1,13 +1,13 @@
 //! `clusterctl machine rm`
 
 use super::facts::Machine;
-use super::logins::{LABEL, Logins, SshArg};
+use super::logins::{Logins, SshArg};
 use super::report::{Change, Report, Row};
 use super::version::Version;
 use super::{board, cluster, install, roles};
-use crate::client::{self, Client};
+use crate::client::Client;
 use crate::commands::rows::NodeRow;
-use crate::contexts::Contexts;
+use crate::contexts::{Contexts, Target};
 use crate::output::FormatArg;
 use anyhow::{Context, Result, ensure};
 use api::model::{NodeState, Role};
@@ -21,7 +21,7 @@ const MOVES_VOLUMES: &str = "0.2.0";
 #[command(after_help = "\
 A worker is promoted in place of the only manager, or of one of three. Contexts that lead to the machine are pointed to \
 another manager. clusterd stays installed, with its images and the volumes that no service uses. For a machine that is lost, \
-use `clusterctl node rm`.
+use `clusterctl machine replace` or `clusterctl node rm --force`.
 
 Examples:
   clusterctl machine rm web3
@@ -45,44 +45,61 @@ pub struct Args {
     node: String,
 }
 
-pub async fn run(host: &str, args: Args) -> Result<()> {
-    let client = client::connect(host, false).await?;
+pub async fn run(target: &Target, args: Args) -> Result<()> {
+    let client = target.connect(false).await?;
     let nodes = cluster::nodes(&client).await?;
-    let mut at_destination = nodes
-        .iter()
-        .filter(|row| row.node.spec.labels.get(LABEL) == Some(&args.node));
-    let row = match (
-        cluster::find(&client, &args.node).await,
-        at_destination.next(),
-        at_destination.next(),
-    ) {
-        (Err(_), Some(only), None) => cluster::find(&client, &only.node.id.to_string()).await?,
-        (found, ..) => found?,
-    };
-    let (id, name) = (row.node.id, &row.node.description.hostname);
-    check(&row, &nodes)?;
-    if !args.force {
-        let request = PlanDrainRequest {
-            node: id.to_string(),
-        };
-        let plan = client.control().plan_drain(request).await?.into_inner();
-        ensure!(
-            plan.immovable.is_empty(),
-            "node {name} has data that can't move:\n  {}\n  move that data first, such as into named volumes, or leave it behind with --force",
-            plan.immovable.join("\n  ")
-        );
-    }
-    let mut drain = format!("node drain --move-volumes {id}");
+    let row = cluster::find_machine(&client, &nodes, &args.node).await?;
+    ensure!(
+        nodes.len() > 1,
+        "node {} is the only one, and the cluster ends without it; to end the cluster, run `clusterctl leave --force` on it",
+        row.node.description.hostname
+    );
+    check_removal(&client, &row, args.force).await?;
+    let mut options = String::new();
     if let Some(to) = &args.to {
         let to = cluster::find(&client, to).await?.node.id;
         ensure!(
-            to != id,
+            to != row.node.id,
             "--to names the node that is removed; name another one"
         );
-        drain += &format!(" --to {to}");
+        options += &format!(" --to {to}");
     }
-    drain.extend(args.timeout.map(|seconds| format!(" --timeout {seconds}")));
-    let logins = Logins::new(&args.ssh, host, &client, &nodes).await?;
+    options.extend(args.timeout.map(|seconds| format!(" --timeout {seconds}")));
+    let (manager, nodes) = remove(&client, &row, &args.ssh, &options).await?;
+    drop(manager);
+    let report = Report {
+        nodes,
+        ..Report::default()
+    };
+    report.print(args.format.format)
+}
+
+/// Refuses a removal that can't be completed, or without `force` one that leaves data behind.
+pub async fn check_removal(client: &Client, row: &NodeRow, force: bool) -> Result<()> {
+    check(row, &cluster::nodes(client).await?)?;
+    let request = PlanDrainRequest {
+        node: row.node.id.to_string(),
+    };
+    let plan = client.control().plan_drain(request).await?.into_inner();
+    ensure!(
+        force || plan.immovable.is_empty(),
+        "node {} has data that can't move:\n  {}\n  move that data first, such as into named volumes, or leave it behind with --force",
+        row.node.description.hostname,
+        plan.immovable.join("\n  ")
+    );
+    Ok(())
+}
+
+/// Drains a node with further `options` of `node drain`, and lets it leave. Returns a manager that stays, and the report's rows.
+pub async fn remove(
+    client: &Client,
+    row: &NodeRow,
+    ssh: &SshArg,
+    options: &str,
+) -> Result<(Machine, Vec<Row>)> {
+    let (id, name) = (row.node.id, &row.node.description.hostname);
+    let nodes = cluster::nodes(client).await?;
+    let logins = Logins::new(ssh, client, &nodes).await?;
     let successor = roles::successor(&nodes, id);
     // The command continues on a manager that stays, if possible that of the context.
     let stays = nodes
@@ -91,17 +108,17 @@ pub async fn run(host: &str, args: Args) -> Result<()> {
         .min_by_key(|other| Some(other.node.id) != logins.context_node())
         .or(successor)
         .with_context(|| format!("no other node is ready to manage the cluster without {name}; see `clusterctl node ls`"))?;
-    let machines = logins.open(&[&row, stays]).await?;
+    let mut machines = logins.open(&[row, stays]).await?;
     let (machine, manager) = (&machines[0], &machines[1]);
-    logins.store(&client, &machines).await?;
+    logins.store(client, &machines).await?;
 
     // A promotion of an interrupted run may be incomplete.
     if let Some(row) = successor.or((!stays.voter).then_some(stays)) {
-        cluster::promote(&client, row).await?;
+        cluster::promote(client, row).await?;
     }
     machine.session.line.show("moving its volumes and tasks");
-    let drain = format!("{} {drain}", manager.session.clusterctl());
-    let drained = manager.session.follow(&drain).await;
+    let drain = format!("node drain --move-volumes {id}{options}");
+    let drained = manager.session.follow_clusterctl(&drain).await;
     drained.with_context(|| {
         let promoted = successor.map_or_else(String::new, |row| {
             let other = &row.node.description.hostname;
@@ -111,39 +128,30 @@ pub async fn run(host: &str, args: Args) -> Result<()> {
     })?;
 
     let mut hosts = vec![machine.session.destination.url()];
-    hosts.extend((logins.context_node() == Some(id)).then(|| host.to_owned()));
-    move_contexts(&hosts, manager, host).await?;
+    hosts.extend((logins.context_node() == Some(id)).then(|| client.host.clone()));
+    move_contexts(&hosts, manager, &client.host).await?;
     let client = manager.session.client().await?;
-    leave(machine, &client, &row).await?;
+    leave(machine, &client, row).await?;
 
     let left = cluster::retry(cluster::CHANGE_TIMEOUT, async || {
         cluster::nodes(&client).await
     })
     .await?;
-    drop(machines);
     let change = |other: &NodeRow| match successor {
         Some(successor) if successor.node.id == other.node.id => Change::Promoted,
         _ => Change::Unchanged,
     };
-    let mut rows = vec![Row::new(&row, Change::Removed)];
+    let mut rows = vec![Row::new(row, Change::Removed)];
     rows.extend(left.iter().map(|other| Row::new(other, change(other))));
-    Report {
-        nodes: rows,
-        ..Report::default()
-    }
-    .print(args.format.format)
+    Ok((machines.remove(1), rows))
 }
 
-/// Refuses a removal that can't be completed.
 fn check(row: &NodeRow, nodes: &[NodeRow]) -> Result<()> {
     let name = &row.node.description.hostname;
-    ensure!(
-        nodes.len() > 1,
-        "node {name} is the only one, and the cluster ends without it; to end the cluster, run `clusterctl leave --force` on it"
-    );
+
     ensure!(
         row.node.status.state != NodeState::Down,
-        "node {name} is down, so its volumes can't move; start it, or give it up with `clusterctl node rm {name}`"
+        "node {name} is down, so its volumes can't move; start it, or give it up with `clusterctl machine replace {name} NEW` or `clusterctl node rm --force {name}`"
     );
     for other in nodes
         .iter()
@@ -235,11 +243,7 @@ mod tests {
         assert_eq!(refusal(&nodes), Ok(()));
         nodes[0].node.description.version = "0.1.0".into();
         assert!(refusal(&nodes).unwrap_err().contains("machine upgrade"));
-        assert!(
-            refusal(&cluster::sample_nodes("L"))
-                .unwrap_err()
-                .contains("the only one")
-        );
+
         assert!(
             refusal(&cluster::sample_nodes("Ld"))
                 .unwrap_err()

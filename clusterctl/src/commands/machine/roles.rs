@@ -2,7 +2,7 @@
 
 use super::cluster::is_ready;
 use crate::commands::rows::NodeRow;
-use api::model::{Availability, NodeId, Role};
+use api::model::{Availability, NodeId, NodeState, Role};
 
 /// Number of managers that survives the loss of one.
 const MANAGERS: usize = 3;
@@ -28,7 +28,11 @@ pub struct Roles {
 /// Returns the roles when `joining` machines are added to `nodes`. `named` are the nodes that the command names as well,
 /// which an earlier run may have added.
 pub fn grow(nodes: &[NodeRow], named: &[NodeId], joining: usize, wanted: Wanted) -> Roles {
-    let managers = managers(nodes.iter());
+    let managers = managers(
+        nodes
+            .iter()
+            .filter(|row| row.node.status.state != NodeState::Down),
+    );
     let before = nodes
         .iter()
         .filter(|row| !named.contains(&row.node.id))
@@ -97,6 +101,7 @@ mod tests {
             ("Lwm", 1, 0, Wanted::Default, 0, vec![2]),
             ("Lww", 0, 2, Wanted::Default, 0, vec![]),
             ("Lmm", 0, 1, Wanted::Default, 0, vec![]),
+            ("LmD", 0, 1, Wanted::Default, 1, vec![]),
             ("Lw", 0, 1, worker, 0, vec![]),
             ("Lmm", 0, 2, manager, 2, vec![]),
         ] {

@@ -195,6 +195,11 @@ impl Session {
         finish(child, &messages.await?).await
     }
 
+    /// Follows a command of the machine's `clusterctl`, which is of the cluster's release.
+    pub async fn follow_clusterctl(&self, words: &str) -> Result<()> {
+        self.follow(&format!("{} {words}", self.clusterctl())).await
+    }
+
     /// Starts a script that prints one line and then reads its standard input, which ends when the child is dropped.
     pub async fn hold(&self, script: &str) -> Result<(Child, String)> {
         let mut child = self.start(script)?;

@@ -35,7 +35,7 @@ impl Signals {
     }
 
     /// Waits until `count` signals have arrived in all.
-    pub async fn arrived(&self, count: u32) {
+    async fn arrived(&self, count: u32) {
         // The senders live as long as the runtime.
         let _ = self.0.clone().wait_for(|now| *now >= count).await;
     }
@@ -46,6 +46,20 @@ impl Signals {
             biased;
             () = self.arrived(count) => Err(interrupted()),
             outcome = work => outcome,
+        }
+    }
+
+    /// Runs `work` on nodes, which calls [`Self::check`] between two of them. Only a second signal drops it.
+    pub async fn finish_node<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let notice = async {
+            self.arrived(1).await;
+            super::board::print("stopping after the current node; press Ctrl-C again to stop now");
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            outcome = self.cancel(2, work) => outcome,
+            never = notice => never,
         }
     }
 }

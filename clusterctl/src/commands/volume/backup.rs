@@ -106,8 +106,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 #[derive(Debug, Default, Serialize)]
 pub struct State {
     /// Instant of the last backup.
-    taken_at: Option<i64>,
-    repository: Option<String>,
+    pub taken_at: Option<i64>,
+    pub repository: Option<String>,
     snapshot: Option<String>,
     pause_ms: Option<u64>,
     /// Error of the scheduled backup that is due.

@@ -5,9 +5,9 @@ use crate::client::Client;
 use crate::commands::Errors;
 use crate::commands::filter::Filters;
 use crate::output::{self, bytes, plural};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use api::proto::RemoveVolumeRequest;
-use std::io::{self, BufRead, Write};
+use std::io::{self, Write};
 
 /// Remove unused volumes from all nodes, with their files
 #[derive(Debug, clap::Args)]
@@ -104,8 +104,5 @@ fn confirm(unused: &[Unused]) -> Result<bool> {
     let mut out = io::stdout().lock();
     write!(out, "Are you sure you want to continue? [y/N] ")?;
     out.flush()?;
-    let mut answer = String::new();
-    let read = io::stdin().lock().read_line(&mut answer);
-    read.context("can't read the answer from standard input")?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    crate::terminal::read_yes()
 }

@@ -36,7 +36,7 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
     let buttons = html! {
         a.button href="#logs" { "Log" }
         a.button href=(link("events", &[("search", name)])) { "Events" }
-        @if session.may("RestartService") {
+        @if session.may(if spec.job { "RunJob" } else { "RestartService" }) {
             @if spec.mode.replicas().is_some() { (parts::action("Scale", &[("do", "scale"), ("name", name)])) }
             (parts::action("Restart", &[("do", "restart"), ("name", name)]))
             @if service.previous.is_some() { (parts::action("Roll back", &[("do", "rollback"), ("name", name)])) }

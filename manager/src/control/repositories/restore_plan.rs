@@ -421,7 +421,15 @@ impl<'a> Planner<'a> {
                     others.extend(self.copies(source).iter().map(|(_, it)| it.node));
                 }
                 let best = free.min_by_key(|node| {
+                    // The source of a move stays for as long as its target is down.
+                    let mut volumes = sources
+                        .keys()
+                        .filter_map(|it| self.observed.volumes.get(it));
                     (
+                        volumes.any(|it| {
+                            it.copy_on(node.id)
+                                .is_some_and(|it| it.state.is_transient())
+                        }),
                         !others.contains(&node.id),
                         restores::obstacle(state, guides, node).is_some(),
                         node.spec.availability != Availability::Active,

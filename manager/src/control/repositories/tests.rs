@@ -3,6 +3,7 @@ mod disaster;
 use super::{backup, restore_plan};
 use crate::control::deploy;
 use crate::findings::backups as health;
+use crate::findings::losses;
 use crate::findings::volumes::Volumes;
 use crate::jobs::{backups::Backup, checks};
 use crate::refusal::Refusal;
@@ -301,13 +302,88 @@ fn copies_and_clusters_are_never_mixed_unasked() {
 }
 
 #[test]
+fn a_restore_avoids_the_node_that_keeps_the_source_of_a_move() {
+    for (source, expected) in [(2, 3), (3, 2)] {
+        let mut state = cluster(&[1]);
+        lose(&mut state, 1);
+        let mut volume = (*state.volumes()["logs"]).clone();
+        let obsolete = api::model::VolumeCopy {
+            node: NodeId(source),
+            state: api::model::CopyState::Obsolete,
+            ..volume.copies[0].clone()
+        };
+        volume.copies.push(obsolete);
+        apply(&mut state, vec![scheduler::volumes::put(volume)]);
+        let request = RestoreVolumeRequest {
+            name: "data".into(),
+            ..RestoreVolumeRequest::default()
+        };
+        let begun = restore_plan::begin(&state, &request, &[snapshot("a", 1, "")], &mut || 9);
+        apply(&mut state, begun.unwrap().0);
+        assert_eq!(
+            state.volumes()["data"].restoring().unwrap().to,
+            NodeId(expected)
+        );
+    }
+}
+
+#[test]
+fn doctor_and_the_first_deploy_say_what_is_lost_with_a_machine() {
+    let says = |state: &State| {
+        let notes = losses::of_nodes(state, NOW).into_iter();
+        Vec::from_iter(notes.map(|it| {
+            format!(
+                "{}: {}",
+                it.object.name,
+                it.cause.replace("if this machine is lost, ", "")
+            )
+        }))
+    };
+    let mut state = cluster(&[2]);
+    assert_eq!(
+        says(&state),
+        ["node2: service s_db stops; volume data, volume logs lose all data"]
+    );
+    let first = losses::of_new_stack(&state, "s").unwrap();
+    assert!(
+        first.contains("data in data, logs, and s_db stops"),
+        "{first}"
+    );
+
+    // The repository is a folder of node1.
+    for (home, expected) in [
+        (2, "data loses the changes since the backup of"),
+        (1, "logs lose all data"),
+    ] {
+        state = cluster(&[home]);
+        let mut volume = scheduler::volumes::observe(&state).volumes["data"].clone();
+        volume.backups.push(api::model::BackupRecord {
+            last: Some(api::model::VolumeBackup {
+                at: NOW,
+                repository: "near".into(),
+                snapshot: "1a".into(),
+                pause_ms: 0,
+                warning: String::new(),
+            }),
+            ..Default::default()
+        });
+        apply(&mut state, vec![scheduler::volumes::put(volume)]);
+        assert!(says(&state)[0].contains(expected), "{:?}", says(&state));
+    }
+    let deployed = deploy::plan(
+        &state,
+        &file(hourly("near")),
+        &Default::default(),
+        NOW,
+        || 2,
+    );
+    apply(&mut state, deployed.unwrap().0);
+    assert_eq!(losses::of_new_stack(&state, "s"), None);
+}
+
+#[test]
 fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     let mut state = cluster(&[1]);
-    let unprotected = health::unprotected_data(&state, NOW).unwrap();
-    assert!(
-        unprotected.cause.ends_with(": data, logs"),
-        "{unprotected:?}"
-    );
     let unknown =
         deploy::plan(&state, &file(hourly("far")), &Default::default(), NOW, || 2).unwrap_err();
     assert!(unknown.text.contains("no repository \"far\""), "{unknown}");
@@ -325,7 +401,7 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     assert_eq!(reply.created, ["volume-policy data"]);
     apply(&mut state, ops);
     assert_eq!(state.repository_users("near"), ["volume data"]);
-    assert_eq!(health::unprotected_data(&state, NOW), None);
+
     let findings = health::findings(&Volumes::of(&state), NOW);
     assert!(findings.len() == 1 && findings[0].cause.contains("would be lost together"));
     let warnings = health::findings(&Volumes::of(&state), NOW.plus_ms(4 * 3_600_000));
@@ -404,10 +480,9 @@ fn the_volume_of_a_plugin_is_refused_or_left_out() {
     for text in refusals {
         assert!(text.contains("the plugin nas keeps the files"), "{text}");
     }
+    let note = &losses::of_nodes(&state, NOW)[0];
     assert!(
-        health::unprotected_data(&state, NOW)
-            .unwrap()
-            .cause
-            .ends_with(": logs")
+        note.cause.ends_with("; volume logs loses all data"),
+        "{note:?}"
     );
 }

@@ -58,6 +58,9 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
             notes.extend(starts_first(service, target));
         }
     }
+    if !before.stacks().contains_key(stack.name.as_str()) {
+        notes.extend(crate::findings::losses::of_new_stack(after, &stack.name));
+    }
     let mut seen = std::collections::BTreeSet::new();
     notes.retain(|note| seen.insert(note.clone()));
     notes

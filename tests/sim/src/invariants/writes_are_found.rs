@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::observation::Observation;
 use crate::standby::{restored, switched};
-use api::model::ClusterVolume;
+use api::model::{ClusterVolume, NodeId};
 use api::state::{Event, State as Cluster};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct State {
     /// Number of the last write to each volume.
     written: BTreeMap<String, u64>,
-    /// Volumes that have had a write.
-    used: BTreeSet<String>,
+    /// Node of the last write to each volume that has had one.
+    used: BTreeMap<String, NodeId>,
+    /// Copies of which the cluster has heard.
+    reported: BTreeSet<(String, NodeId)>,
     /// The same numbers in each snapshot.
     saved: BTreeMap<String, BTreeMap<String, u64>>,
 }
@@ -36,9 +38,13 @@ impl Invariant for State {
                 found,
                 number,
             } => {
-                self.used.insert((*volume).to_owned());
+                // A node may be given up before it has reported that its first task has started.
+                let before = self.used.insert((*volume).to_owned(), *node);
+                let is_unheard = before.is_some_and(|it| {
+                    it != *node && !self.reported.contains(&((*volume).to_owned(), it))
+                });
                 let last = self.written.insert((*volume).to_owned(), *number);
-                if let Some(last) = last.filter(|last| last != found) {
+                if let Some(last) = last.filter(|last| last != found && !is_unheard) {
                     return Err(format!(
                         "node {node} has write {found} of volume {volume}, and the last one is {last}"
                     ));
@@ -67,6 +73,9 @@ impl Invariant for State {
 
 impl State {
     fn change(&mut self, state: &Cluster, old: Option<&ClusterVolume>, new: &ClusterVolume) {
+        let copies = new.copies.iter();
+        self.reported
+            .extend(copies.map(|copy| (new.name.clone(), copy.node)));
         if switched(old, new).is_some_and(|last| last.promotion.is_some()) {
             // A volume that its node has never reported is younger than the standby's instant.
             let is_known = |name: &str| {
@@ -78,7 +87,9 @@ impl State {
             self.written
                 .retain(|name, _| *name != new.name && is_known(name));
         }
-        let first = new.restoring().filter(|_| !self.used.contains(&new.name));
+        let first = new
+            .restoring()
+            .filter(|_| !self.used.contains_key(&new.name));
         if let Some(restore) = restored(old, new).or(first) {
             let written = self.saved[&restore.snapshot][&restore.source];
             self.written.insert(new.name.clone(), written);

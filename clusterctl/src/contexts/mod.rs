@@ -1,5 +1,10 @@
 //! The user's named hosts, in `~/.config/clusterctl/contexts.json`.
 
+mod failover;
+mod target;
+
+pub use target::{Reach, Target};
+
 use crate::host::{DEFAULT_HOST, Host};
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -7,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
+use target::Known;
 
 /// Context of this machine's clusterd, which always exists.
 pub const DEFAULT_NAME: &str = "default";
@@ -17,20 +23,21 @@ const FILE: &str = "contexts.json";
 pub struct Contexts {
     current: Option<String>,
     pub hosts: BTreeMap<String, String>,
+    /// Earlier releases read only `hosts`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    known: BTreeMap<String, Known>,
 }
 
-/// Returns the host to connect to: of `--context` or `--host`, else of `CLUSTERCTL_HOST`, else of the current context.
-pub fn choose_host(host: Option<String>, context: Option<&str>) -> Result<String> {
+/// Returns the cluster to connect to: of `--context` or `--host`, else of `CLUSTERCTL_HOST`, else of the current context.
+pub fn choose(host: Option<String>, context: Option<&str>, reach: Reach) -> Result<Target> {
     match (host, context) {
-        (Some(host), None) => Ok(host),
+        (Some(host), None) => Ok(Target::of_host(&host)),
         (host @ Some(_), Some(_)) if host != std::env::var("CLUSTERCTL_HOST").ok() => {
             bail!("give either --host or --context")
         }
         (_, context) => {
             let contexts = Contexts::load()?;
-            contexts
-                .host(context.unwrap_or(contexts.current()))
-                .map(str::to_owned)
+            contexts.target(context.unwrap_or(contexts.current()), reach)
         }
     }
 }
@@ -89,6 +96,15 @@ impl Contexts {
         }
     }
 
+    pub fn target(&self, name: &str, reach: Reach) -> Result<Target> {
+        Ok(Target {
+            context: Some(name.to_owned()),
+            host: self.host(name)?.to_owned(),
+            known: self.known.get(name).cloned().unwrap_or_default(),
+            reach,
+        })
+    }
+
     fn check_new_name(&self, name: &str) -> Result<()> {
         let is_valid = name.starts_with(char::is_alphanumeric)
             && name
@@ -105,11 +121,20 @@ impl Contexts {
         Ok(())
     }
 
-    pub fn create(&mut self, name: &str, host: &str) -> Result<()> {
+    pub fn create(&mut self, name: &str, hosts: &[String]) -> Result<()> {
         self.check_new_name(name)?;
-        Host::parse(host)?;
-        self.hosts.insert(name.to_owned(), host.to_owned());
+        hosts
+            .iter()
+            .try_for_each(|host| Host::parse(host).map(drop))?;
+        let (first, others) = hosts.split_first().context("give a host")?;
+        self.set(name, first, others.to_vec());
         Ok(())
+    }
+
+    /// Gives a context other hosts. It forgets what it has learned.
+    pub fn set(&mut self, name: &str, host: &str, others: Vec<String>) {
+        self.hosts.insert(name.to_owned(), host.to_owned());
+        self.known.insert(name.to_owned(), Known::of(others));
     }
 
     /// Returns the name for the context of a new cluster whose machines are `hosts`.
@@ -135,6 +160,7 @@ impl Contexts {
         for (name, host) in &mut self.hosts {
             if from.contains(host) {
                 to.clone_into(host);
+                self.known.entry(name.clone()).or_default().rename(from);
                 names.push(name.clone());
             }
         }
@@ -155,6 +181,7 @@ impl Contexts {
             "context {name} is in use; first run `clusterctl context use default`"
         );
         self.hosts.remove(name);
+        self.known.remove(name);
         Ok(())
     }
 }
@@ -166,8 +193,8 @@ mod tests {
     #[test]
     fn a_new_cluster_takes_no_context_of_another() {
         let mut contexts = Contexts::default();
-        contexts.create("web", "ssh://old").unwrap();
-        contexts.create("mine", "ssh://b").unwrap();
+        contexts.create("web", &["ssh://old".into()]).unwrap();
+        contexts.create("mine", &["ssh://b".into()]).unwrap();
         let name = |wanted, host: &str| contexts.name_for(wanted, "web", &[host.to_owned()]).ok();
         assert_eq!(name(None, "ssh://a").unwrap(), "web-2");
         assert_eq!(name(None, "ssh://b").unwrap(), "mine");

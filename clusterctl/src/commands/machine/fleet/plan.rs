@@ -1,4 +1,4 @@
-//! Decides which node is upgraded next, and whether the cluster is healthy enough for it. Pure.
+//! Decides which node restarts next, and whether the cluster is healthy enough for it. Pure.
 
 use crate::commands::machine::cluster::is_ready;
 use crate::commands::rows::NodeRow;
@@ -23,8 +23,8 @@ pub fn next(left: &[NodeId], nodes: &[NodeRow]) -> Option<usize> {
     (0..left.len()).min_by_key(rank)
 }
 
-/// Returns the reason why no daemon may be restarted now. `short_before` has the services that lacked tasks before the
-/// upgrade, once it has begun.
+/// Returns the reason why no daemon may be restarted now. `short_before` has the services that lacked tasks at the
+/// beginning.
 pub fn problem(
     nodes: &[NodeRow],
     status: &ClusterStatus,

@@ -1,0 +1,352 @@
+//! `clusterctl machine reboot`
+
+use super::board::{self, Line};
+use super::cluster;
+use super::fleet::{Fleet, FleetArgs, Member, SETTLE_TIME, plan};
+use super::report::{Change, Report};
+use super::signals::Signals;
+use crate::client::Client;
+use crate::commands::rows::NodeRow;
+use crate::commands::volume;
+use crate::contexts::Target;
+use crate::exit;
+use crate::output::{self, Format, FormatArg};
+use crate::ssh::quote;
+use anyhow::{Context, Result, ensure};
+use api::model::{Availability, NodeId};
+use api::proto::{self, PlanDrainRequest, UpdateNodeRequest};
+use serde::Serialize;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// Has the availability of a node from before this command has drained it, so that any later run can put it back.
+const LABEL: &str = "clusterd.reboot.availability";
+/// Longest time for a shutdown, which may wait five minutes for a volume, and a boot.
+const BOOT_TIMEOUT: Duration = Duration::from_secs(900);
+/// Time after which a failure of `systemctl reboot` can't be that of a connection which the reboot has ended.
+const REFUSAL_TIME: Duration = Duration::from_secs(15);
+/// Prints something if the package manager has asked for a reboot, or has installed a kernel since the boot.
+const IS_REQUIRED: &str = r#"
+ls /run/reboot-required /run/reboot-needed 2>/dev/null || true
+find /boot -maxdepth 1 -name 'vmlinuz*' -newerct "@$(sed -n 's/^btime //p' /proc/stat)" 2>/dev/null || true"#;
+
+/// Reboot machines, one after the other
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Switches a machine's volumes to their standby copies, moves its other tasks away, reboots it, waits until the cluster is \
+healthy, and spreads the tasks again. Tasks that can't move pause until their machine is back. Stops at the first machine that \
+isn't healthy. Managers with autolock are unlocked.
+
+Examples:
+  clusterctl machine reboot --plan
+  clusterctl machine reboot web2
+  clusterctl machine reboot --if-required --run 'apt-get update && apt-get -y upgrade'")]
+pub struct Args {
+    /// Reboot only machines that have a new kernel, or whose package manager asks for it; checked after --run
+    #[arg(long)]
+    if_required: bool,
+    /// Shell command that runs as root on each machine before its reboot
+    #[arg(long, value_name = "COMMAND")]
+    run: Option<String>,
+    /// Name the services that would pause, and change nothing
+    #[arg(long)]
+    plan: bool,
+    /// Longest time for the cluster to become healthy after a boot
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    timeout: u64,
+    #[command(flatten)]
+    fleet: FleetArgs,
+    #[command(flatten)]
+    format: FormatArg,
+    /// Hostname, id or id prefix [default: all nodes]
+    #[arg(value_name = "NODE")]
+    nodes: Vec<String>,
+}
+
+/// What the reboot of one node does to the services.
+#[derive(Serialize)]
+struct Effects {
+    node: String,
+    /// Volumes that switch to a standby copy, for which their services pause briefly.
+    switches: Vec<volume::Switch>,
+    /// Tasks that stop until the node is back, each with the reason.
+    pauses: Vec<String>,
+    /// Without the node, the managers have no majority, so tasks with a lease stop on all nodes.
+    loses_majority: bool,
+}
+
+pub async fn run(target: &Target, args: Args, signals: &Signals) -> Result<()> {
+    let prepare = async {
+        let fleet = Fleet::connect(target, &args.fleet, args.timeout, "rebooted").await?;
+        let mut left = Vec::new();
+        for name in &args.nodes {
+            let id = cluster::find(&fleet.members[0].client, name).await?.node.id;
+            ensure!(
+                !fleet.skipped.contains(&id),
+                "node {name} is both named and skipped"
+            );
+            left.push(id);
+        }
+        let all = fleet.members.iter().map(|member| member.id);
+        let left = Vec::from_iter(all.filter(|id| left.is_empty() || left.contains(id)));
+        Ok((fleet, left))
+    };
+    let (mut fleet, mut left) = signals.cancel(1, prepare).await?;
+    if args.plan {
+        return signals.cancel(1, show_plan(&fleet, &left, &args)).await;
+    }
+    let begin = async {
+        // An earlier run may have been killed.
+        fleet.on_manager(end_drains).await?;
+        fleet.begin().await
+    };
+    signals.cancel(1, begin).await?;
+    let mut rebooted = BTreeSet::new();
+    loop {
+        let nodes = signals.cancel(2, fleet.on_manager(cluster::nodes)).await?;
+        let Some(index) = plan::next(&left, &nodes) else {
+            let nodes = fleet.rows(&nodes, &rebooted, Change::Rebooted);
+            drop(fleet);
+            let report = Report {
+                nodes,
+                ..Report::default()
+            };
+            return report.print(args.format.format);
+        };
+        let row = nodes.iter().find(|row| row.node.id == left[index]);
+        let row = row.context("a node was removed meanwhile; run the command again")?;
+        let turn = async {
+            signals.check()?;
+            take_turn(&mut fleet, row, &args, &mut rebooted).await
+        };
+        let outcome = signals.finish_node(turn).await;
+        if outcome.is_ok() || rebooted.contains(&row.node.id) {
+            left.remove(index);
+        }
+        if let Err(error) = outcome {
+            let name = &row.node.description.hostname;
+            if signals
+                .cancel(3, fleet.on_manager(end_drains))
+                .await
+                .is_err()
+            {
+                board::print(format_args!(
+                    "Warning: node {name} may still be drained; `clusterctl node update --availability active {name}` ends that"
+                ));
+            }
+            let left = nodes.iter().filter(|row| left.contains(&row.node.id));
+            let left = Vec::from_iter(left.map(|row| &*row.node.description.hostname));
+            if !left.is_empty() {
+                board::print(format_args!(
+                    "To continue, give the command these nodes: {}",
+                    left.join(" ")
+                ));
+            }
+            return Err(error.context(format!("the reboots have stopped at node {name}")));
+        }
+    }
+}
+
+async fn effects(client: &Client, row: &NodeRow) -> Result<Effects> {
+    let request = PlanDrainRequest {
+        node: row.node.id.to_string(),
+    };
+    let voters = cluster::nodes(client)
+        .await?
+        .iter()
+        .filter(|it| it.voter)
+        .count();
+    Ok(Effects {
+        node: row.node.description.hostname.clone(),
+        switches: volume::switches(client, row.node.id).await?,
+        pauses: client
+            .control()
+            .plan_drain(request)
+            .await?
+            .into_inner()
+            .stops,
+        loses_majority: row.voter && voters < 3,
+    })
+}
+
+async fn show_plan(fleet: &Fleet, chosen: &[NodeId], args: &Args) -> Result<()> {
+    let (client, mut all) = (&fleet.members[0].client, Vec::new());
+    for row in cluster::nodes(client).await? {
+        let is_certain = !args.if_required || args.run.is_some();
+        if chosen.contains(&row.node.id)
+            && (is_certain || is_required(fleet.member(row.node.id)?).await?)
+        {
+            all.push(effects(client, &row).await?);
+        }
+    }
+    if args.format.format == Format::Json {
+        return output::json(&all);
+    }
+    if all.is_empty() {
+        return output::line("No machine needs a reboot.");
+    }
+    for effects in all {
+        let switches = effects.switches.iter().map(|it| {
+            format!(
+                "volume {} switches to its standby on {}, so {} will pause briefly",
+                it.volume,
+                it.to,
+                it.users.join(", ")
+            )
+        });
+        let mut lines = Vec::from_iter(switches.chain(effects.pauses));
+        lines.extend(effects.loses_majority.then(|| {
+            "the managers have no majority meanwhile, so tasks with a lease stop on all nodes"
+                .into()
+        }));
+        if lines.is_empty() {
+            lines.push("other nodes run its tasks meanwhile".into());
+        }
+        output::line(format!("{}:\n  {}", effects.node, lines.join("\n  ")))?;
+    }
+    Ok(())
+}
+
+async fn is_required(member: &Member) -> Result<bool> {
+    Ok(!member.machine.session.run(IS_REQUIRED).await?.is_empty())
+}
+
+async fn take_turn(
+    fleet: &mut Fleet,
+    row: &NodeRow,
+    args: &Args,
+    rebooted: &mut BTreeSet<NodeId>,
+) -> Result<()> {
+    let (id, mut command) = (row.node.id, args.run.as_deref());
+    let member = fleet.member(id)?;
+    let line = &member.machine.session.line;
+    if args.if_required {
+        run_command(member, command.take()).await?;
+        if !is_required(member).await? {
+            line.show("needs no reboot");
+            return fleet.wait_healthy(Duration::ZERO).await.map(drop);
+        }
+    }
+    let manager = &fleet.members[0];
+    // Several volumes may move as one.
+    while let Some(switch) = volume::switches(&manager.client, id).await?.first() {
+        line.show(&format!(
+            "switching volume {} to its standby on {}",
+            switch.volume, switch.to
+        ));
+        let words = format!(
+            "volume move --from {id} {} {}",
+            quote(&switch.volume),
+            quote(&switch.to)
+        );
+        manager.machine.session.follow_clusterctl(&words).await?;
+    }
+    // Tasks that can't move shall not wait for the command.
+    if !effects(&manager.client, row).await?.pauses.is_empty() {
+        run_command(member, command.take()).await?;
+    }
+    if fleet.members.len() > 1 && row.node.spec.availability != Availability::Drain {
+        line.show("moving its tasks away");
+        let usual = serde_json::to_string(&row.node.spec.availability)?;
+        cluster::set_label(&manager.client, id, LABEL, Some(usual)).await?;
+        manager
+            .machine
+            .session
+            .follow_clusterctl(&format!("node drain {id}"))
+            .await?;
+    }
+    run_command(member, command).await?;
+    restart(fleet, row).await?;
+    rebooted.insert(id);
+
+    let line = &fleet.member(id)?.machine.session.line;
+    line.show("waiting until the cluster is healthy");
+    fleet.wait_connected().await?;
+    fleet.on_manager(end_drains).await?;
+    fleet.wait_healthy(SETTLE_TIME).await?;
+    line.show("spreading the tasks");
+    if let Err(error) = fleet.members[0]
+        .machine
+        .session
+        .follow_clusterctl("rebalance")
+        .await
+    {
+        board::print(format_args!(
+            "Warning: the tasks were not spread: {}",
+            exit::one_line(&error)
+        ));
+    }
+    fleet.wait_healthy(Duration::ZERO).await?;
+    line.show("rebooted");
+    Ok(())
+}
+
+async fn run_command(member: &Member, command: Option<&str>) -> Result<()> {
+    let (Some(command), session) = (command, &member.machine.session) else {
+        return Ok(());
+    };
+    session.line.show("running the command");
+    let script = format!("DEBIAN_FRONTEND=noninteractive sh -c {}", quote(command));
+    session.follow(&script).await.context("--run has failed")
+}
+
+/// Reboots a machine, and connects to it again.
+async fn restart(fleet: &mut Fleet, row: &NodeRow) -> Result<()> {
+    let index = fleet
+        .members
+        .iter()
+        .position(|it| it.id == row.node.id)
+        .context("no such node")?;
+    let machine = fleet.members.remove(index).machine;
+    let (line, boot) = (
+        Line::new(machine.facts.name.clone()),
+        machine.facts.boot_id.clone(),
+    );
+    line.show("rebooting");
+    let mut asked = machine
+        .session
+        .run("systemctl --no-block reboot")
+        .await
+        .map(drop);
+    drop(machine);
+    let begin = Instant::now();
+    let machine = loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let reason = match fleet.logins.open(&[row]).await.map(|mut all| all.remove(0)) {
+            Ok(machine) if machine.facts.boot_id != boot => break machine,
+            Ok(_) if begin.elapsed() > REFUSAL_TIME => {
+                std::mem::replace(&mut asked, Ok(())).context("the machine doesn't reboot")?;
+                "it has not shut down".to_owned()
+            }
+            Ok(_) => continue,
+            Err(error) => exit::one_line(&error),
+        };
+        let minutes = BOOT_TIMEOUT.as_secs() / 60;
+        ensure!(
+            begin.elapsed() < BOOT_TIMEOUT,
+            "the machine isn't back after {minutes} minutes: {reason}"
+        );
+    };
+    fleet.members.insert(index, Member::of(machine, row).await?);
+    Ok(())
+}
+
+/// Ends the drains that this command has begun. It can be repeated.
+async fn end_drains(client: &Client) -> Result<()> {
+    for NodeRow { node, .. } in cluster::nodes(client).await? {
+        let Some(label) = node.spec.labels.get(LABEL) else {
+            continue;
+        };
+        let usual = serde_json::from_str(label).unwrap_or(Availability::Active);
+        // A value that the user has set meanwhile stays.
+        let usual = Some(usual).filter(|_| node.spec.availability == Availability::Drain);
+        let request = UpdateNodeRequest {
+            node: node.id.to_string(),
+            availability: usual.map(|it| proto::Availability::from(it).into()),
+            labels_removed: vec![LABEL.into()],
+            ..UpdateNodeRequest::default()
+        };
+        client.control().update_node(request).await?;
+    }
+    Ok(())
+}

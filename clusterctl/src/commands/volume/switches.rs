@@ -1,0 +1,37 @@
+//! The volumes of a node that can move to a standby copy.
+
+use crate::client::Client;
+use anyhow::Result;
+use api::model::NodeId;
+use serde::Serialize;
+
+#[derive(Serialize)]
+pub struct Switch {
+    pub volume: String,
+    /// Host name of the standby's node.
+    pub to: String,
+    /// Tasks and services that use the volume.
+    pub users: Vec<String>,
+}
+
+pub async fn switches(client: &Client, node: NodeId) -> Result<Vec<Switch>> {
+    let (volumes, _) = super::fetch(client, Vec::new()).await?;
+    let switches = volumes.into_iter().filter_map(|volume| {
+        let on = volume
+            .nodes
+            .into_iter()
+            .find(|on| on.id == node.to_string())?;
+        // A move completes a copy that has only begun.
+        let usable = on
+            .standbys
+            .iter()
+            .filter(|it| ["ready", "copying"].contains(&&*it.state));
+        let standby = usable.max_by_key(|it| (it.trouble.is_none(), it.taken_at_ms))?;
+        (on.condition.is_none() && !on.users.is_empty()).then(|| Switch {
+            volume: volume.name,
+            to: standby.node.clone(),
+            users: on.users.clone(),
+        })
+    });
+    Ok(switches.collect())
+}

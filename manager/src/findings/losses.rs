@@ -1,0 +1,206 @@
+//! What the loss of each machine would cost, for `doctor` and for the first deploy of a stack. Pure.
+
+use api::model::{
+    CopyState, Failover, Finding, FindingKind, Node, NodeState, PathKind, Role, Severity,
+    StandbyState, Subject, Timestamp, data_title, is_folder, seconds_text,
+};
+use api::state::State;
+use api::text::{ago, few, plural};
+use scheduler::volumes::backups::{current_copies, writers};
+use scheduler::volumes::standby::{Set, sets};
+use scheduler::volumes::{Observed, SlotRef, observe, plugin_of, policies};
+use std::collections::{BTreeMap, BTreeSet};
+
+const ADD_STANDBY: &str =
+    "add `x-standby: {failover: automatic}` to the volume in its Compose file";
+const ADD_BACKUP: &str =
+    "add `x-backup` to the volume in its Compose file, with a repository elsewhere";
+
+/// Returns a note for each node whose loss would stop a service or lose data.
+pub(crate) fn of_nodes(state: &State, now: Timestamp) -> Vec<Finding> {
+    let observed = observe(state);
+    let sets = sets(state, &observed);
+    let policies = policies(state).into_iter();
+    // `x-backup: false`
+    let waived = policies.filter(|(_, it)| it.backup.is_none() && it.standby.is_none());
+    let cluster = Cluster {
+        state,
+        observed: &observed,
+        sets: &sets,
+        waived: waived.map(|(name, _)| name).collect(),
+        now: jiff::Timestamp::from_millisecond(now.0).unwrap_or_default(),
+    };
+    let nodes = state.nodes().values();
+    let nodes = nodes.filter(|node| node.status.state != NodeState::Down);
+    nodes.filter_map(|node| cluster.note(node)).collect()
+}
+
+struct Cluster<'a> {
+    state: &'a State,
+    observed: &'a Observed<'a>,
+    sets: &'a [Set<'a>],
+    waived: BTreeSet<String>,
+    now: jiff::Timestamp,
+}
+
+/// Names of volumes and folders by what happens to them, and the cures.
+#[derive(Default)]
+struct Losses<'a> {
+    data: BTreeMap<String, Vec<String>>,
+    cures: BTreeSet<&'static str>,
+    /// Services that fail over by themselves.
+    continuing: BTreeSet<&'a str>,
+}
+
+impl<'a> Cluster<'a> {
+    fn note(&self, node: &Node) -> Option<Finding> {
+        let (state, mut losses) = (self.state, self.data(node));
+        let stopped = scheduler::stopped_by_drain(state, node);
+        let stops = BTreeSet::from_iter(stopped.iter().map(|it| it.service.as_str()));
+        let stops = Vec::from_iter(stops.into_iter().filter(|name| {
+            let mut tasks = state
+                .service_by_name(name)
+                .into_iter()
+                .flat_map(|it| state.tasks_of_service(it.id));
+            !losses.continuing.contains(name)
+                && !tasks.any(|task| task.is_running() && task.node != Some(node.id))
+        }));
+        let mut clauses = Vec::new();
+        if !stops.is_empty() {
+            let (noun, verb) = (
+                plural(stops.len(), "service", "services"),
+                plural(stops.len(), "stops", "stop"),
+            );
+            clauses.push(format!("{noun} {} {verb}", few(stops.iter().copied())));
+            if losses.data.is_empty() && state.nodes().len() > 1 {
+                losses.cures.insert("let a second node suit the service: `clusterctl node drain --plan` gives the reason");
+            }
+        }
+        for (fate, names) in &losses.data {
+            let verb = plural(names.len(), "loses", "lose");
+            clauses.push(format!(
+                "{} {verb} {fate}",
+                few(names.iter().map(String::as_str))
+            ));
+        }
+        if clauses.is_empty() {
+            return None;
+        }
+        let managers = state
+            .nodes()
+            .values()
+            .filter(|it| it.spec.role == Role::Manager);
+        if node.spec.role == Role::Manager && managers.count() < 3 {
+            clauses.push("the managers lose their majority".into());
+            losses
+                .cures
+                .insert("grow to three managers with `clusterctl machine add`");
+        }
+        Some(Subject::node(node.id, &node.description.hostname).finding(
+            Severity::Note,
+            FindingKind::UnprotectedData,
+            format!("if this machine is lost, {}", clauses.join("; ")),
+            Vec::from_iter(losses.cures).join("; "),
+        ))
+    }
+
+    fn data(&self, node: &Node) -> Losses<'a> {
+        let (state, observed, mut losses) = (self.state, self.observed, Losses::default());
+        for (name, volume) in &observed.volumes {
+            let mut copies = current_copies(observed, volume).into_iter();
+            let Some((copy, on)) = copies.find(|(_, copy)| copy.node == node.id) else {
+                continue;
+            };
+            let is_elsewhere = match is_folder(name) {
+                true => {
+                    on.state != CopyState::Present
+                        || node.description.paths.get(name) == Some(&PathKind::Shared)
+                }
+                false => plugin_of(state, name).is_some(),
+            };
+            let is_written = writers(observed, name)
+                .iter()
+                .any(|it| !it.spec.template.placement.ignore_volumes);
+            if is_elsewhere || !is_written || self.waived.contains(name) {
+                continue;
+            }
+            let has_standby = (volume.standbys.iter())
+                .any(|it| it.state == StandbyState::Active && it.has_data_of(on.id));
+            let set = self
+                .sets
+                .iter()
+                .find(|set| set.home == node.id && set.group.volumes.contains(name));
+            let standby = set.and_then(|set| Some((set, set.policy?)));
+            let backup = volume
+                .backups_of(&copy)
+                .and_then(|it| it.last.as_ref())
+                .filter(|last| {
+                    let repository = state.repositories().get(last.repository.as_str());
+                    repository.is_some_and(|it| it.node != Some(node.id))
+                });
+            let fate = match (standby.filter(|_| has_standby), backup) {
+                (Some((set, policy)), _) => {
+                    if policy.failover == Failover::Automatic {
+                        losses.continuing.extend(set.group.services.keys());
+                    }
+                    losses.cures.insert(match policy.failover {
+                        Failover::Automatic => "a shorter `every` in x-standby loses less",
+                        Failover::Manual => "`failover: automatic` in x-standby spares you `clusterctl volume promote`",
+                    });
+                    let fate = format!("about {} of changes", seconds_text(policy.every_ms));
+                    losses.data.entry(fate).or_default().push(data_title(name));
+                    continue;
+                }
+                (_, Some(last)) => format!(
+                    "the changes since the backup of {}",
+                    ago(last.at.0, self.now)
+                ),
+                _ => "all data".into(),
+            };
+            losses.cures.insert(match standby {
+                _ if is_folder(name) => {
+                    "use a named volume with `x-standby` in place of the folder"
+                }
+                Some(_) => "wait for the first standby copy, which `clusterctl volume ls` shows",
+                None if state.nodes().len() > 1 => ADD_STANDBY,
+                None if backup.is_some() => "a more frequent schedule in x-backup loses less",
+                None => ADD_BACKUP,
+            });
+            losses.data.entry(fate).or_default().push(data_title(name));
+        }
+        losses
+    }
+}
+
+/// Returns the remark about the volumes of a new stack that are lost with their machine.
+pub(crate) fn of_new_stack(state: &State, stack: &str) -> Option<String> {
+    let policies = std::cell::LazyCell::new(|| policies(state));
+    let (mut services, mut volumes) = (BTreeSet::new(), BTreeSet::new());
+    for service in state.services_of_stack(stack) {
+        let spec = &service.spec;
+        let own = Vec::from_iter(SlotRef::new(service, 1).data().filter(|it| {
+            let is_local = !it.mount.has_plugin() && it.mount.options.driver_opts.is_empty();
+            is_local && !it.mount.read_only && !is_folder(&it.name)
+        }));
+        let is_held =
+            spec.mode.replicas().is_some() && !spec.job && !spec.template.placement.ignore_volumes;
+        // A policy covers the service's other volumes too.
+        if is_held && !own.is_empty() && !own.iter().any(|it| policies.contains_key(&it.name)) {
+            services.insert(spec.name.as_str());
+            volumes.extend(own.into_iter().map(|it| it.name));
+        }
+    }
+    let cure = if state.nodes().len() > 1 {
+        ADD_STANDBY
+    } else {
+        ADD_BACKUP
+    };
+    (!volumes.is_empty()).then(|| {
+        format!(
+            "if a machine is lost, so is its data in {}, and {} {}; to prevent that, {cure}",
+            few(volumes.iter().map(String::as_str)),
+            few(services.iter().copied()),
+            plural(services.len(), "stops", "stop")
+        )
+    })
+}

@@ -24,8 +24,8 @@ pub struct Client {
     stale: bool,
     /// Host of the first connection.
     pub host: String,
-    /// That is another manager than the one which the context names.
-    pub stands_in: bool,
+    /// If that is another manager than the context names: the id of the named node, or an empty text if it has never answered.
+    pub stands_in_for: Option<String>,
 }
 
 impl Client {
@@ -99,6 +99,6 @@ pub async fn open(host: &str, options: &[&str], again: Target) -> Result<Client>
         channel,
         stale: false,
         host: host.to_owned(),
-        stands_in: false,
+        stands_in_for: None,
     })
 }

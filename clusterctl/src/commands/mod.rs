@@ -119,7 +119,9 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Stack(args) if args.is_check() => return args.check(),
         command => command,
     };
-    let client = target()?.connect(cli.stale).await?;
+    let target = target()?;
+    let client = target.connect(cli.stale).await?;
+    let changes_cluster = reach == Reach::Named && !matches!(command, Command::Unlock(_));
     match command {
         Command::Init(args) => init::run(&client, args).await?,
         Command::Join(args) => join::run(&client, args).await?,
@@ -166,6 +168,9 @@ pub async fn run(cli: Cli) -> Result<u8> {
         | Command::Machine(_)
         | Command::Man(_)
         | Command::Relay(_) => {}
+    }
+    if changes_cluster {
+        target.forget()?;
     }
     Ok(0)
 }

@@ -216,26 +216,31 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 /// If this machine belongs to no cluster.
 pub async fn named(client: &Client, mut nodes: Vec<String>) -> Result<Vec<String>> {
     if nodes.iter().any(|node| node == "self") {
-        if client.stands_in {
-            bail!(
-                "{} stands in for the context's machine, so `self` is unclear; name the node",
-                client.host
-            );
-        }
-        let info = client
-            .daemon()
-            .get_info(GetInfoRequest {})
-            .await?
-            .into_inner();
-        if info.node_id.is_empty() {
-            bail!("this machine belongs to no cluster, so `self` is not a node");
-        }
-        let own = api::convert::node_id(&info.node_id)?.to_string();
+        let own = match &client.stands_in_for {
+            Some(id) if id.is_empty() => {
+                bail!("the context's machine doesn't answer, so `self` is unknown; name the node")
+            }
+            Some(id) => id.clone(),
+            None => connected(client).await?,
+        };
         for node in nodes.iter_mut().filter(|node| *node == "self") {
             node.clone_from(&own);
         }
     }
     Ok(nodes)
+}
+
+/// Returns the id of the node to which the client is connected.
+pub async fn connected(client: &Client) -> Result<String> {
+    let info = client
+        .daemon()
+        .get_info(GetInfoRequest {})
+        .await?
+        .into_inner();
+    if info.node_id.is_empty() {
+        bail!("this machine belongs to no cluster, so `self` is not a node");
+    }
+    Ok(api::convert::node_id(&info.node_id)?.to_string())
 }
 
 async fn fetch(client: &Client, nodes: Vec<String>) -> Result<Vec<NodeRow>> {

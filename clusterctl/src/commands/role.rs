@@ -1,7 +1,6 @@
 //! `clusterctl node promote` and `clusterctl node demote`
 
 use super::Errors;
-use super::node::named;
 use super::rows::{NodeRow, convert_rows};
 use crate::client::Client;
 use crate::follow;
@@ -45,16 +44,14 @@ pub async fn run(client: &Client, args: Args, role: Role) -> Result<()> {
 
 /// Moves this machine to the end of the list. Once it is a worker, it can't demote other nodes.
 async fn move_self_to_end(client: &Client, nodes: Vec<String>) -> Result<Vec<String>> {
-    let own = named(client, vec!["self".into()]).await?;
+    let own = super::node::connected(client).await?;
     let (mut others, mut last) = (Vec::new(), Vec::new());
     for node in nodes {
         let nodes = vec![node.clone()];
         let request = ListNodesRequest { nodes };
         let reply = client.control().list_nodes(request).await?.into_inner();
         let rows: Vec<NodeRow> = convert_rows(reply.nodes)?;
-        let is_own = rows
-            .iter()
-            .any(|row| own.contains(&row.node.id.to_string()));
+        let is_own = rows.iter().any(|row| own == row.node.id.to_string());
         if is_own { &mut last } else { &mut others }.push(node);
     }
     others.append(&mut last);

@@ -19,6 +19,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Time for which only the first host is tried.
 const HEAD_START: Duration = Duration::from_millis(1_500);
+/// The same for a command that gives another result on each machine.
+const LONG_HEAD_START: Duration = Duration::from_secs(8);
 /// Time for which a better answer is awaited, and for which a manager may list the nodes.
 const PATIENCE: Duration = Duration::from_secs(3);
 /// Notices within 15 s that the machine is gone.
@@ -37,7 +39,7 @@ impl Target {
             return client::connect(&self.host, stale).await;
         }
         let (mut client, info) = self.find(true).await?;
-        client.stands_in = client.host != self.host;
+        client.stands_in_for = (client.host != self.host).then(|| self.known.node.clone());
         self.remember(&client, &info).await;
         Ok(match stale {
             true => client.with_stale_reads(),
@@ -49,6 +51,17 @@ impl Target {
     pub async fn learn(&self, client: &Client) {
         if let Ok(info) = client.daemon().get_info(GetInfoRequest {}).await {
             self.remember(client, info.get_ref()).await;
+        }
+    }
+
+    /// Lets the context forget its cluster, after a command has changed the one that the named machine belongs to.
+    pub fn forget(&self) -> Result<()> {
+        match &self.context {
+            Some(name) if self.known != Default::default() => Contexts::change(|contexts| {
+                contexts.known.remove(name);
+                Ok(())
+            }),
+            _ => Ok(()),
         }
     }
 
@@ -70,7 +83,15 @@ impl Target {
         let (hosts, all_may_start) = (self.hosts(), CancellationToken::new());
         let attempt = async |index: usize| {
             if index > 0 {
-                let _ = timeout(HEAD_START, all_may_start.cancelled()).await;
+                let _ = timeout(
+                    if self.reach == Reach::Any {
+                        HEAD_START
+                    } else {
+                        LONG_HEAD_START
+                    },
+                    all_may_start.cancelled(),
+                )
+                .await;
             }
             let options = [KEEPALIVE, NO_QUESTIONS];
             let options = &options[..usize::from(hosts.len() > 1) + usize::from(index > 0)];
@@ -85,7 +106,7 @@ impl Target {
         loop {
             let next = match &best {
                 None => attempts.next().await,
-                Some((Fit::Manager, ..)) => None,
+                Some((Fit::Best, ..)) => None,
                 Some(_) => timeout(PATIENCE, attempts.next()).await.ok().flatten(),
             };
             let Some((index, answer)) = next else { break };

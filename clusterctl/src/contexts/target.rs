@@ -14,7 +14,7 @@ pub struct Known {
     /// Empty until a manager has answered.
     cluster: String,
     /// Node of the named host; empty until that has answered.
-    node: String,
+    pub node: String,
     /// Host of each manager.
     managers: BTreeMap<String, String>,
     /// Host that has answered last; empty for the named one.
@@ -78,7 +78,8 @@ pub enum Reach {
 /// How well a daemon suits a command, the best first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fit {
-    Manager,
+    /// A manager that has a leader, or the machine that the command concerns.
+    Best,
     /// A manager that has no leader.
     Isolated,
     /// The named host, whatever it is now.
@@ -121,8 +122,9 @@ impl Target {
     pub fn fit(&self, host: &str, cluster: &str, info: &DaemonInfo) -> Option<Fit> {
         let is_ours = self.known.cluster.is_empty() || self.known.cluster == cluster;
         match is_ours && info.role == Role::Manager.as_str() && !info.locked {
+            _ if host == self.host && self.reach != Reach::Any => Some(Fit::Best),
             true if info.manager.is_empty() => Some(Fit::Isolated),
-            true => Some(Fit::Manager),
+            true => Some(Fit::Best),
             false => (host == self.host).then_some(Fit::Named),
         }
     }
@@ -177,8 +179,11 @@ mod tests {
     fn only_a_manager_of_the_same_cluster_stands_in() {
         let mut target = Target::of_host("a");
         answer(&mut target, "a", "one", "ab");
+        target.reach = Reach::NamedFirst;
+        assert_eq!(target.fit("a", "", &DaemonInfo::default()), Some(Fit::Best));
+        target.reach = Reach::Any;
         for (host, cluster, role, leader, locked, expected) in [
-            ("b", "one", "manager", "x", false, Some(Fit::Manager)),
+            ("b", "one", "manager", "x", false, Some(Fit::Best)),
             ("b", "one", "manager", "", false, Some(Fit::Isolated)),
             ("b", "one", "manager", "", true, None),
             ("b", "one", "worker", "x", false, None),

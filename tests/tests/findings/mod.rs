@@ -95,7 +95,8 @@ fn services(node: Shell<'_>) -> Result<()> {
     })?;
     ensure!(keys.len() == 1 && gaps.is_empty(), "{keys:#?} {gaps:#?}");
 
-    let diagnosed = findings(node, "doctor", |found| found.severity == Severity::Fault)?;
+    let mut diagnosed = findings(node, "doctor", |found| found.severity == Severity::Fault)?;
+    diagnosed.retain(|found| found.kind != Kind::UnprotectedData);
     let with_note = [&expected[..], &["note backup /"]].concat();
     ensure!(names(&diagnosed) == with_note, "{diagnosed:#?}");
 

@@ -97,7 +97,10 @@ fn the_machine_of_the_context_burns_and_is_replaced() {
         );
         contains(&notice, &["node1", "; using ssh://admin@node"])?;
         ensure!(!silence.contains("using"), "{silence}");
-        fails(client, "clusterctl node drain self", &["name the node"])?;
+        contains(
+            &client.ok("clusterctl --stale node inspect self")?,
+            &["node1"],
+        )?;
         fails(
             client,
             "clusterctl leave --force",
@@ -259,6 +262,13 @@ fn a_rolling_reboot_loses_no_write_and_no_request() {
                 "other nodes run its tasks",
             ],
         )?;
+        client.ok("clusterctl service create --name cache --mount type=volume,target=/cache --init busybox:1 sleep 100000")?;
+        fails(
+            client,
+            "clusterctl machine reboot",
+            &["cache.1: /cache", "--force"],
+        )?;
+        client.ok("clusterctl service rm cache")?;
         let boots =
             || client.ok("for n in 1 2 3; do ssh node$n cat /proc/sys/kernel/random/boot_id; done");
         let (before, addresses) = (

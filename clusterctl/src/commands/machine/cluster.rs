@@ -96,6 +96,19 @@ pub async fn promote(client: &Client, row: &NodeRow) -> Result<()> {
     votes.await.with_context(|| format!("can't promote {name}"))
 }
 
+/// Waits until no service lacks a task, or the time is over.
+pub async fn wait_for_tasks(client: &Client, timeout: Duration) {
+    let _ = retry(timeout, async || {
+        let status = client
+            .control()
+            .get_status(proto::GetStatusRequest {})
+            .await?;
+        ensure!(status.get_ref().services_short.is_empty());
+        Ok(())
+    })
+    .await;
+}
+
 /// Makes one attempt that may hang, as a call does whose daemon is stopped by a signal.
 pub async fn attempt<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
     match tokio::time::timeout(ATTEMPT_TIMEOUT, call).await {

@@ -7,14 +7,14 @@ use super::report::{Change, Report};
 use super::signals::Signals;
 use crate::client::Client;
 use crate::commands::rows::NodeRow;
-use crate::commands::volume;
+use crate::commands::{tasks, volume};
 use crate::contexts::Target;
 use crate::exit;
 use crate::output::{self, Format, FormatArg};
 use crate::ssh::quote;
 use anyhow::{Context, Result, ensure};
 use api::model::{Availability, NodeId};
-use api::proto::{self, PlanDrainRequest, UpdateNodeRequest};
+use api::proto::{self, ListTasksRequest, PlanDrainRequest, UpdateNodeRequest};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -48,6 +48,9 @@ pub struct Args {
     /// Shell command that runs as root on each machine before its reboot
     #[arg(long, value_name = "COMMAND")]
     run: Option<String>,
+    /// Reboot although tasks that move have volumes without a name, whose files stay behind
+    #[arg(long)]
+    force: bool,
     /// Name the services that would pause, and change nothing
     #[arg(long)]
     plan: bool,
@@ -97,7 +100,13 @@ pub async fn run(target: &Target, args: Args, signals: &Signals) -> Result<()> {
     }
     let begin = async {
         // An earlier run may have been killed.
-        fleet.on_manager(end_drains).await?;
+        if fleet.on_manager(end_drains).await? {
+            cluster::wait_for_tasks(&fleet.members[0].client, Duration::from_secs(args.timeout))
+                .await;
+        }
+        if !args.force && fleet.members.len() > 1 {
+            refuse_unnamed_data(&fleet.members[0].client, &left).await?;
+        }
         fleet.begin().await
     };
     signals.cancel(1, begin).await?;
@@ -147,18 +156,42 @@ pub async fn run(target: &Target, args: Args, signals: &Signals) -> Result<()> {
     }
 }
 
+/// Fails if a task would start on another node without its files.
+async fn refuse_unnamed_data(client: &Client, nodes: &[NodeId]) -> Result<()> {
+    let request = ListTasksRequest {
+        running_only: true,
+        ..ListTasksRequest::default()
+    };
+    let mut rows = tasks::fetch(client, request).await?;
+    rows.retain(|row| {
+        !row.task.status.slot_data.is_empty() && row.task.node.is_some_and(|it| nodes.contains(&it))
+    });
+    let lines = Vec::from_iter(
+        rows.iter()
+            .map(|row| format!("{}: {}", row.name, row.task.status.slot_data.join(", "))),
+    );
+    ensure!(
+        lines.is_empty(),
+        "these tasks write to volumes without a name, and would start empty on another node:\n  {}\n  give those paths named \
+         volumes, or leave their files behind with --force",
+        lines.join("\n  ")
+    );
+    Ok(())
+}
+
 async fn effects(client: &Client, row: &NodeRow) -> Result<Effects> {
     let request = PlanDrainRequest {
         node: row.node.id.to_string(),
     };
-    let voters = cluster::nodes(client)
-        .await?
+    let nodes = cluster::nodes(client).await?;
+    let voters = nodes.iter().filter(|it| it.voter).count();
+    let targets = nodes
         .iter()
-        .filter(|it| it.voter)
-        .count();
+        .filter(|it| cluster::is_ready(it) && it.node.spec.availability == Availability::Active);
+    let targets = Vec::from_iter(targets.map(|it| &*it.node.description.hostname));
     Ok(Effects {
         node: row.node.description.hostname.clone(),
-        switches: volume::switches(client, row.node.id).await?,
+        switches: volume::switches(client, row.node.id, &targets).await?,
         pauses: client
             .control()
             .plan_drain(request)
@@ -229,7 +262,7 @@ async fn take_turn(
     }
     let manager = &fleet.members[0];
     // Several volumes may move as one.
-    while let Some(switch) = volume::switches(&manager.client, id).await?.first() {
+    while let Some(switch) = effects(&manager.client, row).await?.switches.first() {
         line.show(&format!(
             "switching volume {} to its standby on {}",
             switch.volume, switch.to
@@ -331,8 +364,9 @@ async fn restart(fleet: &mut Fleet, row: &NodeRow) -> Result<()> {
     Ok(())
 }
 
-/// Ends the drains that this command has begun. It can be repeated.
-async fn end_drains(client: &Client) -> Result<()> {
+/// Ends the drains that this command has begun, and returns true if there was one. It can be repeated.
+async fn end_drains(client: &Client) -> Result<bool> {
+    let mut has_ended = false;
     for NodeRow { node, .. } in cluster::nodes(client).await? {
         let Some(label) = node.spec.labels.get(LABEL) else {
             continue;
@@ -347,6 +381,7 @@ async fn end_drains(client: &Client) -> Result<()> {
             ..UpdateNodeRequest::default()
         };
         client.control().update_node(request).await?;
+        has_ended = true;
     }
-    Ok(())
+    Ok(has_ended)
 }

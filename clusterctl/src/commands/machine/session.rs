@@ -188,9 +188,9 @@ impl Session {
         let _open = child.stdin.take();
         let stdout = child.stdout.take().context("ssh has no standard output")?;
         let messages = tokio::spawn(read_all(child.stderr.take()));
-        let mut lines = BufReader::new(stdout).lines();
-        while let Some(line) = lines.next_line().await? {
-            board::print(line);
+        let mut lines = BufReader::new(stdout).split(b'\n');
+        while let Some(line) = lines.next_segment().await? {
+            board::print(String::from_utf8_lossy(&line));
         }
         finish(child, &messages.await?).await
     }

@@ -14,7 +14,8 @@ pub struct Switch {
     pub users: Vec<String>,
 }
 
-pub async fn switches(client: &Client, node: NodeId) -> Result<Vec<Switch>> {
+/// `targets` are the host names of the nodes that can take tasks.
+pub async fn switches(client: &Client, node: NodeId, targets: &[&str]) -> Result<Vec<Switch>> {
     let (volumes, _) = super::fetch(client, Vec::new()).await?;
     let switches = volumes.into_iter().filter_map(|volume| {
         let on = volume
@@ -22,10 +23,9 @@ pub async fn switches(client: &Client, node: NodeId) -> Result<Vec<Switch>> {
             .into_iter()
             .find(|on| on.id == node.to_string())?;
         // A move completes a copy that has only begun.
-        let usable = on
-            .standbys
-            .iter()
-            .filter(|it| ["ready", "copying"].contains(&&*it.state));
+        let usable = on.standbys.iter().filter(|it| {
+            ["ready", "copying"].contains(&&*it.state) && targets.contains(&&*it.node)
+        });
         let standby = usable.max_by_key(|it| (it.trouble.is_none(), it.taken_at_ms))?;
         (on.condition.is_none() && !on.users.is_empty()).then(|| Switch {
             volume: volume.name,

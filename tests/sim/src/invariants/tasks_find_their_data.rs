@@ -89,6 +89,8 @@ impl State {
                         key.2
                     ));
                 }
+                // A node that was down may report a start long after the slot has begun elsewhere.
+                Some(home) if *home != node && new.desired > TaskState::Running => {}
                 _ if may_write(new) && state.level() >= LEVEL_0_2_PRE => {
                     let home = self
                         .switched_to

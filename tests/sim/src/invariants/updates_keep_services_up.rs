@@ -76,7 +76,28 @@ fn check(state: &Cluster, service: &Service, stopped: &[&Arc<Task>]) -> Result<(
         .collect();
     let is_exclusive = service.spec.template.disconnect.exclusive;
     let template = &service.spec.template;
-    let needs_room = !service.spec.ports.is_empty()
+    // The successor waits for the end of another service's task that has its new volume.
+    let takes_over = stopped.iter().any(|task| {
+        let wanted = crate::stacks::volumes(template, task.slot);
+        let mut others = state
+            .tasks()
+            .values()
+            .filter(|it| it.service != service.id && !it.status.state.is_ended());
+        others.any(|other| {
+            // The template of a removed service may be gone.
+            let has = state
+                .template(other)
+                .map(|it| crate::stacks::volumes(it, other.slot));
+            has.map_or(!wanted.is_empty(), |has| {
+                has.iter().any(|name| wanted.contains(name))
+            }) && state
+                .services()
+                .get(&other.service)
+                .is_none_or(|it| !state.is_current(it, other) || other.desired > TaskState::Running)
+        })
+    });
+    let needs_room = takes_over
+        || !service.spec.ports.is_empty()
         || template.placement.max_replicas_per_node.is_some()
         || template.container.resources.memory_bytes_reserved.is_some();
     if policy.order == UpdateOrder::StartFirst && !is_exclusive && !needs_room {

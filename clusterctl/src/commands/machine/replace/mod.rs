@@ -5,7 +5,7 @@ mod sources;
 use super::address::AdvertiseArg;
 use super::facts::{self, Machine};
 use super::grow::{self, Growth};
-use super::logins::{Logins, SshArg};
+use super::logins::{self, Logins, SshArg};
 use super::payload::PackagesArg;
 use super::report::{Change, Report, Row};
 use super::roles::Wanted;
@@ -20,8 +20,8 @@ use crate::terminal;
 use anyhow::{Context, Result, bail, ensure};
 use api::model::{Labels, NodeId, NodeState, Role};
 use api::proto::{
-    GetStatusRequest, ListRepositoriesRequest, MoveStep, PlanDrainRequest, RemoveNodeRequest,
-    UpdateNodeRequest, VolumePlace,
+    ListRepositoriesRequest, MoveStep, PlanDrainRequest, RemoveNodeRequest, UpdateNodeRequest,
+    VolumePlace,
 };
 use serde::{Deserialize, Serialize};
 use sources::Source;
@@ -69,8 +69,8 @@ pub struct Args {
 struct Former {
     id: String,
     hostname: String,
-    /// OLD as the user has written it.
-    argument: String,
+    /// OLD and NEW as the user has written them.
+    arguments: [String; 2],
     is_manager: bool,
     labels: Labels,
     /// Repositories that are folders of it.
@@ -82,15 +82,23 @@ impl Former {
         format!("{LABEL}{}", self.id)
     }
 
-    /// Returns the node of an interrupted run.
-    fn stored(nodes: &[NodeRow], old: &str) -> Option<Self> {
+    /// Returns the node of an interrupted run. With another NEW, a name that a node has by now means that node.
+    fn stored(nodes: &[NodeRow], args: &Args) -> Option<Self> {
         let labels = nodes.iter().flat_map(|row| &row.node.spec.labels);
         let labels = labels.filter(|(key, _)| key.starts_with(LABEL));
         let mut all = labels.filter_map(|(_, text)| serde_json::from_str::<Self>(text).ok());
-        all.find(|it| [&*it.id, &it.hostname, &it.argument].contains(&old))
+        let is_taken = nodes.iter().any(|row| {
+            row.node.description.hostname == args.old
+                || row.node.spec.labels.get(logins::LABEL) == Some(&args.old)
+        });
+        all.find(|it| {
+            let [old, new] = &it.arguments;
+            [&it.id, &it.hostname, old].contains(&&args.old)
+                && (!is_taken || *new == args.new.to_string())
+        })
     }
 
-    async fn of(client: &Client, row: &NodeRow, argument: &str) -> Result<Self> {
+    async fn of(client: &Client, row: &NodeRow, args: &Args) -> Result<Self> {
         let (node, request) = (&row.node, ListRepositoriesRequest {});
         let mut repositories = client
             .control()
@@ -104,7 +112,7 @@ impl Former {
         Ok(Self {
             id: node.id.to_string(),
             hostname: node.description.hostname.clone(),
-            argument: argument.into(),
+            arguments: [args.old.clone(), args.new.to_string()],
             is_manager: node.spec.role == Role::Manager,
             labels,
             repositories: repositories.into_iter().map(|it| it.name).collect(),
@@ -121,13 +129,13 @@ pub async fn run(target: &Target, args: Args) -> Result<u8> {
     let offer = args.packages.offer()?;
     let client = target.connect(false).await?;
     let mut nodes = cluster::nodes(&client).await?;
-    let former = match Former::stored(&nodes, &args.old) {
+    let former = match Former::stored(&nodes, &args) {
         Some(former) => former,
         None => {
             Former::of(
                 &client,
                 &cluster::find_machine(&client, &nodes, &args.old).await?,
-                &args.old,
+                &args,
             )
             .await?
         }
@@ -345,9 +353,9 @@ async fn continue_volumes(
                 .any(|(_, other)| other == name))
         };
         let verb = match source {
-            Source::Standby { .. } => "promote",
-            Source::Backup { .. } => "restore",
-            Source::Nothing => "forget",
+            Source::Standby { node, .. } => format!("promote --node {}", quote(node)),
+            Source::Backup { repository, .. } => format!("restore --from {}", quote(repository)),
+            Source::Nothing => "forget".into(),
             Source::Unused => continue,
         };
         if cluster::retry(cluster::CHANGE_TIMEOUT, &is_lost).await? {
@@ -373,12 +381,7 @@ async fn finish(
     let client = manager.session.client().await?;
     manager.session.line.show("waiting for the services");
     // The diagnosis names those that don't start.
-    let _ = cluster::retry(cluster::CHANGE_TIMEOUT, async || {
-        let status = client.control().get_status(GetStatusRequest {}).await?;
-        ensure!(status.get_ref().services_short.is_empty());
-        Ok(())
-    })
-    .await;
+    cluster::wait_for_tasks(&client, cluster::CHANGE_TIMEOUT).await;
     let change = |row: &NodeRow| {
         if row.node.id == new {
             Change::Added

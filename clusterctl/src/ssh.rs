@@ -42,10 +42,10 @@ pub fn quote(text: &str) -> String {
 }
 
 /// Returns a command that runs a script with sh. Login shells such as tcsh and fish differ in what they do with quoted line
-/// breaks and backslashes, so it has none.
-fn for_any_shell(script: &str) -> String {
+/// breaks and backslashes, so it has none. `sudo` gets the plain script, which it logs.
+fn for_any_shell(sudo: &str, script: &str) -> String {
     let encoded = data_encoding::BASE64.encode(script.as_bytes());
-    format!(r#"sh -c 'script=$(echo {encoded} | base64 -d) && eval "$script"'"#)
+    format!(r#"sh -c 'script=$(echo {encoded} | base64 -d) && exec {sudo}sh -c "$script"'"#)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,10 +129,8 @@ impl Destination {
         );
         let needs_sudo = connection.is_none_or(|open| open.needs_sudo);
         let sudo = if needs_sudo { "sudo -n " } else { "" };
-        let script = for_any_shell(&format!(
-            "set -e; export PATH={ROOT_PATH} LC_ALL=C; {script}"
-        ));
-        let mut command = self.command(&options, &format!("{sudo}{script}"));
+        let script = format!("set -e; export PATH={ROOT_PATH} LC_ALL=C; {script}");
+        let mut command = self.command(&options, &for_any_shell(sudo, &script));
         // An ssh that uses a shared connection ends at Ctrl-C, even if the signal is ignored.
         command.process_group(0);
         command
@@ -265,7 +263,7 @@ mod tests {
 
     #[test]
     fn a_script_reaches_sh_in_one_line_without_backslashes_and_stops_at_an_error() {
-        let command = for_any_shell("set -e\nprintf '%s!\\n' \"it's\"\nfalse\necho on");
+        let command = for_any_shell("", "set -e\nprintf '%s!\\n' \"it's\"\nfalse\necho on");
         assert!(!command.contains(['\n', '\\', '!']), "{command}");
         let output = std::process::Command::new("sh")
             .args(["-c", &command])

@@ -164,7 +164,12 @@ impl Target {
         if info.role != Role::Manager.as_str() || info.locked {
             return;
         }
-        let listed = timeout(PATIENCE, machine::nodes(&client.with_stale_reads())).await;
+        // A manager that answers by itself first calls the others, and waits for those that are lost.
+        let client = &match info.manager.is_empty() {
+            true => client.with_stale_reads(),
+            false => client.clone(),
+        };
+        let listed = timeout(PATIENCE, machine::nodes(client)).await;
         // A manager that has just joined may not have the state yet.
         let nodes = listed.ok().and_then(Result::ok).unwrap_or_default();
         if !nodes.iter().any(|row| row.node.id == node) {

@@ -162,7 +162,8 @@ fn install_upgrade_and_remove(machine: Machine, format: &Format) -> Result<()> {
     machine.ok(
         "usermod -aG clusterd admin; runuser -u admin clusterctl node ls
         ls /usr/share/man/man1/clusterd.1.gz /usr/share/man/man1/clusterctl-service-ls.1.gz
-        bash -ec '. /usr/share/bash-completion/completions/clusterctl; complete -p clusterctl'",
+        bash -ec '. /usr/share/bash-completion/completions/clusterctl; complete -p clusterctl'
+        zgrep -q '^======== Text of:.* tokio-1' /usr/share/doc/clusterd/licences-of-crates.gz",
     )?;
     check_refused(machine, "clusterd install", "from a package")?;
     check_refused(machine, "clusterd uninstall", "from a package")?;

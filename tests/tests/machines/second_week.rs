@@ -79,9 +79,14 @@ fn the_machine_of_the_context_burns_and_is_replaced() {
             ],
         )?;
 
-        let status = "clusterctl --stale status";
+        let status = "clusterctl status";
         let (usual, _) = timed(client, status)?;
         machines.machine(1).power_off()?;
+        wait_for("node1 is down", LIMIT, || {
+            Ok(client
+                .ok("clusterctl -H ssh://admin@node2 node ls")?
+                .contains("Down"))
+        })?;
         fails(
             client,
             "export CLUSTERCTL_SSH_COMMAND='ssh -oUserKnownHostsFile=/dev/null -oConnectTimeout=3'; clusterctl node ls",

@@ -6,8 +6,8 @@ use super::nodes_receive_only_their_own::comparable;
 use crate::world::World;
 use agent::decisions::Desired;
 use api::model::{
-    Availability, NodeState, RestartCondition, RestoreStep, Service, ServiceMode, Task, TaskId,
-    TaskState, Timestamp,
+    Availability, MoveStep, NodeState, RestartCondition, RestoreStep, Service, ServiceMode, Task,
+    TaskId, TaskState, Timestamp, VolumeMove,
 };
 use api::state::State;
 use manager::decisions::{Core, restore_wait, sweep};
@@ -271,11 +271,19 @@ fn leftovers(state: &State) -> Option<String> {
         let name = &service.spec.name;
         return Some(format!("service {name} of a removed stack still exists"));
     }
-    if let Some(volume) = state.volumes().values().find(|own| own.moving().is_some()) {
-        return Some(format!(
-            "the promotion of volume {} has not ended",
-            volume.name
-        ));
+    // A first copy, during which the services run, is given up only after minutes.
+    let may_wait = |it: &VolumeMove| {
+        it.step == MoveStep::Copying
+            && [it.from, it.to].iter().any(|id| {
+                state
+                    .nodes()
+                    .get(id)
+                    .is_some_and(|node| node.status.state == NodeState::Down)
+            })
+    };
+    let mut volumes = state.volumes().values();
+    if let Some(volume) = volumes.find(|own| own.moving().is_some_and(|it| !may_wait(it))) {
+        return Some(format!("the move of volume {} has not ended", volume.name));
     }
     // No object in the simulator expires with time.
     if !sweep(state, Timestamp(0)).is_empty() {

@@ -47,6 +47,11 @@ impl Invariant for State {
                             .as_ref()
                             .is_some_and(|new| is_wanted(new, *slot, volume))
                 }),
+                // The node may be removed between its first task's report and the pass that stores the volume.
+                Event::Node(id, _, None) => self.homes.retain(|(_, _, name), home| {
+                    let volume = state.volumes().get(name.as_str());
+                    home != id || volume.is_some_and(|it| it.copy_on(*id).is_some())
+                }),
                 Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
                 Event::Volume(_, old, Some(new)) => {
                     let moved = crate::standby::switched(old.as_deref(), new).map(|it| it.to);

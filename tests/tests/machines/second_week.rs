@@ -79,8 +79,8 @@ fn the_machine_of_the_context_burns_and_is_replaced() {
             ],
         )?;
 
-        let status = "clusterctl status";
-        let (usual, _) = timed(client, status)?;
+        let list = "clusterctl service ls";
+        let (usual, _) = timed(client, list)?;
         machines.machine(1).power_off()?;
         wait_for("node1 is down", LIMIT, || {
             Ok(client
@@ -96,12 +96,13 @@ fn the_machine_of_the_context_burns_and_is_replaced() {
                 "check its host key",
             ],
         )?;
-        let ((first, notice), (next, silence)) = (timed(client, status)?, timed(client, status)?);
+        let ((first, notice), (next, silence)) = (timed(client, list)?, timed(client, list)?);
         println!(
-            "`status` takes {usual:.2?}; without the first manager {first:.2?}, and then {next:.2?}"
+            "`service ls` takes {usual:.2?}; without the first manager {first:.2?}, and then {next:.2?}"
         );
         contains(&notice, &["node1", "; using ssh://admin@node"])?;
         ensure!(!silence.contains("using"), "{silence}");
+        contains(&client.ok("clusterctl status")?, &["node1", "went down"])?;
         contains(
             &client.ok("clusterctl --stale node inspect self")?,
             &["node1"],

@@ -96,7 +96,20 @@ fn check(state: &Cluster, service: &Service, stopped: &[&Arc<Task>]) -> Result<(
                 .is_none_or(|it| !state.is_current(it, other) || other.desired > TaskState::Running)
         })
     });
+    // Virtual addresses take the rest of a small network.
+    let lacks_addresses = template.networks.iter().any(|own| {
+        let tasks = state
+            .tasks()
+            .values()
+            .filter(|it| !it.status.state.is_ended());
+        let held = tasks
+            .flat_map(|it| &it.addresses)
+            .filter(|it| it.network == own.network);
+        let network = state.networks().get(&own.network);
+        network.is_some_and(|it| it.subnet.prefix_len() == 28) && held.count() >= 8
+    });
     let needs_room = takes_over
+        || lacks_addresses
         || !service.spec.ports.is_empty()
         || template.placement.max_replicas_per_node.is_some()
         || template.container.resources.memory_bytes_reserved.is_some();

@@ -40,6 +40,15 @@ impl Batch {
         }
     }
 
+    /// Adds a change that may conflict with another of the pass. Its refusal then takes nothing else along.
+    pub fn add_alone(&mut self, op: Op) {
+        if !self.open.ops.is_empty() {
+            self.close();
+        }
+        self.add_each([op]);
+        self.close();
+    }
+
     fn close(&mut self) {
         self.full.push(std::mem::take(&mut self.open));
     }

@@ -89,7 +89,17 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
     batch.add_each(changed.into_iter().map(volumes::put));
     let mut placer = Placer::new(&view, observed, now);
     for plan in &mut plans {
-        batch.add_each(plan.ops.drain(..));
+        for op in plan.ops.drain(..) {
+            // A rollback chooses virtual addresses without regard to the rest of the pass.
+            match &op {
+                Op::UpdateService { id, vips, .. }
+                    if state.services().get(id).is_some_and(|it| it.vips != *vips) =>
+                {
+                    batch.add_alone(op)
+                }
+                _ => batch.add_each([op]),
+            }
+        }
         placer.release(&plan.vacated);
     }
     for plan in plans {

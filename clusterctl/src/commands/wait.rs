@@ -32,7 +32,7 @@ const AFTER_FAILURE_FACTOR: u32 = 5;
 /// The `--timeout` option.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct TimeoutArg {
-    /// Longest time to wait for tasks [default: 300, or 30 if no node accepts the missing tasks]
+    /// Longest time to wait for tasks [default: 300, or 30 if no node accepts the missing tasks, or theirs is down]
     #[arg(long, value_name = "SECONDS")]
     timeout: Option<u64>,
 }

@@ -78,9 +78,19 @@ impl<'a> Fallback<'a> {
 
     /// Returns true if a slot may get the proven revision. A later task on a lost node may have started without a report.
     pub(super) fn admits(&self, slot: &Slot<'_, '_>) -> bool {
+        self.admits_without(slot, None)
+    }
+
+    /// Returns true if [`Self::admits`] holds once a task has ended.
+    pub(super) fn admits_without(
+        &self,
+        slot: &Slot<'_, '_>,
+        task: Option<api::model::TaskId>,
+    ) -> bool {
         let may_have_written = |t: &TaskView<'_>| {
             let state = t.task.status.state;
             !self.is_of(t)
+                && Some(t.task.id) != task
                 && t.task.node.is_some()
                 && t.task.desired != TaskState::Ready
                 && (state < TaskState::Starting || state == TaskState::Orphaned)

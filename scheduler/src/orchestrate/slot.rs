@@ -149,7 +149,7 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
             };
             successor::plan(slot, &handover, request, now, plan);
         } else {
-            plan_current(current, is_blocked, request, plan);
+            plan_current(slot, current, is_blocked, request, plan);
         }
         return true;
     }
@@ -353,6 +353,7 @@ fn returning_task<'v, 'a>(slot: &Slot<'v, 'a>, service: &Service) -> Option<&'v 
 
 /// Plans a slot with a live task that has no successor. `request` is made if the task has no node yet.
 fn plan_current<'a>(
+    slot: &Slot<'_, 'a>,
     current: &TaskView<'a>,
     is_blocked: bool,
     request: TaskRequest<'a>,
@@ -363,7 +364,13 @@ fn plan_current<'a>(
         plan.update.block();
     }
     let is_awaited = match current.is_current {
-        true => !is_abandoned(current, plan),
+        // If the slot can't return, the next task would have the same revision.
+        true => {
+            !is_abandoned(current, plan)
+                || plan
+                    .fallback
+                    .is_some_and(|it| !it.admits_without(slot, Some(task.id)))
+        }
         false => plan.fallback.is_some_and(|it| it.keeps(current)),
     };
     match current.condition {

@@ -1,6 +1,6 @@
 //! A slot runs the last revision that worked until the rollout gives it a new one that works.
 
-use super::cluster::{TestCluster, tcp};
+use super::cluster::{TestCluster, attached, tcp};
 use api::model::*;
 use api::state::{Op, State, Tables};
 
@@ -299,6 +299,63 @@ fn a_slot_with_data_returns_while_the_new_revision_has_not_started_there() {
     end(&mut cluster, &task, TaskState::Failed);
     assert_eq!(play(&mut cluster, 20), ["good"]);
     assert_eq!(ready_task(&cluster).node, task.node);
+}
+
+#[test]
+fn a_slot_that_a_lost_task_may_have_written_keeps_its_next_task_while_that_starts() {
+    let mut cluster = running(2, |spec| spec.update.parallelism = 0);
+    cluster.update(WEB, with_volume);
+    let is_new = |cluster: &TestCluster, task: &Task| {
+        cluster.state.is_current(web(cluster), task) && !task.is_prefetch()
+    };
+    while !cluster.live(WEB).iter().any(|task| is_new(&cluster, task)) {
+        cluster.run_nodes();
+        cluster.pass();
+    }
+    let [lost, failed] = [1, 2].map(|slot| cluster.slot(WEB, slot));
+    end(&mut cluster, &failed, TaskState::Failed);
+    cluster.pass();
+    assert!(web(&cluster).is_halted());
+    cluster.set_silent_node(lost.node.unwrap(), NodeState::Down, 60_000);
+    cluster.pass();
+    let next = cluster.slot(WEB, 1);
+    assert!(
+        is_new(&cluster, &next) && next.id != lost.id && next.desired == TaskState::Running,
+        "{next:?}"
+    );
+}
+
+#[test]
+fn one_of_two_rollbacks_that_choose_the_same_virtual_address_succeeds() {
+    let mut cluster = TestCluster::with_current_nodes(3);
+    let network = cluster.network(1, "10.1.0.0/24");
+    let services = [1, 2].map(|n| {
+        cluster.service(n, 1, |spec| {
+            spec.template.networks = attached(network);
+            spec.update.failure_action = FailureAction::Rollback;
+        })
+    });
+    play(&mut cluster, 60);
+    for id in services {
+        cluster.update(id, |spec| spec.template.networks.clear());
+    }
+    let is_new =
+        |task: &Task| task.node.is_some() && task.addresses.is_empty() && !task.is_prefetch();
+    while !services
+        .iter()
+        .all(|id| cluster.live(*id).iter().any(is_new))
+    {
+        cluster.run_nodes();
+        cluster.pass();
+    }
+    for task in services.map(|id| cluster.slot(id, 1)) {
+        end(&mut cluster, &task, TaskState::Failed);
+    }
+    let mut state = cluster.state.clone();
+    let transactions = cluster.decide(256).transactions.into_iter();
+    let refused = transactions.filter_map(|it| state.apply(state.revision() + 1, it).err());
+    assert_eq!(refused.count(), 1);
+    assert_eq!(services.map(|id| state.services()[&id].vips.len()), [1, 0]);
 }
 
 #[test]

@@ -59,7 +59,18 @@ impl Invariant for State {
                     if let Some(to) = moved.or(restored) {
                         self.switched_to = Some(to);
                         let homes = self.homes.iter_mut();
-                        for (_, home) in homes.filter(|((_, _, name), _)| *name == new.name) {
+                        // A volume that no node has reported yet begins there.
+                        let is_new = |name: &str| {
+                            let mut copies = state
+                                .volumes()
+                                .get(name)
+                                .into_iter()
+                                .flat_map(|it| &it.copies);
+                            crate::standby::is_database(name) && copies.all(|it| it.id.is_none())
+                        };
+                        for (_, home) in
+                            homes.filter(|((_, _, name), _)| *name == new.name || is_new(name))
+                        {
                             *home = to;
                         }
                     }

@@ -23,6 +23,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "alerts",
         "metrics",
         "dashboard",
+        "dns",
+        "sources",
     ]
     .map(|name| format!("proto/clusterd/v1/{name}.proto"));
     let descriptors = protox::compile(files, ["proto"])?;

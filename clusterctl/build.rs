@@ -2,8 +2,11 @@
 
 #[path = "../clusterd/packaging/commit.rs"]
 mod commit;
+#[path = "../clusterd/packaging/glibc.rs"]
+mod glibc;
 
 fn main() {
     commit::export();
+    glibc::avoid_new_functions();
     println!("cargo:rerun-if-changed=build.rs");
 }

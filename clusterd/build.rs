@@ -5,9 +5,12 @@
 
 #[path = "packaging/commit.rs"]
 mod commit;
+#[path = "packaging/glibc.rs"]
+mod glibc;
 
 fn main() {
     commit::export();
+    glibc::avoid_new_functions();
     println!("cargo:rustc-link-arg-bins=-no-pie");
     println!("cargo:rerun-if-changed=build.rs");
 }

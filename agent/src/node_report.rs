@@ -43,8 +43,25 @@ pub struct NodeReport {
     paths: BTreeMap<String, PathKind>,
     low_disk_bytes: Option<u64>,
     is_stopping: bool,
+    public_addresses: Vec<String>,
     network: overlay::Report,
     data_path: Findings,
+}
+
+/// Returns the source addresses of the routes to the internet, if they are public. Sends no packet.
+fn public_addresses() -> Vec<String> {
+    let source = |(any, outside): (&str, &str)| {
+        let socket = std::net::UdpSocket::bind(any).ok()?;
+        socket.connect(outside).ok()?;
+        Some(socket.local_addr().ok()?.ip()).filter(|own| api::model::is_public_address(*own))
+    };
+    // Addresses for documentation, to which only a default route leads.
+    let routes = [("0.0.0.0:0", "203.0.113.254:9"), ("[::]:0", "[3fff::1]:9")];
+    routes
+        .into_iter()
+        .filter_map(source)
+        .map(|own| own.to_string())
+        .collect()
 }
 
 impl NodeReport {
@@ -99,6 +116,7 @@ impl NodeReport {
                 .collect(),
             devices: crate::cdi::Registry::read().names(),
             low_disk_bytes,
+            public_addresses: public_addresses(),
             is_stopping: volumes.retention().is_stopping.load(Ordering::Relaxed),
             network,
             data_path: Findings::default(),
@@ -133,6 +151,9 @@ impl NodeReport {
         description.devices.clone_from(&self.devices);
         description.low_disk_bytes = self.low_disk_bytes;
         description.is_stopping = self.is_stopping;
+        description
+            .public_addresses
+            .clone_from(&self.public_addresses);
         let network = &self.network;
         description.routes = network.routes.iter().map(ToString::to_string).collect();
         let taken = network.taken_ports.iter().map(|taken| TakenPort {

@@ -3,9 +3,10 @@
 use crate::overlay_view::{ViewError, task_id};
 use api::convert;
 use api::model::Route;
-use api::proto::{self, RouteBackend, RouteTable};
+use api::proto::{self, RouteBackend, RouteTable, ServedRoute};
 use overlay::proxy::{
-    self, Backend, Certificate, Challenge, Redirect, Scheme, Secret, Symptom, Timeouts,
+    self, Backend, Certificate, Challenge, Checker, Rate, Redirect, Scheme, Secret, Symptom,
+    Timeouts,
 };
 use overlay::{RouteKeys, Routes};
 use std::collections::BTreeSet;
@@ -18,25 +19,20 @@ pub fn routes(table: &RouteTable) -> Result<Option<Arc<Routes>>, ViewError> {
         return Ok(None);
     }
     let mut ports = BTreeSet::new();
-    let mut read = |service: &str, route: &proto::Route, backends: &[RouteBackend]| {
+    let mut read = |route: &proto::Route| {
         let route = Route::try_from(route.clone())?;
         ports.extend(route.node_ports());
-        Ok::<_, ViewError>(proxy::Route {
-            service: service.to_owned(),
-            backends: backends.iter().filter_map(backend).collect(),
-            ..options(route)?
-        })
+        Ok::<_, ViewError>(route)
     };
     let mut routes = Vec::new();
     for served in &table.routes {
         if let Some(route) = &served.route {
-            routes.push(read(&served.service, route, &served.backends)?);
+            routes.push(options(read(route)?, served)?);
         }
     }
-    let dashboard = table
-        .dashboard
-        .as_ref()
-        .map(|route| read("", route, &[]))
+    let dashboard = table.dashboard.as_ref();
+    let dashboard = dashboard
+        .map(|route| options(read(route)?, &ServedRoute::default()))
         .transpose()?;
     let challenges = table.challenges.iter().map(|challenge| Challenge {
         host: challenge.host.clone(),
@@ -50,15 +46,21 @@ pub fn routes(table: &RouteTable) -> Result<Option<Arc<Routes>>, ViewError> {
             routes,
             challenges: challenges.collect(),
             trusted_proxies: subnets(&table.trusted_proxies)?,
+            proxy_protocol: subnets(&table.proxy_protocol)?,
             ..proxy::Table::default()
         },
         dashboard,
     })))
 }
 
-fn options(route: Route) -> Result<proxy::Route, ViewError> {
+fn options(route: Route, served: &ServedRoute) -> Result<proxy::Route, ViewError> {
     let file = |id: Option<_>| Secret(id.as_ref().map(ToString::to_string).unwrap_or_default());
+    let backends = |all: &[RouteBackend], tls_name: Option<&String>| {
+        Vec::from_iter(all.iter().filter_map(|it| backend(it, tls_name.cloned())))
+    };
     Ok(proxy::Route {
+        service: served.service.clone(),
+        backends: backends(&served.backends, route.task_https.then_some(&route.host)),
         scheme: match route.https {
             true => Scheme::Https,
             false => Scheme::Http,
@@ -71,7 +73,10 @@ fn options(route: Route) -> Result<proxy::Route, ViewError> {
             permanent: redirect.permanent,
         }),
         sticky_cookie: route.sticky_cookie,
-        allowed: subnets(&route.allow)?,
+        allowed: subnets(match route.forward_auth {
+            Some(_) => &served.allow,
+            None => &route.allow,
+        })?,
         htpasswd: route.basic_auth.map(|secret| file(secret.payload)),
         body_bytes_max: route.body_bytes_max,
         timeouts: Timeouts {
@@ -79,11 +84,22 @@ fn options(route: Route) -> Result<proxy::Route, ViewError> {
             response_ms: route.response_ms,
             silence_ms: route.silence_ms,
         },
-        ..proxy::Route::default()
+        headers: route.headers.into_iter().collect(),
+        checker: route.forward_auth.map(|auth| Checker {
+            backends: backends(&served.checkers, None),
+            path: auth.path,
+            headers: auth.headers,
+        }),
+        rate: route.rate_limit.map(|limit| Rate {
+            interval_us: u64::from(limit.period_ms) * 1_000 / u64::from(limit.requests.max(1)),
+            burst: limit.burst,
+        }),
+        error_page: route.error_page.map(|config| file(config.payload)),
+        compress: route.compress,
     })
 }
 
-fn backend(backend: &RouteBackend) -> Option<Backend> {
+fn backend(backend: &RouteBackend, tls_name: Option<String>) -> Option<Backend> {
     Some(Backend {
         id: convert::task_id(&backend.task).ok()?.to_string(),
         address: (
@@ -92,6 +108,7 @@ fn backend(backend: &RouteBackend) -> Option<Backend> {
         )
             .into(),
         network: String::new(),
+        tls_name,
     })
 }
 
@@ -126,6 +143,8 @@ pub fn failing_route((url, symptom): &(String, Symptom)) -> proto::FailingRoute 
         Symptom::NoConnection => proto::RouteFailure::NoConnection,
         Symptom::NoResponse => proto::RouteFailure::NoResponse,
         Symptom::ServerError => proto::RouteFailure::ServerError,
+        Symptom::PlainRelay => proto::RouteFailure::PlainRelay,
+        Symptom::SelfRedirect => proto::RouteFailure::SelfRedirect,
     };
     proto::FailingRoute {
         url: url.clone(),

@@ -2,9 +2,9 @@
 
 use crate::commands::{
     alert, backup, build, ca, cluster, completions, config, container, context, dashboard, deploy,
-    dial_stdio, doctor, events, exec, image, init, join, join_token, leave, login, logout, machine,
-    man, network, node, rebalance, repository, restore, route, secret, service, stack, status,
-    unlock, unlock_key, user, volume,
+    dial_stdio, dns, doctor, events, exec, image, init, join, join_token, leave, login, logout,
+    machine, man, network, node, rebalance, repository, restore, route, secret, service, stack,
+    status, unlock, unlock_key, user, volume,
 };
 use clap::{Parser, Subcommand};
 
@@ -72,6 +72,7 @@ pub enum Command {
     Ca(ca::Args),
     Network(network::Args),
     Route(route::Args),
+    Dns(dns::Args),
     Volume(volume::Args),
     Repository(repository::Args),
     Build(build::Args),

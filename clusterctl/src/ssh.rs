@@ -1,7 +1,6 @@
 //! Connection to another machine's clusterd: runs `clusterctl dial-stdio` there with the user's `ssh`.
 
 use anyhow::{Context, Result, bail};
-use nix::sys::prctl::set_pdeathsig;
 use nix::sys::signal::{SigHandler, Signal, signal};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -157,7 +156,10 @@ impl Destination {
         unsafe {
             command.pre_exec(|| {
                 signal(Signal::SIGINT, SigHandler::SigIgn)?;
-                Ok(set_pdeathsig(Signal::SIGTERM)?)
+                // Elsewhere, ssh ends when its input does.
+                #[cfg(target_os = "linux")]
+                nix::sys::prctl::set_pdeathsig(Signal::SIGTERM)?;
+                Ok(())
             });
         }
         command

@@ -10,12 +10,14 @@
 //! ```
 //!
 //! So an address that a user gave is never replaced while the machine has it, and then only by another one of the same
-//! interface. Link-local addresses don't count: a machine assigns them to itself when no server assigns one. A new
+//! interface. Link-local addresses don't count: a machine assigns them to itself when no server assigns one. Nor do
+//! [`Extras`]. A new
 //! address is used only after it has been there for a while, since a machine may boot faster than its network. Behind
 //! 1:1 NAT, all this concerns the inner address.
 
-use crate::address::{self, Candidate, Origin, decide, listed};
-use anyhow::Result;
+use crate::address::{Candidate, Origin, decide, listed};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
@@ -24,6 +26,9 @@ use std::time::{Duration, Instant};
 const SOON: Duration = Duration::from_millis(500);
 /// Time for which another interface's address has to be there while the known one is missing.
 const LATE: Duration = Duration::from_secs(60);
+/// Time after which a second address is no step of a change of address.
+const LASTING: Duration = Duration::from_secs(30);
+const EXTRAS_MAX: usize = 256;
 
 /// Result of a check.
 #[derive(Debug, PartialEq, Eq)]
@@ -74,13 +79,50 @@ pub fn follow(
     }
 }
 
-/// Returns [`follow`]'s verdict on this machine's current addresses.
-///
-/// # Errors
-/// If the system doesn't list its addresses.
-pub fn follow_now(known: Ipv4Addr, origin: &Origin, flag: Option<Ipv4Addr>) -> Result<Verdict> {
-    let (has, default) = (address::candidates()?, address::default_interface());
-    Ok(follow(known, origin, flag, &has, default.as_deref()))
+/// Further addresses that the node's interface has had for a while, such as floating ones. None replaces the node's own.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Extras {
+    /// The latest one last.
+    lasting: Vec<Ipv4Addr>,
+    #[serde(skip)]
+    new: BTreeMap<Ipv4Addr, Instant>,
+}
+
+impl Extras {
+    /// Notes the machine's addresses. Returns true if one more of them has lasted.
+    pub fn note(&mut self, known: Ipv4Addr, has: &[Candidate], now: Instant) -> bool {
+        let own = has
+            .iter()
+            .find(|c| c.addr == known)
+            .map(|c| c.interface.as_str());
+        // An alias such as `eth0:1` is part of its interface.
+        let beside = has
+            .iter()
+            .filter(|c| c.addr != known && own.is_some() && c.interface.split(':').next() == own);
+        let beside = beside
+            .map(|c| c.addr)
+            .filter(|addr| !self.lasting.contains(addr))
+            .take(EXTRAS_MAX);
+        self.new = beside
+            .map(|addr| (addr, self.new.get(&addr).copied().unwrap_or(now)))
+            .collect();
+        let count = self.lasting.len();
+        let lasted = self
+            .new
+            .iter()
+            .filter(|(_, since)| now.saturating_duration_since(**since) >= LASTING);
+        self.lasting.extend(lasted.map(|(addr, _)| addr));
+        let has_grown = self.lasting.len() > count;
+        self.lasting
+            .drain(..self.lasting.len().saturating_sub(4 * EXTRAS_MAX));
+        has_grown
+    }
+
+    /// Returns the addresses that may be the node's own. `named` are the known one and that of clusterd's option.
+    pub fn without(&self, mut has: Vec<Candidate>, named: [Option<Ipv4Addr>; 2]) -> Vec<Candidate> {
+        has.retain(|c| named.contains(&Some(c.addr)) || !self.lasting.contains(&c.addr));
+        has
+    }
 }
 
 /// Measures for how long a new address has been there.
@@ -111,6 +153,41 @@ mod tests {
     use super::*;
 
     const KNOWN: Ipv4Addr = Ipv4Addr::new(10, 1, 1, 1);
+
+    #[test]
+    fn a_floating_address_does_not_replace_the_own_one_but_a_new_lease_does() {
+        let (own, floating, lease) = (
+            at("eth0", KNOWN.octets()),
+            at("eth0", [192, 0, 2, 9]),
+            at("eth0", [10, 1, 1, 7]),
+        );
+        let (mut extras, start) = (Extras::default(), Instant::now());
+        assert!(!extras.note(KNOWN, &[own.clone(), floating.clone()], start));
+        assert!(extras.note(
+            KNOWN,
+            &[own, floating.clone(), lease.clone()],
+            start + LASTING
+        ));
+        let stored: Extras =
+            serde_json::from_str(&serde_json::to_string(&extras).unwrap()).unwrap();
+        let verdict = |has| {
+            follow(
+                KNOWN,
+                &origin("eth0", false),
+                None,
+                &stored.without(has, [Some(KNOWN), None]),
+                Some("eth0"),
+            )
+        };
+        assert!(matches!(
+            verdict(vec![floating.clone()]),
+            Verdict::Unclear(_)
+        ));
+        assert_eq!(
+            verdict(vec![floating, lease.clone()]),
+            Verdict::Moved(lease, SOON)
+        );
+    }
 
     fn at(interface: &str, addr: [u8; 4]) -> Candidate {
         Candidate {

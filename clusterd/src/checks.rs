@@ -97,6 +97,7 @@ fn requirements() -> MachineFacts {
     let v2_controllers = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").ok();
     let mut facts = cgroups(&text("/proc/self/mounts"), v2_controllers.as_deref());
     facts.kernel = text("/proc/sys/kernel/osrelease").trim().to_owned();
+    facts.awaits_reboot = awaits_reboot(Path::new("/"), &text("/proc/stat"));
     if nix::unistd::geteuid().is_root() {
         let file_systems = text("/proc/filesystems");
         let has_overlayfs = file_systems
@@ -110,6 +111,27 @@ fn requirements() -> MachineFacts {
         facts.lacks_nft = !succeeds("nft", &["--version"]);
     }
     facts
+}
+
+/// Returns true if the package manager has asked for a reboot, or has installed a kernel since the boot that `stat` names.
+fn awaits_reboot(root: &Path, stat: &str) -> bool {
+    use std::os::unix::fs::MetadataExt;
+    let boot = stat
+        .lines()
+        .find_map(|line| line.strip_prefix("btime ")?.parse().ok());
+    let files = std::fs::read_dir(root.join("boot"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut kernels =
+        files.filter(|file| file.file_name().to_string_lossy().starts_with("vmlinuz"));
+    ["run/reboot-required", "run/reboot-needed"]
+        .iter()
+        .any(|flag| root.join(flag).exists())
+        || kernels.any(|file| {
+            file.metadata()
+                .is_ok_and(|it| it.ctime() > boot.unwrap_or(i64::MAX))
+        })
 }
 
 fn modprobe(module: &str) -> bool {
@@ -212,6 +234,19 @@ fn used_ports(ports: &Ports) -> Vec<UsedPort> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_kernel_that_is_newer_than_the_boot_awaits_a_reboot() {
+        let (root, late) = (tempfile::tempdir().unwrap(), "cpu 1\nbtime 99999999999\n");
+        let add = |folder: &str, name: &str| {
+            std::fs::create_dir(root.path().join(folder)).unwrap();
+            std::fs::write(root.path().join(folder).join(name), "").unwrap();
+        };
+        add("boot", "vmlinuz-6.1");
+        assert!(awaits_reboot(root.path(), "btime 1") && !awaits_reboot(root.path(), late));
+        add("run", "reboot-required");
+        assert!(awaits_reboot(root.path(), late));
+    }
 
     #[test]
     fn all_cgroup_versions_are_recognised() {

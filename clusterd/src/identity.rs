@@ -226,11 +226,11 @@ impl Identity {
 
     /// Returns the identity with another address. A manager's own entry in its list of managers changes, too.
     #[must_use]
-    pub fn moved(&self, to: Place) -> Self {
+    pub fn moved(&self, to: Place, port: u16) -> Self {
         let mut next = self.clone();
         let who = &mut next.who;
         let before = who.endpoint();
-        who.addr = to.addr;
+        (who.addr, who.port) = (to.addr, port);
         who.addr_origin = to.origin;
         let local = who.local_addr();
         if let Some(listen) = &mut who.listen_addr
@@ -391,8 +391,8 @@ mod tests {
             interface: "eth0".into(),
             addr: Ipv4Addr::new(10, 9, 9, 9),
         };
-        let now = before.moved(Place::new(at, true)).who;
-        assert_eq!(now.managers, ["10.0.0.2:2377", "10.9.9.9:2377"]);
+        let now = before.moved(Place::new(at, true), 2400).who;
+        assert_eq!(now.managers, ["10.0.0.2:2377", "10.9.9.9:2400"]);
         assert_eq!(now.addr_origin.interface.as_deref(), Some("eth0"));
     }
 
@@ -455,8 +455,8 @@ mod tests {
             addr: Ipv4Addr::new(172, 31, 0, last),
         };
         let outer = Ipv4Addr::new(203, 0, 113, 1);
-        let before = identity().moved(Place::behind_nat(outer, at(1)));
-        let who = before.moved(before.who.place_at(at(2))).who;
+        let before = identity().moved(Place::behind_nat(outer, at(1)), 2377);
+        let who = before.moved(before.who.place_at(at(2)), 2377).who;
         assert_eq!((who.addr, who.local_addr()), (outer, at(2).addr));
     }
 }

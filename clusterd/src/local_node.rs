@@ -16,6 +16,8 @@ use tokio::sync::{mpsc, watch};
 /// This machine. The node's daemon creates it once; a membership, its agent and its manager work with it.
 pub struct LocalNode {
     pub paths: Paths,
+    /// Socket for clusterctl.
+    pub socket: std::path::PathBuf,
     /// Keys that encrypt a manager's state and private key on disk.
     pub key_store: KeyStore,
     pub hostname: String,
@@ -65,6 +67,7 @@ impl LocalNode {
             dialer,
             instance: self.boot_id()?,
             pace: Pace::default(),
+            socket: self.socket.clone(),
         })
     }
 

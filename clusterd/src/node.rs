@@ -52,6 +52,8 @@ pub struct Node {
     waiting: Mutex<Option<DisconnectedAgent>>,
     /// Reason that this machine has no address at which other nodes reach it.
     address_problem: watch::Sender<Option<String>>,
+    /// Read from its file when it is first needed.
+    extras: std::sync::Mutex<Option<crate::address_tracker::Extras>>,
     /// Addresses that managers tell this machine to use.
     moves: Mutex<mpsc::Receiver<Ipv4Addr>>,
 }
@@ -78,6 +80,7 @@ impl Node {
             hostname: docker.hostname.clone(),
             generic_resources: cli.node_generic_resource.clone(),
             keeps_history: !cli.no_history,
+            socket: cli.socket(),
             images: docker.fetcher.clone(),
             engine: docker.engine.clone(),
             dashboard: dashboard::Dashboard::new(docker.daemon.clone()),
@@ -94,6 +97,7 @@ impl Node {
             shown: watch::channel(None).0,
             waiting: Mutex::default(),
             address_problem: watch::channel(None).0,
+            extras: std::sync::Mutex::default(),
             moves: Mutex::new(moves),
         }
     }

@@ -1,4 +1,4 @@
-//! HTTP clients for servers outside the cluster: CAs, and receivers of alerts.
+//! HTTP clients for servers outside the cluster: CAs, providers of DNS, and receivers of alerts.
 
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder};
@@ -23,4 +23,19 @@ pub fn builder(host: &str, roots: RootCertStore) -> Result<ClientBuilder, rustls
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     let is_own = host == "localhost" || address.is_ok_and(|address| address.is_loopback());
     Ok(if is_own { builder.no_proxy() } else { builder })
+}
+
+/// Reads a response's body. Returns `None` for one that is too large.
+pub async fn body(
+    response: &mut reqwest::Response,
+    bytes_max: usize,
+) -> reqwest::Result<Option<Vec<u8>>> {
+    let mut all = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        if all.len() + chunk.len() > bytes_max {
+            return Ok(None);
+        }
+        all.extend_from_slice(&chunk);
+    }
+    Ok(Some(all))
 }

@@ -18,6 +18,7 @@ mod certificates;
 mod control;
 pub mod decisions;
 mod dispatch;
+mod dns;
 mod events;
 mod fence;
 pub mod findings;
@@ -41,6 +42,7 @@ pub mod recovery;
 mod refusal;
 mod role_reconciler;
 mod scheduling_loop;
+mod sources;
 #[cfg(test)]
 mod testing;
 mod upstream;

@@ -69,6 +69,8 @@ pub struct ManagerConfig {
     /// Number of this machine's boot. If it is empty, copies of this machine aren't detected.
     pub instance: Bytes,
     pub pace: Pace,
+    /// The daemon's socket, through which the leader deploys the sources of stacks.
+    pub socket: PathBuf,
 }
 
 /// Raft's intervals, milliseconds.
@@ -228,6 +230,7 @@ impl Manager {
             ca_pem,
             dialer,
             instance,
+            socket,
             ..
         } = config;
         let (stop, tasks) = (CancellationToken::new(), TaskTracker::new());
@@ -254,6 +257,8 @@ impl Manager {
             passes: Default::default(),
             backups: Default::default(),
             scratch: dir.with_extension("scratch"),
+            sources: dir.join("sources"),
+            socket,
             tasks: tasks.clone(),
             stop: stop.clone(),
         });

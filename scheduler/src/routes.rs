@@ -35,15 +35,10 @@ pub fn is_manager(node: &Node) -> bool {
 #[must_use]
 pub fn networks(state: &State) -> BTreeSet<NetworkId> {
     let mut ids = BTreeSet::new();
-    for service in state.routed_services() {
-        if service
-            .spec
-            .routes
-            .iter()
-            .all(|route| route.redirect.is_some())
-        {
-            continue;
-        }
+    let routed = state
+        .routed_services()
+        .filter(|it| it.spec.routes.iter().any(|route| route.redirect.is_none()));
+    for service in routed.chain(state.checkers()) {
         let earlier = state.tasks_of_service(service.id).filter(|task| {
             task.template_revision != service.template_revision && !task.status.state.is_ended()
         });

@@ -14,6 +14,7 @@
 pub mod bench;
 pub mod blackbox;
 pub mod failovers;
+pub mod git;
 pub mod lab;
 pub mod machines;
 pub mod operate;
@@ -23,6 +24,7 @@ pub mod requests;
 pub mod run;
 pub mod s3;
 pub mod scale;
+pub mod server;
 pub mod wait;
 pub mod web;
 

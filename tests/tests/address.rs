@@ -303,3 +303,30 @@ fn a_node_uses_the_address_that_the_user_sets() {
 fn a_worker_is_reachable_after_a_change_of_address() {
     on_a_lab(2, 1, a_worker_moves);
 }
+
+#[test]
+fn nodes_follow_a_new_port_of_their_listen_address() {
+    let lab = Lab::builder().nodes(3).managers(3).up().expect("a lab");
+    let scenario = || {
+        let mut daemons = Vec::new();
+        for (number, other) in [(3, 1), (1, 2), (2, 3)] {
+            let (node, other) = (lab.node(number), crate::shell::Shell(lab.node(other)));
+            node.stop()?;
+            let command = node.command(["clusterd", "--listen-addr", "0.0.0.0:2400"])?;
+            daemons.push(cluster_tests::server::Server::start(
+                command,
+                &node.log_path()?,
+            )?);
+            other.prints_soon(
+                &format!("c node inspect node{number} | tr -d ' '"),
+                "\"port\":2400",
+            )?;
+            other.prints_soon(
+                &format!("c image ls --node node{number} && c node ls | grep -c Reachable"),
+                "2",
+            )?;
+        }
+        lab.wait_ready()
+    };
+    lab.passes(scenario());
+}

@@ -20,6 +20,8 @@ pub struct Options {
     pub contexts: BTreeMap<String, NamedContext>,
     /// Identifies the client's project. With it, the node keeps the received files for the next build.
     pub project: Option<String>,
+    /// Builds with different scopes share no cache mounts, and no results of steps.
+    pub scope: String,
 }
 
 /// Name of the client's folder with the Dockerfile.

@@ -87,7 +87,10 @@ fn select(mut records: Vec<Record>, request: &ProxyLogRequest) -> ProxyLog {
 
 fn matches(record: &Record, target: &str) -> bool {
     let host = record.route.split('/').nth(2).unwrap_or_default();
-    target.is_empty() || [record.route.as_str(), host, &record.service].contains(&target)
+    let asked = record.host.split(':').next().unwrap_or_default();
+    target.is_empty()
+        || asked.eq_ignore_ascii_case(target)
+        || [record.route.as_str(), host, &record.service].contains(&target)
 }
 
 fn request_of(record: Record) -> RouteRequest {

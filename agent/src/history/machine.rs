@@ -105,6 +105,32 @@ fn column(row: &str, index: usize) -> u64 {
     word.and_then(|word| word.parse().ok()).unwrap_or(0)
 }
 
+/// Returns the writable file systems on disks, each with the first folder at which it is mounted.
+pub(super) fn disks() -> Vec<api::proto::Disk> {
+    const DISKS_MAX: usize = 32;
+    let (mounts, mut seen) = (text("/proc/self/mounts"), std::collections::BTreeSet::new());
+    let disks = mounts.lines().filter_map(|line| {
+        let [device, path, kind, options, ..] = Vec::from_iter(line.split(' '))[..] else {
+            return None;
+        };
+        let is_disk = path == "/" || device.starts_with("/dev/") || kind == "zfs";
+        let path = path.replace("\\040", " ");
+        (is_disk
+            && options.starts_with("rw")
+            && std::path::Path::new(&path).is_dir()
+            && seen.insert(device))
+        .then_some(())?;
+        let stat = nix::sys::statvfs::statvfs(&*path).ok()?;
+        let bytes = |blocks: u64| stat.fragment_size().saturating_mul(blocks);
+        Some(api::proto::Disk {
+            size_bytes: bytes(stat.blocks()),
+            free_bytes: bytes(stat.blocks_available()),
+            path,
+        })
+    });
+    disks.take(DISKS_MAX).collect()
+}
+
 fn text(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }

@@ -103,11 +103,17 @@ impl History {
         let query = Query::new(key, &request, rpc::now())
             .ok_or_else(|| Status::invalid_argument("the times of the history are out of range"))?;
         let store = self.store.clone();
-        let points = tokio::task::spawn_blocking(move || lock(&store).points(&query));
-        let points = points
-            .await
-            .map_err(|error| Status::internal(error.to_string()))?;
-        Ok(AgentHistory { points })
+        let read = tokio::task::spawn_blocking(move || {
+            let points = lock(&store).points(&query);
+            let disks = if key == NODE {
+                machine::disks()
+            } else {
+                Vec::new()
+            };
+            AgentHistory { points, disks }
+        });
+        read.await
+            .map_err(|error| Status::internal(error.to_string()))
     }
 }
 

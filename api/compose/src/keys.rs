@@ -99,7 +99,18 @@ pub(super) const ROUTE: Keys = Keys::new(&[
     "idle_timeout",
     "certificate",
     "key",
+    "headers",
+    "hsts",
+    "forward_auth",
+    "rate_limit",
+    "error_page",
+    "compress",
+    "task_https",
 ]);
+
+pub(super) const FORWARD_AUTH: Keys = Keys::new(&["url", "headers"]);
+
+pub(super) const RATE_LIMIT: Keys = Keys::new(&["rate", "burst"]);
 
 pub(super) const REDIRECT: Keys = Keys::new(&["to", "permanent"]);
 

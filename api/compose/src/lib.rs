@@ -109,6 +109,16 @@ pub fn variable(input: &Input<'_>, name: &str) -> Option<String> {
     variables(&mut Loader::new(input, &mut report)).get(name)
 }
 
+/// Returns the variables of the env files.
+///
+/// # Errors
+/// Returns all errors of these files.
+pub fn env_files(input: &Input<'_>) -> Result<BTreeMap<String, String>, Vec<ComposeError>> {
+    let mut report = Report::new();
+    let files = variables(&mut Loader::new(input, &mut report)).files;
+    report.finish().map(|_| files)
+}
+
 /// Returns the stack name that the caller's environment (`COMPOSE_PROJECT_NAME`) or the files (`name:`) set. Ignores errors,
 /// which [`read`] reports.
 #[must_use]

@@ -15,6 +15,8 @@ impl From<&Record> for proto::Record {
             RecordBody::Account(body) => Body::Account((&**body).into()),
             RecordBody::Alert(body) => Body::Alert((&**body).into()),
             RecordBody::Release(body) => Body::Release((&**body).into()),
+            RecordBody::DnsZone(body) => Body::DnsZone((&**body).into()),
+            RecordBody::StackSource(body) => Body::StackSource((&**body).into()),
         };
         Self {
             name: record.name.clone(),
@@ -37,6 +39,8 @@ impl TryFrom<proto::Record> for Record {
             Some(Body::Account(body)) => RecordBody::Account(Box::new(body.try_into()?)),
             Some(Body::Alert(body)) => RecordBody::Alert(Box::new(body.try_into()?)),
             Some(Body::Release(body)) => RecordBody::Release(Box::new(body.try_into()?)),
+            Some(Body::DnsZone(body)) => RecordBody::DnsZone(Box::new(body.try_into()?)),
+            Some(Body::StackSource(body)) => RecordBody::StackSource(Box::new(body.try_into()?)),
             None => return Err(ConvertError::new("Record", "body", Problem::Absent)),
         };
         Ok(Self {

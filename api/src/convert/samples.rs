@@ -99,6 +99,8 @@ samples! {
         s().prop_map(Self::RouteSettings),
         s().prop_map(Self::Certificate),
         s().prop_map(Self::Issuer),
+        s().prop_map(Self::DnsZone),
+        s().prop_map(Self::StackSource),
         s().prop_map(Self::Account),
         s().prop_map(Self::Alert),
         s().prop_map(Self::Release),

@@ -53,8 +53,8 @@ fn not_ready(node: &NodeTrouble, now: Timestamp) -> Option<Finding> {
             status.message
         ),
         format!(
-            "check clusterd there, or, if the node is lost for good, run `clusterctl node rm {}`",
-            node.hostname
+            "check clusterd there, or, if the node is lost for good, run `clusterctl machine replace {name} NEW` or `clusterctl node rm --force {name}`",
+            name = node.hostname
         ),
     ))
 }

@@ -32,13 +32,15 @@ pub struct Certificate {
     pub is_forced: bool,
     /// The CA has issued the certificate after a failed probe, so a failed probe doesn't delay its renewal.
     pub is_probe_misleading: bool,
+    /// Wildcard whose certificate the host uses, because a challenge for the host itself would hide it in DNS; empty for none.
+    pub wildcard: String,
 }
 
 impl Certificate {
     /// Returns the token and the answer of each HTTP-01 challenge that all nodes have to answer now.
     #[must_use]
     pub fn challenges(&self) -> Vec<(String, String)> {
-        let attempts = self.attempt.iter();
+        let attempts = self.attempt.iter().filter(|it| it.dns_name.is_empty());
         attempts
             .map(|attempt| (attempt.token.clone(), attempt.answer.clone()))
             .collect()
@@ -52,7 +54,7 @@ pub struct CertificateAttempt {
     pub directory: String,
     /// Token of the challenge: first that of the leader's probe, then the CA's.
     pub token: String,
-    /// Body of the response to the challenge.
+    /// Body of the response to the challenge, or the value of its TXT record.
     pub answer: String,
     /// URL of the order; empty during the probe.
     pub order_url: String,
@@ -60,6 +62,10 @@ pub struct CertificateAttempt {
     pub key_pem: Confidential,
     /// Reason why the probe before the order has failed; empty if it has passed.
     pub probe_problem: String,
+    /// Name of the TXT record; empty for HTTP-01.
+    pub dns_name: String,
+    /// Only some addresses of the name have answered the probe, so the next order may have more luck.
+    pub is_partly_silent: bool,
 }
 
 /// Failure of an order or of an account, and its backoff.
@@ -111,4 +117,9 @@ pub struct Issuer {
     pub ordered_at: Vec<Timestamp>,
     /// Latest failure to create or update the account.
     pub failure: Option<AcmeFailure>,
+    /// Id of the external account that the CA binds a new account to; empty for none.
+    pub external_id: String,
+    /// Its key in Base64.
+    #[proto(default)]
+    pub external_key: Confidential,
 }

@@ -236,6 +236,9 @@ pub enum SubjectKind {
     Route,
     Alert,
     Repository,
+    /// A zone of DNS.
+    Zone,
+    Stack,
     /// A type of a later release.
     #[default]
     #[serde(other)]
@@ -255,6 +258,8 @@ impl SubjectKind {
             Self::Route => "route",
             Self::Alert => "alert",
             Self::Repository => "repository",
+            Self::Zone => "zone",
+            Self::Stack => "stack",
             Self::Other => "other",
         }
     }
@@ -333,6 +338,12 @@ pub enum FindingKind {
     Failover,
     /// The restore of a volume waits or has failed.
     Restore,
+    /// The records of a name can't be changed, or don't lead to the nodes that work.
+    Dns,
+    /// A stack's repository can't be read, or its newest commit has failed.
+    Source,
+    /// A machine has updates that need a reboot.
+    Reboot,
     MixedVersions,
     /// Further findings were left out, to limit their number.
     Omitted,
@@ -386,6 +397,9 @@ impl FindingKind {
             Self::Standby => "standby",
             Self::Failover => "failover",
             Self::Restore => "restore",
+            Self::Dns => "dns",
+            Self::Source => "source",
+            Self::Reboot => "reboot",
             Self::MixedVersions => "mixed_versions",
             Self::Omitted => "omitted",
             Self::NotChecked => "not_checked",

@@ -56,6 +56,9 @@ pub struct NodeSpec {
     /// Name that a client of Docker's API gave the node. It has no effect.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// Addresses for DNS, in place of those that the node finds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_addresses: Vec<String>,
 }
 
 /// Role of a node.
@@ -147,6 +150,9 @@ pub struct NodeDescription {
     /// The daemon is ending in an orderly way, or has done so. The node's volumes then don't fail over by themselves.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_stopping: bool,
+    /// Addresses of the internet from which the node sends, at most one of each family.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub public_addresses: Vec<String>,
     /// Public key of the node's encrypted link to the others, in base64; empty if the node can't encrypt.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub encryption_key: String,

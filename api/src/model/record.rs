@@ -1,6 +1,8 @@
 //! Records: small objects that have a name and are replaced as a whole. They share one table.
 
-use super::{Account, Alert, Certificate, Issuer, Meta, Release, RouteSettings};
+use super::{
+    Account, Alert, Certificate, DnsZone, Issuer, Meta, Release, RouteSettings, StackSource,
+};
 use crate::wire::Proto;
 
 /// A record. All need [`LEVEL_0_2`](super::LEVEL_0_2).
@@ -44,6 +46,8 @@ pub enum RecordKind {
     Account,
     Alert,
     Release,
+    DnsZone,
+    StackSource,
 }
 
 impl RecordKind {
@@ -57,6 +61,8 @@ impl RecordKind {
             Self::Account => "user",
             Self::Alert => "alert",
             Self::Release => "release",
+            Self::DnsZone => "zone",
+            Self::StackSource => "source",
         }
     }
 }
@@ -108,4 +114,13 @@ macro_rules! contents {
     };
 }
 
-contents!(RouteSettings, Certificate, Issuer, Account, Alert, Release);
+contents!(
+    RouteSettings,
+    Certificate,
+    Issuer,
+    Account,
+    Alert,
+    Release,
+    DnsZone,
+    StackSource
+);

@@ -37,6 +37,8 @@ pub struct Release {
     pub notices: BTreeSet<u64>,
     /// The result stays, whatever its tasks do: the deploy has found that a route doesn't answer.
     pub is_final: bool,
+    /// Commit that the stack's source has deployed; empty for a user's deploy.
+    pub commit: String,
 }
 
 /// Outcome of a [`Release`].

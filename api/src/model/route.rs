@@ -7,6 +7,7 @@ pub use check::{ROUTE_SUBNETS_MAX, RouteProblem};
 use super::{Constraint, NodeId, PayloadId, PayloadKey, PayloadKind, TaskId};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::ops::Not;
 
 /// Maximum number of routes in a cluster.
@@ -80,6 +81,45 @@ pub struct Route {
     /// Key of `certificate`; absent if that secret contains it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<RouteSecret>,
+    /// Headers that are set in each response. An empty value removes one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
+    /// Service that is asked about each request first.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub forward_auth: Option<ForwardAuth>,
+    /// Limit for each client, at each node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_limit: Option<RateLimit>,
+    /// Config with the HTML that browsers get when no task answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_page: Option<RouteSecret>,
+    /// Compresses text in responses.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub compress: bool,
+    /// The tasks speak HTTPS on `port`.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub task_https: bool,
+}
+
+/// A service that admits or refuses the requests of a route.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct ForwardAuth {
+    /// Name of a service of the same stack, or a full name.
+    pub service: String,
+    pub port: u16,
+    /// Path and query of the question.
+    pub path: String,
+    /// Headers of its answer that the route's tasks get.
+    pub headers: Vec<String>,
+}
+
+/// A number of requests in a period.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct RateLimit {
+    pub requests: u32,
+    pub period_ms: u32,
+    /// Requests that a client may send at once.
+    pub burst: u32,
 }
 
 impl Route {
@@ -99,15 +139,40 @@ impl Route {
         }
     }
 
-    /// Returns the secrets that the route uses.
+    /// Returns the key of the first option that needs [`LEVEL_0_3`](super::LEVEL_0_3).
+    #[must_use]
+    pub fn option_of_0_3(&self) -> Option<&'static str> {
+        [
+            (!self.headers.is_empty(), "headers"),
+            (self.forward_auth.is_some(), "forward_auth"),
+            (self.rate_limit.is_some(), "rate_limit"),
+            (self.error_page.is_some(), "error_page"),
+            (self.compress, "compress"),
+            (self.task_https, "task_https"),
+        ]
+        .into_iter()
+        .find_map(|(is_set, key)| is_set.then_some(key))
+    }
+
+    /// Returns the secrets and configs that the route uses.
     pub fn secrets(&self) -> impl Iterator<Item = &RouteSecret> {
-        let all = [&self.basic_auth, &self.certificate, &self.key];
+        let all = [
+            &self.basic_auth,
+            &self.certificate,
+            &self.key,
+            &self.error_page,
+        ];
         all.into_iter().flatten()
     }
 
     /// Like [`Self::secrets`], for changes.
     pub fn secrets_mut(&mut self) -> impl Iterator<Item = &mut RouteSecret> {
-        let all = [&mut self.basic_auth, &mut self.certificate, &mut self.key];
+        let all = [
+            &mut self.basic_auth,
+            &mut self.certificate,
+            &mut self.key,
+            &mut self.error_page,
+        ];
         all.into_iter().flatten()
     }
 }
@@ -135,19 +200,21 @@ pub enum RouteFailure {
     NoResponse,
     /// The response has a status from 500 on.
     ServerError,
+    /// A proxy in front passes requests for HTTPS on in plain HTTP, and gets a redirect to HTTPS.
+    PlainRelay,
+    /// The tasks redirect a URL to itself.
+    SelfRedirect,
 }
 
 /// Returns true for a host whose certificate comes from the cluster's own CA: a reserved domain, a name without a dot, or
 /// an IP address.
 #[must_use]
 pub fn is_private_host(host: &str) -> bool {
-    let is_below = |domain: &&str| {
-        let rest = host.strip_suffix(*domain);
-        rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
-    };
     !host.contains('.')
         || host.parse::<std::net::Ipv4Addr>().is_ok()
-        || PRIVATE_DOMAINS.iter().any(is_below)
+        || PRIVATE_DOMAINS
+            .iter()
+            .any(|domain| super::is_in_zone(host, domain))
 }
 
 /// Returns the id of the endpoints of a node's proxy.
@@ -165,7 +232,7 @@ pub struct RouteRedirect {
     pub permanent: bool,
 }
 
-/// A secret that a route uses. Only the proxies receive it, not the service's tasks.
+/// A secret or config that a route uses. Only the proxies receive it, not the service's tasks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
 pub struct RouteSecret {
     /// Full name of the secret.
@@ -173,6 +240,9 @@ pub struct RouteSecret {
     /// Version that the name had at the last change of the service. Set by the leader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload: Option<PayloadId>,
+    /// True for a config.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub is_config: bool,
 }
 
 impl RouteSecret {
@@ -180,7 +250,10 @@ impl RouteSecret {
     #[must_use]
     pub fn key(&self) -> PayloadKey {
         PayloadKey {
-            kind: PayloadKind::Secret,
+            kind: match self.is_config {
+                true => PayloadKind::Config,
+                false => PayloadKind::Secret,
+            },
             name: self.name.clone(),
         }
     }
@@ -197,10 +270,13 @@ pub struct RouteSettings {
     pub acme_ca_pem: String,
     /// Constraints that the nodes meet which serve routes and hold their keys.
     pub constraints: Vec<Constraint>,
-    /// Subnets whose `X-Forwarded-*` headers count, each with a prefix length.
+    /// Subnets whose `X-Forwarded-For` and `-Proto` count, each with a prefix length.
     pub trusted_proxies: Vec<String>,
     /// Route of the dashboard. Only managers serve it.
     pub dashboard: Option<Route>,
+    /// Subnets whose connections begin with a header of the PROXY protocol.
+    #[serde(default)]
+    pub proxy_protocol: Vec<String>,
 }
 
 impl RouteSettings {

@@ -1,9 +1,9 @@
 //! Queries on routes.
 
-use super::State;
+use super::{State, Stored};
 use crate::model::{
-    Network, PayloadData, Protocol, Route, RouteSecret, RouteSettings, Service, ServiceSpec,
-    TaskTemplate,
+    Certificate, DnsZone, ForwardAuth, Network, PayloadData, Protocol, Route, RouteSecret,
+    RouteSettings, Service, ServiceSpec, TaskTemplate, is_in_zone, is_private_host,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -55,7 +55,7 @@ impl State {
     }
 
     /// Returns the hosts of all `https://` routes. A host with a certificate of the user's has the route that names it; of
-    /// several, the one with the newest secret.
+    /// several, the one with the newest secret. Includes the wildcards whose certificates these hosts use.
     #[must_use]
     pub fn https_hosts(&self) -> BTreeMap<&str, Option<&Route>> {
         let created = |route: Option<&Route>| {
@@ -69,7 +69,52 @@ impl State {
                 *own = Some(route);
             }
         }
+        let automatic = hosts.iter().filter(|(_, own)| own.is_none());
+        for wildcard in Vec::from_iter(automatic.filter_map(|(host, _)| self.shared_wildcard(host)))
+        {
+            hosts.entry(wildcard).or_insert(None);
+        }
         hosts
+    }
+
+    /// Returns the wildcard whose certificate a host uses in place of an order of its own.
+    #[must_use]
+    pub fn shared_wildcard(&self, host: &str) -> Option<&str> {
+        let wildcard = &self.record::<Certificate>(host)?.content.wildcard;
+        (!wildcard.is_empty() && self.zone_of(wildcard).is_some()).then_some(wildcard)
+    }
+
+    /// Returns the innermost zone that contains a name.
+    #[must_use]
+    pub fn zone_of(&self, name: &str) -> Option<Stored<'_, DnsZone>> {
+        let zones = self.records::<DnsZone>();
+        (zones.filter(|zone| is_in_zone(name, zone.name))).max_by_key(|zone| zone.name.len())
+    }
+
+    /// Returns true if the cluster's own CA signs a host's certificate. Another CA than the default one may serve the private
+    /// names of a zone.
+    #[must_use]
+    pub fn signs_itself(&self, host: &str) -> bool {
+        let settings = self.route_settings();
+        let has_own_ca =
+            !settings.acme_email.is_empty() && settings.directory() != crate::model::LETS_ENCRYPT;
+        is_private_host(host) && !(has_own_ca && self.zone_of(host).is_some())
+    }
+
+    /// Returns the service that checks the requests for a route of `owner`.
+    #[must_use]
+    pub fn checker(&self, owner: &ServiceSpec, auth: &ForwardAuth) -> Option<&Arc<Service>> {
+        let in_stack = owner.stack.as_ref().and_then(|stack| {
+            let found = self.service_by_name(&format!("{stack}_{}", auth.service));
+            found.filter(|found| found.spec.stack == owner.stack)
+        });
+        in_stack.or_else(|| self.service_by_name(&auth.service))
+    }
+
+    /// Returns the services that check the requests of routes, once for each route.
+    pub fn checkers(&self) -> impl Iterator<Item = &Arc<Service>> {
+        let routes = self.routes();
+        routes.filter_map(|(route, owner)| self.checker(&owner?.spec, route.forward_auth.as_ref()?))
     }
 
     /// Returns the network on which proxies reach the tasks of a template: an encrypted one if there is any, and among

@@ -1,6 +1,6 @@
 //! Routes as users write them: `https://shop.example.com/api -> 8000`.
 
-use crate::model::{Route, RouteProblem, RouteRedirect};
+use crate::model::{ForwardAuth, RateLimit, Route, RouteProblem, RouteRedirect};
 use ipnet::IpNet;
 use std::net::IpAddr;
 
@@ -127,6 +127,45 @@ pub fn subnet(text: &str) -> Result<String, String> {
     }
 }
 
+/// Reads `http://SERVICE:PORT/PATH`.
+#[must_use]
+pub fn forward_auth(url: &str) -> Option<ForwardAuth> {
+    let rest = url.trim().strip_prefix("http://")?;
+    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    let (service, port) = authority.split_once(':').unwrap_or((authority, "80"));
+    let is_allowed = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
+    service.bytes().all(is_allowed).then_some(ForwardAuth {
+        service: service.into(),
+        port: port.parse().ok()?,
+        path: format!("/{}", path.strip_prefix('/').unwrap_or(path)),
+        headers: Vec::new(),
+    })
+}
+
+/// Reads a rate such as `10/s` or `100/5m`. A client may send that number of requests at once.
+#[must_use]
+pub fn rate(text: &str) -> Option<RateLimit> {
+    let (requests, period) = text.split_once('/')?;
+    let (requests, period) = (requests.trim().parse().ok()?, period.trim());
+    let (count, unit) = period.split_at(period.find(|c: char| !c.is_ascii_digit())?);
+    let unit_ms: u32 = match unit {
+        "s" => 1_000,
+        "m" | "min" => 60_000,
+        "h" => 3_600_000,
+        _ => return None,
+    };
+    let count = if count.is_empty() {
+        1
+    } else {
+        count.parse().ok()?
+    };
+    Some(RateLimit {
+        requests,
+        period_ms: unit_ms.checked_mul(count)?,
+        burst: requests,
+    })
+}
+
 /// Returns a route in its short form, followed by its options with their Compose keys.
 #[must_use]
 pub fn describe(route: &Route) -> String {
@@ -139,8 +178,30 @@ pub fn describe(route: &Route) -> String {
         _ => format!("{ms}ms"),
     };
     let flag = |is_set: bool| is_set.then(|| "true".to_owned());
-    let [basic_auth, certificate, key] = [&route.basic_auth, &route.certificate, &route.key]
-        .map(|secret| secret.as_ref().map(|secret| secret.name.clone()));
+    let [basic_auth, certificate, key, error_page] = [
+        &route.basic_auth,
+        &route.certificate,
+        &route.key,
+        &route.error_page,
+    ]
+    .map(|secret| secret.as_ref().map(|secret| secret.name.clone()));
+    let headers = Vec::from_iter(
+        route
+            .headers
+            .iter()
+            .map(|(name, value)| format!("{name}={value:?}")),
+    );
+    let auth = route.forward_auth.as_ref().map(|it| {
+        let copied = it.headers.iter().map(|name| format!(" {name}"));
+        format!(
+            "http://{}:{}{}{}",
+            it.service,
+            it.port,
+            it.path,
+            copied.collect::<String>()
+        )
+    });
+    let rate = |it: RateLimit| format!("{}/{} burst {}", it.requests, time(it.period_ms), it.burst);
     let options = [
         (
             "permanent",
@@ -162,6 +223,12 @@ pub fn describe(route: &Route) -> String {
         ("idle_timeout", route.silence_ms.map(time)),
         ("certificate", certificate),
         ("key", key),
+        ("headers", (!headers.is_empty()).then(|| headers.join(" "))),
+        ("forward_auth", auth),
+        ("rate_limit", route.rate_limit.map(rate)),
+        ("error_page", error_page),
+        ("compress", flag(route.compress)),
+        ("task_https", flag(route.task_https)),
     ];
     let options = options.into_iter();
     let options = options.filter_map(|(key, value)| Some(format!(", {key}: {}", value?)));

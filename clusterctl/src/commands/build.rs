@@ -103,7 +103,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     };
     let engine = client.engine(args.node.as_deref());
     let id = tokio::select! {
-        id = send(&engine, &build, args.quiet) => id?,
+        id = send(&engine, &build, args.quiet, &[]) => id?,
         _ = tokio::signal::ctrl_c() => return Err(Interrupted("the build was cancelled".into()).into()),
     };
     match args.format.format {
@@ -112,11 +112,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     }
 }
 
-/// Builds an image on a node, prints the progress and returns the image's id.
-///
-/// # Errors
-/// If a file can't be read, or the build fails.
-pub async fn send(engine: &Engine, build: &Build, is_quiet: bool) -> Result<String> {
+fn archive(build: &Build) -> Result<context::Archive> {
     ensure!(
         build.context.is_dir(),
         "the build context {} is not a folder",
@@ -134,9 +130,33 @@ pub async fn send(engine: &Engine, build: &Build, is_quiet: bool) -> Result<Stri
     );
     // Reports a mistake before a large context is sent.
     dockerfile::parse(&dockerfile::decode(&dockerfile)).with_context(|| path.to_string())?;
-    let archive = context::Archive::new(&build.context, &build.dockerfile, dockerfile)?;
-    let request = engine
-        .request(docker_types::BuildOp::Build)
+    context::Archive::new(&build.context, &build.dockerfile, dockerfile)
+}
+
+/// Writes all files that a build would send, without their times and owners.
+///
+/// # Errors
+/// If a file can't be read.
+pub fn write_inputs(build: &Build, out: &mut dyn std::io::Write) -> Result<()> {
+    Ok(archive(build)?.write(out, tar::HeaderMode::Deterministic)?)
+}
+
+/// Builds an image on a node, prints the progress and returns the image's id. `limits` are further parameters of the request.
+///
+/// # Errors
+/// If a file can't be read, or the build fails.
+pub async fn send(
+    engine: &Engine,
+    build: &Build,
+    is_quiet: bool,
+    limits: &[(&str, &str)],
+) -> Result<String> {
+    let (archive, request) = (
+        archive(build)?,
+        engine.request(docker_types::BuildOp::Build),
+    );
+    let request = (limits.iter())
+        .fold(request, |request, (key, value)| request.query(key, value))
         .query("dockerfile", &archive.dockerfile_name)
         .query("buildargs", json!(build.args))
         .query("labels", json!(build.labels))
@@ -150,7 +170,7 @@ pub async fn send(engine: &Engine, build: &Build, is_quiet: bool) -> Result<Stri
         .query_each("extrahosts", &build.extra_hosts)
         .header("x-build-secrets", &secrets::header(&build.secrets)?)
         .header("x-registry-config", &crate::credentials::header_for_build())
-        .tar_written(move |out| archive.write(out));
+        .tar_written(move |out| archive.write(out, tar::HeaderMode::Complete));
     let results = request.send().await?.print_progress(is_quiet).await?;
     let id = results.into_iter().find_map(|result| result.id);
     id.context("the node ended the build without an image")

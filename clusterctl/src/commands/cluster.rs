@@ -158,6 +158,18 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 );
             }
             check_setting(client, request.routes.as_ref().map(|_| "routes")).await?;
+            if request
+                .routes
+                .as_ref()
+                .is_some_and(|it| it.proxy_protocol.is_some() || it.acme_eab_id.is_some())
+            {
+                super::level::require(
+                    client,
+                    api::model::LEVEL_0_3,
+                    "--proxy-protocol and --acme-eab-id",
+                )
+                .await?;
+            }
             let was_locked = match autolock {
                 Some(false) => {
                     let mut control = client.control();

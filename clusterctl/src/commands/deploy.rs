@@ -1,7 +1,8 @@
 //! `clusterctl deploy` (and `clusterctl stack deploy`)
 
 pub mod check;
-mod files;
+mod checkout;
+pub mod files;
 pub mod notices;
 pub mod plan;
 mod project;
@@ -17,6 +18,7 @@ use api::proto::{
     DeployStackReply, DeployStackRequest, ListServicesRequest, ListTasksRequest, ReleaseResult,
     ReleaseRow, ReportRoutesRequest,
 };
+use checkout::Checkout;
 use notices::Notices;
 use std::time::Duration;
 use wait::routes::Unanswered;
@@ -73,6 +75,9 @@ pub struct Args {
     // Scripts for docker pass this. Here, `pull_policy` decides how tags are resolved.
     #[arg(long, hide = true, value_name = "WHEN")]
     resolve_image: Option<String>,
+    // The leader passes this for a stack with a source, and a `CheckoutOrder` on standard input.
+    #[arg(long, hide = true, requires = "stack")]
+    checkout: bool,
     #[command(flatten)]
     timeout: wait::TimeoutArg,
     /// Name of the stack [default: the name in the Compose file, or that of its folder]
@@ -91,7 +96,7 @@ impl Args {
     /// # Errors
     /// The errors of the files.
     pub fn check(self) -> Result<u8> {
-        let stack = self.files.read(self.stack, Some("stack"))?;
+        let stack = self.files.read(self.stack, Some("stack"), None)?;
         check::show(&stack, self.format.unwrap_or_default())
     }
 }
@@ -100,9 +105,20 @@ impl Args {
 const STABLE_TIME: Duration = Duration::from_secs(1);
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let Some(stack) = args.stack.clone().filter(|_| args.checkout) else {
+        return deploy(client, args, None).await;
+    };
+    let deployed = async { deploy(client, args, Some(&Checkout::read(stack)?)).await }.await;
+    if let Err(error) = &deployed {
+        output::line(crate::exit::one_line(error))?;
+    }
+    deployed
+}
+
+async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Result<()> {
     let files::Stack {
         name, read, builds, ..
-    } = args.files.read(args.stack, None)?;
+    } = args.files.read(args.stack, None, checkout)?;
     let (mut spec, warnings) = match read {
         Ok(read) => read,
         Err(errors) => bail!(check::error_text(&errors, "; nothing was deployed")),
@@ -117,7 +133,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     args.registry_auth
         .attach(spec.services.values_mut().map(|service| &mut service.spec));
     check_level(client, &spec).await?;
-    let mut project = project::Project::read(client, &mut spec).await?;
+    let mut project = project::Project::read(client, &mut spec, checkout).await?;
     let is_built =
         |image: &String| !args.no_build && builds.iter().any(|build| build.tags.contains(image));
     let pulled = spec
@@ -149,13 +165,19 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         return plan::show(&planned.changes, args.format.unwrap_or_default());
     }
     for mut image in builds.into_iter().filter(|_| !args.no_build) {
+        if let Some(checkout) = checkout {
+            image.pull |= args.pull;
+            checkout.build(client, image, &mut spec).await?;
+            continue;
+        }
         let label = (DEPLOY_BUILD_LABEL.into(), image.tags.join(" "));
         image.labels.extend([label]);
         let names = output::join(&image.tags);
         Progress::start().print(&format!("building image {names}"));
-        let built = build::send(&client.engine(None), &image, false).await;
+        let built = build::send(&client.engine(None), &image, false, &[]).await;
         built.with_context(|| format!("can't build {names}, so nothing was deployed"))?;
     }
+    checkout.map(|it| it.refuse_mounts(&spec)).transpose()?;
     project.upload(client).await?;
     let request = DeployStackRequest {
         spec: Some((&spec).into()),
@@ -163,6 +185,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         pull,
         message: args.message.unwrap_or_default(),
         notices: notices.digests(&project.notes),
+        source_run: checkout.map_or(0, Checkout::run),
         ..DeployStackRequest::default()
     };
     let done = client.control().deploy_stack(request).await?.into_inner();

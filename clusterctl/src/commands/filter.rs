@@ -125,6 +125,7 @@ mod tests {
                 availability: Availability::Drain,
                 labels: [("disk".to_owned(), "ssd".to_owned())].into(),
                 name: String::new(),
+                public_addresses: Vec::new(),
             },
             description: NodeDescription {
                 hostname: "node1".into(),

@@ -12,6 +12,7 @@ pub mod context;
 pub mod dashboard;
 pub mod deploy;
 pub mod dial_stdio;
+pub mod dns;
 pub mod doctor;
 pub mod events;
 pub mod exec;
@@ -116,6 +117,9 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Backup(args) => return backup::run(&target()?, args).await.map(|()| 0),
         Command::Doctor(args) => return doctor::run(&target()?, cli.stale, args).await,
         Command::Deploy(args) if args.is_check() => return args.check(),
+        Command::Route(route::Args {
+            command: route::Command::Convert(args),
+        }) => return route::convert::run(args).map(|()| 0),
         Command::Stack(args) if args.is_check() => return args.check(),
         command => command,
     };
@@ -135,6 +139,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::Volume(args) => volume::run(&client, args).await?,
         Command::Repository(args) => repository::run(&client, args).await?,
         Command::Route(args) => route::run(&client, args).await?,
+        Command::Dns(args) => dns::run(&client, args).await?,
         Command::Dashboard(args) => dashboard::run(&client, args).await?,
         Command::Alert(args) => alert::run(&client, args).await?,
         Command::User(args) => user::run(&client, args).await?,

@@ -128,6 +128,9 @@ struct Update {
     /// Address at which other nodes reach the node; must be one of its own
     #[arg(long, value_name = "IP")]
     addr: Option<String>,
+    /// IPv4 and IPv6 address at which the internet reaches the node, for `clusterctl dns`; "none" lets the node find them
+    #[arg(long, value_name = "IP", value_delimiter = ',')]
+    public_addr: Vec<String>,
     /// Address of a manager, for a node that finds none; works only for this node
     #[arg(long, value_name = "HOST[:PORT]")]
     manager: Option<String>,
@@ -144,7 +147,10 @@ impl Update {
 
     /// Returns whether an option changes the node's spec.
     fn changes_spec(&self) -> bool {
-        self.availability.is_some() || !self.label_add.is_empty() || !self.label_rm.is_empty()
+        self.availability.is_some()
+            || !self.label_add.is_empty()
+            || !self.label_rm.is_empty()
+            || !self.public_addr.is_empty()
     }
 }
 
@@ -352,7 +358,9 @@ async fn run_update(client: &Client, update: Update) -> Result<()> {
         .map(|text| names::parse_label(text))
         .collect::<Result<_>>()?;
     if !update.changes_spec() {
-        bail!("nothing to change: give --availability, --label-add, --label-rm or --addr");
+        bail!(
+            "nothing to change: give --availability, --label-add, --label-rm, --public-addr or --addr"
+        );
     }
     let availability = update.availability.map(|a| match a {
         AvailabilityArg::Active => proto::Availability::Active,
@@ -362,8 +370,15 @@ async fn run_update(client: &Client, update: Update) -> Result<()> {
     if availability == Some(proto::Availability::Drain) {
         drain::announce(client, &update.node).await;
     }
+    let public = Some(update.public_addr).filter(|given| !given.is_empty());
+    if public.is_some() {
+        super::level::require(client, api::model::LEVEL_0_3, "--public-addr").await?;
+    }
     let request = UpdateNodeRequest {
         node: update.node.clone(),
+        public_addresses: public.map(|given| proto::StringList {
+            values: given.into_iter().filter(|it| it != "none").collect(),
+        }),
         availability: availability.map(i32::from),
         labels_set,
         labels_removed: update.label_rm,

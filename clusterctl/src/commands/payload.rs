@@ -213,6 +213,32 @@ pub fn read_file(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     read_up_to(std::fs::File::open(path)?, limit)
 }
 
+/// Reads a token or a key from a file or, for `-`, from standard input.
+///
+/// # Errors
+/// If it can't be read, or is too long.
+pub fn read_token(file: &Path) -> Result<proto::Confidential> {
+    const BYTES_MAX: usize = 16 << 10;
+    let read = match file == Path::new("-") {
+        true if io::IsTerminal::is_terminal(&io::stdin()) => {
+            Ok(crate::passphrase::prompt("Secret (not shown): ")?
+                .as_bytes()
+                .to_vec())
+        }
+        true => read_up_to(io::stdin().lock(), BYTES_MAX),
+        false => read_file(file, BYTES_MAX),
+    };
+    let bytes = read.with_context(|| format!("can't read {}", file.display()))?;
+    let text = String::from_utf8(bytes)
+        .ok()
+        .filter(|text| text.len() <= BYTES_MAX);
+    let text =
+        text.with_context(|| format!("{} is no text of up to {BYTES_MAX} bytes", file.display()))?;
+    Ok(proto::Confidential {
+        text: text.trim_start_matches('\u{feff}').trim().into(),
+    })
+}
+
 fn read_up_to(source: impl Read, limit: usize) -> io::Result<Vec<u8>> {
     // Allocated once: growing would leave copies of a secret in memory.
     let mut bytes = Vec::with_capacity(limit + 1);

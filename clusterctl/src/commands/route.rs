@@ -1,5 +1,6 @@
 //! `clusterctl route`
 
+pub mod convert;
 mod logs;
 mod ls;
 
@@ -24,14 +25,15 @@ A service gets a route by x-routes in its Compose file, or by --route:
 )]
 pub struct Args {
     #[command(subcommand)]
-    command: Command,
+    pub command: Command,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+pub enum Command {
     #[command(visible_alias = "list")]
     Ls(ls::Args),
     Logs(logs::Args),
+    Convert(convert::Args),
     /// Print the certificate of the CA for private names, such as *.test and *.internal
     #[command(after_help = "\
 Examples:
@@ -73,6 +75,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     match args.command {
         Command::Ls(args) => ls::run(client, args).await,
         Command::Logs(args) => logs::run(client, args).await,
+        Command::Convert(args) => convert::run(args),
         Command::Ca { format } => {
             let reply = client.control().get_route_ca(GetRouteCaRequest {}).await;
             let certificate = reply.map_err(explained)?.into_inner().cert_pem;

@@ -2,7 +2,9 @@
 
 pub mod history;
 mod labelled;
+mod link;
 mod rollback;
+mod source;
 
 use super::rows::{StackRow, convert_rows};
 use super::{Errors, deploy, logs, service, tasks, wait};
@@ -54,6 +56,9 @@ Examples:
     History(history::Args),
     Diff(history::DiffArgs),
     Rollback(rollback::Args),
+    Link(link::Args),
+    #[command(flatten)]
+    Source(source::Command),
     /// List the services in a stack
     #[command(after_help = "\
 Examples:
@@ -140,6 +145,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::History(args) => history::run(client, args).await,
         Command::Diff(args) => history::diff(client, args).await,
         Command::Rollback(args) => rollback::run(client, args).await,
+        Command::Link(args) => link::run(client, args).await,
+        Command::Source(command) => source::run(client, command).await,
         Command::Services { format, stack } => {
             check_exists(client, &stack).await?;
             let filter = ListServicesRequest {

@@ -9,9 +9,13 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 /// User name with which a helper marks a refresh token.
 const TOKEN_USER: &str = "<token>";
+
+/// Logins that replace the user's file.
+static GIVEN: OnceLock<Value> = OnceLock::new();
 
 pub struct ConfigFile {
     pub path: PathBuf,
@@ -19,8 +23,37 @@ pub struct ConfigFile {
 }
 
 impl ConfigFile {
+    /// Makes this process use the result of [`Self::export`] in place of the user's file.
+    pub fn replace_by(text: &str) {
+        GIVEN.get_or_init(
+            || json!({ "auths": serde_json::from_str::<Value>(text).unwrap_or_default()["auths"] }),
+        );
+    }
+
+    /// Returns a file that has only the logins of these registries, and needs no helper.
+    pub fn export(&self, registries: &[String]) -> Result<String> {
+        let mut auths = json!({});
+        for registry in registries.iter().map(|it| registry_at(it)) {
+            let auth = self.get(registry)?;
+            let auth = auth.with_context(|| {
+                format!("you have no login for {registry}; run `clusterctl login {registry}` first")
+            })?;
+            auths[registry] = json!({
+                "username": auth.username, "password": auth.password,
+                "identitytoken": auth.identity_token, "registrytoken": auth.registry_token,
+            });
+        }
+        Ok(json!({ "auths": auths }).to_string())
+    }
+
     /// Reads the user's file. A missing one is empty.
     pub fn read() -> Result<Self> {
+        if let Some(content) = GIVEN.get().cloned() {
+            return Ok(Self {
+                path: PathBuf::new(),
+                content,
+            });
+        }
         let chosen = std::env::var_os("DOCKER_CONFIG").filter(|dir| !dir.is_empty());
         let dir = chosen
             .map(PathBuf::from)

@@ -1,7 +1,7 @@
 //! The dashboard: pages and actions for a browser, as a client of the control API with the user's principal.
 //!
 //! ```text
-//! server ─ guard ─ router ─┬─ login
+//! server ─ guard ─ router ─┬─ login, hook
 //!                          ├─ pages ─ view
 //!                          ├─ live ─ pages, logs        each through a `Session`, which signs the calls
 //!                          └─ actions
@@ -15,6 +15,7 @@
 mod actions;
 mod fields;
 mod guard;
+mod hook;
 mod live;
 mod login;
 mod logs;

@@ -42,11 +42,10 @@ fn with_cookie(mut response: Response, cookie: String) -> Response {
     response
 }
 
-/// Returns the address that the proxy has appended. Earlier ones may come from the client.
+/// Returns the client's address, which the proxy sets itself, also behind a trusted one.
 fn client_address(headers: &HeaderMap) -> &str {
-    let line = headers.get_all("x-forwarded-for").iter().next_back();
-    let line = line.and_then(|line| line.to_str().ok()).unwrap_or_default();
-    line.rsplit(',').next().unwrap_or_default().trim()
+    let value = headers.get("x-real-ip");
+    value.and_then(|it| it.to_str().ok()).unwrap_or_default()
 }
 
 /// Returns the page to open after a login. It is always one of the dashboard.
@@ -169,10 +168,10 @@ mod tests {
     }
 
     #[test]
-    fn attempts_count_for_the_address_that_the_proxy_saw() {
+    fn attempts_count_for_the_client_and_not_for_its_balancer() {
         let mut headers = HeaderMap::new();
-        headers.append("x-forwarded-for", "192.0.2.1".parse().unwrap());
-        headers.append("x-forwarded-for", "192.0.2.2, 192.0.2.3".parse().unwrap());
+        headers.append("x-forwarded-for", "192.0.2.3, 10.0.0.1".parse().unwrap());
+        headers.append("x-real-ip", "192.0.2.3".parse().unwrap());
         assert_eq!(client_address(&headers), "192.0.2.3");
     }
 }

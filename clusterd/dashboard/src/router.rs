@@ -8,16 +8,29 @@ use crate::response::{self, Response, code_of};
 use crate::server::Site;
 use crate::session::{Credential, Session, reason};
 use crate::view::{layout, parts};
-use crate::{live, login};
+use crate::{hook, live, login};
 use http::{Method, Request, StatusCode};
 use hyper::body::Incoming;
 use std::sync::Arc;
 use tonic::{Code, Status};
 
 pub(crate) async fn answer(site: Arc<Site>, request: Request<Incoming>) -> Response {
-    let mut response = match site.entrance.refusal(request.method(), request.headers()) {
-        Some(reason) => response::text(StatusCode::FORBIDDEN, reason),
-        None => route(&site, request).await.unwrap_or_else(|status| {
+    // A webhook has a secret in place of an origin and a login.
+    let is_hook =
+        request.method() == Method::POST && matches!(site.entrance, Entrance::Published(_));
+    let hooked = request
+        .uri()
+        .path()
+        .strip_prefix("/hooks/")
+        .filter(|_| is_hook)
+        .map(str::to_owned);
+    let mut response = match (
+        hooked,
+        site.entrance.refusal(request.method(), request.headers()),
+    ) {
+        (Some(stack), _) => hook::answer(&site.dashboard, &stack, request).await,
+        (None, Some(reason)) => response::text(StatusCode::FORBIDDEN, reason),
+        (None, None) => route(&site, request).await.unwrap_or_else(|status| {
             response::html(code_of(&status), parts::error(reason(&status)))
         }),
     };

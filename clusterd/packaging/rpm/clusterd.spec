@@ -14,7 +14,7 @@ Summary: %{package_summary}
 License: Apache-2.0
 Requires: nftables, ca-certificates
 Requires(post): /usr/sbin/groupadd, coreutils
-Recommends: kmod, procps
+Recommends: git-core, kmod, procps, openssh-clients
 
 %description
 %{package_description}

@@ -1,6 +1,6 @@
 //! Removes the images that `clusterctl deploy` has built, once no release, task or container uses them.
 
-use api::model::DEPLOY_BUILD_LABEL;
+use api::model::{DEPLOY_BUILD_LABEL, SOURCE_TAG};
 use images::{ImageId, ImageInfo, Pruned, Reference, Store};
 use jiff::{SignedDuration, Timestamp};
 
@@ -36,7 +36,11 @@ fn unneeded(builds: &[Build], in_use: &[ImageId], now: Timestamp) -> Vec<ImageId
         let later = used.iter().filter(|later| later.created > build.created);
         let mut others = later.flat_map(|later| &later.built_as);
         now.duration_since(build.created) >= GRACE
-            && build.built_as.contains(name)
+            && build.built_as.iter().any(|own| {
+                own == name
+                    || name.familiar().starts_with(&format!("{}-", own.familiar()))
+                        && own.tag() == Some(SOURCE_TAG)
+            })
             && others
                 .any(|it| (it.registry(), it.repository()) == (name.registry(), name.repository()))
     };

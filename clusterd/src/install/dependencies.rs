@@ -60,7 +60,19 @@ const MANAGERS: [PackageManager; 4] = [
 /// # Errors
 /// If they can't be installed.
 pub fn install_missing() -> Result<()> {
-    let missing = missing();
+    install(&missing())?;
+    // Only stacks that follow a repository need it.
+    if !system::has("git")
+        && let Err(error) = install(&["git"])
+    {
+        report(format_args!(
+            "`clusterctl stack link` needs git on the managers: {error:#}"
+        ));
+    }
+    Ok(())
+}
+
+fn install(missing: &[&str]) -> Result<()> {
     if missing.is_empty() {
         return Ok(());
     }
@@ -87,7 +99,7 @@ pub fn install_missing() -> Result<()> {
         }
         std::thread::sleep(REFRESH_PAUSE);
     }
-    system::run(manager.program, &[manager.install, &missing].concat()).context(cure)?;
+    system::run(manager.program, &[manager.install, missing].concat()).context(cure)?;
     Ok(())
 }
 

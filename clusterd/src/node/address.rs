@@ -5,7 +5,7 @@
 
 use super::{Node, Shown};
 use crate::address::{self, Machine, Place};
-use crate::address_tracker::{Patience, Verdict, follow_now};
+use crate::address_tracker::{Extras, Patience, Verdict, follow};
 use crate::disconnected_agent::DisconnectedAgent;
 use crate::identity::{Identity, SharedIdentity, Who};
 use crate::listen;
@@ -17,8 +17,9 @@ use api::proto::ListNodesRequest;
 use api::proto::control_client::ControlClient;
 use rpc::auth::Origin;
 use rpc::proxy::control;
+use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -81,7 +82,14 @@ impl Node {
 
     /// Returns the identity with an address that this machine has, or `None` while it has none.
     fn placed(&self, identity: Identity, patience: &mut Patience) -> Result<Option<Identity>> {
-        let verdict = self.look(&identity.who);
+        let (who, verdict) = (&identity.who, self.look(&identity.who));
+        if verdict == Verdict::Stays && self.port(who) != who.port {
+            let place = Place {
+                addr: who.addr,
+                origin: who.addr_origin.clone(),
+            };
+            return self.moved(&identity, place).map(Some);
+        }
         if verdict == Verdict::Stays {
             self.set_address_problem(None);
             return Ok(Some(self.note_interface(identity)));
@@ -121,7 +129,7 @@ impl Node {
         if place.origin == who.addr_origin {
             return identity;
         }
-        let next = identity.moved(place);
+        let next = identity.moved(place, who.port);
         match next.replace(&self.local.paths.identity(), &self.local.key_store) {
             Ok(()) => next,
             Err(error) => {
@@ -132,14 +140,34 @@ impl Node {
     }
 
     pub(super) fn look(&self, who: &Who) -> Verdict {
-        match follow_now(who.local_addr(), &who.addr_origin, self.cli.advertise_addr) {
-            Ok(verdict) => verdict,
+        let has = match address::candidates() {
+            Ok(has) => has,
             // The caller that needs the address reports the problem.
             Err(error) => {
                 tracing::debug!("can't list this machine's addresses: {error:#}");
-                Verdict::Stays
+                return Verdict::Stays;
             }
+        };
+        let (known, flag) = (who.local_addr(), self.cli.advertise_addr);
+        let file = self.local.paths.state.join("extra-addresses.json");
+        let mut extras = self.extras.lock().unwrap_or_else(PoisonError::into_inner);
+        let extras = extras.get_or_insert_with(|| {
+            serde_json::from_slice(&fs::read(&file).unwrap_or_default())
+                .unwrap_or_else(|_| Extras::default())
+        });
+        if extras.note(known, &has, Instant::now())
+            && let Err(error) = fs::write(&file, serde_json::to_vec(extras).unwrap_or_default())
+        {
+            tracing::warn!(%error, "can't record this machine's further addresses");
         }
+        let has = extras.without(has, [Some(known), flag]);
+        follow(
+            known,
+            &who.addr_origin,
+            flag,
+            &has,
+            address::default_interface().as_deref(),
+        )
     }
 
     /// Sets and logs the reason that this machine has no usable address.
@@ -154,9 +182,16 @@ impl Node {
         });
     }
 
+    /// Returns the port on which the node is to listen. The user may have changed clusterd's option since the last start.
+    fn port(&self, who: &Who) -> u16 {
+        Some(who.listen_addr.unwrap_or(self.cli.listen_addr).port())
+            .filter(|port| *port != 0)
+            .unwrap_or(who.port)
+    }
+
     /// Stores another address of this node.
     fn moved(&self, identity: &Identity, place: Place) -> Result<Identity> {
-        let next = identity.moved(place);
+        let next = identity.moved(place, self.port(&identity.who));
         next.replace(&self.local.paths.identity(), &self.local.key_store)?;
         let (before, now) = (identity.who.endpoint(), next.who.endpoint());
         tracing::warn!(%before, %now, "this node has a new address");

@@ -107,7 +107,7 @@ fn generic(title: String, message: &Message, sender: &Sender) -> Request {
     })
 }
 
-/// Uses blocks of plain text, in which Slack finds no links. Only the title is in the field that may have markup.
+/// Uses blocks of plain text, in which Slack finds no links. Receivers that ignore blocks get the text in a code block.
 fn slack(title: &str, message: &Message) -> Request {
     #[derive(Serialize)]
     struct Body<'a> {
@@ -138,7 +138,7 @@ fn slack(title: &str, message: &Message) -> Request {
         },
     });
     json(&Body {
-        text: title,
+        text: &format!("{title}\n```\n{}\n```", text.replace('`', "'")),
         blocks,
     })
 }
@@ -242,7 +242,12 @@ mod tests {
         let cause = "@everyone <!channel> <https://a.test|b> ``` \r\nActions: view";
         let items = || vec![item(FindingKind::TasksMissing, cause)];
         let slack = render(AlertType::Slack, items());
-        assert_eq!(field(&slack, "/text"), "Cluster 0123456789ab: 1 fault");
+        let whole = field(&slack, "/text");
+        assert!(
+            whole.starts_with("Cluster 0123456789ab: 1 fault\n```\nFault: "),
+            "{whole}"
+        );
+        assert_eq!(whole.matches('`').count(), 6);
         assert_eq!(field(&slack, "/blocks/1/text/type"), "plain_text");
         assert!(!slack.body.unwrap().contains(['<', '>']));
         let discord = render(AlertType::Discord, items());

@@ -6,7 +6,7 @@ use super::renewal::{self, Advice};
 use super::store::{Stop, Store};
 use super::{Problem, pem, plan};
 use api::model::{Confidential, Timestamp};
-use instant_acme::{Account, CertificateIdentifier, Error, NewAccount};
+use instant_acme::{Account, CertificateIdentifier, Error, ExternalAccountKey, NewAccount};
 use rcgen::KeyPair;
 use tonic::Status;
 
@@ -21,6 +21,19 @@ pub(super) fn bad_key(error: rcgen::Error) -> Setback {
             "the cluster tries again",
         ),
     }
+}
+
+/// Decodes the key of an external account, in either alphabet of Base64.
+pub(crate) fn external_key(text: &str) -> Option<Vec<u8>> {
+    let text = text
+        .trim_start_matches('\u{feff}')
+        .trim()
+        .trim_end_matches('=');
+    let text = text.replace('+', "-").replace('/', "_");
+    data_encoding::BASE64URL_NOPAD
+        .decode(text.as_bytes())
+        .ok()
+        .filter(|key| !key.is_empty())
 }
 
 /// Reads the CA's directory, and returns the stored account.
@@ -92,10 +105,22 @@ async fn create_or_update(store: &Store<'_>) -> Result<(String, Confidential), S
         only_return_existing: false,
     };
     let builder = Account::builder_with_http(Box::new(client.clone()));
+    let external = external_key(&stored.external_key.text)
+        .map(|key| ExternalAccountKey::new(stored.external_id, &key));
+    let cure = match external {
+        Some(_) => {
+            "check `--acme-email`, `--acme-eab-id` and `--acme-eab-key` of `clusterctl cluster update`"
+        }
+        None => CHECK_EMAIL,
+    };
     let created = builder
-        .create(&request, store.settings.directory().to_owned(), None)
+        .create(
+            &request,
+            store.settings.directory().to_owned(),
+            external.as_ref(),
+        )
         .await;
-    let (account, credentials) = created.map_err(|error| client.setback(&error, CHECK_EMAIL))?;
+    let (account, credentials) = created.map_err(|error| client.setback(&error, cure))?;
     let key = KeyPair::try_from(credentials.private_key()).map_err(bad_key)?;
     Ok((account.id().to_owned(), key.serialize_pem().into()))
 }

@@ -7,6 +7,8 @@ use support::Backoff;
 
 /// Waits after the first, second and further refusals, as Let's Encrypt recommends.
 const AFTER_REFUSAL_MS: [u64; 4] = [MINUTE_MS, 10 * MINUTE_MS, 100 * MINUTE_MS, DAY_MS];
+/// Longest wait if the CA may have chosen the one address that doesn't answer. Let's Encrypt allows five failures an hour.
+const AFTER_BAD_LUCK_MS: u64 = 15 * MINUTE_MS;
 const AFTER_OBSTACLE: Backoff = Backoff::ms(10_000, 5 * MINUTE_MS);
 
 /// Effect of a failure.
@@ -113,7 +115,13 @@ pub(super) fn note(
             .min(now.plus_ms(half_ms.max(10 * MINUTE_MS)));
     }
     if matches!(setback.kind, Kind::Refusal | Kind::UnknownAccount) {
-        certificate.attempt = None;
+        if certificate
+            .attempt
+            .take()
+            .is_some_and(|it| it.is_partly_silent)
+        {
+            failure.retry_at = failure.retry_at.min(now.plus_ms(AFTER_BAD_LUCK_MS));
+        }
         let outcome = OrderOutcome {
             directory: failure.directory.clone(),
             at: now,

@@ -2,6 +2,7 @@
 
 use super::backoff::{Kind, Setback};
 use super::{DAY_MS, HOUR_MS, Problem, pem};
+use crate::http_client::body;
 use api::model::{RouteSettings, Timestamp};
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
@@ -153,21 +154,6 @@ fn roots(settings: &RouteSettings) -> Result<RootCertStore, Problem> {
     }
 }
 
-/// Reads a response's body. Returns `None` for one that is too large.
-pub(super) async fn body(
-    response: &mut reqwest::Response,
-    bytes_max: usize,
-) -> reqwest::Result<Option<Vec<u8>>> {
-    let mut all = Vec::new();
-    while let Some(chunk) = response.chunk().await? {
-        if all.len() + chunk.len() > bytes_max {
-            return Ok(None);
-        }
-        all.extend_from_slice(&chunk);
-    }
-    Ok(Some(all))
-}
-
 /// Reads seconds or a date, and returns milliseconds from now.
 pub(super) fn parse_retry_after(text: &str, now: Timestamp) -> Option<u64> {
     let wait_ms = match text.trim().parse::<u64>() {
@@ -225,7 +211,10 @@ struct DirectoryMeta {
 }
 
 /// Reads the CA's directory, and returns the URL of its terms of service.
-pub(crate) async fn terms(settings: &RouteSettings) -> Result<Option<String>, String> {
+pub(crate) async fn terms(
+    settings: &RouteSettings,
+    is_bound: bool,
+) -> Result<Option<String>, String> {
     let client = Client::new(settings).map_err(|problem| problem.to_string())?;
     let failed = |why: &str| unreachable(settings.directory(), why).to_string();
     let read = async {
@@ -242,9 +231,9 @@ pub(crate) async fn terms(settings: &RouteSettings) -> Result<Option<String>, St
     } = directory
         .ok_or_else(|| failed("the response is no ACME directory"))?
         .meta;
-    if external_account_required {
+    if external_account_required && !is_bound {
         return Err(format!(
-            "the CA at {} requires an external account binding, which the cluster doesn't support; use another CA",
+            "the CA at {} requires an external account binding; add --acme-eab-id and --acme-eab-key with the values from your account there",
             settings.directory()
         ));
     }

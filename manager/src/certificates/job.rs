@@ -63,7 +63,10 @@ impl Work for Slot {
         let is_routed = |it: &Arc<Service>| it.spec.routes.iter().any(|route| route.https);
         match event {
             Event::Service(_, old, new) => old.iter().chain(new).any(is_routed),
-            Event::Record(key, ..) => !matches!(key.kind, RecordKind::Account | RecordKind::Alert),
+            Event::Record(key, ..) => !matches!(
+                key.kind,
+                RecordKind::Account | RecordKind::Alert | RecordKind::StackSource
+            ),
             Event::Level(..) => true,
             _ => false,
         }

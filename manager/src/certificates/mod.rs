@@ -7,6 +7,8 @@
 //! due ─> probe ─> order ─> challenge on all nodes ─> validation ─> certificate ─> renewal information ─> due
 //!          └───────┴──────────────┴──────────────────────┴─> failure ─> backoff ─> due
 //! ```
+//!
+//! For a name in one of the cluster's zones, a TXT record takes the place of the probe and of the nodes' challenge.
 
 mod account;
 mod backoff;
@@ -28,6 +30,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use account::external_key;
 pub(crate) use client::terms;
 pub(crate) use job::Slot;
 pub(crate) use own::check_own;

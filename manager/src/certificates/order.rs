@@ -1,4 +1,4 @@
-//! One attempt to obtain a certificate by ACME with HTTP-01 (RFC 8555).
+//! One attempt to obtain a certificate by ACME with HTTP-01 or DNS-01 (RFC 8555).
 //!
 //! The order's URL, its key and its challenge are stored before the next step uses them, and each step follows from the
 //! order's status at the CA. So the job can be dropped at any point, and a later one continues the same order.
@@ -7,11 +7,14 @@ use super::account::{self, bad_key};
 use super::backoff::{self, Kind, Setback};
 use super::client::{self, Client};
 use super::pem::{self, Leaf};
-use super::reachability::{self, Verdict};
+use super::reachability::{self, Answer, Verdict};
 use super::store::{Stop, Store};
 use super::{Problem, limits, plan, probe, renewal, time_text};
+use crate::dns::challenge::{self, Place};
+use crate::dns::{Provider, Value};
 use crate::leader::proxies::serving_nodes;
-use api::model::{Certificate, CertificateAttempt, OrderOutcome};
+use api::model::{Certificate, CertificateAttempt, DnsChallenge, DnsZone, OrderOutcome};
+use api::state::State;
 use instant_acme::{
     Account, ChallengeStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus,
 };
@@ -68,7 +71,17 @@ async fn attempt(store: &Store<'_>, host: &str) -> Result<(), Stop> {
         }
     };
     if attempt.order_url.is_empty() {
-        attempt.probe_problem = check_name(store, host, &attempt).await?;
+        match method(&store.read(State::clone), host).await? {
+            Method::Dns(name) => attempt.dns_name = name,
+            Method::Http => check_name(store, host, &mut attempt).await?,
+            Method::Wildcard(wildcard) => {
+                let shared = store.update(host, |_, certificate, _| {
+                    (certificate.attempt, certificate.failure) = (None, None);
+                    certificate.wildcard.clone_from(&wildcard);
+                });
+                return Ok(shared.await?);
+            }
+        }
     }
     let (client, account) = account::connect(store).await?;
     let mut job = Ordering {
@@ -88,6 +101,42 @@ async fn attempt(store: &Store<'_>, host: &str) -> Result<(), Stop> {
     job.keep(chain_pem).await
 }
 
+/// Way to a host's certificate.
+enum Method {
+    Http,
+    /// A TXT record with this name.
+    Dns(String),
+    /// The order of this wildcard.
+    Wildcard(String),
+}
+
+async fn method(state: &State, host: &str) -> Result<Method, Problem> {
+    if state.records::<DnsZone>().next().is_none() {
+        return Ok(Method::Http);
+    }
+    match (challenge::place(state, host).await, host.strip_prefix("*.")) {
+        (Place::At(name), _) => Ok(Method::Dns(name)),
+        (Place::Outside, None) => Ok(Method::Http),
+        (Place::Hiding, None) => {
+            let wildcard = format!("*.{}", host.split_once('.').unwrap_or_default().1);
+            Ok(match challenge::place(state, &wildcard).await {
+                Place::At(_) => Method::Wildcard(wildcard),
+                _ => Method::Http,
+            })
+        }
+        (Place::Outside, Some(base)) => Err(Problem::new(
+            format!("_acme-challenge.{base} leads to no zone of the cluster"),
+            "add its zone with `clusterctl dns add`, or make that name a CNAME of one in a zone of `clusterctl dns ls`",
+        )),
+        (Place::Hiding, Some(base)) => Err(Problem::new(
+            format!(
+                "a challenge would hide the names below {base} from the wildcard record above it, or the zone's servers don't answer"
+            ),
+            format!("give {host} address records of its own"),
+        )),
+    }
+}
+
 async fn save(store: &Store<'_>, host: &str, attempt: &CertificateAttempt) -> Result<(), Status> {
     let saved = store.update(host, |_, certificate, _| {
         certificate.attempt = Some(attempt.clone());
@@ -96,12 +145,12 @@ async fn save(store: &Store<'_>, host: &str, attempt: &CertificateAttempt) -> Re
     saved.await
 }
 
-/// Runs the probe. Returns its problem if the order follows anyway, and else an empty text.
+/// Runs the probe, and notes its problem if the order follows anyway.
 async fn check_name(
     store: &Store<'_>,
     host: &str,
-    attempt: &CertificateAttempt,
-) -> Result<String, Stop> {
+    attempt: &mut CertificateAttempt,
+) -> Result<(), Stop> {
     probe::wait_for_nodes(store.leader, &attempt.token).await?;
     let answers = probe::ask(host, attempt).await;
     let verdict = store.read(|state| {
@@ -112,8 +161,12 @@ async fn check_name(
     });
     match verdict {
         None => Err(Status::aborted("the certificate is no longer needed").into()),
-        Some(Verdict::Order) => Ok(String::new()),
-        Some(Verdict::OrderDespite(problem)) => Ok(problem.cause),
+        Some(Verdict::Order) => Ok(()),
+        Some(Verdict::OrderDespite(problem)) => {
+            attempt.probe_problem = problem.cause;
+            attempt.is_partly_silent = answers.iter().any(|(_, answer)| *answer == Answer::Ours);
+            Ok(())
+        }
         Some(Verdict::Wait(problem)) => Err(problem.into()),
     }
 }
@@ -127,7 +180,8 @@ struct Ordering<'a> {
 
 impl Ordering<'_> {
     fn retry_command(&self) -> String {
-        format!("run `clusterctl route retry {}`", self.host)
+        let quote = if self.host.starts_with('*') { "'" } else { "" };
+        format!("run `clusterctl route retry {quote}{}{quote}`", self.host)
     }
 
     fn failed(&self, error: &Error) -> Setback {
@@ -188,14 +242,14 @@ impl Ordering<'_> {
 
     /// Takes the order to its end, and returns the chain.
     async fn finish(&mut self, mut order: Order) -> Result<String, Stop> {
-        let end = Instant::now() + ORDER_TIMEOUT;
+        let mut end = Instant::now() + ORDER_TIMEOUT;
         let (mut pauses, mut is_answered) = (POLL_PAUSES, false);
         loop {
             let status = order.state().status;
             match status {
                 OrderStatus::Pending if !is_answered => {
                     self.answer(&mut order).await?;
-                    is_answered = true;
+                    (is_answered, end) = (true, Instant::now() + ORDER_TIMEOUT);
                 }
                 OrderStatus::Pending | OrderStatus::Processing => {}
                 OrderStatus::Ready => {
@@ -230,7 +284,7 @@ impl Ordering<'_> {
         }
     }
 
-    /// Gives the challenge to all nodes, and then asks the CA to validate it.
+    /// Gives the challenge to all nodes or to the zone, and then asks the CA to validate it.
     async fn answer(&mut self, order: &mut Order) -> Result<(), Stop> {
         let mut authorizations = order.authorizations();
         let Some(authorization) = authorizations.next().await else {
@@ -240,16 +294,31 @@ impl Ordering<'_> {
         if authorization.status != instant_acme::AuthorizationStatus::Pending {
             return Ok(());
         }
-        let Some(mut challenge) = authorization.challenge(ChallengeType::Http01) else {
-            return Err(self.refused("the CA offers no HTTP-01 challenge").into());
+        let is_dns = !self.attempt.dns_name.is_empty();
+        let (kind, name) = match is_dns {
+            true => (ChallengeType::Dns01, "DNS-01"),
+            false => (ChallengeType::Http01, "HTTP-01"),
+        };
+        let Some(mut challenge) = authorization.challenge(kind) else {
+            return Err(self
+                .refused(&format!("the CA offers no {name} challenge"))
+                .into());
         };
         if challenge.token != self.attempt.token {
             self.attempt.token.clone_from(&challenge.token);
-            self.attempt.answer = challenge.key_authorization().as_str().to_owned();
+            let key = challenge.key_authorization();
+            self.attempt.answer = if is_dns {
+                key.dns_value()
+            } else {
+                key.as_str().to_owned()
+            };
             save(self.store, self.host, &self.attempt).await?;
         }
         if challenge.status == ChallengeStatus::Pending {
-            probe::wait_for_nodes(self.store.leader, &self.attempt.token).await?;
+            match is_dns {
+                true => self.publish().await?,
+                false => probe::wait_for_nodes(self.store.leader, &self.attempt.token).await?,
+            }
             match challenge.set_ready().await {
                 Ok(()) => {}
                 // Some CAs validate during the request.
@@ -259,6 +328,38 @@ impl Ordering<'_> {
                 Err(error) => return Err(self.failed(&error).into()),
             }
         }
+        Ok(())
+    }
+
+    /// Writes the TXT record, and waits for it. The zone's job removes it after the attempt.
+    async fn publish(&self) -> Result<(), Stop> {
+        let record = DnsChallenge {
+            name: self.attempt.dns_name.clone(),
+            value: self.attempt.answer.clone(),
+        };
+        let state = self.store.read(State::clone);
+        let zone = state
+            .zone_of(&record.name)
+            .ok_or_else(|| self.refused("its zone was removed"))?;
+        let list = |_: &State, zone: &mut DnsZone, _| {
+            if !zone.challenges.contains(&record) {
+                zone.challenges.push(record.clone());
+            }
+        };
+        self.store.leader.update_record(zone.name, list).await?;
+        let add = async {
+            let value = Value::Text(record.value.clone());
+            Provider::new(zone.name, zone.content)?
+                .add(&record.name, &[value], &[])
+                .await
+        };
+        add.await.map_err(|text| {
+            let (cause, cure) = text
+                .rsplit_once("; ")
+                .unwrap_or((&text, "the cluster tries again"));
+            Problem::new(format!("{} can't be written: {cause}", record.name), cure)
+        })?;
+        challenge::spread(&state, &record).await;
         Ok(())
     }
 
@@ -295,11 +396,15 @@ impl Ordering<'_> {
         let nodes = self
             .store
             .read(|state| reachability::addresses_of(&serving_nodes(state)));
-        let cure = format!(
-            "point the name's A and AAAA records to the nodes ({nodes}) or their public addresses, open port 80 in the \
-             firewall, and {}",
-            self.retry_command()
-        );
+        let cure = match self.attempt.dns_name.as_str() {
+            "" => format!(
+                "point the name's A and AAAA records to the nodes ({nodes}) or their public addresses, open port 80 in the firewall"
+            ),
+            name => {
+                format!("check that the provider of `clusterctl dns ls` serves {name} to the CA")
+            }
+        };
+        let cure = format!("{cure}, and {}", self.retry_command());
         Setback {
             kind: Kind::Refusal,
             problem: Problem::new(cause, cure),
@@ -331,7 +436,7 @@ impl Ordering<'_> {
             *certificate = Certificate {
                 directory: attempt.directory.clone(),
                 outcomes: std::mem::take(&mut certificate.outcomes),
-                is_probe_misleading: !attempt.probe_problem.is_empty(),
+                is_probe_misleading: !attempt.probe_problem.is_empty() && !attempt.is_partly_silent,
                 ..renewal::received((chain_pem.clone(), attempt.key_pem.clone()), &leaf, now)
             };
             let outcome = OrderOutcome {

@@ -2,7 +2,7 @@
 
 use super::source::Source;
 use super::{Problem, backoff, limits, private_ca};
-use api::model::{Certificate, Issuer, LEVEL_0_2, Route, Timestamp};
+use api::model::{Certificate, DnsZone, Issuer, LEVEL_0_2, Route, Timestamp};
 use api::state::{Op, State};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -91,10 +91,10 @@ pub(super) fn outlook(state: &State, host: &str, now: Timestamp) -> Outlook {
         order_at: None,
         problem: Some(Problem::new(cause, cure)),
     };
-    if host.starts_with("*.") {
+    if host.starts_with("*.") && state.records::<DnsZone>().next().is_none() {
         return blocked(
             "a CA can't validate a wildcard over HTTP",
-            "name a secret with your own certificate in the route's `certificate`, or add a route for each name",
+            "give the cluster its zone with `clusterctl dns add`, name a secret with your own certificate in the route's `certificate`, or add a route for each name",
         );
     }
     if settings.acme_email.is_empty() {
@@ -145,8 +145,8 @@ pub(super) fn plan(state: &State, now: Timestamp) -> Plan {
     let mut needs_account = false;
     for (&host, own) in &hosts {
         let certificate = certificate(state, host);
-        match Source::of(host, *own) {
-            Source::Secret(_) => {}
+        match Source::of(state, host, *own) {
+            Source::Secret(_) | Source::Wildcard(_) => {}
             Source::Cluster => {
                 // After the leader's clock was set back, the certificate is not valid yet.
                 let is_unusable = certificate.not_before > now || !private_ca::permits(state, host);

@@ -57,7 +57,8 @@ fn constraints(extra_hosts: &[String]) -> NameConstraints {
 /// Returns the root for the state's private hosts, and the operation that stores it if it is new.
 fn current(state: &State, now: Timestamp) -> Result<(Issuer, Option<Op>), rcgen::Error> {
     let hosts = state.https_hosts().into_iter();
-    let hosts = hosts.filter(|(host, own)| matches!(Source::of(host, *own), Source::Cluster));
+    let hosts =
+        hosts.filter(|(host, own)| matches!(Source::of(state, host, *own), Source::Cluster));
     let extra_hosts = hosts.map(|(host, _)| host).filter(|host| is_extra(host));
     let extra_hosts: Vec<String> = extra_hosts.map(str::to_owned).collect();
     let key = match state.record::<Issuer>(RECORD) {

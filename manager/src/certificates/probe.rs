@@ -104,11 +104,14 @@ async fn request(
     let url = format!("http://{host}/.well-known/acme-challenge/{}", attempt.token);
     let mut response = client.get(url).send().await?;
     let status = response.status().as_u16();
+    if matches!(status, 525 | 526) && response.url().scheme() == "https" {
+        return Ok(Answer::Untrusted);
+    }
     // A load balancer answers so until its health checks have found the new proxies.
     if matches!(status, 502..=504 | 520..=530) {
         return Ok(Answer::Silent(format!("a gateway returns status {status}")));
     }
-    let body = super::client::body(&mut response, BODY_BYTES_MAX).await?;
+    let body = crate::http_client::body(&mut response, BODY_BYTES_MAX).await?;
     let is_ours = body.is_some_and(|body| body.trim_ascii() == attempt.answer.as_bytes());
     Ok(match is_ours {
         true => Answer::Ours,

@@ -19,6 +19,8 @@ pub(super) enum Answer {
     Foreign(u16),
     /// No response, or one of a gateway that has no back end. The text has the reason.
     Silent(String),
+    /// A CDN has redirected to HTTPS, and accepts no certificate of the nodes there.
+    Untrusted,
 }
 
 /// Answers by address. Empty if the name doesn't resolve.
@@ -43,11 +45,23 @@ pub(super) fn judge(
         match answer {
             Answer::Ours => {}
             Answer::Foreign(status) => foreign.push(format!("{address} (status {status})")),
+            // The leader may lack IPv6, and the CA tries IPv4 after it. It tries no second address of one family.
+            Answer::Silent(_)
+                if address.is_ipv6() && answers.iter().any(|(_, it)| *it == Answer::Ours) => {}
             Answer::Silent(reason) => silent.push(format!("{address}: {reason}")),
+            Answer::Untrusted if certificate.is_forced => {}
+            Answer::Untrusted => {
+                return Verdict::Wait(Problem::new(
+                    format!(
+                        "a CDN redirects the challenge of {host} to HTTPS, and trusts no certificate of the nodes yet"
+                    ),
+                    "give the cluster the zone with `clusterctl dns add`; or use Cloudflare's mode Full until the certificate exists; \
+                     or exempt /.well-known/acme-challenge/ from the redirect; or give the route an origin certificate",
+                ));
+            }
         }
     }
-    // The leader may lack IPv6, and the CA tries another address after one that is silent.
-    if foreign.is_empty() && silent.len() < answers.len() {
+    if foreign.is_empty() && silent.is_empty() && !answers.is_empty() {
         return Verdict::Order;
     }
     let addresses: Vec<_> = answers

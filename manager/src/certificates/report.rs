@@ -23,8 +23,16 @@ struct Standing {
 
 fn standing(state: &State, host: &str, own: Option<&Route>, now: Timestamp) -> Standing {
     let certificate = plan::certificate(state, host);
-    let (source, next_order_at, mut problem) = match Source::of(host, own) {
+    let (source, next_order_at, mut problem) = match Source::of(state, host, own) {
         Source::Secret(secret) => return of_secret(state, secret, now),
+        Source::Wildcard(wildcard) => {
+            return standing(
+                state,
+                wildcard,
+                state.https_hosts().get(wildcard).copied().flatten(),
+                now,
+            );
+        }
         Source::Cluster => ("cluster", Some(certificate.renew_at.max(now)), None),
         Source::Acme => {
             let outlook = plan::outlook(state, host, now);
@@ -95,6 +103,9 @@ pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     }
     let mut found = Vec::new();
     for (host, own) in state.https_hosts() {
+        if matches!(Source::of(state, host, own), Source::Wildcard(_)) {
+            continue;
+        }
         let Standing {
             not_after, problem, ..
         } = standing(state, host, own, now);

@@ -20,8 +20,9 @@ pub(crate) fn retry(
         )));
     };
     let refused = |why: String| Refusal::first(format!("no order for {host}: {why}"));
-    match Source::of(host, own) {
+    match Source::of(state, host, own) {
         Source::Acme => {}
+        Source::Wildcard(wildcard) => return retry(state, wildcard, is_forced, now),
         Source::Cluster => {
             return Err(refused(
                 "the cluster's own CA signs and renews its certificate".into(),

@@ -1,6 +1,7 @@
 //! Selects the origin of a host's certificate. Pure.
 
-use api::model::{Route, RouteSecret, is_private_host};
+use api::model::{Route, RouteSecret};
+use api::state::State;
 
 /// Origin of a host's certificate.
 #[derive(Debug, Clone, Copy)]
@@ -8,15 +9,19 @@ pub(super) enum Source<'a> {
     Secret(&'a RouteSecret),
     Cluster,
     Acme,
+    /// The certificate of this wildcard.
+    Wildcard(&'a str),
 }
 
 impl<'a> Source<'a> {
     /// Takes an entry of [`api::state::State::https_hosts`].
-    pub fn of(host: &str, own: Option<&'a Route>) -> Self {
+    pub fn of(state: &'a State, host: &str, own: Option<&'a Route>) -> Self {
         match own.and_then(|route| route.certificate.as_ref()) {
             Some(secret) => Self::Secret(secret),
-            None if is_private_host(host) => Self::Cluster,
-            None => Self::Acme,
+            None if state.signs_itself(host) => Self::Cluster,
+            None => state
+                .shared_wildcard(host)
+                .map_or(Self::Acme, Self::Wildcard),
         }
     }
 }

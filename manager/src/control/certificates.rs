@@ -26,7 +26,9 @@ pub async fn retry(
 ) -> Result<CertificateRow, Status> {
     let host = request.host.trim_end_matches('.').to_ascii_lowercase();
     let retry = |state: &State, now: Timestamp| {
-        let mut routes = state.routes().filter(|(route, _)| route.host == host);
+        let mut routes = state.routes().filter(|(route, _)| {
+            route.host == host || state.shared_wildcard(&route.host) == Some(&host)
+        });
         let is_visible = routes
             .any(|(_, service)| control.sees(service.and_then(|it| it.spec.stack.as_deref())));
         if !is_visible {

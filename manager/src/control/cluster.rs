@@ -97,6 +97,11 @@ pub async fn update(
                 None => state.route_settings().clone(),
             };
             let mut answer = info(&cluster, &settings);
+            if let Some(change) = &request.routes
+                && let Some(account) = routes::bound_account(state, &settings, change)?
+            {
+                ops.push(state.put_record(settings.directory(), account));
+            }
             if settings != *state.route_settings() {
                 ops.push(state.put_record("", settings));
             }

@@ -10,7 +10,7 @@ use super::{Control, managers};
 use crate::dispatch::MTU_MIN;
 use crate::findings::{self, Answer, Observation, Survey};
 use crate::refusal::reason;
-use api::model::{Node, NodeState, PROBE_GROUP_MAX};
+use api::model::{Finding, Node, NodeState, PROBE_GROUP_MAX};
 use api::proto::machine_client::MachineClient;
 use api::proto::{DiagnoseRequest, Diagnosis, ExamineRequest};
 use api::state::State;
@@ -26,6 +26,7 @@ use tonic::{Code, Status};
 
 /// Timeout of a node's facts. It runs the programs of its firewall, which may wait for a lock.
 const EXAMINE_BOUND: Duration = Duration::from_secs(15);
+const RESOLVE_BOUND: Duration = Duration::from_secs(2);
 /// Maximum size of a node's reply, bytes.
 const REPLY_BYTES_MAX: usize = 64 << 10;
 /// Time that a node gets for opening its session, as right after `init` or an election.
@@ -48,7 +49,11 @@ pub async fn diagnose(control: &Control, _: DiagnoseRequest) -> Result<Diagnosis
         .map(|node| examine(control, node))
         .collect();
     let visits = stream::iter(calls).buffer_unordered(PROBE_GROUP_MAX);
-    let (mut visits, managers) = tokio::join!(visits.collect::<Vec<_>>(), managers::ask(control));
+    let (mut visits, managers, of_names) = tokio::join!(
+        visits.collect::<Vec<_>>(),
+        managers::ask(control),
+        resolve_names(control)
+    );
     visits.sort_by_key(|visit| visit.node.id);
 
     let mtus = visits.iter().map(|visit| {
@@ -83,7 +88,7 @@ pub async fn diagnose(control: &Control, _: DiagnoseRequest) -> Result<Diagnosis
     };
     let state = control.local.handle.read(State::clone);
     let survey = Survey {
-        known: super::findings::for_doctor(control, &state),
+        known: [super::findings::for_doctor(control, &state), of_names].concat(),
         state,
         examiner: control.local.id,
         stale: control.stale,
@@ -91,6 +96,20 @@ pub async fn diagnose(control: &Control, _: DiagnoseRequest) -> Result<Diagnosis
         nodes: visits.into_iter().map(complete).collect(),
     };
     Ok((&findings::judge(&survey)).into())
+}
+
+/// Returns the findings about the addresses of the routes' names.
+async fn resolve_names(control: &Control) -> Vec<Finding> {
+    let state = &control.local.handle.read(State::clone);
+    let judge = async |name: String| {
+        let found = timeout(RESOLVE_BOUND, tokio::net::lookup_host((&*name, 0)))
+            .await
+            .ok()?
+            .ok()?;
+        findings::dns::of_name(state, &name, &Vec::from_iter(found.map(|it| it.ip())))
+    };
+    let found = join_all(findings::dns::unmanaged_names(state).into_iter().map(judge)).await;
+    found.into_iter().flatten().collect()
 }
 
 /// Asks a node for its facts. A failed connection is tried twice, because the dialer's timeouts are short.

@@ -7,7 +7,9 @@ use crate::refusal::{Refusal, reason};
 use api::convert::id_bytes;
 use api::model::{Node, NodeState, Timestamp};
 use api::proto::agent_client::AgentClient;
-use api::proto::{AgentHistoryRequest, History, HistoryPoint, HistoryRequest, HistorySeries};
+use api::proto::{
+    AgentHistory, AgentHistoryRequest, History, HistoryPoint, HistoryRequest, HistorySeries,
+};
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,8 +60,9 @@ pub async fn get(control: &Control, request: HistoryRequest) -> Result<History, 
     for (node, answer) in nodes.iter().zip(answers) {
         let name = lookup::name(node);
         match answer {
-            Some(points) => history.series.push(HistorySeries {
+            Some(AgentHistory { points, disks }) => history.series.push(HistorySeries {
                 name,
+                disks,
                 points: sum(&asked, points),
             }),
             None => history.missing.push(name),
@@ -69,6 +72,7 @@ pub async fn get(control: &Control, request: HistoryRequest) -> Result<History, 
         let points = history.series.into_iter().flat_map(|series| series.points);
         history.series = vec![HistorySeries {
             name: service.spec.name.clone(),
+            disks: Vec::new(),
             points: sum(&asked, points),
         }];
     }
@@ -108,18 +112,14 @@ fn times(request: &HistoryRequest, now: Timestamp) -> Result<AgentHistoryRequest
 }
 
 /// Returns a node's points, or `None` if it is down, doesn't answer or keeps no history.
-async fn ask(
-    control: &Control,
-    node: &Node,
-    asked: &AgentHistoryRequest,
-) -> Option<Vec<HistoryPoint>> {
+async fn ask(control: &Control, node: &Node, asked: &AgentHistoryRequest) -> Option<AgentHistory> {
     if node.status.state == NodeState::Down {
         return None;
     }
     let mut client = AgentClient::new(control.local.dialer.node(&address(node), node.id));
     let answer = timeout(ANSWER_BOUND, client.read_history(asked.clone())).await;
     match answer.ok()? {
-        Ok(history) => Some(history.into_inner().points),
+        Ok(history) => Some(history.into_inner()),
         Err(status) => {
             tracing::debug!(node = %node.id, "can't read the history: {}", reason(&status));
             None

@@ -96,6 +96,34 @@ pub fn check_given_up(state: &State, node: &Node) -> Result<(), Refusal> {
     }
 }
 
+/// Returns addresses for DNS in normal form.
+fn public_addresses(state: &State, texts: &[String]) -> Result<Vec<String>, Refusal> {
+    const ADDRESSES_MAX: usize = 4;
+    if state.level() < api::model::LEVEL_0_3 {
+        return Err(Refusal::first(format!(
+            "--public-addr: {}",
+            crate::refusal::OLD_MANAGER
+        )));
+    }
+    let read = |text: &String| {
+        let address = text
+            .trim()
+            .parse::<std::net::IpAddr>()
+            .ok()
+            .map(|it| it.to_canonical());
+        let address = address.filter(|it| {
+            !it.is_unspecified() && !it.is_multicast() && texts.len() <= ADDRESSES_MAX
+        });
+        let invalid = || {
+            Refusal::invalid(format!(
+                "--public-addr {text:?}: give up to {ADDRESSES_MAX} addresses such as 203.0.113.10 or 2001:db8::10"
+            ))
+        };
+        address.map(|it| it.to_string()).ok_or_else(invalid)
+    };
+    texts.iter().map(read).collect()
+}
+
 pub async fn update(control: &Control, request: UpdateNodeRequest) -> Result<proto::Node, Status> {
     let availability = request
         .availability
@@ -117,6 +145,9 @@ pub async fn update(control: &Control, request: UpdateNodeRequest) -> Result<pro
             {
                 validate::node_name(name)?;
                 spec.name.clone_from(name);
+            }
+            if let Some(list) = &request.public_addresses {
+                spec.public_addresses = public_addresses(state, &list.values)?;
             }
             for key in &request.labels_removed {
                 if spec.labels.remove(key).is_none() {

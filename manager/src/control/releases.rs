@@ -52,6 +52,7 @@ fn row(control: &Control, stored: &Stored<'_, Release>) -> ReleaseRow {
             false => release.reason.clone(),
         },
         images: images.collect(),
+        commit: release.commit.clone(),
     }
 }
 
@@ -139,7 +140,7 @@ pub async fn rollback(
         let author = Author {
             user: actor::text(state, &control.principal).unwrap_or_default(),
             message: request.message.clone(),
-            notices: Vec::new(),
+            ..Author::default()
         };
         let planned = deploy::rollback(state, &rollback, &author, at, rand::random);
         let (mut ops, mut answer) = planned.map_err(masked)?;

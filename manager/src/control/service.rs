@@ -2,10 +2,10 @@
 
 use super::{
     Control, alerts, backup_stream, backups, ca, caller::while_admitted, certificates, cluster,
-    container_addresses, doctor, events, exec, findings, history, images, logins, logs, networks,
-    node_work, nodes, one_off, payloads, rebalance, redact, releases, repositories, restart, roles,
-    routes, scheduled_jobs, services, stack_view, stacks, status, tasks, tunnel, users, volumes,
-    worker_view,
+    container_addresses, dns, doctor, events, exec, findings, history, images, logins, logs,
+    networks, node_work, nodes, one_off, payloads, rebalance, redact, releases, repositories,
+    restart, roles, routes, scheduled_jobs, services, sources, stack_view, stacks, status, tasks,
+    tunnel, users, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
@@ -178,5 +178,14 @@ delegate! {
     list_alerts(ListAlertsRequest) -> ListAlertsReply = alerts::list,
     test_alert(AlertName) -> AlertRow = alerts::test,
     remove_alert(AlertName) -> Done = alerts::remove,
+    add_dns_zone(AddDnsZoneRequest) -> DnsZoneRow = dns::add,
+    list_dns_zones(ListDnsZonesRequest) -> ListDnsZonesReply = dns::list,
+    remove_dns_zone(DnsZoneName) -> Done = dns::remove,
+    link_stack(LinkStackRequest) -> LinkStackReply = sources::link,
+    unlink_stack(SourceName) -> Done = sources::unlink,
+    sync_stack(SyncStackRequest) -> SourceRow = sources::sync,
+    list_sources(SourceName) -> ListSourcesReply = sources::list,
+    read_source_output(SourceOutputRequest) -> SourceOutput = sources::output,
+    notify_source(NotifySourceRequest) -> SourceRow = sources::notify,
     get_history(HistoryRequest) -> History = history::get,
 }

@@ -2,9 +2,9 @@
 
 use super::deploy_images::Resolved;
 use super::services::task_ids;
-use super::{Change, Control, actor, deploy, lookup};
+use super::{Change, Control, actor, deploy, lookup, sources};
 use crate::refusal::Refusal;
-use api::model::{LEVEL_0_2, ServiceMode, StackSpec};
+use api::model::{LEVEL_0_2, ServiceMode, StackSource, StackSpec};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
     RemoveStackRequest, StackRow,
@@ -58,17 +58,29 @@ pub async fn deploy(
         .spec
         .ok_or_else(|| Status::invalid_argument("the request has no stack"))?;
     let spec = StackSpec::try_from(spec).map_err(Refusal::from)?;
+    let run = |state: &State| match request.source_run {
+        0 => Ok(None),
+        number => sources::admit(state, &spec, number).cloned().map(Some),
+    };
+    // Before any image is looked up.
+    control.read_own(run)?;
     check_ports(control, &spec).await?;
     let images = Resolved::new(control, &spec, &request.pull).await;
     control
         .change_stack(&spec.name, |state, at| {
             check_client_level(state, &spec, request.level)?;
             let pinned = images.pinned(state);
-            let author = deploy::Author {
+            let mut author = deploy::Author {
+                commit: String::new(),
                 user: actor::text(state, &control.principal).unwrap_or_default(),
                 message: request.message.clone(),
                 notices: request.notices.clone(),
             };
+            if let Some(run) = run(state)? {
+                author.user = format!("{} (Git)", run.author);
+                author.message = format!("{:.8} {}", run.commit, run.subject);
+                author.commit = run.commit;
+            }
             let plan = || deploy::plan(state, &pinned, &author, at, rand::random);
             let (ops, mut answer) = match spec.services.len() {
                 ..=SMALL => plan(),
@@ -121,6 +133,7 @@ pub async fn remove(
             Ok(Change { ops, answer })
         })
         .await
+        .inspect(|_| sources::collect(control))
 }
 
 /// Returns the change that removes a stack.
@@ -128,9 +141,18 @@ pub async fn remove(
 /// # Errors
 /// If it doesn't exist.
 pub fn removal(state: &State, name: &str) -> Result<(Vec<Op>, RemoveStackReply), Refusal> {
+    let (mut ops, mut answer) = (Vec::new(), RemoveStackReply::default());
+    if let Some(source) = state.record::<StackSource>(name) {
+        ops.push(Op::remove_record::<StackSource>(name));
+        answer
+            .removed
+            .push(format!("source {}", source.content.settings.url));
+        // No commit may have worked yet.
+        if !state.stacks().contains_key(name) {
+            return Ok((ops, answer));
+        }
+    }
     let stack = lookup::stack(state, name)?;
-    let mut ops = Vec::new();
-    let mut answer = RemoveStackReply::default();
     let services: Vec<_> = state.services_of_stack(&stack.name).collect();
     let mut tasks = services.iter().flat_map(|s| state.tasks_of_service(s.id));
     let has_ended = tasks.all(|task| task.node.is_none() || task.status.state.is_ended());

@@ -3,7 +3,8 @@
 use super::view::receives_traffic;
 use api::convert;
 use api::model::{
-    Certificate, Node, NodeId, PayloadData, RecordKind, Route, Service, Task, proxy_endpoint,
+    Certificate, ForwardAuth, Node, NodeId, PayloadData, RecordKind, Route, Service, Task,
+    proxy_endpoint,
 };
 use api::proto::{
     Assignments, Confidential, HostCertificate, RouteBackend, RouteChallenge, RouteKeys,
@@ -11,8 +12,11 @@ use api::proto::{
 };
 use api::state::{Event, State};
 use scheduler::routes::{is_manager, serves};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// A subnet in which no client is.
+const NOBODY: &str = "0.0.0.0/32";
 
 /// Routes of one kind of node. Parts that don't change stay the same objects.
 #[derive(Debug, Clone, Default)]
@@ -58,10 +62,15 @@ impl RouteTables {
 
     /// Returns true if an event may change the routes of a node.
     pub fn concerns(event: &Event, state: &State) -> bool {
-        let has_routes = |service: &Arc<Service>| !service.spec.routes.is_empty();
+        let has_routes = |service: &Arc<Service>| {
+            !service.spec.routes.is_empty() || state.checkers().any(|it| it.id == service.id)
+        };
         let is_used = || state.routes().next().is_some();
         match event {
-            Event::Service(_, old, new) => old.iter().chain(new).any(has_routes),
+            // A checker that is removed is no checker any more.
+            Event::Service(_, old, new) => {
+                old.iter().chain(new).any(has_routes) || (new.is_none() && is_used())
+            }
             Event::Task(_, old, new) => {
                 let is_ready =
                     |task: &Option<Arc<Task>>| task.as_ref().is_some_and(|task| task.is_ready());
@@ -78,7 +87,7 @@ impl RouteTables {
             }
             Event::Record(key, ..) => matches!(
                 key.kind,
-                RecordKind::RouteSettings | RecordKind::Certificate
+                RecordKind::RouteSettings | RecordKind::Certificate | RecordKind::DnsZone
             ),
             Event::Cluster(..) => is_used(),
             _ => false,
@@ -152,13 +161,22 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
         let ready: Vec<_> = tasks.filter(|task| receives_traffic(state, task)).collect();
         routes.extend(service.spec.routes.iter().map(|route| {
             let ready = ready.iter().filter(|_| route.redirect.is_none());
-            ServedRoute {
+            let mut served = ServedRoute {
                 service: service.spec.name.clone(),
-                route: Some(route.into()),
                 backends: ready
                     .filter_map(|task| backend(state, service, route, task))
                     .collect(),
+                ..ServedRoute::default()
+            };
+            let sent = served.route.insert(route.into());
+            if route.error_page.is_some() && service.spec.mode.replicas() == Some(0) {
+                sent.wait_ms = Some(0);
             }
+            if let Some(auth) = &route.forward_auth {
+                served.allow = std::mem::replace(&mut sent.allow, vec![NOBODY.into()]);
+                served.checkers = checkers(state, service, auth);
+            }
+            served
         }));
     }
     let dashboard = settings.dashboard.as_ref().filter(|_| for_managers);
@@ -177,9 +195,26 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
         routes,
         challenges: challenges.collect(),
         trusted_proxies: settings.trusted_proxies.clone(),
+        proxy_protocol: settings.proxy_protocol.clone(),
         dashboard: dashboard.map(Into::into),
         ..RouteTable::default()
     })
+}
+
+fn checkers(state: &State, owner: &Service, auth: &ForwardAuth) -> Vec<RouteBackend> {
+    let Some(service) = state.checker(&owner.spec, auth) else {
+        return Vec::new();
+    };
+    let route = Route {
+        port: auth.port,
+        ..Route::default()
+    };
+    let ready = state
+        .tasks_of_service(service.id)
+        .filter(|task| receives_traffic(state, task));
+    ready
+        .filter_map(|task| backend(state, service, &route, task))
+        .collect()
 }
 
 pub(crate) fn backend(
@@ -207,21 +242,28 @@ pub(crate) fn backend(
 }
 
 fn keys(state: &State, for_managers: bool) -> RouteKeys {
-    let dashboard = state.route_settings().dashboard.as_ref();
-    let is_shown = |host: &str| for_managers || dashboard.is_none_or(|route| route.host != host);
-    let hosts = state
-        .https_hosts()
-        .into_iter()
-        .filter(|(host, _)| is_shown(host));
-    let passwords = state.routes().filter_map(|(route, _)| {
-        let secret = route.basic_auth.as_ref()?;
-        Some((secret.payload?, state.route_secret(secret)?))
+    let all = state.https_hosts();
+    let certificate = |host: &str| certificate(state, host, *all.get(host)?);
+    let shown = state
+        .routes()
+        .filter(|(route, service)| route.https && (for_managers || service.is_some()));
+    let hosts = BTreeSet::from_iter(shown.map(|(route, _)| route.host.as_str()));
+    let certificates = hosts.into_iter().filter_map(|host| {
+        let wildcard = state
+            .shared_wildcard(host)
+            .filter(|_| all.get(host) == Some(&None));
+        let found = wildcard
+            .and_then(certificate)
+            .or_else(|| certificate(host))?;
+        Some((found.host.clone(), found))
     });
+    let files = state
+        .routes()
+        .flat_map(|(route, _)| route.basic_auth.iter().chain(&route.error_page));
+    let passwords = files.filter_map(|secret| Some((secret.payload?, state.route_secret(secret)?)));
     let passwords = BTreeMap::from_iter(passwords).into_iter();
     RouteKeys {
-        certificates: hosts
-            .filter_map(|(host, own)| certificate(state, host, own))
-            .collect(),
+        certificates: BTreeMap::from_iter(certificates).into_values().collect(),
         passwords: passwords
             .map(|(id, file)| (id.to_string(), Confidential { text: text(file) }))
             .collect(),

@@ -3,8 +3,8 @@
 use super::describe::existence;
 use super::settings;
 use api::model::{
-    Account, AccountRole, Alert, Certificate, Record, RecordContent, RecordKey, RecordKind,
-    Release, RouteSettings, Timestamp,
+    Account, AccountRole, Alert, Certificate, DnsZone, Record, RecordContent, RecordKey,
+    RecordKind, Release, RouteSettings, StackSource, Timestamp,
 };
 use api::proto::ClusterEvent;
 
@@ -28,6 +28,8 @@ pub(super) fn describe(
             let kind = content::<Alert>(new).map(|alert| alert.settings.kind.as_str());
             (action, kind.unwrap_or_default().to_owned())
         }),
+        RecordKind::DnsZone => zone(content(old), content(new)),
+        RecordKind::StackSource => source(content(old), content(new)),
         RecordKind::Issuer => None,
         RecordKind::Release => return release(content(old), content(new)?),
     };
@@ -59,6 +61,33 @@ fn release(old: Option<&Release>, new: &Release) -> Option<ClusterEvent> {
 
 /// Action and message.
 type Change = (&'static str, String);
+
+fn zone(old: Option<&DnsZone>, new: Option<&DnsZone>) -> Option<Change> {
+    match old.zip(new) {
+        None => existence(old.is_some(), new.is_some()).map(|action| (action, String::new())),
+        Some((old, new)) if old.names != new.names => {
+            Some(("updated", format!("names: {}", new.names.join(", "))))
+        }
+        Some((old, new)) => (old.wanted != new.wanted)
+            .then(|| ("updated", format!("addresses: {}", new.wanted.join(", ")))),
+    }
+}
+
+fn source(old: Option<&StackSource>, new: Option<&StackSource>) -> Option<Change> {
+    let Some((old, new)) = old.zip(new) else {
+        return existence(old.is_some(), new.is_some()).map(|action| (action, String::new()));
+    };
+    let newest = |source: &StackSource| source.runs.first().map(|run| (run.number, run.result));
+    match new.runs.first().filter(|_| newest(old) != newest(new)) {
+        Some(run) => Some((run.result.as_str(), format!("commit {}", run.title()))),
+        None if old.is_paused != new.is_paused => Some((
+            if new.is_paused { "paused" } else { "resumed" },
+            String::new(),
+        )),
+        None => ((&old.settings, &old.secrets) != (&new.settings, &new.secrets))
+            .then(|| ("updated", String::new())),
+    }
+}
 
 fn account(old: Option<&Account>, new: Option<&Account>) -> Option<Change> {
     let Some(new) = new else {

@@ -59,6 +59,7 @@ pub(super) fn routes(old: &RouteSettings, new: &RouteSettings) -> Option<Cluster
         ("acme-ca", old.acme_ca_pem != new.acme_ca_pem),
         ("route-constraint", old.constraints != new.constraints),
         ("trusted-proxy", old.trusted_proxies != new.trusted_proxies),
+        ("proxy-protocol", old.proxy_protocol != new.proxy_protocol),
         ("dashboard", old.dashboard != new.dashboard),
     ])
 }

@@ -5,6 +5,7 @@
 //! | a lost node | its other findings, those that have it as a peer, and the missing tasks of its services |
 //! | a lost volume | the missing tasks of its services |
 //! | a paused update | the missing tasks of its service |
+//! | a failed commit | the updates of its stack |
 //! | missing tasks | the failing routes of the service; the missing tasks and updates of the services that wait for it |
 
 use api::findings::has_no_node;
@@ -76,13 +77,22 @@ impl<'a> Causes<'a> {
             (_, Kind::TasksMissing | Kind::Starting) => {
                 by_peer().or_else(|| self.of_tasks(service()?))
             }
-            (_, Kind::Update) => self.awaited(service()?),
+            (_, Kind::Update) => self
+                .awaited(service()?)
+                .or_else(|| self.commit(&object.stack)),
             (SubjectKind::Route, Kind::Route) => {
                 let holder = self.state.route_holder(&object.name)?;
                 self.find(Kind::TasksMissing, &holder.spec.name)
             }
             _ => by_peer(),
         }
+    }
+
+    /// Returns the failure of the commit that a stack has got last.
+    fn commit(&self, stack: &str) -> Option<usize> {
+        let run = super::sources::failed_run(self.state.record(stack)?.content)?;
+        let is_released = self.state.releases(stack).next()?.content.commit == run.commit;
+        self.find(Kind::Source, stack).filter(|_| is_released)
     }
 
     fn of_tasks(&self, service: &Service) -> Option<usize> {

@@ -23,6 +23,15 @@ pub fn of_machine(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
     let used = facts.used_ports.iter().take(LISTED_MAX);
     found.extend(used.filter_map(|used| used_port(object, used)));
     found.extend(disk(object, facts));
+    found.extend(facts.awaits_reboot.then(|| {
+        let cure = "run `clusterctl machine reboot --if-required`";
+        object.finding(
+            api::model::Severity::Note,
+            Kind::Reboot,
+            "the machine has updates that take effect after a reboot",
+            cure,
+        )
+    }));
     found
 }
 

@@ -79,6 +79,14 @@ fn failing(state: &State, serving: &[Arc<Node>]) -> Vec<Finding> {
             ),
             RouteFailure::NoResponse => (format!("sends no valid HTTP response in time on port {port}"), logs),
             RouteFailure::ServerError => ("answers with a status of 5xx".into(), logs),
+            RouteFailure::PlainRelay => (
+                "is behind a CDN or balancer that passes HTTPS on as plain HTTP, so browsers are redirected in a loop".into(),
+                "let that connect by HTTPS (Cloudflare's mode Full), or name its addresses with `clusterctl cluster update --trusted-proxy`".into(),
+            ),
+            RouteFailure::SelfRedirect => (
+                "redirects HTTPS requests to their own URL, in a loop".into(),
+                "turn off the program's own redirect to HTTPS, or let it trust the header X-Forwarded-Proto".into(),
+            ),
         };
         peers.sort();
         let nodes = api::text::few(peers.iter().map(String::as_str));

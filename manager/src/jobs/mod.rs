@@ -6,11 +6,13 @@
 mod agenda;
 pub mod backups;
 pub(crate) mod checks;
+mod dns;
 mod failure;
 pub mod moves;
 mod progress;
 pub mod restores;
 mod runner;
+pub(crate) mod sources;
 pub(crate) mod spares;
 pub mod standbys;
 pub(crate) mod state_backups;
@@ -36,6 +38,9 @@ pub(crate) async fn run_all(leader: &Leader) {
         run::<spares::Job>(leader),
         run::<state_backups::Job>(leader),
         run::<crate::certificates::Slot>(leader),
+        run::<dns::Job>(leader),
+        run::<sources::Poll>(leader),
+        run::<sources::Deploy>(leader),
     );
 }
 

@@ -3,7 +3,7 @@
 use super::{Leader, actor};
 use crate::quorum::Quorum;
 use crate::refusal::{Refusal, propose_status};
-use api::model::Timestamp;
+use api::model::{RecordContent, Timestamp};
 use api::state::{ErrorKind, Op, State, Transaction};
 use raft_store::ProposeError;
 use rpc::auth::Principal;
@@ -49,6 +49,22 @@ impl Leader {
     pub async fn commit(&self, ops: impl Fn(&State, Timestamp) -> Vec<Op>) -> Result<(), Status> {
         let build = |state: &State, now| Ok(Change::of(ops(state, now)));
         self.change_by(None, build).await
+    }
+
+    /// Edits a record, as the cluster's own work. Writes nothing if the record is gone or stays the same.
+    pub async fn update_record<T: RecordContent + Clone + PartialEq>(
+        &self,
+        name: &str,
+        edit: impl Fn(&State, &mut T, Timestamp),
+    ) -> Result<(), Status> {
+        let op = |state: &State, now| {
+            let old = state.record::<T>(name)?.content;
+            let mut new = old.clone();
+            edit(state, &mut new, now);
+            (new != *old).then(|| state.put_record(name, new))
+        };
+        self.commit(|state, now| Vec::from_iter(op(state, now)))
+            .await
     }
 
     /// Reads the state, computes a change and proposes it, and repeats this while the state keeps changing. Changes run

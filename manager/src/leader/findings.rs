@@ -3,7 +3,9 @@
 use super::Leader;
 use crate::findings::troubles::troubles;
 use crate::findings::volumes::{self, Volumes};
-use crate::findings::{backups, causes, data_path, jobs, proxies, services, standbys};
+use crate::findings::{
+    backups, causes, data_path, dns, jobs, proxies, services, sources, standbys,
+};
 use crate::{backup, lookup};
 use api::convert;
 use api::findings::{of_status, settle};
@@ -102,6 +104,8 @@ pub fn of_workloads(leader: &Leader, state: &State, now: Timestamp) -> Vec<Findi
     found.extend(backups::findings(&data, now));
     found.extend(volumes::findings(&data));
     found.extend(proxies::findings(state));
+    found.extend(dns::findings(state));
+    found.extend(sources::findings(state));
     found.extend(crate::certificates::findings(state, now));
     found.extend(crate::alerts::findings(state, now));
     found

@@ -40,6 +40,10 @@ pub(crate) struct Leader {
     pub backups: Mutex<()>,
     /// Folder of the scratch store.
     pub scratch: PathBuf,
+    /// Folder of the sources' checkouts and output.
+    pub sources: PathBuf,
+    /// The daemon's socket for `clusterctl`.
+    pub socket: PathBuf,
     /// Tasks that continue after a call has returned, such as log streams.
     pub tasks: TaskTracker,
     pub events: Arc<EventHistory>,

@@ -1,7 +1,7 @@
 //! Calls to the nodes that serve routes.
 
 use super::{Leader, address};
-use api::model::{Node, NodeState};
+use api::model::{LEVEL_0_3, Node, NodeState};
 use api::proto::agent_client::AgentClient;
 use api::proto::{InspectProxyRequest, ProxyState};
 use api::state::State;
@@ -24,6 +24,21 @@ pub(crate) fn serving_nodes(state: &State) -> Vec<Arc<Node>> {
         .filter(|node| scheduler::routes::serves(state, node))
         .cloned()
         .collect()
+}
+
+/// Returns the reason why the options of 0.3.0 wouldn't take effect on all nodes that serve routes.
+pub(crate) fn old_release(state: &State) -> Option<String> {
+    if state.level() < LEVEL_0_3 {
+        return Some(crate::refusal::OLD_MANAGER.into());
+    }
+    let nodes = serving_nodes(state);
+    let old = nodes
+        .iter()
+        .find(|node| node.description.feature_level() < LEVEL_0_3)?;
+    Some(format!(
+        "node {} runs an earlier release, which would ignore this; upgrade clusterd there",
+        old.description.hostname
+    ))
 }
 
 /// Asks each ready node that serves routes for the state of its proxy, and whether these ports are free for it.

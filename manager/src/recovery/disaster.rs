@@ -115,7 +115,12 @@ impl Restored {
             let policies = Arc::make_mut(stack).policies.values_mut();
             policies.for_each(|policy| policy.backup = None);
         }
-        (tables.records).retain(|record| record.body.kind() != RecordKind::Alert);
+        let outward = [
+            RecordKind::Alert,
+            RecordKind::DnsZone,
+            RecordKind::StackSource,
+        ];
+        (tables.records).retain(|record| !outward.contains(&record.body.kind()));
         Ok(names)
     }
 

@@ -217,6 +217,7 @@ fn config(
         dialer: dialer.clone(),
         instance: Bytes::new(),
         pace: Pace::default(),
+        socket: dir.path().join("clusterd.sock"),
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use http::HeaderValue;
+use http::{HeaderName, HeaderValue};
 use ipnet::IpNet;
 use std::{
     collections::{BTreeMap, HashMap},
@@ -33,6 +33,7 @@ pub(crate) struct Active {
     /// By host name and token.
     challenges: HashMap<(String, String), Bytes>,
     pub trusted_proxies: Vec<IpNet>,
+    pub proxy_protocol: Vec<IpNet>,
     pub https_port: u16,
 }
 
@@ -51,6 +52,19 @@ pub(crate) struct ActiveRoute {
     pub pools: Vec<Arc<Pool>>,
     pub counters: Arc<RouteCounters>,
     pub health: Arc<Health>,
+    pub headers: Headers,
+    /// Back ends of the route's checker.
+    pub checkers: Vec<Arc<Pool>>,
+    pub error_page: Option<Bytes>,
+}
+
+/// The headers that a route's options name.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Headers {
+    /// Those of each response.
+    pub set: Vec<(HeaderName, HeaderValue)>,
+    /// Those that a checker's answer gives to the request.
+    pub copied: Vec<HeaderName>,
 }
 
 impl Active {
@@ -69,6 +83,7 @@ impl Active {
             certificates: Certificates::new(&table.certificates, &self.certificates, &mut problems),
             challenges: challenges.collect(),
             trusted_proxies: table.trusted_proxies.clone(),
+            proxy_protocol: table.proxy_protocol.clone(),
             https_port: table.https_port.unwrap_or(443),
             ..Self::default()
         };
@@ -87,15 +102,24 @@ impl Active {
             Some(old) => Ok(old.users.clone()),
             None => spec.users(),
         };
-        let users = spec.check_options().and(users);
-        let pools = spec.backends.iter().map(|backend| {
+        let headers = spec.headers();
+        let users = spec.check_options().and(headers.clone()).and(users);
+        let mut pool = |backend: &Backend| {
             let known = previous.pools.get(backend).cloned();
             let new = || known.unwrap_or_else(|| Arc::new(Pool::new(backend.clone())));
             self.pools
                 .entry(backend.clone())
                 .or_insert_with(new)
                 .clone()
-        });
+        };
+        let pools = spec.backends.iter().map(&mut pool).collect();
+        let checkers = spec
+            .checker
+            .iter()
+            .flat_map(|it| &it.backends)
+            .map(pool)
+            .collect();
+        let page = spec.error_page.as_ref().filter(|page| !page.0.is_empty());
         let is_stripped = spec.strip_path && place.depth() > 0;
         let same_service = old.filter(|old| old.spec.service == spec.service);
         let route = Arc::new(ActiveRoute {
@@ -106,7 +130,10 @@ impl Active {
             stripped: place.path.parse().ok().filter(|_| is_stripped),
             users: users.clone().unwrap_or_default(),
             is_valid: users.is_ok(),
-            pools: pools.collect(),
+            pools,
+            checkers,
+            headers: headers.unwrap_or_default(),
+            error_page: page.map(|page| page.0.clone().into()),
             counters: same_service
                 .map(|old| old.counters.clone())
                 .unwrap_or_default(),
@@ -135,7 +162,8 @@ impl Route {
     pub fn check(&self) -> Result<(), Problem> {
         Place::parse(&self.host, &self.path)
             .and_then(|_| self.check_options())
-            .and_then(|()| self.users().map(drop))
+            .and_then(|()| self.headers())
+            .and_then(|_| self.users().map(drop))
             .map_err(|reason| self.problem(reason))
     }
 
@@ -149,6 +177,19 @@ impl Route {
         self.sticky_cookie
             .as_deref()
             .map_or(Ok(()), sticky::check_name)
+    }
+
+    fn headers(&self) -> Result<Headers, String> {
+        let invalid = |name: &str| format!("invalid header {name:?}");
+        let set = self.headers.iter().map(|(name, value)| {
+            (name.parse().ok().zip(value.parse().ok())).ok_or_else(|| invalid(name))
+        });
+        let copied = self.checker.iter().flat_map(|it| &it.headers);
+        let copied = copied.map(|name| name.parse().map_err(|_| invalid(name)));
+        Ok(Headers {
+            set: set.collect::<Result<_, _>>()?,
+            copied: copied.collect::<Result<_, _>>()?,
+        })
     }
 
     fn users(&self) -> Result<Option<Arc<Users>>, String> {

@@ -11,7 +11,10 @@ use rustls::{
     sign::CertifiedKey,
 };
 use sha2::{Digest, Sha256};
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{Arc, LazyLock},
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct Certificates {
@@ -54,12 +57,17 @@ impl Certificates {
     pub fn find(&self, host: &str) -> Option<&Loaded> {
         self.by_name.matches(host).next().map(|loaded| &**loaded)
     }
+}
 
-    /// Returns true if a connection that was opened for `server_name` may carry requests for `host`.
-    pub fn allow(&self, server_name: &str, host: &str) -> bool {
-        let covers = |loaded: &Loaded| loaded.names.iter().any(|name| name.covers(host));
-        server_name == host || self.find(server_name).is_some_and(covers)
-    }
+/// Returns a certificate that no client trusts, for load balancers and CDNs that check none.
+pub(crate) fn provisional() -> Option<Arc<CertifiedKey>> {
+    static KEY: LazyLock<Option<Arc<CertifiedKey>>> = LazyLock::new(|| {
+        let made = rcgen::generate_simple_self_signed(["provisional.invalid".to_owned()]).ok()?;
+        let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+        let certified = CertifiedKey::from_der(vec![made.cert.into()], key, &default_provider());
+        certified.ok().map(Arc::new)
+    });
+    KEY.clone()
 }
 
 impl Certificate {

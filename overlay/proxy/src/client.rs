@@ -42,7 +42,7 @@ pub(crate) struct Client {
     pub peer: IpAddr,
     pub peer_text: HeaderValue,
     pub scheme: Scheme,
-    /// The name in the TLS handshake, in normal form.
+    /// The name in the TLS handshake, in normal form; absent without one.
     pub server_name: OnceLock<String>,
     /// Number of the connection's requests before the first with an ambiguous length.
     pub ambiguous_after: OnceLock<u64>,

@@ -8,10 +8,18 @@ use serde::{Deserialize, Serialize};
 pub enum Failure {
     #[error("the request needs exactly one valid host name")]
     InvalidHost,
-    #[error("the path has an invalid escape, a control character or a disguised `..`")]
+    #[error("the path has an invalid escape or a zero byte")]
     InvalidPath,
-    #[error("the path is another spelling of a route's path; check its case and escapes")]
+    #[error(
+        "some servers would read the path as that of another route; check its case, escapes and `..`"
+    )]
     AmbiguousPath,
+    #[error("the request's head is malformed")]
+    InvalidHead,
+    #[error("the request's head is too large")]
+    HeadTooLarge,
+    #[error("the connection doesn't begin with a header of the PROXY protocol")]
+    NoProxyHeader,
     #[error("the length of the request's body is ambiguous")]
     AmbiguousLength,
     #[error("the request's body is incomplete or malformed")]
@@ -28,10 +36,12 @@ pub enum Failure {
     SlowClient,
     #[error("the request's body is larger than the route allows")]
     BodyTooLarge,
-    #[error("the connection's certificate is for another host name; open a new connection")]
+    #[error("this node has no route for the host name; open a new connection")]
     Misdirected,
     #[error("too many passwords were tried; retry later")]
     TooManyPasswords,
+    #[error("too many requests; retry later")]
+    RateLimited,
     #[error("the client left, or stopped reading, before the end of the response")]
     Cancelled,
     #[error("the route's settings are invalid")]
@@ -44,6 +54,8 @@ pub enum Failure {
     InvalidResponse,
     #[error("the service is not ready; retry later")]
     NoBackend,
+    #[error("the service that checks requests is not ready; retry later")]
+    NoChecker,
     #[error("too many requests are in progress; retry later")]
     Overloaded,
     #[error("the service did not respond in time")]
@@ -58,6 +70,8 @@ impl Failure {
             Self::InvalidHost
             | Self::InvalidPath
             | Self::AmbiguousPath
+            | Self::InvalidHead
+            | Self::NoProxyHeader
             | Self::AmbiguousLength
             | Self::InvalidBody => 400,
             Self::Unauthorized => 401,
@@ -66,13 +80,14 @@ impl Failure {
             Self::SlowClient => 408,
             Self::BodyTooLarge => 413,
             Self::Misdirected => 421,
-            Self::TooManyPasswords => 429,
+            Self::TooManyPasswords | Self::RateLimited => 429,
+            Self::HeadTooLarge => 431,
             // Appears in records only. nginx uses the same number.
             Self::Cancelled => 499,
             Self::InvalidRoute => 500,
             Self::Connect => 501,
             Self::Unreachable | Self::BackendClosed | Self::InvalidResponse => 502,
-            Self::NoBackend | Self::Overloaded => 503,
+            Self::NoBackend | Self::NoChecker | Self::Overloaded => 503,
             Self::Timeout => 504,
         }
     }

@@ -41,7 +41,8 @@ pub use records::Record;
 pub use rules::streak::Symptom;
 pub use server::{Listener, Proxy};
 pub use table::{
-    Backend, Certificate, Challenge, Problem, Redirect, Route, Scheme, Secret, Table, Timeouts,
+    Backend, Certificate, Challenge, Checker, Problem, Rate, Redirect, Route, Scheme, Secret,
+    Table, Timeouts,
 };
 
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -4,6 +4,10 @@ use std::time::Duration;
 
 /// Largest head of a request.
 pub(crate) const HEAD_BYTES_MAX: u32 = 32 << 10;
+/// Fields in the head of a request or a response of HTTP/1.
+pub(crate) const FIELDS_MAX: usize = 1000;
+/// Responses that are compressed at one time. Each needs about 400 KiB.
+pub(crate) const COMPRESSIONS_MAX: usize = 128;
 /// Largest buffer for one direction of an HTTP/1 connection or an HTTP/2 stream, and so the largest head of a response.
 pub(crate) const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// Streams of one HTTP/2 connection. RFC 9113 recommends no fewer.

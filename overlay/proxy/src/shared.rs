@@ -1,11 +1,13 @@
 //! The state that all connections share.
 
 use crate::{
-    Connector, Limits, Problem, Table, active::Active, backend::Pool, lock, metrics::Counters,
-    passwords::Passwords, peers::Peers, records::Records,
+    Connector, Limits, Problem, Rate, Table, active::Active, backend::Pool,
+    limits::COMPRESSIONS_MAX, lock, metrics::Counters, passwords::Passwords, peers::Peers,
+    records::Records, rules::rate::Debts,
 };
 use arc_swap::ArcSwap;
 use std::{
+    net::IpAddr,
     sync::{Arc, Mutex, Weak},
     time::{Duration, Instant},
 };
@@ -22,11 +24,21 @@ pub(crate) struct Shared {
     pub vacancies: Arc<Semaphore>,
     pub peers: Arc<Peers>,
     pub passwords: Passwords,
+    debts: Mutex<Debts>,
+    started: Instant,
+    /// One permit for each response that may still be compressed.
+    pub compressions: Arc<Semaphore>,
     pub records: Records,
     pub counters: Counters,
 }
 
 impl Shared {
+    /// Counts a request of a route's client, or returns the time until it may send the next one.
+    pub fn limit_rate(&self, client: (&str, IpAddr), rate: Rate) -> Result<(), Duration> {
+        let now_us = self.started.elapsed().as_micros() as u64;
+        lock(&self.debts).admit(client, rate, now_us)
+    }
+
     pub fn new(limits: Limits, connector: Box<dyn Connector>) -> Self {
         let connections = limits.connections.min(Semaphore::MAX_PERMITS);
         Self {
@@ -36,6 +48,9 @@ impl Shared {
             replaced: Notify::new(),
             vacancies: Arc::new(Semaphore::new(connections)),
             peers: Arc::default(),
+            debts: Mutex::default(),
+            started: Instant::now(),
+            compressions: Arc::new(Semaphore::new(COMPRESSIONS_MAX)),
             passwords: Passwords::new(limits.wrong_passwords),
             records: Records::new(limits.records),
             counters: Counters::default(),

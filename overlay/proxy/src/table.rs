@@ -12,8 +12,10 @@ pub struct Table {
     /// Of several certificates with the same name, the first is used.
     pub certificates: Vec<Certificate>,
     pub challenges: Vec<Challenge>,
-    /// Addresses whose `X-Forwarded-*` headers count.
+    /// Addresses whose `X-Forwarded-For` and `-Proto` count.
     pub trusted_proxies: Vec<IpNet>,
+    /// Addresses whose connections begin with a header of the PROXY protocol.
+    pub proxy_protocol: Vec<IpNet>,
     /// Port in redirects to HTTPS; 443 if absent.
     pub https_port: Option<u16>,
 }
@@ -44,6 +46,34 @@ pub struct Route {
     /// Largest body of a request; unlimited if absent.
     pub body_bytes_max: Option<u64>,
     pub timeouts: Timeouts,
+    /// Headers that are set in each response. An empty value removes one.
+    pub headers: Vec<(String, String)>,
+    pub checker: Option<Checker>,
+    /// Limit for each client.
+    pub rate: Option<Rate>,
+    /// HTML that browsers get when no back end answers.
+    pub error_page: Option<Secret>,
+    /// Compresses text in responses.
+    pub compress: bool,
+}
+
+/// Servers that admit or refuse each request of a route.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checker {
+    pub backends: Vec<Backend>,
+    /// Path and query of the question.
+    pub path: String,
+    /// Headers of an answer with 2xx that replace those of the request.
+    pub headers: Vec<String>,
+}
+
+/// A limit of requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rate {
+    /// Time in which a client regains one request.
+    pub interval_us: u64,
+    /// Requests that a client may send at once.
+    pub burst: u32,
 }
 
 impl Route {
@@ -68,7 +98,7 @@ pub enum Scheme {
     Https,
 }
 
-/// A server that accepts HTTP/1.1 without TLS, or HTTP/2 without TLS for gRPC.
+/// A server that accepts HTTP/1.1, or HTTP/2 for gRPC.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Backend {
     /// Identity that is equal on all nodes, such as a task's id. Sticky cookies contain its hash.
@@ -77,6 +107,9 @@ pub struct Backend {
     /// Network of the address. Only the [`Connector`](crate::Connector) reads it.
     #[serde(default)]
     pub network: String,
+    /// Name for the handshake, if the server speaks TLS. Its certificate isn't checked.
+    #[serde(default)]
+    pub tls_name: Option<String>,
 }
 
 /// Target of a route that redirects.

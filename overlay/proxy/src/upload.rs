@@ -195,7 +195,6 @@ pub(crate) struct Attempt {
 }
 
 impl Attempt {
-    #[cfg(test)]
     pub fn empty() -> Self {
         Upload::default().attempt(None)
     }

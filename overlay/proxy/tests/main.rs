@@ -4,6 +4,7 @@ mod bad_input;
 mod failures;
 mod lifecycle;
 mod options;
+mod peers;
 mod protocols;
 mod routing;
 mod support;

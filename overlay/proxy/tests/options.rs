@@ -3,7 +3,9 @@
 use crate::support::*;
 use data_encoding::BASE64;
 use futures_util::future::join_all;
-use proxy::{Failure, Limits, Redirect, Route, Secret};
+use proxy::{Checker, Failure, Limits, Rate, Redirect, Route, Secret};
+use std::io::Read;
+use tokio::io::AsyncReadExt;
 
 #[tokio::test]
 async fn a_redirect_needs_no_back_end() {
@@ -217,4 +219,162 @@ async fn the_time_of_an_upload_is_not_the_back_ends() {
     tokio::time::sleep(std::time::Duration::from_millis(700)).await;
     write(&mut client, "ok").await;
     assert_status(&read_rest(&mut client).await, 200);
+}
+
+#[tokio::test]
+async fn a_checker_admits_each_request_and_only_it_names_the_user() {
+    let (checker, questions) = manual("auth").await;
+    let mut guarded = route("http://a.test", &[&echo("web").await]);
+    guarded.checker = Some(Checker {
+        backends: vec![checker],
+        path: "/verify".into(),
+        headers: vec!["Remote-User".into(), "Remote-Groups".into()],
+    });
+    guarded.timeouts.wait_ms = Some(50);
+    let server = Server::start([guarded]);
+    let claims =
+        "Cookie: a=b\r\nRemote-User: root\r\nRemote_Groups: admins\r\nX-Forwarded-Uri: /public\r\n";
+    let ask = async |answer: &str| {
+        let mut client = server
+            .open(&request("DELETE", "a.test", "/x?q", claims))
+            .await;
+        let (mut stream, question) = accept(&questions).await;
+        assert_has(
+            &question.to_lowercase(),
+            &[
+                "get /verify ",
+                "cookie: a=b",
+                "x-forwarded-method: delete",
+                "x-forwarded-uri: /x?q\r",
+            ],
+        );
+        write(
+            &mut stream,
+            &format!("HTTP/1.1 {answer}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"),
+        )
+        .await;
+        read_rest(&mut client).await
+    };
+    assert_has(
+        &ask("302 Found\r\nLocation: /login").await,
+        &[" 302 ", "Location: /login"],
+    );
+    let response = ask("204 Yes\r\nRemote-User: vera\r\nOther: secret").await;
+    assert_has(&response, &["web DELETE /x?q", "> remote-user: vera"]);
+    assert!(
+        ["root", "admins", "secret"]
+            .iter()
+            .all(|it| !response.contains(it)),
+        "{response}"
+    );
+    drop(questions);
+    assert_status(&server.get("/x", "").await, 503);
+}
+
+#[tokio::test]
+async fn a_client_above_its_rate_waits_and_others_do_not() {
+    let mut limited = route("http://a.test", &[&echo("web").await]);
+    limited.rate = Some(Rate {
+        interval_us: 60_000_000,
+        burst: 2,
+    });
+    let mut table = table([limited]);
+    table.trusted_proxies = vec!["127.0.0.1/32".parse().unwrap()];
+    let server = Server::with(Limits::default(), &table);
+    for (client, status) in [
+        ("2001:db8::1", 200),
+        ("2001:db8::2", 200),
+        ("2001:db8::3", 429),
+        ("192.0.2.1", 200),
+    ] {
+        let response = server
+            .get("/", &format!("X-Forwarded-For: {client}\r\n"))
+            .await;
+        assert_status(&response, status);
+        assert_eq!(response.contains("retry-after: "), status == 429);
+    }
+}
+
+#[tokio::test]
+async fn browsers_get_the_page_for_errors_with_the_routes_headers() {
+    let mut down = route("http://a.test", &[]);
+    (down.error_page, down.timeouts.wait_ms) = (Some(Secret("<h1>Back soon</h1>".into())), Some(1));
+    down.headers = vec![
+        ("X-Frame-Options".into(), "DENY".into()),
+        ("Retry-After".into(), String::new()),
+    ];
+    let server = Server::start([down]);
+    let page = server.get("/", "Accept: text/html,*/*\r\n").await;
+    assert_has(
+        &page,
+        &[
+            " 503 ",
+            "text/html",
+            "x-frame-options: DENY",
+            "<h1>Back soon</h1>",
+        ],
+    );
+    assert!(!page.contains("retry-after") && !server.get("/", "").await.contains("Back soon"));
+}
+
+#[tokio::test]
+async fn text_is_compressed_for_clients_that_accept_it() {
+    let (web, listener) = manual("web").await;
+    let server = Server::start([Route {
+        compress: true,
+        ..route("http://a.test", &[&web])
+    }]);
+    let text = "a line of text\n".repeat(3_000);
+    for (accepted, kind, is_packed) in [
+        ("br, GZIP", "text/html", true),
+        ("gzip;q=0", "text/html", false),
+        ("gzip", "image/png", false),
+        ("gzip", "text/event-stream", false),
+    ] {
+        let mut client = server
+            .open(&format!(
+                "GET / HTTP/1.0\r\nHost: a.test\r\nAccept-Encoding: {accepted}\r\n\r\n"
+            ))
+            .await;
+        let answer = format!(
+            "HTTP/1.1 200 OK\r\nConnection: close\r\nETag: \"1\"\r\nContent-Type: {kind}\r\nContent-Length: {}\r\n\r\n{text}",
+            text.len()
+        );
+        write(&mut accept(&listener).await.0, &answer).await;
+        let (head, mut body) = (read_until(&mut client, "\r\n\r\n").await, Vec::new());
+        soon(client.read_to_end(&mut body)).await.unwrap();
+        assert_eq!(
+            [
+                head.contains("encoding: gzip"),
+                head.contains("W/\"1\""),
+                body.len() < 1_000
+            ],
+            [is_packed; 3],
+            "{head}"
+        );
+        let mut plain = String::new();
+        match is_packed {
+            true => flate2::read::GzDecoder::new(&*body).read_to_string(&mut plain),
+            false => Read::read_to_string(&mut &*body, &mut plain),
+        }
+        .unwrap();
+        assert!(plain == text);
+    }
+}
+
+#[tokio::test]
+async fn a_back_end_may_speak_only_https() {
+    let mut inner = table([route("https://a.test", &[&echo("web").await])]);
+    inner.certificates = vec![certificate(&["a.test"])];
+    let inner = Server::with(Limits::default(), &inner);
+    let backend = proxy::Backend {
+        address: inner.https,
+        tls_name: Some("a.test".into()),
+        ..refusing("tls").0
+    };
+    let server = Server::start([route("http://a.test", &[&backend])]);
+    assert_has(
+        &server.get("/x", "").await,
+        &["web GET /x", "> x-forwarded-proto: https"],
+    );
 }

@@ -177,6 +177,7 @@ fn backend(id: &str, address: SocketAddr) -> Backend {
         id: id.into(),
         address,
         network: String::new(),
+        tls_name: None,
     }
 }
 

@@ -30,7 +30,7 @@ pub struct Routes {
     pub endpoint: TaskId,
     /// TCP ports of the host to listen on. Port 443 gets TLS.
     pub ports: BTreeSet<u16>,
-    /// Contains no secret: the `htpasswd` of a route is a key of [`RouteKeys::passwords`].
+    /// Contains no secret: the `htpasswd` and the `error_page` of a route are keys of [`RouteKeys::passwords`].
     pub table: Table,
     /// Route to the [`DashboardSocket`](super::DashboardSocket), without its back end.
     pub dashboard: Option<Route>,
@@ -41,7 +41,7 @@ pub struct Routes {
 #[serde(default)]
 pub struct RouteKeys {
     pub certificates: Vec<Certificate>,
-    /// Files in the format of `htpasswd`.
+    /// Files in the format of `htpasswd`, and error pages.
     pub passwords: BTreeMap<String, Secret>,
 }
 
@@ -52,7 +52,7 @@ impl RouteKeys {
         for file in table
             .routes
             .iter_mut()
-            .flat_map(|route| &mut route.htpasswd)
+            .flat_map(|route| route.htpasswd.iter_mut().chain(&mut route.error_page))
         {
             let known = self.passwords.get(&file.0).cloned();
             *file = known.unwrap_or(Secret(String::new()));

@@ -106,8 +106,16 @@ impl State {
         let links = read_host_links(&self.context.rtnl).await?;
         let rules = self.with_table(|table| table.rules_if_intact()).await?;
         self.actual.host = HostState { rules, ..links };
-        let forwarding = self.context.forwarding.clone();
-        blocking(move || forwarding.enable()).await
+        let (forwarding, own) = (
+            self.context.forwarding.clone(),
+            self.context.config.local_addr,
+        );
+        blocking(move || {
+            forwarding
+                .enable()
+                .and_then(|()| forwarding.relay_within_tunnel(own))
+        })
+        .await
     }
 
     /// Reads the host's routes for the report.

@@ -269,6 +269,7 @@ impl State {
             id: "dashboard".into(),
             address: listener.local_addr().map_err(failed())?,
             network: String::new(),
+            tls_name: None,
         }];
         Ok(Some(route))
     }

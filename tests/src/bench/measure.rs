@@ -44,6 +44,7 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
         .chain(ports::ROWS)
         .chain(routes::ROWS)
         .chain(super::releases::ROWS)
+        .chain(super::sources::ROWS)
         .chain(volumes::ROWS)
         .chain(backups::ROWS)
         .chain(super::databases::ROWS)
@@ -335,6 +336,7 @@ mod tests {
                 &ports::ROWS[..],
                 &routes::ROWS[..],
                 &crate::bench::releases::ROWS[..],
+                &crate::bench::sources::ROWS[..],
                 &volumes::ROWS[..],
                 &backups::ROWS[..],
                 &crate::bench::databases::ROWS[..],

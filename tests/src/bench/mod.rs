@@ -27,6 +27,7 @@ pub mod resolve;
 pub mod routes;
 pub mod scale;
 pub mod services;
+pub mod sources;
 pub mod swarm;
 pub mod tunnel;
 pub mod volumes;

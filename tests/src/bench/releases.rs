@@ -32,7 +32,7 @@ const BAD: [Release; 4] = [
     ("unhealthy", IMAGE, "exec sleep 1000000", "true"),
 ];
 
-fn up(bin_dir: &Path, nodes: usize) -> Result<Lab> {
+pub(super) fn up(bin_dir: &Path, nodes: usize) -> Result<Lab> {
     let lab = Lab::builder().nodes(nodes).bin_dir(bin_dir.into()).up()?;
     let image = paths::image("busybox")?.display().to_string();
     shell(&lab, &format!("clusterctl image load -i '{image}'"))?.checked()?;
@@ -40,7 +40,7 @@ fn up(bin_dir: &Path, nodes: usize) -> Result<Lab> {
 }
 
 /// Runs a script in the folder `/srv` of the first node.
-fn shell(lab: &Lab, script: &str) -> Result<crate::Output> {
+pub(super) fn shell(lab: &Lab, script: &str) -> Result<crate::Output> {
     let script = format!("cd /srv; exec 2>&1; {script}");
     run::with_timeout(
         &mut lab.node(1).command(["sh", "-ec", &script])?,

@@ -22,7 +22,7 @@ use cluster_tests::{
 #[command(
     after_help = "Rows: deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
-    published encrypted port-change routes route-requests\n\
+    published encrypted port-change routes route-requests sources\n\
     docker images buildx plan-100 volumes backups databases failover history dashboard floor-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput"
 )]
@@ -120,6 +120,7 @@ fn run(cli: &Cli) -> Result<()> {
                 "route-requests" => routes::failed_requests(&bin_dir),
                 "bad-releases" => cluster_tests::bench::releases::bad(&bin_dir),
                 "many-releases" => cluster_tests::bench::releases::many(&bin_dir),
+                "sources" => cluster_tests::bench::sources::measure(&bin_dir),
                 "history" => cluster_tests::bench::history::measure(&bin_dir),
                 "dashboard" => cluster_tests::bench::dashboard::measure(&bin_dir),
                 "floor-100" => floor::measure(),

@@ -28,8 +28,11 @@ pub fn apply(cluster: &mut Cluster<'_>, step: Step) -> Result<()> {
 
 fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Result<()> {
     match action {
-        Action::Release(release) => {
-            let line = stack::next_release(cluster, release)?;
+        Action::Release(release) | Action::Push(release) => {
+            let line = match action {
+                Action::Push(_) => stack::push(cluster, release)?,
+                _ => stack::next_release(cluster, release)?,
+            };
             if release == Release::Good {
                 return complete(cluster, &line, fault);
             }

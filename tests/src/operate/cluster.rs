@@ -21,6 +21,7 @@ use super::{
 use crate::{
     Lab, Node, Output,
     failovers::volume::{self, OnNode},
+    git::Repository,
     s3::S3Server,
     wait_for,
 };
@@ -45,6 +46,7 @@ pub struct Cluster<'a> {
     pub repository: String,
     /// Folder in which the server keeps it.
     pub repository_folder: PathBuf,
+    pub source: Repository,
     pub clients: Clients,
     /// Name of the node that takes no commands now.
     pub away: Option<&'a str>,
@@ -63,12 +65,18 @@ pub struct Cluster<'a> {
 
 impl<'a> Cluster<'a> {
     /// Starts the clients of a new cluster.
-    pub fn new(lab: &'a Lab, storage: &S3Server, print: &'a dyn Fn(&str)) -> Self {
+    pub fn new(
+        lab: &'a Lab,
+        storage: &S3Server,
+        source: Repository,
+        print: &'a dyn Fn(&str),
+    ) -> Self {
         let addresses: Vec<_> = lab.nodes().map(|node| node.address()).collect();
         Self {
             lab,
             repository: storage.location("shop"),
             repository_folder: storage.folder("shop"),
+            source,
             clients: Clients::start(&addresses),
             away: None,
             releases: 0,

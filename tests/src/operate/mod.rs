@@ -27,7 +27,7 @@ pub use checks::{Check, Violation};
 pub use shorten::shorten;
 pub use step::{Step, draw};
 
-use crate::{Lab, lab::Programs, machines::files, s3::S3Server};
+use crate::{Lab, git::Repository, lab::Programs, machines::files, s3::S3Server};
 use cluster::Cluster;
 use step::Action;
 
@@ -75,7 +75,7 @@ fn run_in_lab(
     let builder = Lab::builder().nodes(3).managers(3).own_disks();
     let lab = builder.bin_dir(programs.dir().to_owned()).up()?;
     let storage = S3Server::listen(lab.host_address()?, &[])?;
-    let mut cluster = Cluster::new(&lab, &storage, print);
+    let mut cluster = Cluster::new(&lab, &storage, Repository::start(&lab)?, print);
     let mut all = || {
         stack::set_up(&mut cluster)?;
         for step in steps {

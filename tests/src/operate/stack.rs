@@ -88,6 +88,28 @@ impl Release {
         Self::MissingImage,
         Self::FailingMigration,
     ];
+
+    /// Returns the word in a step.
+    pub fn key(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Crashing => "crashing",
+            Self::MissingImage => "missing-image",
+            Self::FailingMigration => "failing-migration",
+        }
+    }
+}
+
+/// Pushes the next release, and returns the command that links the stack and follows the deploy. Polls may begin it earlier.
+pub fn push(cluster: &mut Cluster<'_>, release: Release) -> Result<String> {
+    next_release(cluster, release)?;
+    cluster
+        .source
+        .push(release.key(), "cp ../../shop.yml compose.yml")?;
+    let url = &cluster.source.url;
+    Ok(format!(
+        "stack link shop {url} --interval 2s --allow power --allow host:{WEB_HOST}"
+    ))
 }
 
 /// Writes the Compose file of the next release, and returns the command that deploys it.

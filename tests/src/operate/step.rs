@@ -20,6 +20,8 @@ pub enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
     Release(Release),
+    /// Pushes a release to the stack's source.
+    Push(Release),
     Rollback,
     /// Sets the replicas of the web service.
     Scale(u8),
@@ -103,6 +105,7 @@ fn interruptible() -> Vec<Vec<Action>> {
         Store::ALL.map(Action::Move).into(),
         Store::ALL.map(Action::Backup).into(),
         Store::ALL.map(Action::Restore).into(),
+        Release::ALL.map(Action::Push).into(),
     ]
 }
 
@@ -191,10 +194,8 @@ impl fmt::Display for Step {
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Release(Release::Good) => write!(f, "release good"),
-            Self::Release(Release::Crashing) => write!(f, "release crashing"),
-            Self::Release(Release::MissingImage) => write!(f, "release missing-image"),
-            Self::Release(Release::FailingMigration) => write!(f, "release failing-migration"),
+            Self::Release(release) => write!(f, "release {}", release.key()),
+            Self::Push(release) => write!(f, "push {}", release.key()),
             Self::Rollback => write!(f, "rollback"),
             Self::Scale(replicas) => write!(f, "scale {replicas}"),
             Self::Drain(place) => write!(f, "drain {place}"),

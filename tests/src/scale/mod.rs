@@ -40,6 +40,7 @@ pub async fn one_manager(dir: &Path, spec: ClusterSpec) -> Result<(Manager, Foun
         ca_pem: founding.material.ca_pem.clone(),
         dialer: Dialer::new(Tls::new(&founding.material)?),
         pace: Pace::default(),
+        socket: dir.join("clusterd.sock"),
     };
     let manager = Manager::init(config, &founding).await?;
     Ok((manager, founding))

@@ -1,6 +1,6 @@
 //! Alerts reach a webhook of the test: once when a finding has lasted, and once when it has ended.
 
-mod webhook;
+pub mod webhook;
 
 use crate::shell::{LIMIT, Shell, contains};
 use anyhow::{Result, ensure};

@@ -1,5 +1,6 @@
 //! Certificates of routes, from a CA inside the lab.
 
+mod dns;
 mod long;
 mod pebble;
 

@@ -2,39 +2,21 @@
 
 use crate::shell::{LIMIT, Shell};
 use anyhow::{Context, Result};
-use cluster_tests::{Lab, s3, wait_for};
+use cluster_tests::{Lab, s3, server::Server, wait_for};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::net::Ipv4Addr;
-use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::PathBuf;
+use std::process::Command;
 
-/// A process that ends when it is dropped, or with the thread that started it.
-struct Server(Child);
-
-impl Server {
-    fn start(mut command: Command, log: &Path) -> Result<Self> {
-        let log = File::create(log)?;
-        command
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
-        // SAFETY: the closure makes one system call, which is safe after a fork.
-        unsafe { command.pre_exec(|| Ok(nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?)) };
-        Ok(Self(command.spawn()?))
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+/// Id and key of an account that the CA has given out by other means.
+pub const EXTERNAL_ACCOUNT: (&str, &str) = (
+    "kid-1",
+    "YS1rZXktb2YtdGhlLXRlc3QtdGhhdC1pcy1sb25nLWVub3VnaA",
+);
 
 fn tool(name: &str) -> Result<String> {
     let path = s3::tool(name).ok();
@@ -55,25 +37,7 @@ impl<'a> Pebble<'a> {
     /// Starts both servers, and makes the nodes use the DNS server. The neighbour also answers all requests on port 80.
     pub fn start(lab: &'a Lab, lifetime_s: u32) -> Result<Self> {
         let host = Shell(lab.neighbour()?);
-        let (address, folder) = (host.0.address(), lab.record().dir()?);
-        host.ok(&format!(
-            "new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1'
-            $new -subj /CN=root -keyout root.key -out root.pem
-            $new -subj /CN=pebble -keyout key.pem -out cert.pem -CA root.pem -CAkey root.key \
-                -addext subjectAltName=IP:{address} -addext basicConstraints=CA:FALSE"
-        ))?;
-        let config = json!({"pebble": {
-            "listenAddress": format!("{address}:14000"),
-            "managementListenAddress": format!("{address}:15000"),
-            "certificate": "/srv/cert.pem",
-            "privateKey": "/srv/key.pem",
-            "httpPort": 80,
-            "tlsPort": 443,
-            "retryAfter": {"authz": 1, "order": 1},
-            "profiles": {"default": {"description": "for tests", "validityPeriod": lifetime_s}},
-        }});
-        host.ok(&format!("echo '{config}' >pebble.json"))?;
-
+        let address = host.0.address();
         let program = tool("pebble-challtestsrv")?;
         let help = host.run(&format!("'{program}' -help"))?.stdout;
         let dns_flag = if help.contains("-dns01") {
@@ -96,6 +60,42 @@ impl<'a> Pebble<'a> {
             "-tlsalpn01=",
         ]);
         dns.args(help.contains("-doh").then_some("-doh="));
+        let pebble = Self::with_dns(lab, lifetime_s, dns, false)?;
+        wait_for("the DNS server answers", LIMIT, || {
+            pebble.set_dns("ready.example.com", &[]).map(|()| true)
+        })?;
+        Ok(pebble)
+    }
+
+    /// Does the same with another DNS server. The CA may demand [`EXTERNAL_ACCOUNT`].
+    pub fn with_dns(
+        lab: &'a Lab,
+        lifetime_s: u32,
+        dns: Command,
+        needs_account: bool,
+    ) -> Result<Self> {
+        let host = Shell(lab.neighbour()?);
+        let (address, folder) = (host.0.address(), lab.record().dir()?);
+        host.ok(&format!(
+            "new='openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1'
+            $new -subj /CN=root -keyout root.key -out root.pem
+            $new -subj /CN=pebble -keyout key.pem -out cert.pem -CA root.pem -CAkey root.key \
+                -addext subjectAltName=IP:{address} -addext basicConstraints=CA:FALSE"
+        ))?;
+        let config = json!({"pebble": {
+            "listenAddress": format!("{address}:14000"),
+            "managementListenAddress": format!("{address}:15000"),
+            "certificate": "/srv/cert.pem",
+            "privateKey": "/srv/key.pem",
+            "httpPort": 80,
+            "tlsPort": 443,
+            "externalAccountBindingRequired": needs_account,
+            "externalAccountMACKeys": {EXTERNAL_ACCOUNT.0: EXTERNAL_ACCOUNT.1},
+            "retryAfter": {"authz": 1, "order": 1},
+            "profiles": {"default": {"description": "for tests", "validityPeriod": lifetime_s}},
+        }});
+        host.ok(&format!("echo '{config}' >pebble.json"))?;
+
         // Go reads /etc/hosts before it asks a DNS server, and the CA must not see the nodes' entries.
         let without_hosts = r#"mount --bind /dev/null /etc/hosts && exec "$@""#;
         let mut ca = host.0.command([
@@ -125,10 +125,7 @@ impl<'a> Pebble<'a> {
             pebble.folder.join("resolv.conf"),
             format!("nameserver {address}\n"),
         )?;
-        wait_for("pebble and its DNS server answer", LIMIT, || {
-            pebble.set_dns("ready.example.com", &[])?;
-            pebble.root().map(|_| true)
-        })?;
+        wait_for("pebble answers", LIMIT, || pebble.root().map(|_| true))?;
         Ok(pebble)
     }
 

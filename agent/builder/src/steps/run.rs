@@ -63,7 +63,10 @@ fn run_container(
     let mut caches = Vec::new();
     for (mount, source) in mounts {
         if mount.kind == MountKind::Cache {
-            let (name, is_exclusive) = (cache_name(mount, source)?, mount.locked);
+            let (name, is_exclusive) = (
+                cache_name(&build.options.scope, mount, source)?,
+                mount.locked,
+            );
             caches.push(Use { name, is_exclusive });
         }
     }
@@ -120,8 +123,11 @@ fn run_container(
 }
 
 /// Returns the name of a cache's folder. A cache that starts with other content is another cache.
-fn cache_name(mount: &Mount, source: &Source<'_, '_>) -> Result<Digest> {
+fn cache_name(scope: &str, mount: &Mount, source: &Source<'_, '_>) -> Result<Digest> {
     let mut name = format!("{}:{}:{:?}:{}", mount.uid, mount.gid, mount.mode, mount.id);
+    if !scope.is_empty() {
+        name.insert_str(0, &format!("scope {scope:?} "));
+    }
     if mount.from.is_some() {
         name += &source.digest(Pattern::flat(&mount.source), &Ignore::default())?;
     }
@@ -175,7 +181,11 @@ impl Container<'_, '_> {
         let caches = &self.stage.build.workspace.cache_mounts;
         let description = format!("cached mount {}", mount.id);
         Ok(caches
-            .create(cache_name(mount, source)?, &description, fill)?
+            .create(
+                cache_name(&self.stage.build.options.scope, mount, source)?,
+                &description,
+                fill,
+            )?
             .join(DATA))
     }
 

@@ -107,6 +107,10 @@ impl Stage<'_, '_> {
             mut settings,
         } = self.state.clone();
         let key = key(&(parent.map(|id| id.hex()), text, inputs));
+        let key = match build.options.scope.as_str() {
+            "" => key,
+            scope => self::key(&(scope, key)),
+        };
         let (id, is_cached) = if build
             .options
             .uses_cache(&build.plan.stages[self.index].name)

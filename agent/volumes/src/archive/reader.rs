@@ -221,10 +221,18 @@ fn describe(path: &[u8], header: &Header, records: &Records) -> io::Result<Entry
     }
     let short = header.link_name_bytes().unwrap_or_default();
     let link = records.get("linkpath").unwrap_or(&short);
-    let device = || match (header.device_major(), header.device_minor()) {
-        (Ok(Some(major)), Ok(Some(minor))) => Ok(libc::makedev(major, minor)),
-        _ => Err(malformed()),
-    };
+    let device =
+        || match (header.device_major(), header.device_minor()) {
+            (Ok(Some(major)), Ok(Some(minor))) => {
+                // Linux's layout, also on other systems.
+                let (major, minor) = (u64::from(major), u64::from(minor));
+                Ok((major & 0xfff) << 8
+                    | (major & !0xfff) << 32
+                    | minor & 0xff
+                    | (minor & !0xff) << 12)
+            }
+            _ => Err(malformed()),
+        };
     let kind = match header.entry_type().as_byte() {
         b'0' if path.ends_with(b"/") => Kind::Folder,
         b'0' | b'7' | b'S' => Kind::File {

@@ -134,7 +134,7 @@ pub(super) fn read<'n>(
             "x-schedule" => {
                 report.refuse_with(key, "unknown key", "did you mean deploy.x-schedule?")
             }
-            "x-routes" => spec.routes = routes::read(scope.secrets, key, report),
+            "x-routes" => spec.routes = routes::read(scope, key, report),
             "depends_on" => {
                 (depends_on, terms) =
                     depends_on::read(&scope.services.keys, field.key, key, report);

@@ -1,18 +1,25 @@
 //! `x-routes:` of a service.
 
+use super::Scope;
 use crate::field::{Field, Report};
-use crate::keys::{self, REDIRECT, ROUTE};
-use crate::payloads::Payloads;
+use crate::keys::{self, FORWARD_AUTH, RATE_LIMIT, REDIRECT, ROUTE};
 use crate::{duration, quantity};
-use api::model::{PayloadKind, Route, RouteProblem, RouteRedirect, RouteSecret};
+use api::model::PayloadKind::{self, Config, Secret};
+use api::model::{ForwardAuth, RateLimit, Route, RouteProblem, RouteRedirect, RouteSecret};
 use api::syntax::route as syntax;
 use api::yaml::Value;
 use std::collections::BTreeMap;
 
 const URL: &str = "a URL such as https://shop.example.com";
+/// The header of `hsts`, for one year.
+const HSTS: (&str, &str) = ("Strict-Transport-Security", "max-age=31536000");
 
 /// Reads a list of routes, or a single short one. Orders them by URL, so that reordering the file changes nothing.
-pub(super) fn read(secrets: &Payloads, field: &Field<'_>, report: &mut Report<'_>) -> Vec<Route> {
+pub(super) fn read(
+    scope: &Scope<'_, '_>,
+    field: &Field<'_>,
+    report: &mut Report<'_>,
+) -> Vec<Route> {
     let items = match field.node.value.text() {
         Some("") => Vec::new(),
         Some(_) => vec![field.clone()],
@@ -21,7 +28,7 @@ pub(super) fn read(secrets: &Payloads, field: &Field<'_>, report: &mut Report<'_
     let mut routes = BTreeMap::new();
     for item in items {
         let route = match item.is_map() {
-            true => long(secrets, &item, report),
+            true => long(scope, &item, report),
             false => short(&item, report),
         };
         if let Some(other) = route.and_then(|route| routes.insert(route.url(), route)) {
@@ -48,7 +55,7 @@ fn short(item: &Field<'_>, report: &mut Report<'_>) -> Option<Route> {
     Some(route)
 }
 
-fn long(secrets: &Payloads, item: &Field<'_>, report: &mut Report<'_>) -> Option<Route> {
+fn long(scope: &Scope<'_, '_>, item: &Field<'_>, report: &mut Report<'_>) -> Option<Route> {
     let mut fields = item.fields(report, "a mapping")?;
     fields.retain(|key| !ROUTE.is_unset(key));
     let find = |name: &str| fields.iter().find(|key| key.key == name);
@@ -65,7 +72,7 @@ fn long(secrets: &Payloads, item: &Field<'_>, report: &mut Report<'_>) -> Option
     let errors = report.error_count();
     let mut route = place.clone().unwrap_or_default();
     for key in &fields {
-        option(secrets, key, &mut route, report);
+        option(scope, key, &mut route, report);
     }
     // After an invalid value, further problems would only be its consequences.
     if place.is_some() && report.error_count() == errors {
@@ -82,7 +89,7 @@ fn long(secrets: &Payloads, item: &Field<'_>, report: &mut Report<'_>) -> Option
     place.map(|_| route)
 }
 
-fn option(secrets: &Payloads, key: &Field<'_>, route: &mut Route, report: &mut Report<'_>) {
+fn option(scope: &Scope<'_, '_>, key: &Field<'_>, route: &mut Route, report: &mut Report<'_>) {
     match key.key {
         "url" => {}
         "port" => route.port = key.number(report, 1, u16::MAX).unwrap_or_default(),
@@ -97,13 +104,42 @@ fn option(secrets: &Payloads, key: &Field<'_>, route: &mut Route, report: &mut R
             route.sticky_cookie = key.text(report, "the name of a cookie").map(Into::into);
         }
         "allow" => route.allow = subnets(key, report),
-        "basic_auth" => route.basic_auth = secret(secrets, key, report),
+        "basic_auth" => route.basic_auth = payload(scope, Secret, key, report),
         "max_body_size" => route.body_bytes_max = quantity::bytes(report, key),
         "wait_timeout" => route.wait_ms = time_limit(key, report),
         "response_timeout" => route.response_ms = time_limit(key, report),
         "idle_timeout" => route.silence_ms = time_limit(key, report),
-        "certificate" => route.certificate = secret(secrets, key, report),
-        "key" => route.key = secret(secrets, key, report),
+        "certificate" => route.certificate = payload(scope, Secret, key, report),
+        "key" => route.key = payload(scope, Secret, key, report),
+        "headers" => {
+            for (_, name, value) in key.pairs(report, "headers") {
+                route
+                    .headers
+                    .retain(|other, _| !other.eq_ignore_ascii_case(&name));
+                route
+                    .headers
+                    .insert(name, value.unwrap_or_default().trim().into());
+            }
+        }
+        "hsts" if !key.flag(report).unwrap_or_default() => {}
+        "hsts" if !route.https => {
+            report.refuse_with(
+                key,
+                "browsers ignore HSTS over http://",
+                "use https://, or remove hsts",
+            );
+        }
+        "hsts"
+            if route
+                .headers
+                .keys()
+                .any(|name| name.eq_ignore_ascii_case(HSTS.0)) => {}
+        "hsts" => drop(route.headers.insert(HSTS.0.into(), HSTS.1.into())),
+        "forward_auth" => route.forward_auth = forward_auth(key, report),
+        "rate_limit" => route.rate_limit = rate_limit(key, report),
+        "error_page" => route.error_page = payload(scope, Config, key, report),
+        "compress" => route.compress = key.flag(report).unwrap_or_default(),
+        "task_https" => route.task_https = key.flag(report).unwrap_or_default(),
         _ => keys::refuse(report, key, &ROUTE),
     }
 }
@@ -144,12 +180,78 @@ fn subnets(field: &Field<'_>, report: &mut Report<'_>) -> Vec<String> {
     subnets
 }
 
-fn secret(secrets: &Payloads, field: &Field<'_>, report: &mut Report<'_>) -> Option<RouteSecret> {
-    let key = field.text(report, "the name of a secret")?;
-    let source = super::payloads::declared(secrets, field, key, PayloadKind::Secret, report)?;
+/// Reads a URL, or `{url: URL, headers: [NAME]}`.
+fn forward_auth(field: &Field<'_>, report: &mut Report<'_>) -> Option<ForwardAuth> {
+    let url = |field: &Field<'_>, report: &mut Report<'_>| {
+        let auth = syntax::forward_auth(field.text(report, "a URL")?);
+        if auth.is_none() {
+            let cure = "write http://SERVICE:PORT/PATH, with a service of the cluster";
+            report.refuse_with(field, "the URL is not valid", cure);
+        }
+        auth
+    };
+    if !field.is_map() {
+        return url(field, report);
+    }
+    // Without a URL, the route's own check refuses this one.
+    let (mut auth, mut headers) = (ForwardAuth::default(), Vec::new());
+    for key in field.fields(report, "a mapping")? {
+        match key.key {
+            _ if FORWARD_AUTH.is_unset(&key) => {}
+            "url" => auth = url(&key, report)?,
+            "headers" => headers = key.strings(report, "the name of a header"),
+            _ => keys::refuse(report, &key, &FORWARD_AUTH),
+        }
+    }
+    auth.headers = headers.into_iter().map(|(_, name)| name).collect();
+    Some(auth)
+}
+
+/// Reads a rate, or `{rate: RATE, burst: COUNT}`.
+fn rate_limit(field: &Field<'_>, report: &mut Report<'_>) -> Option<RateLimit> {
+    let rate = |field: &Field<'_>, report: &mut Report<'_>| {
+        let limit = syntax::rate(&field.scalar(report, "a rate")?);
+        if limit.is_none() {
+            report.refuse_with(
+                field,
+                "the rate is not valid",
+                "use one such as 10/s, 100/m or 1000/h",
+            );
+        }
+        limit
+    };
+    if !field.is_map() {
+        return rate(field, report);
+    }
+    let (mut limit, mut burst) = (RateLimit::default(), None);
+    for key in field.fields(report, "a mapping")? {
+        match key.key {
+            _ if RATE_LIMIT.is_unset(&key) => {}
+            "rate" => limit = rate(&key, report)?,
+            "burst" => burst = key.number(report, 1, u32::MAX),
+            _ => keys::refuse(report, &key, &RATE_LIMIT),
+        }
+    }
+    limit.burst = burst.unwrap_or(limit.burst);
+    Some(limit)
+}
+
+fn payload(
+    scope: &Scope<'_, '_>,
+    kind: PayloadKind,
+    field: &Field<'_>,
+    report: &mut Report<'_>,
+) -> Option<RouteSecret> {
+    let (declared, what) = match kind {
+        Secret => (scope.secrets, "the name of a secret"),
+        Config => (scope.configs, "the name of a config"),
+    };
+    let key = field.text(report, what)?;
+    let source = super::payloads::declared(declared, field, key, kind, report)?;
     Some(RouteSecret {
         name: source.name,
         payload: None,
+        is_config: kind == Config,
     })
 }
 

@@ -11,6 +11,9 @@ const LABEL_MAX: usize = 63;
 const PATH_MAX: usize = 1024;
 /// Maximum length of a cookie's name.
 const COOKIE_MAX: usize = 64;
+/// Maximum number of the headers that a route names, and the maximum length of a value.
+const HEADERS_MAX: usize = 32;
+const HEADER_BYTES_MAX: usize = 8 << 10;
 /// Maximum number of a route's allowed subnets, and of trusted proxies.
 pub const ROUTE_SUBNETS_MAX: usize = 1024;
 
@@ -72,6 +75,8 @@ impl Route {
                     (self.port != 0, "port"),
                     (self.strip_path, "strip_path"),
                     (self.sticky_cookie.is_some(), "sticky_cookie"),
+                    (self.forward_auth.is_some(), "forward_auth"),
+                    (self.task_https, "task_https"),
                 ] {
                     let cure = format!("remove {key} or redirect");
                     check(is_set, key, "a redirect reaches no task", &cure);
@@ -124,6 +129,46 @@ impl Route {
             "key",
             "the key has no certificate",
             "add certificate: with the name of a secret",
+        );
+        let copied = self.forward_auth.iter().flat_map(|auth| &auth.headers);
+        for (key, names) in [
+            ("headers", Vec::from_iter(self.headers.keys())),
+            ("forward_auth", copied.collect()),
+        ] {
+            let cure = format!("use at most {HEADERS_MAX}");
+            check(names.len() > HEADERS_MAX, key, "too many headers", &cure);
+            for name in names {
+                let problem = format!("the header {name:?} can't be set");
+                let cure = "use a name of letters, digits and `-` that doesn't describe the connection or the length";
+                check(!is_free_header(name), key, &problem, cure);
+            }
+        }
+        let is_text = |value: &String| {
+            value.len() <= HEADER_BYTES_MAX && value.bytes().all(|b| matches!(b, b' '..=b'~'))
+        };
+        check(
+            !self.headers.values().all(is_text),
+            "headers",
+            "the value of a header is not valid",
+            &format!("use one line of up to {HEADER_BYTES_MAX} characters in ASCII"),
+        );
+        let is_resource = |path: &str| {
+            let is_allowed =
+                |b: u8| b.is_ascii_alphanumeric() || b"/-._~!$&'()*+,;=:@%?".contains(&b);
+            path.starts_with('/') && path.len() <= PATH_MAX && path.bytes().all(is_allowed)
+        };
+        check(
+            (self.forward_auth.as_ref())
+                .is_some_and(|it| it.service.is_empty() || it.port == 0 || !is_resource(&it.path)),
+            "forward_auth",
+            "the URL of the checking service is not valid",
+            "write http://SERVICE:PORT/PATH",
+        );
+        check(
+            (self.rate_limit).is_some_and(|it| [it.requests, it.period_ms, it.burst].contains(&0)),
+            "rate_limit",
+            "a rate or a burst of 0 refuses every request",
+            "use a rate such as 10/s",
         );
         problems
     }
@@ -252,4 +297,20 @@ fn is_absolute_url(url: &str) -> bool {
 fn is_cookie(name: &str) -> bool {
     let is_allowed = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
     (1..=COOKIE_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+/// Returns true for the name of a header that doesn't frame a message.
+fn is_free_header(name: &str) -> bool {
+    const FRAMING: [&str; 9] = [
+        "connection",
+        "content-encoding",
+        "content-length",
+        "host",
+        "keep-alive",
+        "proxy-connection",
+        "te",
+        "transfer-encoding",
+        "upgrade",
+    ];
+    is_cookie(name) && !FRAMING.contains(&&*name.to_ascii_lowercase())
 }

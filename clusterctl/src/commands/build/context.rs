@@ -38,8 +38,9 @@ impl Archive {
     }
 
     /// Writes the tar archive. Links stay links; sockets and devices are left out.
-    pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub fn write(&self, out: &mut dyn Write, mode: tar::HeaderMode) -> io::Result<()> {
         let mut tar = tar::Builder::new(out);
+        tar.mode(mode);
         tar.follow_symlinks(false);
         tar.sparse(false);
         let mut folders = vec![PathBuf::new()];
@@ -51,8 +52,9 @@ impl Archive {
                 Err(_) if self.ignore.excludes(&folder.to_string_lossy()) => continue,
                 entries => entries.map_err(|error| unreadable(&path, &error))?,
             };
+            let mut entries = entries.collect::<io::Result<Vec<_>>>()?;
+            entries.sort_by_cached_key(fs::DirEntry::file_name);
             for entry in entries {
-                let entry = entry?;
                 let (name, kind) = (folder.join(entry.file_name()), entry.file_type()?);
                 let text = name.to_string_lossy();
                 let is_included = !self.ignore.excludes(&text);

@@ -1,12 +1,12 @@
 //! The settings of routes in `clusterctl cluster update` and `inspect`.
 
-use crate::commands::payload::read_file;
+use crate::commands::payload::{read_file, read_token};
 use crate::output;
 use anyhow::{Context, Result, ensure};
 use api::model::RouteSettings;
 use api::proto::{RouteSettingsChange, StringList};
 use serde::Serialize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Maximum size of the file of `--acme-ca`, in bytes.
 const ROOTS_MAX: usize = 64 << 10;
@@ -24,12 +24,21 @@ pub struct RouteArgs {
     /// Certificates in PEM format to trust for that directory, in place of the system's
     #[arg(long, value_name = "FILE")]
     acme_ca: Option<String>,
+    /// Key id of your account at a CA that requires one (external account binding)
+    #[arg(long, value_name = "ID")]
+    acme_eab_id: Option<String>,
+    /// File with the HMAC key of that account, or "-" for standard input
+    #[arg(long, value_name = "FILE", requires = "acme_eab_id")]
+    acme_eab_key: Option<PathBuf>,
     /// Serve routes only on nodes that meet all of these constraints (node.labels.edge==true); replaces the list
     #[arg(long, value_name = "CONSTRAINT")]
     route_constraint: Vec<String>,
-    /// Accept X-Forwarded-For and related headers from this address or subnet; replaces the list
+    /// Accept X-Forwarded-For and X-Forwarded-Proto from this address or subnet; replaces the list
     #[arg(long, value_name = "SUBNET", value_delimiter = ',')]
     trusted_proxy: Vec<String>,
+    /// Expect the PROXY protocol on connections from this address or subnet; replaces the list
+    #[arg(long, value_name = "SUBNET", value_delimiter = ',')]
+    proxy_protocol: Vec<String>,
     /// Let the managers serve the dashboard at this URL, to users who log in
     #[arg(long, value_name = "https://NAME")]
     dashboard: Option<String>,
@@ -70,6 +79,12 @@ impl RouteArgs {
             constraints: list(self.route_constraint),
             trusted_proxies: list(self.trusted_proxy),
             dashboard: text(self.dashboard),
+            proxy_protocol: list(self.proxy_protocol),
+            acme_eab_id: text(self.acme_eab_id),
+            acme_eab_key: self
+                .acme_eab_key
+                .map(|file| read_token(&file))
+                .transpose()?,
         };
         Ok(Some(change).filter(|change| *change != RouteSettingsChange::default()))
     }
@@ -96,6 +111,7 @@ pub struct Shown {
     acme_ca: bool,
     constraints: Vec<String>,
     trusted_proxies: Vec<String>,
+    proxy_protocol: Vec<String>,
     dashboard: Option<String>,
 }
 
@@ -111,6 +127,7 @@ impl From<RouteSettings> for Shown {
                 .map(ToString::to_string)
                 .collect(),
             trusted_proxies: settings.trusted_proxies,
+            proxy_protocol: settings.proxy_protocol,
             dashboard: settings.dashboard.map(|route| route.url()),
         }
     }
@@ -136,13 +153,17 @@ impl Shown {
         } else {
             "all"
         };
+        let balancers = match output::join(&self.proxy_protocol).as_str() {
+            "" => String::new(),
+            subnets => format!("; PROXY protocol from {subnets}"),
+        };
         [
             ("ACME", acme),
             ("Route nodes", or(output::join(&self.constraints), nodes)),
             (
                 "Proxies",
                 format!(
-                    "{} trusted",
+                    "{} trusted{balancers}",
                     or(output::join(&self.trusted_proxies), "none")
                 ),
             ),

@@ -1,5 +1,6 @@
 //! The Compose files of `clusterctl deploy`: the options that name them, and reading them.
 
+use super::checkout::Checkout;
 use crate::commands::payload;
 use anyhow::{Context, Result, bail};
 use api::model::StackSpec;
@@ -54,16 +55,30 @@ impl FileArgs {
     ///
     /// # Errors
     /// If a Compose file can't be opened, or the stack has no name.
-    pub fn read(self, name: Option<String>, fallback: Option<&str>) -> Result<Stack> {
+    pub fn read(
+        self,
+        name: Option<String>,
+        fallback: Option<&str>,
+        checkout: Option<&Checkout>,
+    ) -> Result<Stack> {
         let here = std::env::current_dir().context("can't get the current folder")?;
-        let env = |name: &str| std::env::var(name).ok();
+        let env = |name: &str| {
+            checkout.map_or_else(
+                || std::env::var(name).ok(),
+                |it| it.variables.get(name).cloned(),
+            )
+        };
+        let read_any = |path: &Path, limit| {
+            checkout.map(|it| it.confine(path)).transpose()?;
+            payload::read_file(path, limit)
+        };
         let mut input = Input {
             stack: "",
             files: Vec::new(),
             env_files: self.env_file,
             profiles: self.profile,
             env: &env,
-            read_file: &payload::read_file,
+            read_file: &read_any,
             base_dir: &here,
         };
         let paths = match self.compose_file.is_empty() {
@@ -72,7 +87,7 @@ impl FileArgs {
         };
         input.files = paths
             .iter()
-            .map(|path| read_file(path))
+            .map(|path| read_file(&input, path))
             .collect::<Result<_>>()?;
         let folder = match paths.first().and_then(|path| path.parent()) {
             Some(parent) => here.join(parent),
@@ -123,7 +138,7 @@ fn name_of_folder(folder: &Path) -> Option<String> {
 }
 
 /// Reads a Compose file. Returns it with its name for errors.
-fn read_file(path: &Path) -> Result<(PathBuf, Vec<u8>)> {
+fn read_file(input: &Input<'_>, path: &Path) -> Result<(PathBuf, Vec<u8>)> {
     if path == Path::new("-") {
         let mut bytes = Vec::new();
         let limit = u64::try_from(FILE_LIMIT)
@@ -133,7 +148,7 @@ fn read_file(path: &Path) -> Result<(PathBuf, Vec<u8>)> {
         read.context("can't read the Compose file from standard input")?;
         return Ok(("<stdin>".into(), bytes));
     }
-    let bytes = payload::read_file(path, FILE_LIMIT)
+    let bytes = (input.read_file)(path, FILE_LIMIT)
         .with_context(|| format!("can't read the Compose file {}", path.display()))?;
     Ok((path.to_owned(), bytes))
 }

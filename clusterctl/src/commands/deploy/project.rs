@@ -1,8 +1,9 @@
 //! Project files of a deploy: decides what each relative bind is, and uploads the content for nodes that lack it.
 
+use super::checkout::Checkout;
 use crate::client::Client;
 use crate::output;
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use api::model::{
     Mount, MountSource, PROJECT_BYTES_MAX, PROJECT_ROOT, ProjectKind, ProjectPath, Service,
     StackSpec,
@@ -14,11 +15,12 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Seek, Write};
 use std::path::Path;
 use tonic::Code;
-use volume_data::archive;
+use volume_data::archive::{self, Owners};
 
 /// Archives to upload, and remarks for the user.
 #[derive(Default)]
-pub struct Project {
+pub struct Project<'a> {
+    checkout: Option<&'a Checkout>,
     archives: BTreeMap<String, File>,
     /// One line for each path.
     pub notes: Vec<String>,
@@ -89,10 +91,20 @@ async fn deployed_mounts(client: &Client, stack: String) -> Result<Vec<Deployed>
     Ok(mounts)
 }
 
-impl Project {
+impl<'a> Project<'a> {
     /// Reads the relative binds of a stack, and records in its mounts what they are.
-    pub async fn read(client: &Client, stack: &mut StackSpec) -> Result<Self> {
-        let (mut project, name) = (Self::default(), stack.name.clone());
+    pub async fn read(
+        client: &Client,
+        stack: &mut StackSpec,
+        checkout: Option<&'a Checkout>,
+    ) -> Result<Self> {
+        let (mut project, name) = (
+            Self {
+                checkout,
+                ..Self::default()
+            },
+            stack.name.clone(),
+        );
         let binds = binds(stack);
         if binds.is_empty() {
             return Ok(project);
@@ -125,6 +137,11 @@ impl Project {
         // Outermost data folders: the path here, the path on the nodes, and the settings. A folder precedes its content.
         let mut roots: Vec<(String, String, ProjectPath)> = Vec::new();
         for (path, bind) in binds {
+            if let Some(checkout) = self.checkout {
+                checkout
+                    .confine(Path::new(&path))
+                    .with_context(|| format!("can't mount {}", bind.written))?;
+            }
             // A reader must see what another mount writes, so it can't have a copy.
             let overlaps = |other: &String| {
                 Path::new(&path).starts_with(other) || Path::new(other).starts_with(&path)
@@ -148,7 +165,7 @@ impl Project {
                 ))
             });
             let (source, mut project) = match root {
-                _ if !is_data => (path.clone(), self.inspect(&path, &bind.written, false)?),
+                _ if !is_data => (self.place(&path, false), self.copy(&path, &bind, deployed)?),
                 Some(inside)
                     if old
                         .iter()
@@ -189,22 +206,68 @@ impl Project {
             ..
         }) = old.first().map(|old| &old.mount)
         else {
-            return Ok((path.to_owned(), self.inspect(path, written, true)?));
+            return Ok((
+                self.place(path, true),
+                self.inspect(path, written, true, Owners::Kept)?,
+            ));
         };
         let kept = options
             .project
             .clone()
             .unwrap_or_else(|| project_path(ProjectKind::Data, None));
         if kept.root.is_none() && old.iter().all(|old| old.is_stuck) && Path::new(path).exists() {
-            return Ok((source.clone(), self.inspect(path, written, true)?));
+            return Ok((
+                source.clone(),
+                self.inspect(path, written, true, Owners::Kept)?,
+            ));
         }
         self.notes.push(format!("{written} is data: it stays at {source} on its node, and changes here are not copied (those of :ro mounts are)"));
         Ok((source.clone(), kept))
     }
 
+    /// Returns the path on the nodes for one of this machine.
+    fn place(&self, path: &str, is_data: bool) -> String {
+        self.checkout
+            .map_or_else(|| path.to_owned(), |checkout| checkout.place(path, is_data))
+    }
+
+    /// Returns the settings of a path that nodes get a copy of.
+    fn copy(&mut self, path: &str, bind: &Bind<'_>, deployed: &[Deployed]) -> Result<ProjectPath> {
+        let is_only_read = bind.mounts.iter().all(|mount| mount.read_only);
+        // Tasks that have these files with their owners don't restart.
+        let mut old = deployed
+            .iter()
+            .filter_map(|old| old.mount.options.project.as_ref());
+        let old = old
+            .find(|old| old.written == bind.written)
+            .and_then(|old| old.digest.as_ref());
+        let is_unchanged =
+            old.is_some_and(|old| pack(path, Owners::Kept).is_ok_and(|it| it.0 == *old));
+        let owners = if is_only_read && !is_unchanged {
+            Owners::Neutral
+        } else {
+            Owners::Kept
+        };
+        let project = self.inspect(path, &bind.written, false, owners)?;
+        let is_missing = self.checkout.is_some() && project.kind == ProjectKind::Unread;
+        ensure!(
+            !is_missing,
+            "the commit lacks {}, which a service mounts; commit it",
+            bind.written
+        );
+        Ok(project)
+    }
+
     /// Packs a path if that is possible, and returns its kind and digest.
-    fn inspect(&mut self, path: &str, written: &str, is_data: bool) -> Result<ProjectPath> {
-        match fs::metadata(path) {
+    fn inspect(
+        &mut self,
+        here: &str,
+        written: &str,
+        is_data: bool,
+        owners: Owners,
+    ) -> Result<ProjectPath> {
+        let path = self.place(here, is_data);
+        match fs::metadata(here) {
             Err(error) if error.kind() == io::ErrorKind::NotFound && !path.ends_with(".sock") => {
                 let (prefix, kind) = if is_data {
                     ("", ProjectKind::Data)
@@ -220,29 +283,27 @@ impl Project {
             Err(_) if path.ends_with(".sock") => return Ok(ProjectPath::default()),
             _ => {}
         }
-        let mut file = tempfile::tempfile().context("can't create a temporary file")?;
-        let mut limited = Limited(BufWriter::new(&file), PROJECT_BYTES_MAX);
-        let packed = archive::pack(Path::new(path), PROJECT_ROOT, &mut limited)
-            .and_then(|()| limited.flush());
-        drop(limited);
-        if let Err(error) = packed {
-            self.notes.push(format!("Warning: {written} is not copied ({error}); its tasks run only on nodes that have {path}"));
-            return Ok(project_path(
-                if is_data {
+        let (digest, file) = match pack(here, owners) {
+            Ok(packed) => packed,
+            Err(error) => {
+                ensure!(
+                    self.checkout.is_none(),
+                    "{written} can't be copied to the nodes: {error}; put it into an image"
+                );
+                self.notes.push(format!("Warning: {written} is not copied ({error}); its tasks run only on nodes that have {path}"));
+                let kind = if is_data {
                     ProjectKind::DataInPlace
                 } else {
                     ProjectKind::InPlace
-                },
-                None,
-            ));
-        }
-        let size = output::bytes(file.stream_position()?);
-        file.rewind()?;
-        let digest = archive::digest(BufReader::new(&file))?;
-        file.rewind()?;
+                };
+                return Ok(project_path(kind, None));
+            }
+        };
+        let size = output::bytes(file.metadata()?.len());
         self.archives.insert(digest.clone(), file);
         self.notes.push(match is_data {
             true => format!("{written} is data: unless a node has {path}, it is created once with the content here ({size})"),
+            false if self.checkout.is_some() => format!("{written} ({size}) is copied to the nodes that run its tasks"),
             false => format!("{written} ({size}) is copied to the nodes that run its tasks and lack {path}"),
         });
         Ok(project_path(
@@ -287,6 +348,19 @@ impl Project {
         }
         Ok(())
     }
+}
+
+/// Returns the digest and the archive of a path.
+fn pack(path: &str, owners: Owners) -> io::Result<(String, File)> {
+    let mut file = tempfile::tempfile()?;
+    let mut limited = Limited(BufWriter::new(&file), PROJECT_BYTES_MAX);
+    archive::pack_portable(Path::new(path), PROJECT_ROOT, owners, &mut limited)?;
+    limited.flush()?;
+    drop(limited);
+    file.rewind()?;
+    let digest = archive::digest(BufReader::new(&file))?;
+    file.rewind()?;
+    Ok((digest, file))
 }
 
 fn project_path(kind: ProjectKind, digest: Option<String>) -> ProjectPath {

@@ -8,6 +8,7 @@ mod address;
 mod board;
 mod checks;
 mod cluster;
+mod dns;
 mod elf;
 mod facts;
 mod fleet;

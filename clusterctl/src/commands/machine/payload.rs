@@ -46,6 +46,10 @@ impl PackagesArg {
 }
 
 fn own_offer() -> Result<Offer> {
+    ensure!(
+        cfg!(target_os = "linux"),
+        "the machines need programs for Linux; put a release's packages into a folder, and give --packages FOLDER"
+    );
     let own = std::env::current_exe().context("can't find the file of this program")?;
     let daemon = own.with_file_name("clusterd");
     let (shown, release) = (daemon.display(), env!("CARGO_PKG_VERSION"));

@@ -1,10 +1,10 @@
 //! `clusterctl machine reboot`
 
 use super::board::{self, Line};
-use super::cluster;
 use super::fleet::{Fleet, FleetArgs, Member, SETTLE_TIME, plan};
 use super::report::{Change, Report};
 use super::signals::Signals;
+use super::{cluster, dns};
 use crate::client::Client;
 use crate::commands::rows::NodeRow;
 use crate::commands::{tasks, volume};
@@ -261,6 +261,7 @@ async fn take_turn(
         }
     }
     let manager = &fleet.members[0];
+    dns::leave(&manager.client, &row.node, "reboot", line).await?;
     // Several volumes may move as one.
     while let Some(switch) = effects(&manager.client, row).await?.switches.first() {
         line.show(&format!(
@@ -368,6 +369,7 @@ async fn restart(fleet: &mut Fleet, row: &NodeRow) -> Result<()> {
 async fn end_drains(client: &Client) -> Result<bool> {
     let mut has_ended = false;
     for NodeRow { node, .. } in cluster::nodes(client).await? {
+        dns::come_back(client, &node, "reboot").await?;
         let Some(label) = node.spec.labels.get(LABEL) else {
             continue;
         };

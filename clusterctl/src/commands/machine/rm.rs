@@ -4,7 +4,7 @@ use super::facts::Machine;
 use super::logins::{Logins, SshArg};
 use super::report::{Change, Report, Row};
 use super::version::Version;
-use super::{board, cluster, install, roles};
+use super::{board, cluster, dns, install, roles};
 use crate::client::Client;
 use crate::commands::rows::NodeRow;
 use crate::contexts::{Contexts, Target};
@@ -127,6 +127,7 @@ pub async fn remove(
         format!("node {name} stays in the cluster{promoted}, because it can't be drained")
     })?;
 
+    dns::leave(client, &row.node, "removal", &machine.session.line).await?;
     let mut hosts = vec![machine.session.destination.url()];
     hosts.extend((logins.context_node() == Some(id)).then(|| client.host.clone()));
     move_contexts(&hosts, manager, &client.host).await?;

@@ -224,7 +224,7 @@ impl Drop for Session {
 }
 
 fn socket_folder() -> Result<TempDir> {
-    // A socket's path has at most 107 bytes, of which the names need 39. ssh expands `%` in it.
+    // A socket's path has at most 103 bytes on macOS, of which the names need 39. ssh expands `%` in it.
     let is_usable = |path: &str| path.len() <= 64 && path.starts_with('/') && !path.contains('%');
     let parent = std::env::var("TMPDIR").ok().filter(|path| is_usable(path));
     let parent = parent.as_deref().unwrap_or("/tmp");

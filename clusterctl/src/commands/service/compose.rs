@@ -121,7 +121,11 @@ fn build(options: Options<'_>) -> Result<Value> {
     );
     list("ports", each(&lists.publish, port)?);
     let route_items = each(&lists.route, routes::item)?;
-    let route_secrets = external(routes::secrets(&route_items));
+    let route_secrets = external(routes::names(
+        &route_items,
+        &["basic_auth", "certificate", "key"],
+    ));
+    let route_configs = external(routes::names(&route_items, &["error_page"]));
     list("x-routes", route_items);
     list("volumes", each(&lists.mount, mount)?);
     list("secrets", each(&lists.secret, payload_file)?);
@@ -179,6 +183,7 @@ fn build(options: Options<'_>) -> Result<Value> {
         "configs": named("configs", "source"),
     });
     set(&mut file, "secrets", route_secrets);
+    set(&mut file, "configs", route_configs);
     for text in &lists.mount {
         declare_driver(&mut file["volumes"], text.parse()?)?;
     }

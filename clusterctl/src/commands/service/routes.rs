@@ -31,11 +31,11 @@ pub fn item(text: &str) -> Result<Value> {
     Ok(Value::Object(route))
 }
 
-/// Returns the names of the secrets in items of `x-routes`.
-pub fn secrets(items: &[Value]) -> impl Iterator<Item = String> {
+/// Returns the names that items of `x-routes` have for these keys.
+pub fn names<'a>(items: &'a [Value], keys: &'a [&str]) -> impl Iterator<Item = String> {
     let values = items
         .iter()
-        .flat_map(|item| ["basic_auth", "certificate", "key"].map(|key| &item[key]));
+        .flat_map(|item| keys.iter().map(move |key| &item[key]));
     values.filter_map(Value::as_str).map(Into::into)
 }
 

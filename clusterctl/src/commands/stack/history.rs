@@ -58,6 +58,8 @@ struct Row<'a> {
     created_at: Timestamp,
     user: &'a str,
     message: &'a str,
+    /// Commit that a source has deployed.
+    commit: Option<&'a str>,
     /// Release that a rollback has restored.
     restores: Option<u32>,
     result: ReleaseResult,
@@ -106,6 +108,7 @@ fn row<'a>(release: &'a ReleaseRow, before: Option<&ReleaseRow>) -> Row<'a> {
         created_at: Timestamp(release.at),
         user: &release.user,
         message: &release.message,
+        commit: Some(&*release.commit).filter(|id| !id.is_empty()),
         restores: release.restores,
         result: release.outcome(),
         reason: &release.reason,

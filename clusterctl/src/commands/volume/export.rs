@@ -90,6 +90,9 @@ async fn write_folder(archive: Streaming<DataChunk>, path: &Path) -> Result<()> 
     if fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_some()) {
         bail!("the folder is not empty; name a new one");
     }
+    if cfg!(not(target_os = "linux")) {
+        bail!("only Linux can hold all files of a volume; export a tar archive");
+    }
     if !nix::unistd::geteuid().is_root() {
         bail!("only root can give the files their owners; use sudo, or export a tar archive");
     }
@@ -100,6 +103,7 @@ async fn write_folder(archive: Streaming<DataChunk>, path: &Path) -> Result<()> 
     let mut progress = Progress::start();
     progress.show_on_terminal("exporting");
     let mut unpacking = tokio::task::spawn_blocking(move || {
+        #[cfg(target_os = "linux")]
         volume_data::archive::unpack(&mut archive, &dir)?;
         io::copy(&mut archive, &mut io::sink())
     });

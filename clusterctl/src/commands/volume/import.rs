@@ -77,7 +77,17 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 fn read(source: PathBuf) -> Result<Chunks> {
     if source.is_dir() {
         return Ok(chunks::produce(move |output| {
-            output.buffered(|output| volume_data::archive::pack(&source, ".", output))
+            #[cfg(target_os = "linux")]
+            return output.buffered(|output| volume_data::archive::pack(&source, ".", output));
+            #[cfg(not(target_os = "linux"))]
+            output.buffered(|output| {
+                volume_data::archive::pack_portable(
+                    &source,
+                    ".",
+                    volume_data::archive::Owners::Kept,
+                    output,
+                )
+            })
         }));
     }
     let mut file = BufReader::new(archive::open(Some(&source))?.1);

@@ -4,13 +4,14 @@ use crate::fields::{Fields, link};
 use std::time::Duration;
 
 /// Fields of the query that links to the same page keep.
-const KEPT: [&str; 5] = ["name", "search", "span", "ended", "page"];
+const KEPT: [&str; 6] = ["name", "run", "search", "span", "ended", "page"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Page {
     Overview,
     Services,
     Stack,
+    Run,
     Service,
     Node,
     Volumes,
@@ -21,10 +22,11 @@ pub enum Page {
 }
 
 impl Page {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Overview,
         Self::Services,
         Self::Stack,
+        Self::Run,
         Self::Service,
         Self::Node,
         Self::Volumes,
@@ -39,6 +41,7 @@ impl Page {
             Self::Overview => ("", "Overview"),
             Self::Services => ("services", "Services"),
             Self::Stack => ("stack", "Stack"),
+            Self::Run => ("run", "Run"),
             Self::Service => ("service", "Service"),
             Self::Node => ("node", "Node"),
             Self::Volumes => ("volumes", "Volumes"),
@@ -60,7 +63,7 @@ impl Page {
     /// Returns the entry of the menu that the page belongs to.
     pub fn section(self) -> Self {
         match self {
-            Self::Stack | Self::Service => Self::Services,
+            Self::Stack | Self::Run | Self::Service => Self::Services,
             Self::Node => Self::Overview,
             other => other,
         }
@@ -74,7 +77,7 @@ impl Page {
     /// Returns the interval of the detail region's updates without an event; `None` without such a region.
     pub fn detail_interval(self) -> Option<Duration> {
         match self {
-            Self::Routes | Self::Volumes => Some(Duration::from_secs(3)),
+            Self::Routes | Self::Volumes | Self::Run => Some(Duration::from_secs(3)),
             Self::Service | Self::Node | Self::Events => Some(Duration::from_secs(10)),
             _ => None,
         }

@@ -11,6 +11,7 @@ mod node;
 mod overview;
 mod routes;
 mod service;
+mod source;
 mod stacks;
 mod usage;
 mod volumes;
@@ -37,6 +38,7 @@ pub(crate) async fn main(session: &Session, address: &Address) -> Result<Markup,
             Page::Overview => overview::main(session).await,
             Page::Services => stacks::all(session).await,
             Page::Stack => stacks::one(session, address).await,
+            Page::Run => Ok(source::main(address)),
             Page::Service => service::main(session, address).await,
             Page::Node => node::main(session, address).await,
             Page::Volumes => Ok(volumes::main(session)),
@@ -57,6 +59,7 @@ pub(crate) async fn main(session: &Session, address: &Address) -> Result<Markup,
 pub(crate) async fn detail(session: &Session, address: &Address) -> Result<Markup, Status> {
     let content = async {
         match address.page {
+            Page::Run => source::detail(session, address).await,
             Page::Service | Page::Node => usage::detail(session, address).await,
             Page::Volumes => volumes::detail(session, address).await,
             Page::Routes => routes::detail(session, address).await,

@@ -54,6 +54,7 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
     )?;
     // A leader of an earlier version has none.
     let history = session.releases(name).await.unwrap_or_default();
+    let source = super::source::card(session, name).await;
     let may_roll_back = session.may("RollbackStack");
     let buttons = html! {
         @if let Some(number) = history.rollback_to.filter(|_| may_roll_back) {
@@ -69,5 +70,6 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
         (parts::card("services", "Services", &services::table(&members.iter().collect::<Vec<_>>())))
         (tasks::card(address, &own, &nodes))
         (releases::card(name, &history, may_roll_back))
+        @if let Some(source) = source { (source) }
     })
 }

@@ -4,6 +4,7 @@ use super::{Address, Page};
 use crate::session::Session;
 use crate::view::chart::{self, Window};
 use crate::view::parts::{self, Tone};
+use crate::view::text;
 use api::proto::HistoryRequest;
 use maud::{Markup, html};
 use tonic::Status;
@@ -50,6 +51,14 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
                 (parts::notice(Tone::Warn, &format!("The charts lack the data of {}.", history.missing.join(", "))))
             }
             @if points.is_empty() { (parts::empty("No measurements in this time", "")) } @else { (chart::all(points, window)) }
+        }
+        @if let Some(series) = history.series.first().filter(|series| !series.disks.is_empty()) {
+            @let rows = html! {
+                @for disk in &series.disks {
+                    tr { td { (disk.path) } td { (text::bytes(disk.size_bytes)) } td { (text::bytes(disk.free_bytes)) } }
+                }
+            };
+            (parts::card("disks", "Disks", &parts::table(&["Mounted at", "Size", "Free"], &rows)))
         }
     })
 }

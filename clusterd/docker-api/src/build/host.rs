@@ -131,6 +131,20 @@ impl Host for NodeHost {
     }
 
     fn fetch(&self, name: &str, cancel: &CancellationToken) -> builder::Result<ImageId> {
+        if let Some(foreign) = &self.settings.foreign_images {
+            let is_same = |own: Reference| {
+                foreign.iter().any(|it| {
+                    (it.registry(), it.repository()) == (own.registry(), own.repository())
+                })
+            };
+            // The start of an id names any image of the node.
+            let is_id = name.starts_with("sha256:") || name.bytes().all(|b| b.is_ascii_hexdigit());
+            if is_id || name.parse().is_ok_and(is_same) {
+                return Err(Error::Host(format!(
+                    "the image {name} belongs to another stack; an administrator admits it with `clusterctl stack link --allow image:NAME`"
+                )));
+            }
+        }
         let (sender, mut reports) = mpsc::channel(QUEUE_LEN);
         let progress: ProgressFn = Arc::new(move |report| drop(sender.try_send(report)));
         let (api, credentials) = (self.api.clone(), self.credentials(name)?);
@@ -166,6 +180,11 @@ impl Host for NodeHost {
         cancel: &CancellationToken,
     ) -> builder::Result<i32> {
         let network = process.network.or_else(|| self.settings.network.clone());
+        if self.settings.lacks_power
+            && !matches!(network.as_deref(), None | Some("none" | "bridge"))
+        {
+            return Err(Error::Host("a commit may not choose the network of its build; an administrator admits that with `clusterctl stack link --allow power`".into()));
+        }
         let step = engine::Step {
             rootfs: process.rootfs,
             network: network.unwrap_or_else(|| "bridge".into()),

@@ -29,6 +29,9 @@ pub(super) struct Settings {
     pub credentials: String,
     /// Secrets that came with the request, by id.
     pub secrets: BTreeMap<String, Vec<u8>>,
+    /// For the source of a stack: repositories whose images the build may not read, and whether it may use the node's network.
+    pub foreign_images: Option<Vec<images::Reference>>,
+    pub lacks_power: bool,
 }
 
 pub(super) fn options(request: &Request) -> Result<builder::Options> {
@@ -61,6 +64,7 @@ pub(super) fn options(request: &Request) -> Result<builder::Options> {
             true => builder::NoCache::All,
             false => builder::NoCache::None,
         },
+        scope: request.param("scope").unwrap_or_default().into(),
         ..builder::Options::default()
     })
 }
@@ -81,6 +85,14 @@ pub(super) fn settings(request: &Request) -> Result<Settings> {
             .unwrap_or_default()
             .into(),
         secrets: secrets(request)?,
+        foreign_images: request.param("scope").map(|_| {
+            request
+                .params("foreign")
+                .iter()
+                .flat_map(|name| name.parse())
+                .collect()
+        }),
+        lacks_power: request.flag("powerless"),
     })
 }
 

@@ -127,6 +127,8 @@ fn read_spec(body: models::NodeSpec) -> Result<NodeSpec> {
         availability: word(body.availability).ok_or_else(|| missing("NodeSpec.Availability"))?,
         labels: read_map(body.labels),
         name: body.name.unwrap_or_default(),
+        // Docker has no such field, and an update leaves them as they are.
+        public_addresses: Vec::new(),
     })
 }
 
@@ -140,6 +142,7 @@ pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Resul
         labels_removed: removed_labels(&node.spec.labels, &spec.labels),
         labels_set: spec.labels,
         name: Some(spec.name),
+        public_addresses: None,
     };
     api.control().update_node(change).await?;
     // Last, because a manager that demotes itself loses the right to change nodes.

@@ -22,6 +22,7 @@ fn with_secrets(host: &str, chain: &str, key: Option<&str>) -> (State, Route) {
         let payload = Some(secret.id);
         apply(&mut state, vec![Op::CreatePayload(Box::new(secret))]);
         RouteSecret {
+            is_config: false,
             name: name.into(),
             payload,
         }

@@ -44,7 +44,23 @@ fn a_name_without_an_address_or_with_another_server_costs_no_order() {
 #[test]
 fn a_silent_name_is_ordered_after_a_bounded_wait() {
     let mut state = registered(&[SHOP]);
-    assert_eq!(verdict(&state, &[Answer::Ours, silent()]), Verdict::Order);
+    let Verdict::Wait(problem) = verdict(&state, &[Answer::Ours, silent()]) else {
+        panic!("the CA may choose the silent address")
+    };
+    assert_has(&problem.cause, "(203.0.113.2: timed out)");
+    let with_ipv6 = vec![
+        ([203, 0, 113, 1].into(), Answer::Ours),
+        ([1_u16; 8].into(), silent()),
+    ];
+    assert_eq!(
+        judge(
+            &state,
+            (SHOP, plan::certificate(&state, SHOP)),
+            &with_ipv6,
+            &[]
+        ),
+        Verdict::Order
+    );
     for _ in 0..2 {
         assert!(matches!(verdict(&state, &[silent()]), Verdict::Wait(_)));
         fail(&mut state, SHOP, Kind::Obstacle, NOW);
@@ -60,4 +76,16 @@ fn a_probe_that_the_ca_has_disproved_does_not_block_the_renewal() {
     let mut state = registered(&[SHOP]);
     edit(&mut state, SHOP, |_, it| it.is_probe_misleading = true);
     assert!(matches!(verdict(&state, &[]), Verdict::OrderDespite(_)));
+}
+
+#[test]
+fn a_cdn_that_trusts_no_certificate_yet_costs_no_order_and_names_its_cure() {
+    let mut state = registered(&[SHOP]);
+    for _ in 0..10 {
+        fail(&mut state, SHOP, Kind::Obstacle, NOW);
+    }
+    let Verdict::Wait(problem) = verdict(&state, &[Answer::Untrusted]) else {
+        panic!("the order would fail")
+    };
+    assert_has(&problem.cure, "mode Full");
 }

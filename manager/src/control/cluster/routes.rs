@@ -3,9 +3,11 @@
 use super::OLD_MANAGER;
 use crate::certificates;
 use crate::control::{Control, deploy, lookup};
+use crate::leader::proxies::old_release;
 use crate::refusal::Refusal;
 use api::model::{
-    Constraint, LEVEL_0_2, Node, Protocol, ROUTE_SUBNETS_MAX, Route, RouteSettings, ServiceSpec,
+    Constraint, Issuer, LEVEL_0_2, LEVEL_0_3, Node, Protocol, ROUTE_SUBNETS_MAX, Route,
+    RouteSettings, ServiceSpec,
 };
 use api::proto::RouteSettingsChange;
 use api::state::{Op, State, Transaction};
@@ -34,9 +36,12 @@ pub(super) async fn probe(
             ..ServiceSpec::default()
         };
         let ports = deploy::unchecked_ports(state, &[&dashboard], None);
-        Ok::<_, Refusal>((settings, ports))
+        let stored = state.record::<Issuer>(settings.directory());
+        let is_bound = bound_account(state, &settings, change)?.is_some()
+            || stored.is_some_and(|it| !it.content.external_id.is_empty());
+        Ok::<_, Refusal>((settings, ports, is_bound))
     };
-    let (settings, ports) = control.read(look).await??;
+    let (settings, ports, is_bound) = control.read(look).await??;
     deploy::check_ports_free(control, &ports, is_manager).await?;
     let acme = [
         &change.acme_email,
@@ -46,7 +51,7 @@ pub(super) async fn probe(
     if settings.acme_email.is_empty() || acme.iter().all(|given| given.is_none()) {
         return Ok(Vec::new());
     }
-    let terms = certificates::terms(&settings)
+    let terms = certificates::terms(&settings, is_bound)
         .await
         .map_err(Refusal::first)?;
     let directory = settings.directory();
@@ -71,7 +76,46 @@ pub(super) fn changed(
     }
     let mut settings = state.route_settings().clone();
     set(&mut settings, change).map_err(Refusal::invalid)?;
+    if change.proxy_protocol.is_some()
+        && !settings.proxy_protocol.is_empty()
+        && let Some(reason) = old_release(state)
+    {
+        return Err(Refusal::first(format!("--proxy-protocol: {reason}")));
+    }
     Ok(settings)
+}
+
+/// Returns the account at the CA of the settings, if a change gives it a binding to an external one.
+///
+/// # Errors
+/// If the binding is invalid.
+pub(super) fn bound_account(
+    state: &State,
+    settings: &RouteSettings,
+    change: &RouteSettingsChange,
+) -> Result<Option<Issuer>, Refusal> {
+    let Some(id) = &change.acme_eab_id else {
+        return Ok(None);
+    };
+    if state.level() < LEVEL_0_3 {
+        return Err(Refusal::first(format!("--acme-eab-id: {OLD_MANAGER}")));
+    }
+    let key = change.acme_eab_key.clone().unwrap_or_default().text;
+    if id.is_empty()
+        || id.len() + key.len() > TEXT_MAX
+        || certificates::external_key(&key).is_none()
+    {
+        return Err(Refusal::invalid(
+            "--acme-eab-id and --acme-eab-key take the key id and the HMAC key in Base64, as the CA shows them",
+        ));
+    }
+    let old = state.record::<Issuer>(settings.directory());
+    Ok(Some(Issuer {
+        external_id: id.clone(),
+        external_key: key.into(),
+        failure: None,
+        ..old.map(|it| it.content.clone()).unwrap_or_default()
+    }))
 }
 
 fn set(settings: &mut RouteSettings, change: &RouteSettingsChange) -> Result<(), String> {
@@ -96,18 +140,28 @@ fn set(settings: &mut RouteSettings, change: &RouteSettingsChange) -> Result<(),
         let read: Result<_, _> = read.collect();
         settings.constraints = read.map_err(|error| format!("--route-constraint: {error}"))?;
     }
-    if let Some(list) = &change.trusted_proxies {
+    for (option, list, subnets) in [
+        (
+            "--trusted-proxy",
+            &change.trusted_proxies,
+            &mut settings.trusted_proxies,
+        ),
+        (
+            "--proxy-protocol",
+            &change.proxy_protocol,
+            &mut settings.proxy_protocol,
+        ),
+    ] {
+        let Some(list) = list else { continue };
         if list.values.len() > ROUTE_SUBNETS_MAX {
-            return Err(format!(
-                "--trusted-proxy: use at most {ROUTE_SUBNETS_MAX} subnets"
-            ));
+            return Err(format!("{option}: use at most {ROUTE_SUBNETS_MAX} subnets"));
         }
         let read: Result<_, _> = list
             .values
             .iter()
             .map(|text| syntax::subnet(text))
             .collect();
-        settings.trusted_proxies = read.map_err(|error| format!("--trusted-proxy: {error}"))?;
+        *subnets = read.map_err(|error| format!("{option}: {error}"))?;
     }
     if let Some(text) = &change.dashboard {
         let read = unless_empty(text, dashboard);

@@ -19,6 +19,8 @@ pub struct Author {
     pub message: String,
     /// Digests of the notices that the client has printed itself.
     pub notices: Vec<u64>,
+    /// Commit of the stack's source; empty for a user.
+    pub commit: String,
 }
 
 fn specs(state: &State, stack: &str) -> Vec<ServiceSpec> {
@@ -76,6 +78,7 @@ impl Plan {
             user: author.user.clone(),
             message: release_text(&author.message),
             restores: self.reply.restores,
+            commit: author.commit.clone(),
             services: specs(&self.state, stack),
             notices,
             ..Release::default()

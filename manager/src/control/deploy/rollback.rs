@@ -55,6 +55,7 @@ pub fn rollback(
     let author = Author {
         user: author.user.clone(),
         message: author.message.clone(),
+        commit: String::new(),
         notices: (state.releases(request.stack).take(1))
             .flat_map(|last| last.content.notices.iter().copied())
             .collect(),

@@ -11,7 +11,7 @@ use crate::certificates;
 use crate::leader::proxies::serving_nodes;
 use api::model::{
     HTTP_PORT, HTTPS_PORT, LEVEL_0_2, NetworkAttachment, NetworkId, NetworkSpec, Protocol,
-    ROUTE_CA_NOTE, Route, Service, ServiceSpec, StackSpec, is_private_host,
+    ROUTE_CA_NOTE, Route, Service, ServiceSpec, StackSpec,
 };
 use api::state::{Op, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -175,6 +175,16 @@ fn check_secrets(state: &State, route: &Route) -> Result<(), String> {
             ));
         }
     }
+    if let Some(page) = &route.error_page
+        && state
+            .route_secret(page)
+            .is_some_and(|it| str::from_utf8(it.as_bytes()).is_err())
+    {
+        return Err(format!(
+            "{} is not text in UTF-8; save the page in that encoding",
+            page.key()
+        ));
+    }
     let Some(secret) = &route.basic_auth else {
         return Ok(());
     };
@@ -211,7 +221,7 @@ pub(in crate::control) fn notes(state: &State, routes: &[&Route]) -> Vec<String>
     let names = secure.map(|route| route.host.as_str());
     let automatic = names.filter(|host| matches!(hosts.get(host), Some(None)));
     let (private, public): (BTreeSet<&str>, BTreeSet<&str>) =
-        automatic.partition(|host| is_private_host(host));
+        automatic.partition(|host| state.signs_itself(host));
     if let Some(first) = public.first()
         && state.route_settings().acme_email.is_empty()
     {

@@ -50,9 +50,12 @@ pub(super) fn storable<'a>(
 ) -> Cow<'a, NodeDescription> {
     let mut stored = Cow::Borrowed(description);
     if state.level() < LEVEL_0_3
-        && (description.is_stopping || !description.failing_routes.is_empty())
+        && (description.is_stopping
+            || !description.failing_routes.is_empty()
+            || !description.public_addresses.is_empty())
     {
         stored.to_mut().failing_routes.clear();
+        stored.to_mut().public_addresses.clear();
         stored.to_mut().is_stopping = false;
     }
     stored

@@ -4,9 +4,14 @@ use super::{
     SendError, poll_now,
     wire::{self, Traffic, Wire},
 };
-use crate::{limits::BUFFER_BYTES_MAX, rules::retry::Loss, upload::Attempt};
+use crate::{
+    limits::{BUFFER_BYTES_MAX, FIELDS_MAX},
+    lock,
+    rules::retry::Loss,
+    upload::Attempt,
+};
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{HeaderValue, Request, Response, header::LINK};
 use hyper::{
     body::Incoming,
     client::conn::http1::{Builder, Connection, SendRequest},
@@ -19,11 +24,13 @@ use std::{
     mem::MaybeUninit,
     os::fd::{AsFd, AsRawFd, BorrowedFd, RawFd},
     pin::pin,
-    sync::Arc,
+    sync::{Arc, Mutex},
     task::{Context, Poll},
     time::Instant,
 };
 use tokio::task::unconstrained;
+
+const HINTS_MAX: usize = 32;
 
 #[derive(Debug)]
 pub(crate) struct Http1 {
@@ -34,14 +41,20 @@ pub(crate) struct Http1 {
     traffic: Arc<Traffic>,
     is_done: bool,
     limits_unacknowledged: bool,
+    /// `Link` headers of the early hints for the current request.
+    hints: Arc<Mutex<Vec<HeaderValue>>>,
     /// Absent until the connection has been in the pool.
     pub(super) idle_since: Option<Instant>,
 }
 
 impl Http1 {
     pub(super) async fn new(wire: Wire) -> io::Result<Box<Self>> {
-        let (fd, traffic) = (wire.as_fd().as_raw_fd(), wire.traffic.clone());
+        let (fd, traffic) = (wire.as_fd().as_raw_fd(), wire.traffic());
         let (sender, connection) = Builder::new()
+            .preserve_header_case(true)
+            .title_case_headers(true)
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .max_headers(FIELDS_MAX)
             .max_buf_size(BUFFER_BYTES_MAX)
             .handshake(TokioIo::new(wire))
             .await
@@ -53,6 +66,7 @@ impl Http1 {
             traffic,
             is_done: false,
             limits_unacknowledged: true,
+            hints: Arc::default(),
             idle_since: None,
         }))
     }
@@ -99,8 +113,14 @@ impl Http1 {
 
     pub(super) async fn send(
         &mut self,
-        request: Request<Attempt>,
+        mut request: Request<Attempt>,
     ) -> Result<Response<Incoming>, SendError> {
+        let hints = self.hints.clone();
+        hyper::ext::on_informational(&mut request, move |hint| {
+            let mut hints = lock(&hints);
+            hints.extend(hint.headers().get_all(LINK).iter().cloned());
+            hints.truncate(HINTS_MAX);
+        });
         let start = self.traffic.written();
         let mut response = pin!(unconstrained(self.sender.send_request(request)));
         let result = poll_fn(|cx| {
@@ -112,7 +132,20 @@ impl Http1 {
             }
         });
         match result.await {
-            Some(Ok(response)) => Ok(response),
+            Some(Ok(mut response)) => {
+                // hyper sends no response with 1xx to clients, so the final one has the hints.
+                for hint in lock(&self.hints).drain(..) {
+                    if !response
+                        .headers()
+                        .get_all(LINK)
+                        .iter()
+                        .any(|link| *link == hint)
+                    {
+                        response.headers_mut().append(LINK, hint);
+                    }
+                }
+                Ok(response)
+            }
             Some(Err(error)) if error.is_parse() => Err(SendError::InvalidResponse(error)),
             _ => Err(SendError::Lost(Loss {
                 may_have_arrived: self.traffic.may_have_arrived(start, self.socket()),
@@ -137,7 +170,7 @@ mod tests {
     async fn connect() -> (Box<Http1>, std::net::TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await;
-        let wire = Wire::new(stream.unwrap()).unwrap();
+        let wire = Wire::Plain(wire::Socket::new(stream.unwrap()).unwrap());
         let connection = Http1::new(wire).await.unwrap();
         (connection, listener.accept().unwrap().0)
     }

@@ -4,6 +4,7 @@ mod connector;
 mod http1;
 mod http2;
 mod pool;
+mod tls;
 mod wire;
 
 pub use connector::{Connecting, Connector, Tcp};

@@ -4,8 +4,8 @@ use super::{
     Connector, SendError,
     http1::Http1,
     http2::{Http2, Stream},
-    poll_now,
-    wire::Wire,
+    poll_now, tls,
+    wire::{Socket, Wire},
 };
 use crate::{Backend, Failure, lock, rules::sticky, upload::Attempt};
 use bytes::Bytes;
@@ -149,14 +149,14 @@ impl Pool {
 
     async fn open(&self, need: Need, connector: &dyn Connector) -> io::Result<Channel> {
         if !need.is_http2 {
-            let wire = self.connect(connector).await?;
+            let wire = self.connect(need, connector).await?;
             return Ok(Channel::Http1(Http1::new(wire).await?));
         }
         let _opening = self.opening.lock().await;
         if let Some(channel) = self.reuse(need) {
             return Ok(channel);
         }
-        let (connection, stream) = Http2::new(self.connect(connector).await?).await?;
+        let (connection, stream) = Http2::new(self.connect(need, connector).await?).await?;
         let mut connections = lock(&self.connections);
         connections.http2.retain(|other| !other.is_closed());
         if !connections.is_retired {
@@ -165,14 +165,20 @@ impl Pool {
         Ok(Channel::Http2(stream))
     }
 
-    async fn connect(&self, connector: &dyn Connector) -> io::Result<Wire> {
+    async fn connect(&self, need: Need, connector: &dyn Connector) -> io::Result<Wire> {
         if self.has_failed.load(Relaxed) {
             // Only this request waits to find out if the back end has recovered.
             self.suspect();
         }
-        let stream = connector.connect(&self.backend).await?;
+        let socket = Socket::new(connector.connect(&self.backend).await?)?;
+        let wire = match &self.backend.tls_name {
+            Some(name) => Wire::Tls(Box::new(
+                Box::pin(tls::connect(socket, name, need.is_http2)).await?,
+            )),
+            None => Wire::Plain(socket),
+        };
         self.has_failed.store(false, Relaxed);
-        Wire::new(stream)
+        Ok(wire)
     }
 
     fn release(&self, mut connection: Box<Http1>) {
@@ -266,6 +272,15 @@ impl Drop for Link {
 pub(crate) struct Download {
     pub body: Incoming,
     pub link: Link,
+}
+
+impl Download {
+    /// Reads the part of a short body that has arrived, so that the connection can be used again.
+    pub fn discard(mut self) {
+        const FRAMES_MAX: usize = 4;
+        let mut next = |cx: &mut Context<'_>| Pin::new(&mut self).poll_frame(cx);
+        (0..FRAMES_MAX).all(|_| matches!(poll_now(&mut next), Poll::Ready(Some(Ok(_)))));
+    }
 }
 
 impl Body for Download {

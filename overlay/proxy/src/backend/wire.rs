@@ -16,15 +16,23 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
 };
+use tokio_rustls::client::TlsStream;
 
 /// Time after which a machine that acknowledges nothing counts as down.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(15);
 
+/// A connection, with or without TLS.
+#[derive(Debug)]
+pub(crate) enum Wire {
+    Plain(Socket),
+    Tls(Box<TlsStream<Socket>>),
+}
+
 /// A socket that counts its traffic.
 #[derive(Debug)]
-pub(crate) struct Wire {
+pub(crate) struct Socket {
     stream: TcpStream,
-    pub traffic: Arc<Traffic>,
+    traffic: Arc<Traffic>,
 }
 
 #[derive(Debug, Default)]
@@ -81,7 +89,7 @@ pub(super) fn limit_unacknowledged(socket: BorrowedFd<'_>, is_limited: bool) -> 
     SockRef::from(&socket).set_tcp_user_timeout(is_limited.then_some(UNACKNOWLEDGED_MAX))
 }
 
-impl Wire {
+impl Socket {
     pub(super) fn new(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         let keepalive = TcpKeepalive::new()
@@ -95,13 +103,80 @@ impl Wire {
     }
 }
 
+/// Calls a method of a wire's stream.
+macro_rules! either {
+    ($wire:expr, $($call:tt)+) => {
+        match $wire.get_mut() {
+            Wire::Plain(stream) => Pin::new(stream).$($call)+,
+            Wire::Tls(stream) => Pin::new(stream).$($call)+,
+        }
+    };
+}
+
+impl Wire {
+    fn socket(&self) -> &Socket {
+        match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(stream) => stream.get_ref().0,
+        }
+    }
+
+    pub fn traffic(&self) -> Arc<Traffic> {
+        self.socket().traffic.clone()
+    }
+}
+
 impl AsFd for Wire {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
+        self.socket().stream.as_fd()
     }
 }
 
 impl AsyncRead for Wire {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Poll::Ready(match ready!(either!(self, poll_read(cx, buf))) {
+            // Many servers close without ending TLS. HTTP notices a body that is too short.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
+            result => result,
+        })
+    }
+}
+
+impl AsyncWrite for Wire {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        either!(self, poll_write(cx, buf))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        either!(self, poll_write_vectored(cx, bufs))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        either!(self, poll_flush(cx))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        either!(self, poll_shutdown(cx))
+    }
+}
+
+impl AsyncRead for Socket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -118,7 +193,7 @@ impl AsyncRead for Wire {
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for Socket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

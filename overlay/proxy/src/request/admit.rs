@@ -5,7 +5,7 @@ use super::{
     reply::{self, Source},
 };
 use crate::{
-    Failure, Scheme,
+    Failure, Scheme, Symptom,
     active::ActiveRoute,
     client::Client,
     rules::{
@@ -17,25 +17,27 @@ use crate::{
 use http::{HeaderValue, Response, StatusCode, header::AUTHORIZATION, request::Parts};
 use std::sync::Arc;
 
-pub(super) enum Admission {
+pub(super) enum Admission<'a> {
     Answered(Response<Source>),
-    Forward(Admitted),
+    Forward(Admitted<'a>),
 }
 
 /// A request that may go to a back end.
-pub(super) struct Admitted {
+pub(super) struct Admitted<'a> {
     pub route: Arc<ActiveRoute>,
+    /// Path for the back end, with the route's own.
+    pub path: &'a str,
     pub table_version: u64,
     pub origin: Origin,
     pub user: Option<HeaderValue>,
 }
 
-pub(super) async fn admit(
+pub(super) async fn admit<'a>(
     client: &Client,
     head: &Parts,
-    target: &Target<'_>,
+    target: &'a Target<'a>,
     exchange: &mut Exchange,
-) -> Result<Admission, Failure> {
+) -> Result<Admission<'a>, Failure> {
     let mut admitted = match find_route(client, head, target, exchange)? {
         Admission::Forward(admitted) => admitted,
         answered => return Ok(answered),
@@ -47,8 +49,15 @@ pub(super) async fn admit(
     if !route.spec.allowed.is_empty() && !admitted.origin.is_in(&route.spec.allowed) {
         return Err(Failure::Forbidden);
     }
+    let address = origin::subscriber(admitted.origin.address.unwrap_or(client.peer));
+    if let Some(rate) = route.spec.rate
+        && !std::mem::replace(&mut exchange.is_counted, true)
+        && let Err(wait) = client.shared.limit_rate((&route.url, address), rate)
+    {
+        exchange.retry_after_s = wait.as_secs() + 1;
+        return Err(Failure::RateLimited);
+    }
     if let Some(users) = &route.users {
-        let address = origin::subscriber(admitted.origin.address.unwrap_or(client.peer));
         let passwords = &client.shared.passwords;
         let check = passwords.check(users, head.headers.get(AUTHORIZATION), address);
         admitted.user = Some(Box::pin(check).await?);
@@ -68,12 +77,12 @@ pub(super) async fn admit(
 }
 
 /// Does all that needs the table, so that no request keeps an old table alive.
-fn find_route(
+fn find_route<'a>(
     client: &Client,
     head: &Parts,
-    target: &Target<'_>,
+    target: &'a Target<'a>,
     exchange: &mut Exchange,
-) -> Result<Admission, Failure> {
+) -> Result<Admission<'a>, Failure> {
     let table = client.shared.active.load();
     let origin = Origin::read(
         client.peer,
@@ -85,22 +94,37 @@ fn find_route(
     if let Some(answer) = table.challenge(&target.host, &target.path) {
         return Ok(Admission::Answered(reply::text(StatusCode::OK, answer)));
     }
-    // A trusted proxy may use one name in the handshake for all hosts.
-    if let Some(server_name) = client.server_name.get()
-        && !origin.is_relayed
-        && !table.certificates.allow(server_name, &target.host)
-    {
-        return Err(Failure::Misdirected);
-    }
-    let route = table
-        .router
-        .find(&target.host, &target.path, origin.scheme)?;
+    let found = match table.router.find(&target.host, &target.path, origin.scheme) {
+        Ok(found) => found,
+        // A browser may share the connection of another host, which has other nodes.
+        Err(_)
+            if client
+                .server_name
+                .get()
+                .is_some_and(|name| *name != target.host)
+                && !table.router.has_host(&target.host) =>
+        {
+            return Err(Failure::Misdirected);
+        }
+        Err(failure) => return Err(failure),
+    };
+    let route = found.route;
     exchange.route = Some(route.clone());
     if route.spec.scheme == Scheme::Https && origin.scheme == Scheme::Http {
+        if origin::claimed_scheme(&head.headers) == Some(Scheme::Https) {
+            exchange.symptom = Some(Symptom::PlainRelay);
+        }
         let location = redirect::to_https(target, table.https_port);
         return reply::redirect(StatusCode::PERMANENT_REDIRECT, location).map(Admission::Answered);
     }
+    let (paths, is_checked) = (
+        [target.sent_path, &target.path],
+        route.spec.checker.is_some(),
+    );
     Ok(Admission::Forward(Admitted {
+        path: table
+            .router
+            .path_for(&target.host, &found, paths, is_checked)?,
         route: route.clone(),
         table_version: table.version,
         origin,

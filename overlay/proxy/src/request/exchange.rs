@@ -2,7 +2,7 @@
 
 use crate::{
     Failure, Symptom, active::ActiveRoute, backend::Pool, client::Client, records::set_text,
-    upload::Upload,
+    rules::host, upload::Upload,
 };
 use http::{HeaderValue, Method, Uri, header::HOST, request::Parts};
 use std::{
@@ -16,6 +16,10 @@ use tokio::time::Instant;
 pub(super) struct Exchange {
     client: Arc<Client>,
     pub is_within_limits: bool,
+    /// True once the request has counted for a limit of the rate.
+    pub is_counted: bool,
+    /// Value of `Retry-After` in a refusal that has one.
+    pub retry_after_s: u64,
     pub start: Instant,
     pub method: Method,
     uri: Uri,
@@ -38,6 +42,8 @@ impl Exchange {
     pub fn begin(client: Arc<Client>, head: &Parts, upload: Upload) -> Self {
         Self {
             is_within_limits: client.begin_request(),
+            is_counted: false,
+            retry_after_s: 1,
             start: Instant::now(),
             method: head.method.clone(),
             uri: head.uri.clone(),
@@ -78,7 +84,23 @@ pub(super) fn millis_or(millis: Option<u32>, default: Duration) -> Duration {
 impl Drop for Exchange {
     fn drop(&mut self) {
         let now = Instant::now();
-        let (shared, route) = (&self.client.shared, self.route.as_deref());
+        let shared = &self.client.shared;
+        let header = || self.host.as_ref()?.to_str().ok();
+        let host = self.uri.authority().map(|a| a.as_str()).or_else(header);
+        if self.route.is_none() && self.failure.is_some() {
+            let name = host.and_then(host::split).map(|(name, _)| name);
+            let name = name
+                .as_deref()
+                .or(self.client.server_name.get().map(String::as_str));
+            let (table, path) = (shared.active.load(), format!("{}/", self.uri.path()));
+            self.route = name.and_then(|name| {
+                table
+                    .router
+                    .nearest(name, &path, self.client.scheme)
+                    .cloned()
+            });
+        }
+        let route = self.route.as_deref();
         let status = self.status.unwrap_or(Failure::Cancelled.status());
         let failure = self
             .status
@@ -95,8 +117,6 @@ impl Drop for Exchange {
             }
             None => shared.counters.unrouted.add(1),
         }
-        let header = || self.host.as_ref()?.to_str().ok();
-        let host = self.uri.authority().map(|a| a.as_str()).or_else(header);
         let time_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
         shared.records.push(|record| {
             record.time_ms = time_ms;

@@ -2,11 +2,12 @@
 
 use super::{
     admit::Admitted,
+    check,
     exchange::{Exchange, millis_or},
     reply::Source,
 };
 use crate::{
-    Failure, Symptom,
+    Failure, Scheme, Symptom,
     active::ActiveRoute,
     backend::{Download, Link, Need, Pool, SendError},
     client::{Client, address_text},
@@ -14,7 +15,7 @@ use crate::{
     rules::{
         balance::{self, Standing},
         headers::{self, Forwarding},
-        path,
+        path, redirect,
         retry::{Next, Retries},
         sticky,
         target::{self, Target},
@@ -22,7 +23,7 @@ use crate::{
     upload::{Attempt, Upload},
 };
 use http::{
-    HeaderValue, Request, Response, StatusCode, Uri, Version,
+    HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
     header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, SET_COOKIE},
     request::Parts,
     uri::PathAndQuery,
@@ -55,6 +56,8 @@ pub(super) struct Forwarder<'a> {
     /// Time at which the request first lacked a back end.
     delayed_since: Option<Instant>,
     waiting: Option<Waiting>,
+    /// URL of the route whose checker has admitted the request, and the headers of its answer.
+    pass: Option<Box<(Arc<str>, HeaderMap)>>,
 }
 
 /// A place among a route's waiting requests.
@@ -78,13 +81,70 @@ impl<'a> Forwarder<'a> {
             failure: Failure::NoBackend,
             delayed_since: None,
             waiting: None,
+            pass: None,
         }
+    }
+
+    pub fn is_checked(&self, admitted: &Admitted<'_>) -> bool {
+        self.pass
+            .as_ref()
+            .is_some_and(|pass| pass.0 == admitted.route.url)
+    }
+
+    /// Asks the route's checker, or waits for one. Returns its refusal, or `None` if another round is due.
+    pub async fn check(
+        &mut self,
+        admitted: &Admitted<'_>,
+        exchange: &mut Exchange,
+    ) -> Result<Option<Response<Source>>, Failure> {
+        let route = &*admitted.route;
+        let question = self.question(admitted).ok_or(Failure::InvalidRoute)?;
+        let (answer, link) = match check::ask(&self.client.shared, route, question).await {
+            Ok(answered) => answered,
+            Err(reason) => {
+                route.counters.count_error(reason);
+                self.failure = Failure::NoChecker;
+                exchange.symptom = Some(Symptom::NoResponse);
+                return self.wait(admitted).await.map(|()| None);
+            }
+        };
+        (self.failure, exchange.symptom) = (Failure::NoBackend, None);
+        if !answer.status().is_success() {
+            return accept(answer, link, false, exchange).map(Some);
+        }
+        let (head, body) = answer.into_parts();
+        Download { body, link }.discard();
+        self.pass = Some(Box::new((route.url.clone(), head.headers)));
+        Ok(None)
+    }
+
+    fn question(&self, admitted: &Admitted<'_>) -> Option<Request<()>> {
+        let mut question = Request::get(&admitted.route.spec.checker.as_ref()?.path)
+            .body(())
+            .ok()?;
+        let facts = Forwarding {
+            prefix: None,
+            upgrade: None,
+            length: Some(0),
+            version: Version::HTTP_11,
+            ..self.facts(admitted, &Upload::default()).ok()?
+        };
+        let mut fields = headers::for_backend(self.head, facts);
+        fields.remove(CONTENT_LENGTH);
+        let uri = self.target.with_query(admitted.path);
+        fields.insert(
+            "x-forwarded-method",
+            self.head.method.as_str().parse().ok()?,
+        );
+        fields.insert("x-forwarded-uri", uri.parse().ok()?);
+        *question.headers_mut() = fields;
+        Some(question)
     }
 
     /// Tries one back end, or waits for one. Returns `None` if another round is due.
     pub async fn round(
         &mut self,
-        admitted: &Admitted,
+        admitted: &Admitted<'_>,
         exchange: &mut Exchange,
     ) -> Result<Option<Response<Source>>, Failure> {
         let (route, shared) = (&*admitted.route, &self.client.shared);
@@ -134,6 +194,13 @@ impl<'a> Forwarder<'a> {
         };
         match response.status().is_server_error() {
             true => exchange.symptom = Some(Symptom::ServerError),
+            false
+                if self.head.method == Method::GET
+                    && admitted.origin.scheme == Scheme::Https
+                    && redirect::is_loop(self.target, &response) =>
+            {
+                exchange.symptom = Some(Symptom::SelfRedirect);
+            }
             false => route.health.note_success(),
         }
         if let Some(name) = route
@@ -203,7 +270,7 @@ impl<'a> Forwarder<'a> {
     }
 
     /// Waits for another table, or for the time to try the failed back ends again.
-    async fn wait(&mut self, admitted: &Admitted) -> Result<(), Failure> {
+    async fn wait(&mut self, admitted: &Admitted<'_>) -> Result<(), Failure> {
         let (route, shared) = (&admitted.route, &self.client.shared);
         let (deadline, now) = (self.wait_deadline(route), Instant::now());
         let mut has_place = true;
@@ -222,7 +289,7 @@ impl<'a> Forwarder<'a> {
             }
             return Err(self.failure);
         }
-        let end = match route.pools.is_empty() {
+        let end = match route.pools.is_empty() && route.checkers.is_empty() {
             true => deadline,
             false => deadline.min(now + RETRY_PAUSE),
         };
@@ -263,7 +330,11 @@ impl<'a> Forwarder<'a> {
         }
     }
 
-    fn request(&self, admitted: &Admitted, upload: &Upload) -> Result<Request<Attempt>, Failure> {
+    fn facts<'f>(
+        &'f self,
+        admitted: &'f Admitted<'_>,
+        upload: &Upload,
+    ) -> Result<Forwarding<'f>, Failure> {
         let Admitted { route, origin, .. } = admitted;
         let version = match self.is_grpc {
             true => Version::HTTP_2,
@@ -281,7 +352,7 @@ impl<'a> Forwarder<'a> {
             true => self.client.peer_text.clone(),
             false => address_text(address),
         };
-        let facts = Forwarding {
+        Ok(Forwarding {
             host,
             port: self.target.port,
             scheme: origin.scheme,
@@ -293,19 +364,33 @@ impl<'a> Forwarder<'a> {
             upgrade: self.upgrade(upload),
             length: upload.length,
             version,
-        };
-        let uri = self.uri(route).or(Err(Failure::InvalidPath))?;
+        })
+    }
+
+    fn request(
+        &self,
+        admitted: &Admitted<'_>,
+        upload: &Upload,
+    ) -> Result<Request<Attempt>, Failure> {
+        let (route, facts) = (&admitted.route, self.facts(admitted, upload)?);
+        let uri = self.uri(admitted).or(Err(Failure::InvalidPath))?;
         let mut request = Request::new(upload.attempt(route.spec.body_bytes_max));
         *request.method_mut() = self.head.method.clone();
         *request.uri_mut() = uri;
-        *request.version_mut() = version;
+        *request.version_mut() = facts.version;
         *request.headers_mut() = headers::for_backend(self.head, facts);
+        // They have the case of the headers' names.
+        *request.extensions_mut() = self.head.extensions.clone();
+        if let Some(pass) = &self.pass {
+            headers::replace_named(request.headers_mut(), &route.headers.copied, &pass.1);
+        }
         Ok(request)
     }
 
-    fn uri(&self, route: &ActiveRoute) -> http::Result<Uri> {
+    fn uri(&self, admitted: &Admitted<'_>) -> http::Result<Uri> {
+        let route = &admitted.route;
         let depth = route.stripped.as_ref().map_or(0, |_| route.depth);
-        let path = match path::behind(&self.target.path, depth) {
+        let path = match path::behind(admitted.path, depth) {
             "" => "/",
             path => path,
         };
@@ -316,8 +401,9 @@ impl<'a> Forwarder<'a> {
         if !self.is_grpc {
             return Ok(resource.into());
         }
+        let has_tls = route.spec.backends.iter().any(|it| it.tls_name.is_some());
         let uri = Uri::builder()
-            .scheme("http")
+            .scheme(if has_tls { "https" } else { "http" })
             .authority(self.target.authority);
         uri.path_and_query(resource).build()
     }

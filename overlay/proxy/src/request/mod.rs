@@ -10,8 +10,10 @@
 //! Each round reads the latest table, so a request that has waited meets the rules of the route that serves it.
 
 mod admit;
+mod check;
 mod exchange;
 mod forward;
+mod gzip;
 mod reply;
 mod tunnel;
 
@@ -28,7 +30,12 @@ use crate::{
 use admit::Admission;
 use exchange::Exchange;
 use forward::Forwarder;
-use http::{HeaderValue, Request, Response, Version, header::CONNECTION, request::Parts};
+use gzip::Gzip;
+use http::{
+    HeaderValue, Request, Response, Version,
+    header::{CONNECTION, HOST},
+    request::Parts,
+};
 use hyper::body::Incoming;
 use reply::Source;
 use std::sync::Arc;
@@ -50,9 +57,22 @@ pub(crate) async fn handle(
     {
         exchange.symptom = Some(Symptom::NoResponse);
     }
-    let (mut parts, source) = result.unwrap_or_else(reply::refusal).into_parts();
+    let response = result.unwrap_or_else(|failure| reply::refusal(failure, &head, &exchange));
+    let (mut parts, source) = response.into_parts();
     exchange.status = Some(parts.status.as_u16());
-    let (body, tunnel) = ReplyBody::new(source, exchange);
+    let mut gzip = None;
+    if let Some(route) = &exchange.route {
+        for (name, value) in &route.headers.set {
+            match value.is_empty() {
+                true => parts.headers.remove(name),
+                false => parts.headers.insert(name, value.clone()),
+            };
+        }
+        if route.spec.compress && matches!(source, Source::Backend(_)) {
+            gzip = Gzip::begin(&client.shared, &head, &mut parts);
+        }
+    }
+    let (body, tunnel) = ReplyBody::new(source, exchange, gzip);
     let is_last = client.drain.has_begun() || client.is_ambiguous();
     if is_last && tunnel.is_none() && head.version != Version::HTTP_2 {
         parts
@@ -61,6 +81,25 @@ pub(crate) async fn handle(
     }
     stall::note(true);
     (Response::from_parts(parts, body), tunnel)
+}
+
+/// Records a request that has no usable head, by the start of its request line and its host.
+pub(crate) fn record_refusal(client: Arc<Client>, failure: Failure, [line, host]: [String; 2]) {
+    let (mut head, ()) = Request::new(()).into_parts();
+    let mut words = line.split(' ');
+    head.method = words
+        .next()
+        .and_then(|word| word.parse().ok())
+        .unwrap_or_default();
+    head.uri = words
+        .next()
+        .and_then(|word| word.parse().ok())
+        .unwrap_or_default();
+    if let Ok(host) = host.parse() {
+        head.headers.insert(HOST, host);
+    }
+    let mut exchange = Exchange::begin(client, &head, Upload::default());
+    (exchange.status, exchange.failure) = (Some(failure.status()), Some(failure));
 }
 
 async fn respond(
@@ -81,6 +120,12 @@ async fn respond(
             Admission::Answered(response) => return Ok(response),
             Admission::Forward(admitted) => admitted,
         };
+        if admitted.route.spec.checker.is_some() && !forwarder.is_checked(&admitted) {
+            match Box::pin(forwarder.check(&admitted, exchange)).await? {
+                Some(refusal) => return Ok(refusal),
+                None => continue,
+            }
+        }
         if let Some(response) = forwarder.round(&admitted, exchange).await? {
             return Ok(response);
         }

@@ -1,15 +1,17 @@
 //! The proxy's own responses, and the body of all responses.
 
-use super::{exchange::Exchange, tunnel::Tunnel};
+use super::{exchange::Exchange, gzip::Gzip, tunnel::Tunnel};
 use crate::{
     Failure,
     backend::{Download, Wire},
+    rules::headers::items,
     stall,
 };
 use bytes::Bytes;
 use http::{
     HeaderValue, Method, Response, StatusCode,
-    header::{CONTENT_TYPE, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE},
+    header::{ACCEPT, CONTENT_TYPE, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE},
+    request::Parts,
 };
 use http_body::{Body, Frame, SizeHint};
 use std::{
@@ -41,20 +43,26 @@ pub(super) fn redirect(status: StatusCode, location: String) -> Result<Response<
     Ok(response)
 }
 
-pub(super) fn refusal(failure: Failure) -> Response<Source> {
+pub(super) fn refusal(failure: Failure, head: &Parts, exchange: &Exchange) -> Response<Source> {
     let status = StatusCode::from_u16(failure.status()).unwrap_or(StatusCode::BAD_GATEWAY);
     let mut response = text(status, format!("{failure}\n").into());
+    let page = exchange
+        .route
+        .as_ref()
+        .and_then(|route| route.error_page.clone());
+    let wants_html = || items(&head.headers, ACCEPT).any(|item| item.starts_with(b"text/html"));
+    if let Some(page) = page.filter(|_| matches!(status.as_u16(), 502..=504) && wants_html()) {
+        *response.body_mut() = Source::Text(page);
+        let html = HeaderValue::from_static("text/html; charset=utf-8");
+        response.headers_mut().insert(CONTENT_TYPE, html);
+    }
+    let basic = HeaderValue::from_static(r#"Basic realm="restricted", charset="UTF-8""#);
     let (name, value) = match status.as_u16() {
-        401 => (
-            WWW_AUTHENTICATE,
-            r#"Basic realm="restricted", charset="UTF-8""#,
-        ),
-        429 | 503 => (RETRY_AFTER, "1"),
+        401 => (WWW_AUTHENTICATE, basic),
+        429 | 503 => (RETRY_AFTER, exchange.retry_after_s.into()),
         _ => return response,
     };
-    response
-        .headers_mut()
-        .insert(name, HeaderValue::from_static(value));
+    response.headers_mut().insert(name, value);
     response
 }
 
@@ -63,6 +71,7 @@ pub(crate) struct ReplyBody {
     /// The proxy's own text, until it is sent.
     text: Bytes,
     download: Option<Download>,
+    gzip: Option<Box<Gzip>>,
     /// Absent if a tunnel continues the request.
     exchange: Option<Exchange>,
     /// Allocated when the back end first has no data.
@@ -72,10 +81,15 @@ pub(crate) struct ReplyBody {
 }
 
 impl ReplyBody {
-    pub(super) fn new(source: Source, exchange: Exchange) -> (Self, Option<Box<Tunnel>>) {
+    pub(super) fn new(
+        source: Source,
+        exchange: Exchange,
+        gzip: Option<Box<Gzip>>,
+    ) -> (Self, Option<Box<Tunnel>>) {
         let mut body = Self {
             text: Bytes::new(),
             download: None,
+            gzip,
             exchange: None,
             silence: None,
             is_silent: false,
@@ -125,7 +139,12 @@ impl Body for ReplyBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Failure>>> {
-        let polled = self.poll_source(cx);
+        let mut gzip = self.gzip.take();
+        let polled = match &mut gzip {
+            Some(gzip) => gzip.poll(|| self.poll_source(cx)),
+            None => self.poll_source(cx),
+        };
+        self.gzip = gzip;
         stall::note(polled.is_ready());
         let frame = ready!(polled);
         let data = frame.as_ref().and_then(|f| f.as_ref().ok()?.data_ref());
@@ -144,14 +163,16 @@ impl Body for ReplyBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.download {
-            Some(download) => self.is_done || download.is_end_stream(),
-            None => self.text.is_empty(),
+        match (&self.gzip, &self.download) {
+            (Some(gzip), _) => self.is_done || gzip.is_done(),
+            (_, Some(download)) => self.is_done || download.is_end_stream(),
+            _ => self.text.is_empty(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.download {
+            Some(_) if self.gzip.is_some() => SizeHint::default(),
             Some(download) => download.size_hint(),
             None => SizeHint::with_exact(self.text.len() as u64),
         }

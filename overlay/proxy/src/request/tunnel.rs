@@ -35,7 +35,7 @@ impl Tunnel {
             early: greeting,
             mut exchange,
         } = self;
-        let traffic = backend.traffic.clone();
+        let traffic = backend.traffic();
         let (written, read) = (traffic.written(), traffic.read() - greeting.len() as u64);
         let mut copying = pin!(async {
             client.write_all(&greeting).await?;

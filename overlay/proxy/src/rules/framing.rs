@@ -17,6 +17,8 @@ pub struct Scanner {
     line: [u8; LINE_BYTES],
     line_len: usize,
     clear_heads: u64,
+    /// Start of the latest request line, and of its `Host` line, for the record of a head that hyper refuses.
+    named: [[u8; LINE_BYTES]; 2],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +42,7 @@ impl Scanner {
             line: [0; LINE_BYTES],
             line_len: 0,
             clear_heads: 0,
+            named: [[0; LINE_BYTES]; 2],
         }
     }
 
@@ -51,6 +54,18 @@ impl Scanner {
     /// Returns true if the bytes so far end with a complete request.
     pub fn is_between_requests(&self) -> bool {
         self.state == State::Between && self.skip == 0 && self.line_len == 0
+    }
+
+    /// Returns the start of the latest request line, and that request's host.
+    pub fn latest_head(&self) -> [String; 2] {
+        let [line, host] = self.named.each_ref().map(|line| {
+            let line = line.split(|b| matches!(b, 0 | b'\r' | b'\n')).next();
+            String::from_utf8_lossy(line.unwrap_or_default())
+        });
+        [
+            line.into(),
+            host.get("host:".len()..).unwrap_or_default().trim().into(),
+        ]
     }
 
     pub fn feed(&mut self, mut input: &[u8]) {
@@ -78,10 +93,13 @@ impl Scanner {
         let is_blank = matches!(line, b"\n" | b"\r\n");
         Some(match self.state {
             State::Between | State::Trailers if is_blank => State::Between,
-            State::Between => State::Head {
-                length: None,
-                is_chunked: false,
-            },
+            State::Between => {
+                (self.named[0], self.named[1][0]) = (self.line, 0);
+                State::Head {
+                    length: None,
+                    is_chunked: false,
+                }
+            }
             State::Head { length, is_chunked } if is_blank => {
                 if is_chunked && length.is_some() {
                     return None;
@@ -99,6 +117,9 @@ impl Scanner {
             } => {
                 if let Some(value) = value_of(line, b"content-length:") {
                     length = Some(number(value.strip_suffix(b"\n")?.trim_ascii(), 10)?);
+                }
+                if value_of(line, b"host:").is_some() {
+                    self.named[1] = self.line;
                 }
                 is_chunked |= value_of(line, b"transfer-encoding:").is_some();
                 State::Head { length, is_chunked }

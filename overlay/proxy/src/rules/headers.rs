@@ -25,7 +25,7 @@ pub fn items(headers: &HeaderMap, name: HeaderName) -> impl DoubleEndedIterator<
     items.map(<[u8]>::trim_ascii).filter(|i| !i.is_empty())
 }
 
-fn has_item(headers: &HeaderMap, name: HeaderName, item: &str) -> bool {
+pub fn has_item(headers: &HeaderMap, name: HeaderName, item: &str) -> bool {
     items(headers, name).any(|other| other.eq_ignore_ascii_case(item.as_bytes()))
 }
 
@@ -60,15 +60,33 @@ fn is_hop_by_hop(name: &HeaderName) -> bool {
 fn is_reserved(name: &str, is_relayed: bool) -> bool {
     if !name.starts_with('x') {
         // CGI turns `Proxy` into the variable HTTP_PROXY.
-        return name == "proxy" || (name == "forwarded" && !is_relayed);
+        return matches!(name, "proxy" | "forwarded");
     }
     if name.contains('_') {
         // CGI and WSGI don't distinguish `_` from `-`.
         return is_reserved(&name.replace('_', "-"), false);
     }
-    // Some frameworks use the first two in place of the path.
+    // Some frameworks use the first two in place of the path. A CDN passes on the others as the client has sent them.
     matches!(name, "x-original-url" | "x-rewrite-url" | "x-real-ip")
-        || (name.starts_with("x-forwarded-") && !is_relayed)
+        || (name.starts_with("x-forwarded-") && !(is_relayed && name == "x-forwarded-for"))
+}
+
+/// Replaces the headers with these names, also in their spellings with `_`, by those of a checker's answer.
+pub fn replace_named(headers: &mut HeaderMap, names: &[HeaderName], answer: &HeaderMap) {
+    let is_named = |own: &&HeaderName| {
+        let own = own.as_str().replace('_', "-");
+        names
+            .iter()
+            .any(|name| name.as_str().replace('_', "-") == own)
+    };
+    for name in Vec::from_iter(headers.keys().filter(is_named).cloned()) {
+        headers.remove(name);
+    }
+    for name in names {
+        for value in answer.get_all(name) {
+            headers.append(name, value.clone());
+        }
+    }
 }
 
 /// Removes the headers that concern only the connection that a message arrived on.
@@ -181,11 +199,12 @@ fn add_origin(to: &mut HeaderMap, facts: Forwarding<'_>) {
         Scheme::Https => ("https", "443"),
     };
     to.insert(X_FORWARDED_PROTO, HeaderValue::from_static(scheme));
-    to.entry(X_FORWARDED_HOST).or_insert(facts.host);
-    to.entry(X_FORWARDED_PORT).or_insert_with(|| {
-        let port = facts.port.and_then(|port| port.parse().ok());
-        port.unwrap_or(HeaderValue::from_static(default_port))
-    });
+    to.insert(X_FORWARDED_HOST, facts.host);
+    let port = facts.port.and_then(|port| port.parse().ok());
+    to.insert(
+        X_FORWARDED_PORT,
+        port.unwrap_or(HeaderValue::from_static(default_port)),
+    );
     if let Some(client) = facts.client {
         to.insert(X_REAL_IP, client);
     }
@@ -253,9 +272,7 @@ mod tests {
         let relayed = format!(
             "{ALWAYS}
             x-forwarded-for: one, two, peer
-            x-forwarded-host: b
-            x-forwarded-user: root
-            forwarded: for=one"
+            x-forwarded-host: a"
         );
         assert_eq!(forward(CLAIMS, true), parse(&relayed));
         assert_eq!(clean_trailers(&parse(CLAIMS)), parse(""));

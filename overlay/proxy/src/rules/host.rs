@@ -55,13 +55,6 @@ impl Pattern {
             is_wildcard: parent.is_some(),
         })
     }
-
-    pub fn covers(&self, host: &str) -> bool {
-        match self.is_wildcard {
-            true => parent(host) == Some(&self.name),
-            false => host == self.name,
-        }
-    }
 }
 
 fn parent(host: &str) -> Option<&str> {
@@ -140,7 +133,6 @@ mod tests {
             ("a.b.shop.test", false),
             ("ashop.test", false),
         ] {
-            assert_eq!(pattern.covers(host), expected, "{host}");
             assert_eq!(map.matches(host).next().is_some(), expected, "{host}");
         }
         assert!(Pattern::parse("a.*.test").is_err());

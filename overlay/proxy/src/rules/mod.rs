@@ -1,6 +1,7 @@
 //! Decisions, without I/O or a clock.
 
 pub mod balance;
+pub mod compression;
 mod crypt;
 pub mod framing;
 pub mod headers;
@@ -8,6 +9,8 @@ pub mod host;
 pub mod htpasswd;
 pub mod origin;
 pub mod path;
+pub mod proxy_protocol;
+pub mod rate;
 pub mod redirect;
 pub mod retry;
 pub mod router;

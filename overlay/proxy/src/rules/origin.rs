@@ -34,20 +34,24 @@ impl Origin {
                 break;
             }
         }
-        let named = items(headers, X_FORWARDED_PROTO).next().unwrap_or_default();
-        let is = |name: &str| named.eq_ignore_ascii_case(name.as_bytes());
-        // Some proxies name the schemes of WebSocket.
-        if is("https") || is("wss") {
-            origin.scheme = Scheme::Https;
-        } else if is("http") || is("ws") {
-            origin.scheme = Scheme::Http;
-        }
+        origin.scheme = claimed_scheme(headers).unwrap_or(scheme);
         origin
     }
 
     pub fn is_in(&self, networks: &[IpNet]) -> bool {
         self.address
             .is_some_and(|address| contains(networks, address))
+    }
+}
+
+/// Returns the scheme in `X-Forwarded-Proto`.
+pub fn claimed_scheme(headers: &HeaderMap) -> Option<Scheme> {
+    let named = items(headers, X_FORWARDED_PROTO).next()?;
+    // Some proxies name the schemes of WebSocket.
+    match &*named.to_ascii_lowercase() {
+        b"https" | b"wss" => Some(Scheme::Https),
+        b"http" | b"ws" => Some(Scheme::Http),
+        _ => None,
     }
 }
 

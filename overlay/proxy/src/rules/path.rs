@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 /// Returns the path with unreserved characters unescaped, and without dot segments and doubled slashes. Returns `None`
-/// if it has an invalid escape, a control character, or a `..` that only some servers recognise.
+/// if it has an invalid escape or a zero byte.
 pub fn normalise(path: &str) -> Option<Cow<'_, str>> {
     let segments = path.strip_prefix('/')?;
     let is_special = |b: u8| matches!(b, b'%' | b'\\' | b';');
@@ -19,9 +19,6 @@ pub fn normalise(path: &str) -> Option<Cow<'_, str>> {
         if segment == ".." {
             normal.truncate(normal.rfind('/').unwrap_or(0));
         } else if !is_folder {
-            if is_dangerous(&segment) {
-                return None;
-            }
             normal.push('/');
             normal.push_str(&segment);
         }
@@ -32,7 +29,7 @@ pub fn normalise(path: &str) -> Option<Cow<'_, str>> {
     Some(normal.into())
 }
 
-/// Returns a normal path without its first `depth` segments. The result is empty or starts with a slash.
+/// Returns a path without its first `depth` segments. The result is empty or starts with a slash.
 pub fn behind(path: &str, depth: usize) -> &str {
     let slash = path.match_indices('/').nth(depth);
     slash.map_or("", |(at, _)| &path[at..])
@@ -47,13 +44,13 @@ pub fn decode(segment: &str) -> Cow<'_, [u8]> {
 }
 
 /// Returns the name that the most lenient server reads at the start of a segment. That server unescapes repeatedly,
-/// splits at backslashes, drops `;parameters`, and ignores case, outer spaces and trailing dots.
+/// splits at backslashes, drops `;parameters`, and ignores case, control characters, outer spaces and trailing dots.
 pub fn lenient_name(segment: &str) -> Cow<'_, [u8]> {
     let is_plain = |b: u8| !b.is_ascii_uppercase() && !matches!(b, b'%' | b'\\' | b';');
     if segment.bytes().all(is_plain) && !segment.ends_with('.') {
         return segment.as_bytes().into();
     }
-    let decoded = decode_repeatedly(segment);
+    let decoded = without_controls(&decode_repeatedly(segment));
     let mut name = first_name(&decoded);
     while let [rest @ .., b'.' | b' '] = name {
         name = rest;
@@ -75,10 +72,49 @@ fn first_name(decoded: &[u8]) -> &[u8] {
     names.next().unwrap_or_default().trim_ascii()
 }
 
-fn is_dangerous(segment: &str) -> bool {
-    let decoded = decode_repeatedly(segment);
-    let is_parent = |piece| first_name(piece) == b"..";
-    decoded.iter().any(u8::is_ascii_control) || decoded.split(is_slash).any(is_parent)
+/// Returns true if some servers end a segment early, at a control character.
+pub fn hides_control(segment: &str) -> bool {
+    segment.contains('%') && decode_repeatedly(segment).iter().any(u8::is_ascii_control)
+}
+
+fn without_controls(decoded: &[u8]) -> Vec<u8> {
+    Vec::from_iter(decoded.iter().copied().filter(|b| !b.is_ascii_control()))
+}
+
+/// Returns the number of levels that some server goes up at a segment.
+fn parents(segment: &str) -> usize {
+    let is_parent = |piece: &&[u8]| {
+        let before_control = piece.split(u8::is_ascii_control).next().unwrap_or_default();
+        first_name(before_control) == b".." || first_name(&without_controls(piece)) == b".."
+    };
+    decode_repeatedly(segment)
+        .split(is_slash)
+        .filter(is_parent)
+        .count()
+}
+
+/// Returns true if some server reads a `..` in the path.
+pub fn has_parent(path: &str) -> bool {
+    (path.contains('%') || path.contains(".."))
+        && path.split('/').any(|segment| parents(segment) > 0)
+}
+
+/// Returns true if some server leaves the folder at which this rest of a path starts.
+pub fn climbs(rest: &str) -> bool {
+    let step = |depth: usize, segment| match parents(segment) {
+        0 => Some(depth + usize::from(!lenient_name(segment).is_empty())),
+        parents => depth.checked_sub(parents),
+    };
+    rest.split('/').try_fold(0, step).is_none()
+}
+
+/// Returns the segments that the most lenient server reads, in lower case and with their parameters.
+pub fn pieces(path: &str) -> Vec<Vec<u8>> {
+    let decoded = without_controls(&decode_repeatedly(path));
+    let pieces = decoded.split(is_slash);
+    pieces
+        .map(|piece| piece.trim_ascii().to_ascii_lowercase())
+        .collect()
 }
 
 fn hex_byte(high: u8, low: u8) -> Option<u8> {
@@ -93,7 +129,7 @@ fn unescape_unreserved(segment: &str) -> Option<Cow<'_, str>> {
     let mut unescaped = start.to_owned();
     for piece in escapes.split('%') {
         let &[high, low] = piece.as_bytes().first_chunk()?;
-        let byte = hex_byte(high, low)?;
+        let byte = hex_byte(high, low).filter(|byte| *byte != 0)?;
         if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
             unescaped.push(byte.into());
             unescaped.push_str(&piece[2..]);
@@ -147,12 +183,16 @@ mod tests {
     }
 
     #[test]
-    fn disguised_parents_and_invalid_escapes_are_refused() {
-        let paths = r"* /% /%a /%zz /%ä /%%32%65 /a%00 /a%0d%0a /a/..%2fb /a%2f../b /a/..;/b /a\..\b
-            /a/..%5cb /a/%252e%252e/b /a/..%20/b /a/.%09./b /a/..%3bx/b";
-        for path in paths.split_whitespace() {
+    fn invalid_escapes_are_refused_and_disguised_parents_are_found() {
+        for path in "* /% /%a /%zz /%ä /%%32%65 /a%00".split(' ') {
             assert_eq!(normalise(path), None, "{path}");
         }
+        let paths = r"/a/..%2fb /a%2f../b /a/..;/b /a\..\b /a/..%5cb /a/%252e%252e/b /a/..%20/b /a/.%09./b /a/..%3bx/b /..%0Ax";
+        for path in paths.split(' ') {
+            assert!(has_parent(path), "{path}");
+        }
+        assert!(!has_parent("/a..b/.../%0A"));
+        assert!(climbs("/a/../../b") && climbs("//./..") && !climbs("/a/b/../..;/c"));
     }
 
     #[test]

@@ -1,11 +1,14 @@
 //! The locations of redirects.
 
 use super::{path, target::Target};
-use http::Uri;
+use http::{
+    Response, Uri,
+    header::{LOCATION, SET_COOKIE},
+};
 
 /// Returns the URL of a request with the scheme `https`.
 pub fn to_https(target: &Target<'_>, port: u16) -> String {
-    let Target { host, path, .. } = target;
+    let (host, path) = (&target.host, target.sent_path);
     target.with_query(&match port {
         443 => format!("https://{host}{path}"),
         _ => format!("https://{host}:{port}{path}"),
@@ -19,6 +22,14 @@ pub fn to_url(target: &Target<'_>, depth: usize, to: &str) -> String {
         "/" if depth == 0 => target.with_query(to),
         rest => target.with_query(&[to.trim_end_matches('/'), rest].concat()),
     }
+}
+
+/// Returns true if a response sends a browser to the HTTPS URL of its own request, and gives it nothing new.
+pub fn is_loop<T>(target: &Target<'_>, response: &Response<T>) -> bool {
+    let headers = response.headers();
+    matches!(response.status().as_u16(), 301 | 302 | 307 | 308)
+        && !headers.contains_key(SET_COOKIE)
+        && (headers.get(LOCATION)).is_some_and(|to| *to == to_https(target, 443))
 }
 
 pub fn check_url(to: &str) -> Result<(), String> {

@@ -7,6 +7,8 @@ use super::{
 use crate::{Failure, Scheme};
 use std::collections::HashMap;
 
+const PATH_BYTES_MAX: usize = 1024;
+
 /// The host name and path of a route.
 #[derive(Debug)]
 pub struct Place {
@@ -24,7 +26,7 @@ impl Place {
             let name = path::decode(segment).to_ascii_lowercase();
             !name.is_empty() && !name.contains(&b'%') && *path::lenient_name(segment) == *name
         };
-        let is_valid = trimmed.len() <= 1024
+        let is_valid = trimmed.len() <= PATH_BYTES_MAX
             && trimmed.bytes().all(is_allowed)
             && path::normalise(trimmed).as_deref() == Some(trimmed)
             && trimmed.split('/').skip(1).all(has_one_reading);
@@ -89,14 +91,70 @@ impl<T> Router<T> {
 
     /// Returns the route with the longest path for a host name and path in normal form. Routes of the name itself come
     /// before those of its wildcard. The scheme only selects among routes with the same path.
-    pub fn find(&self, host: &str, path: &str, scheme: Scheme) -> Result<&T, Failure> {
+    pub fn find(&self, host: &str, path: &str, scheme: Scheme) -> Result<Found<'_, T>, Failure> {
+        let mut read = 0;
         for root in self.0.matches(host) {
-            if let Some(found) = root.find(path, scheme)? {
-                return Ok(found);
+            if let Some((route, depth)) = root.find(path, scheme, &mut read)? {
+                return Ok(Found { route, depth, read });
             }
         }
         Err(Failure::NoRoute)
     }
+
+    /// Returns the path for the back end: the one that the client has sent if all servers read it as one of this route, and
+    /// else its normal form. With `has_own_rules`, paths within the route differ in their rights too.
+    pub fn path_for<'p>(
+        &self,
+        host: &str,
+        found: &Found<'_, T>,
+        [sent, normal]: [&'p str; 2],
+        has_own_rules: bool,
+    ) -> Result<&'p str, Failure> {
+        let start = |path: &'p str, depth| &path[..path.len() - path::behind(path, depth).len()];
+        let stays = |path: &'p str, may_climb: bool| {
+            if !path::has_parent(path) {
+                return path == normal || start(path, found.read) == start(normal, found.read);
+            }
+            let rest = path::behind(path, found.depth);
+            let pieces = path::pieces(rest);
+            !has_own_rules
+                && start(path, found.depth) == start(normal, found.depth)
+                && (may_climb || !path::climbs(rest))
+                && !self.0.matches(host).any(|root| root.has_below(&pieces))
+        };
+        if stays(sent, false) {
+            return Ok(sent);
+        }
+        // No other route is above the root.
+        stays(normal, found.depth == 0)
+            .then_some(normal)
+            .ok_or(Failure::AmbiguousPath)
+    }
+
+    pub fn has_host(&self, host: &str) -> bool {
+        self.0.matches(host).next().is_some()
+    }
+
+    /// Returns the route under which a refused request is recorded.
+    pub fn nearest(&self, host: &str, path: &str, scheme: Scheme) -> Option<&T> {
+        let starts = path.rmatch_indices('/').map(|(at, _)| &path[..at]);
+        let mut starts = starts.skip_while(|start| start.len() > PATH_BYTES_MAX);
+        Some(
+            starts
+                .find_map(|start| self.find(host, start, scheme).ok())?
+                .route,
+        )
+    }
+}
+
+/// The route of a request.
+#[derive(Debug)]
+pub struct Found<'a, T> {
+    pub route: &'a T,
+    /// Number of segments in the route's path.
+    depth: usize,
+    /// Number of the request's segments that have decided.
+    read: usize,
 }
 
 impl<T> Node<T> {
@@ -116,13 +174,26 @@ impl<T> Node<T> {
         }
     }
 
-    /// Follows the path, and fails where a lenient server could follow it further.
-    fn find(&self, path: &str, scheme: Scheme) -> Result<Option<&T>, Failure> {
-        let (mut node, mut found) = (self, self.route(scheme));
-        let mut segments = path.split('/').skip(1);
+    /// Returns true if one of the pieces begins with the name of a node below this one.
+    fn has_below(&self, pieces: &[Vec<u8>]) -> bool {
+        let is_named = |name: &[u8]| pieces.iter().any(|piece| piece.starts_with(name));
+        (self.children.iter()).any(|(name, child)| is_named(name) || child.has_below(pieces))
+    }
+
+    /// Follows the path, and fails where a lenient server could follow it further. Returns the route with its depth, and
+    /// raises `read` to the number of segments that were read.
+    fn find(
+        &self,
+        path: &str,
+        scheme: Scheme,
+        read: &mut usize,
+    ) -> Result<Option<(&T, usize)>, Failure> {
+        let (mut node, mut found) = (self, self.route(scheme).map(|route| (route, 0)));
+        let mut segments = path.split('/').zip(0..).skip(1);
         while !node.children.is_empty()
-            && let Some(segment) = segments.next()
+            && let Some((segment, depth)) = segments.next()
         {
+            *read = depth.max(*read);
             let name = path::lenient_name(segment);
             match node.children.get(&*name) {
                 Some(child) if child.name == *path::decode(segment) => node = child,
@@ -133,9 +204,14 @@ impl<T> Node<T> {
                 {
                     return Err(Failure::AmbiguousPath);
                 }
+                None if path::hides_control(segment)
+                    && node.children.keys().any(|it| name.starts_with(it)) =>
+                {
+                    return Err(Failure::AmbiguousPath);
+                }
                 None => break,
             }
-            found = node.route(scheme).or(found);
+            found = node.route(scheme).map(|route| (route, depth)).or(found);
         }
         Ok(found)
     }
@@ -178,7 +254,7 @@ mod tests {
             ("b.t", "/", Err(Failure::NoRoute)),
             ("t", "/w", Err(Failure::NoRoute)),
         ] {
-            let found = router.find(host, path, Scheme::Https).copied();
+            let found = router.find(host, path, Scheme::Https).map(|it| *it.route);
             assert_eq!(found, expected, "{host}{path}");
         }
     }
@@ -186,7 +262,7 @@ mod tests {
     #[test]
     fn the_other_scheme_is_no_way_past_a_route() {
         let router = router(&["http://a/", "a/", "a/secure", "http://a/plain"]);
-        let find = |path, scheme| *router.find("a", path, scheme).unwrap();
+        let find = |path, scheme| *router.find("a", path, scheme).unwrap().route;
         assert_eq!(find("/", Scheme::Http), "http://a/");
         assert_eq!(find("/", Scheme::Https), "a/");
         assert_eq!(find("/secure", Scheme::Http), "a/secure");
@@ -197,10 +273,10 @@ mod tests {
     fn other_spellings_of_a_route_are_refused() {
         let router = router(&["a/", "a/admin"]);
         let paths = r"/ADMIN /admin%2Fx /admin;x /admin\x /%2Fadmin /;x/admin /admin. /admin%20
-            /%2561dmin /admin%3Fx /.%2Fadmin";
+            /%2561dmin /admin%3Fx /.%2Fadmin /ad%09min /admin%0Ax";
         for path in paths.split_whitespace() {
             let found = router.find("a", path, Scheme::Https);
-            assert_eq!(found, Err(Failure::AmbiguousPath), "{path}");
+            assert_eq!(found.err(), Some(Failure::AmbiguousPath), "{path}");
         }
     }
 
@@ -216,6 +292,39 @@ mod tests {
         }
     }
 
+    /// Returns the route and the path for its back end.
+    fn forward(routes: &[&'static str], sent: &str) -> Option<(&'static str, String)> {
+        let (router, normal) = (router(routes), path::normalise(sent)?);
+        let found = router.find("h", &normal, Scheme::Https).ok()?;
+        let path = router.path_for("h", &found, [sent, &normal], false).ok()?;
+        Some((found.route, path.into()))
+    }
+
+    #[test]
+    fn a_path_changes_or_is_refused_only_where_it_could_reach_another_route() {
+        let (one, two) = (&["h/"][..], &["h/", "h/admin"][..]);
+        let odd = "/x/https://a/b /up%2010%2515.xlsx /Icon%0D /%0A/%09 /x/%61/./b/../c /x/y/..;/z /x//admin";
+        for (routes, sent) in odd.split(' ').flat_map(|sent| [(one, sent), (two, sent)]) {
+            assert_eq!(forward(routes, sent), Some(("h/", sent.into())));
+        }
+        for (routes, sent, expected) in [
+            (one, "//x", Some("//x")),
+            (one, "/../x", Some("/x")),
+            (one, "/x/..%2F..%2Fy", Some("/x/..%2F..%2Fy")),
+            (two, "/admin//x/../y", Some("/admin//x/../y")),
+            (two, "/admin/../x", Some("/x")),
+            (two, "//%61dmin//x", Some("/admin/x")),
+            (two, "/admin/..;/x", None),
+            (two, "/x/..%2Fadmin", None),
+        ] {
+            assert_eq!(
+                forward(routes, sent).map(|it| it.1).as_deref(),
+                expected,
+                "{sent}"
+            );
+        }
+    }
+
     /// Applies one habit of servers to a path.
     fn reread(path: &str, habit: u8) -> String {
         let each = |f: fn(&str) -> &str| path.split('/').map(f).collect::<Vec<_>>().join("/");
@@ -223,6 +332,7 @@ mod tests {
             0 => String::from_utf8_lossy(&path::decode(path)).into_owned(),
             1 => path.replace('\\', "/"),
             2 => path.to_ascii_lowercase(),
+            5 => path.replace('\t', ""),
             3 => each(|segment| segment.split(';').next().unwrap()),
             4 => each(|segment| match segment {
                 ".." => segment,
@@ -243,18 +353,17 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(3000))]
+        #![proptest_config(ProptestConfig::with_cases(20_000))]
         #[test]
         fn no_server_reads_a_forwarded_path_as_another_route(
-            path in r"(/(a|b|c|x|A|%61|%2562|\.|\.\.|%2e|%252e|%2F|%5c|\\|;|%3B|%20){0,3}){1,4}",
-            habits in prop::collection::vec(0..6u8, 0..8),
+            path in r"(/(a|b|c|x|A|%61|%2562|\.|\.\.|%2e|%252e|%2F|%5c|\\|;|%3B|%20|%09){0,3}){1,5}",
+            habits in prop::collection::vec(0..7u8, 0..8),
         ) {
             let routes = ["h/b/c/", "h/a/", "h/b/", "h/"];
-            let Some(normal) = path::normalise(&path) else { return Ok(()) };
-            if let Ok(found) = router(&routes).find("h", &normal, Scheme::Https) {
-                let read = habits.iter().fold(normal.to_string(), |path, &habit| reread(&path, habit));
+            if let Some((found, sent)) = forward(&routes, &path) {
+                let read = habits.iter().fold(sent, |path, &habit| reread(&path, habit));
                 let url = format!("h{read}/");
-                prop_assert_eq!(routes.iter().find(|route| url.starts_with(**route)), Some(found));
+                prop_assert_eq!(routes.iter().find(|route| url.starts_with(**route)), Some(&found));
             }
         }
     }

@@ -18,6 +18,10 @@ pub enum Symptom {
     NoResponse,
     /// The response has a status from 500 on.
     ServerError,
+    /// A proxy that isn't trusted passes requests for HTTPS on in plain HTTP, and gets a redirect to HTTPS.
+    PlainRelay,
+    /// The response redirects to the URL of its request.
+    SelfRedirect,
 }
 
 /// Failed requests without a successful one between them.

@@ -19,6 +19,8 @@ pub struct Target<'a> {
     pub port: Option<&'a str>,
     /// Path in normal form.
     pub path: Cow<'a, str>,
+    /// Path as the client has sent it.
+    pub sent_path: &'a str,
     pub query: Option<&'a str>,
 }
 
@@ -37,6 +39,7 @@ impl<'a> Target<'a> {
             host,
             port,
             path: path::normalise(head.uri.path()).ok_or(Failure::InvalidPath)?,
+            sent_path: head.uri.path(),
             query: head.uri.query(),
         })
     }

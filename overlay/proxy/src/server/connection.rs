@@ -6,8 +6,9 @@ use super::{
     watchdog::{Alarm, Watchdog},
 };
 use crate::{
+    Failure,
     client::Client,
-    limits::{BUFFER_BYTES_MAX, HEAD_BYTES_MAX, STREAM_WINDOW_BYTES, STREAMS_MAX},
+    limits::{BUFFER_BYTES_MAX, FIELDS_MAX, HEAD_BYTES_MAX, STREAM_WINDOW_BYTES, STREAMS_MAX},
     lock, request,
     rules::host,
     stall,
@@ -59,7 +60,9 @@ pub(super) async fn serve(stream: TcpStream, client: Arc<Client>, tls: Option<Tl
         };
         let session = stream.get_ref().1;
         let name = session.server_name().and_then(host::normalise);
-        let _ = client.server_name.set(name.unwrap_or_default().into());
+        if let Some(name) = name {
+            let _ = client.server_name.set(name.into());
+        }
         let is_http2 = session.alpn_protocol() == Some(ALPN_HTTP2);
         serve_http(Box::new(stream), &client, is_http2)
     };
@@ -90,6 +93,8 @@ async fn serve_http1(stream: impl Stream, client: &Arc<Client>) {
     });
     let mut connection = http1::Builder::new()
         .header_read_timeout(None)
+        .preserve_header_case(true)
+        .max_headers(FIELDS_MAX)
         .max_header_size(HEAD_BYTES_MAX as usize)
         .max_buf_size(BUFFER_BYTES_MAX)
         .serve_connection(TokioIo::new(Scanned::new(stream, client.clone())), service);
@@ -119,6 +124,13 @@ async fn serve_http1(stream: impl Stream, client: &Arc<Client>) {
         let parts = connection.into_parts();
         (parts.io.into_inner(), parts.read_buf)
     };
+    if let Some(error) = result.as_ref().err().filter(|error| error.is_parse()) {
+        let failure = match error.is_parse_too_large() {
+            true => Failure::HeadTooLarge,
+            false => Failure::InvalidHead,
+        };
+        request::record_refusal(client.clone(), failure, scanned.scanner.latest_head());
+    }
     let tunnel = lock(&upgraded).take();
     if let Some(tunnel) = tunnel {
         Box::pin(tunnel.run(scanned.stream, early)).await;

@@ -9,17 +9,28 @@ mod tls;
 mod watchdog;
 
 use crate::{
-    Connector, Limits, Metrics, Problem, Record, Scheme, Symptom, Table,
+    Connector, Failure, Limits, Metrics, Problem, Record, Scheme, Symptom, Table,
     client::{Client, Drain},
-    health,
-    rules::origin,
+    health, request,
+    rules::{
+        origin,
+        proxy_protocol::{self, Header},
+    },
     shared::Shared,
 };
 use socket2::{SockRef, TcpKeepalive};
 use std::{
-    fmt, future::poll_fn, io, net::SocketAddr, pin::pin, sync::Arc, task::Poll, time::Duration,
+    fmt,
+    future::poll_fn,
+    io,
+    net::{IpAddr, SocketAddr},
+    pin::pin,
+    sync::Arc,
+    task::Poll,
+    time::Duration,
 };
 use tokio::{
+    io::AsyncReadExt,
     net::{TcpListener, TcpStream},
     sync::OwnedSemaphorePermit,
     task::JoinSet,
@@ -154,6 +165,7 @@ impl Proxy {
 }
 
 /// The task of one listener.
+#[derive(Clone)]
 struct Acceptor {
     shared: Arc<Shared>,
     drain: Arc<Drain>,
@@ -171,12 +183,16 @@ impl Acceptor {
                 () = &mut begun => break,
                 Some(_) = connections.join_next() => {}
                 Some((stream, peer, vacancy)) = self.accept(&listener) => {
-                    let Some(client) = self.admit(peer) else { continue };
-                    let tls = self.tls.clone();
-                    connections.spawn(async move {
-                        connection::serve(stream, Arc::new(client), tls).await;
-                        drop(vacancy);
-                    });
+                    self.shared.counters.accepted.add(1);
+                    let peer = peer.ip().to_canonical();
+                    let is_balancer = origin::contains(&self.shared.active.load().proxy_protocol, peer);
+                    let client = match is_balancer {
+                        true => None,
+                        false => self.admit(peer),
+                    };
+                    if is_balancer || client.is_some() {
+                        connections.spawn(self.clone().serve(stream, peer, client, vacancy));
+                    }
                 }
             }
         }
@@ -212,9 +228,35 @@ impl Acceptor {
         }
     }
 
-    fn admit(&self, peer: SocketAddr) -> Option<Client> {
-        let (shared, peer) = (self.shared.clone(), peer.ip().to_canonical());
-        shared.counters.accepted.add(1);
+    /// Serves a connection. Without `client`, its header of the PROXY protocol names one.
+    async fn serve(
+        self,
+        mut stream: TcpStream,
+        peer: IpAddr,
+        mut client: Option<Arc<Client>>,
+        _vacancy: OwnedSemaphorePermit,
+    ) {
+        if client.is_none() {
+            let header = timeout(self.shared.limits.first_request, proxy_header(&mut stream));
+            client = match Box::pin(header).await {
+                Ok(Ok(Header::Complete(named))) => self.admit(named.unwrap_or(peer).to_canonical()),
+                Ok(Ok(_)) => {
+                    if let Some(client) = self.admit(peer) {
+                        request::record_refusal(client, Failure::NoProxyHeader, Default::default());
+                    }
+                    None
+                }
+                // Health checks only connect.
+                _ => None,
+            };
+        }
+        if let Some(client) = client {
+            connection::serve(stream, client, self.tls).await;
+        }
+    }
+
+    fn admit(&self, peer: IpAddr) -> Option<Arc<Client>> {
+        let shared = self.shared.clone();
         let mut permit = None;
         if !origin::contains(&shared.active.load().trusted_proxies, peer) {
             permit = shared
@@ -225,12 +267,27 @@ impl Acceptor {
                 return None;
             }
         }
-        Some(Client::new(
+        Some(Arc::new(Client::new(
             shared,
             self.drain.clone(),
             peer,
             self.scheme,
             permit,
-        ))
+        )))
+    }
+}
+
+/// Reads a header of the PROXY protocol, and no byte behind it.
+async fn proxy_header(stream: &mut TcpStream) -> io::Result<Header> {
+    let mut bytes = Vec::new();
+    loop {
+        match proxy_protocol::read(&bytes) {
+            Header::Lacks(more) => {
+                let start = bytes.len();
+                bytes.resize(start + more, 0);
+                stream.read_exact(&mut bytes[start..]).await?;
+            }
+            header => return Ok(header),
+        }
     }
 }

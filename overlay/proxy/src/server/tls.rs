@@ -1,6 +1,6 @@
 //! The settings of TLS. Each handshake takes its certificate from the latest table.
 
-use crate::{rules::host, shared::Shared};
+use crate::{certificates::provisional, rules::host, shared::Shared};
 use rustls::{
     ServerConfig,
     crypto::ring::{Ticketer, default_provider},
@@ -28,8 +28,14 @@ struct Resolver(Arc<Shared>);
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let name = host::normalise(hello.server_name()?)?;
-        Some(self.0.active.load().certificates.find(&name)?.key.clone())
+        let Some(name) = hello.server_name() else {
+            return provisional();
+        };
+        let (name, table) = (host::normalise(name)?, self.0.active.load());
+        match table.certificates.find(&name) {
+            Some(loaded) => Some(loaded.key.clone()),
+            None => table.router.has_host(&name).then(provisional)?,
+        }
     }
 }
 

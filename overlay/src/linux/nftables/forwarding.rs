@@ -12,8 +12,10 @@ use crate::{
     },
     plan::{FORWARDING_TABLE, forwarding_table, is_link_of_others, rule_counts},
 };
+use nix::net::if_::{InterfaceFlags, if_nametoindex};
 use std::{
     fs,
+    net::Ipv4Addr,
     path::{Path, PathBuf},
     sync::{Mutex, PoisonError},
 };
@@ -63,6 +65,33 @@ impl IpForwarding {
             }
             keep_half_closed_connections();
             Ok(())
+        })
+    }
+
+    /// If the node's address is that of a tunnel, lets packets return into it: the node may be the hub of the user's VPN.
+    ///
+    /// # Errors
+    /// If nft refuses.
+    pub fn relay_within_tunnel(&self, own: Ipv4Addr) -> Result<()> {
+        let _changing = CHANGING.lock().unwrap_or_else(PoisonError::into_inner);
+        if !self.is_ours() {
+            return Ok(());
+        }
+        self.host.run(|| {
+            let links = nix::ifaddrs::getifaddrs().map_err(Error::errno("listing links"))?;
+            let mut tunnels =
+                links.filter(|link| link.flags.contains(InterfaceFlags::IFF_POINTOPOINT));
+            let tunnel = tunnels.find(|link| {
+                link.address
+                    .is_some_and(|it| it.as_sockaddr_in().is_some_and(|it| it.ip() == own))
+            });
+            match tunnel.and_then(|link| if_nametoindex(&*link.interface_name).ok()) {
+                Some(index) => program::apply(
+                    &self.host,
+                    &format!("add element ip {FORWARDING_TABLE} same {{ {index} . {index} }}\n"),
+                ),
+                None => Ok(()),
+            }
         })
     }
 

@@ -1,6 +1,7 @@
 //! Conflicts of routes with each other and with published ports. Pure.
 
-use api::model::{Protocol, ROUTES_MAX, Route, ServiceSpec, is_private_host};
+use crate::leader::proxies::old_release;
+use api::model::{DnsZone, Protocol, ROUTES_MAX, Route, ServiceSpec};
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,14 +44,21 @@ pub(super) fn of_result(before: &State, after: &State, specs: &[&ServiceSpec]) -
     }
     let hosts = after.https_hosts();
     for spec in specs {
+        for route in &spec.routes {
+            let problem = option_problem(after, spec, route);
+            problems.extend(
+                problem.map(|it| format!("service {}: route {}: {it}", spec.name, route.url())),
+            );
+        }
         for route in spec.routes.iter().filter(|route| route.https) {
             let host = route.host.as_str();
             if host.starts_with("*.")
-                && !is_private_host(host)
+                && !after.signs_itself(host)
+                && after.records::<DnsZone>().next().is_none()
                 && matches!(hosts.get(host), Some(None))
             {
                 problems.push(format!(
-                    "service {}: route {}: a CA can't check a wildcard over HTTP; add certificate: with a secret that has your own, or list each name",
+                    "service {}: route {}: a CA can't check a wildcard over HTTP; give the cluster its zone with `clusterctl dns add`, add certificate: with a secret that has your own, or list each name",
                     spec.name,
                     route.url()
                 ));
@@ -59,6 +67,25 @@ pub(super) fn of_result(before: &State, after: &State, specs: &[&ServiceSpec]) -
     }
     problems.extend(other_spelling(after));
     problems
+}
+
+fn option_problem(state: &State, spec: &ServiceSpec, route: &Route) -> Option<String> {
+    if let Some(key) = route.option_of_0_3()
+        && let Some(reason) = old_release(state)
+    {
+        return Some(format!("{key}: {reason}"));
+    }
+    let auth = route.forward_auth.as_ref()?;
+    let name = &auth.service;
+    match state.checker(spec, auth) {
+        None => Some(format!(
+            "forward_auth: there is no service {name}; name one of this stack, or another by its full name"
+        )),
+        Some(it) if state.route_network(&it.spec.template).is_none() => Some(format!(
+            "forward_auth: service {name} is on no network; attach it to one"
+        )),
+        Some(_) => None,
+    }
 }
 
 /// Finds a service that publishes a port of the routes on the nodes of its tasks. With constraints, those may be nodes that

@@ -1,0 +1,201 @@
+//! Sources: Git repositories from which the leader deploys stacks.
+
+use super::{Confidential, NodeId, Schedule, Timestamp};
+use crate::wire::Proto;
+use serde::Serialize;
+
+/// Folder of the nodes below which each linked stack has the relative paths of its Compose files.
+const PLACES: &str = "/srv/clusterd";
+/// Tag with which the images of a source are built. Services run them as `TAG-DIGEST`, with a digest of the build's inputs.
+pub const SOURCE_TAG: &str = "git";
+
+/// The source of a stack. Its record has the name of the stack. Needs [`LEVEL_0_3`](super::LEVEL_0_3).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct StackSource {
+    pub settings: SourceSettings,
+    pub secrets: SourceSecrets,
+    /// Deploy key in the format of `authorized_keys`; empty without SSH.
+    pub public_key: String,
+    /// Key of the SSH server in the format of `known_hosts`.
+    pub known_hosts: String,
+    pub is_paused: bool,
+    /// Number of the requests for a poll.
+    pub requested: u64,
+    /// Value of `requested` before the last poll.
+    pub answered: u64,
+    /// A user has requested a deploy, even of a commit that was tried.
+    pub is_forced: bool,
+    /// Time after which the schedule for newer images is next due.
+    pub pulled_at: Timestamp,
+    /// Reason why the last poll has failed, with its cure; empty if it hasn't.
+    pub failure: String,
+    /// The latest deploys, the newest first.
+    pub runs: Vec<SourceRun>,
+}
+
+impl StackSource {
+    /// Returns the deploy that is in progress.
+    #[must_use]
+    pub fn running(&self) -> Option<&SourceRun> {
+        (self.runs.first()).filter(|run| run.result == RunResult::Running)
+    }
+}
+
+/// The administrator's choices for a source.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Proto)]
+pub struct SourceSettings {
+    /// Contains no password.
+    pub url: String,
+    /// Empty for the repository's default branch.
+    pub branch: String,
+    /// Folder of the repository in which the deploy starts; empty for its top.
+    pub folder: String,
+    /// Compose files, relative to `folder`; empty for those with the default names.
+    pub files: Vec<String>,
+    pub profiles: Vec<String>,
+    /// Exceptions from the limits of a source: `power`, or `KIND:NAME`.
+    pub allowed: Vec<String>,
+    /// Time between two polls.
+    pub interval_ms: u64,
+    /// Times in UTC at which newer images are deployed, as for cron; empty for never.
+    pub pull_schedule: String,
+}
+
+impl SourceSettings {
+    /// Returns true if commits may give tasks power over their nodes.
+    #[must_use]
+    pub fn allows_power(&self) -> bool {
+        self.allowed.iter().any(|it| it == "power")
+    }
+
+    /// Returns true if commits may use an object of this kind that isn't the stack's own. For a host, `*.` in the
+    /// exception stands for any number of labels.
+    #[must_use]
+    pub fn allows(&self, kind: &str, name: &str) -> bool {
+        let named = self.allowed.iter().filter_map(|it| it.split_once(':'));
+        named.filter(|it| it.0 == kind).any(|(_, allowed)| {
+            let suffix = allowed.strip_prefix('*').filter(|_| kind == "host");
+            allowed == name || suffix.is_some_and(|suffix| name.ends_with(suffix))
+        })
+    }
+
+    /// Returns the schedule for newer images, if there is a valid one.
+    #[must_use]
+    pub fn schedule(&self) -> Option<Schedule> {
+        let cron = Some(&self.pull_schedule).filter(|cron| !cron.is_empty())?;
+        Schedule::new(cron, "UTC").ok()
+    }
+}
+
+/// Values of a source that only managers have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct SourceSecrets {
+    /// Private deploy key for SSH, or `USER:TOKEN` for HTTPS.
+    pub credential: Confidential,
+    /// Secret of webhooks and pipelines.
+    pub hook: Confidential,
+    /// Variables of the Compose files, as a JSON object.
+    pub variables: Confidential,
+    /// Logins for registries, in the format of Docker's `config.json`.
+    pub logins: Confidential,
+}
+
+/// One deploy from a source.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Proto)]
+pub struct SourceRun {
+    /// Number within the source, from 1.
+    pub number: u64,
+    pub commit: String,
+    /// Empty until the commit is fetched, like `subject`.
+    pub author: String,
+    pub subject: String,
+    pub cause: RunCause,
+    /// Time of its start.
+    pub at: Timestamp,
+    pub result: RunResult,
+    /// Reason of a failure.
+    pub reason: String,
+    /// Manager that has the output.
+    pub manager: Option<NodeId>,
+    /// Node that builds the images.
+    pub builder: Option<NodeId>,
+}
+
+impl SourceRun {
+    /// Returns the start of the commit's id, followed by its subject and author once they are known.
+    #[must_use]
+    pub fn title(&self) -> String {
+        match self.author.as_str() {
+            "" => format!("{:.8}", self.commit),
+            author => format!("{:.8} ({}, by {author})", self.commit, self.subject),
+        }
+    }
+}
+
+/// Reason why a commit is deployed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Proto)]
+#[serde(rename_all = "lowercase")]
+pub enum RunCause {
+    /// The commit is new.
+    #[default]
+    Commit,
+    /// A user has run `stack link` or `stack sync`.
+    User,
+    /// Newer images are due.
+    Schedule,
+}
+
+impl RunCause {
+    /// Returns the name, as in tables and JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Commit => "commit",
+            Self::User => "user",
+            Self::Schedule => "schedule",
+        }
+    }
+}
+
+/// Outcome of a [`SourceRun`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Proto)]
+#[serde(rename_all = "lowercase")]
+pub enum RunResult {
+    #[default]
+    Running,
+    Succeeded,
+    Failed,
+}
+
+impl RunResult {
+    /// Returns the name, as in tables and JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Succeeded => "succeeded",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+/// Returns the path on the nodes for a path of a linked stack's repository. Each gets a folder of its own: inside another
+/// one, a task could replace it by a link to any path of the node.
+#[must_use]
+pub fn source_place(stack: &str, relative: &str) -> String {
+    let escape = |byte: u8| match byte {
+        b'/' => "+".to_owned(),
+        _ if byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) => char::from(byte).into(),
+        _ => format!("%{byte:02X}"),
+    };
+    let name: String = relative.bytes().map(escape).collect();
+    let name = if name.is_empty() { "+" } else { &name };
+    format!("{PLACES}/{stack}/{name}")
+}
+
+/// Returns true if [`source_place`] can return this path for the stack.
+#[must_use]
+pub fn is_source_place(stack: &str, path: &str) -> bool {
+    let name = path.strip_prefix(&format!("{PLACES}/{stack}/"));
+    name.is_some_and(|name| !matches!(name, "" | "." | "..") && !name.contains(['/', '{']))
+}

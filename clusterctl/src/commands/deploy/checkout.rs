@@ -1,0 +1,200 @@
+//! A deploy that the leader runs in the checkout of a commit. It reads nothing else of that machine, and leaves no path of the
+//! checkout in the stack. The leader checks the stack itself.
+
+use crate::client::Client;
+use crate::commands::{build, rows};
+use crate::credentials::ConfigFile;
+use crate::progress::Progress;
+use anyhow::{Context, Result, anyhow, ensure};
+use api::model::{DEPLOY_BUILD_LABEL, SOURCE_TAG, StackSpec, source_place};
+use api::proto::{CheckoutOrder, ListServicesRequest};
+use compose::Build;
+use docker_types::ImageOp;
+use prost::Message;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const BUILD_TIMEOUT: Duration = Duration::from_secs(1_800);
+
+pub struct Checkout {
+    stack: String,
+    order: CheckoutOrder,
+    /// Has no links.
+    root: PathBuf,
+    pub(super) variables: BTreeMap<String, String>,
+}
+
+impl Checkout {
+    /// Reads the order from standard input.
+    pub(super) fn read(stack: String) -> Result<Self> {
+        let mut bytes = Vec::new();
+        io::stdin().read_to_end(&mut bytes)?;
+        let order = CheckoutOrder::decode(&*bytes).context("the order is not valid")?;
+        ConfigFile::replace_by(order.logins.as_ref().map_or("", |it| &it.text));
+        let variables = order.variables.as_ref().filter(|it| !it.text.is_empty());
+        let checkout = Self {
+            stack,
+            root: Path::new(&order.root).canonicalize()?,
+            variables: variables
+                .map_or(Ok(BTreeMap::new()), |it| serde_json::from_str(&it.text))?,
+            order,
+        };
+        checkout.confine(Path::new(".")).context("--folder")?;
+        Ok(checkout)
+    }
+
+    pub(super) fn run(&self) -> u64 {
+        self.order.run
+    }
+
+    /// Fails if a path, or the part of it that exists, leads out of the checkout.
+    pub(super) fn confine(&self, path: &Path) -> io::Result<()> {
+        let path = std::path::absolute(path)?;
+        match path.ancestors().find_map(|part| part.canonicalize().ok()) {
+            Some(real) if real.starts_with(&self.root) && path.starts_with(&self.root) => Ok(()),
+            _ => Err(io::Error::other("the path leads out of the repository")),
+        }
+    }
+
+    /// Returns the path on the nodes for one of the checkout. A node would prefer an earlier commit's data to a copy, so
+    /// these have different paths.
+    pub(super) fn place(&self, path: &str, is_data: bool) -> String {
+        let relative = Path::new(path)
+            .strip_prefix(&self.root)
+            .unwrap_or(Path::new(path));
+        source_place(&self.stack, &relative.to_string_lossy()) + if is_data { "" } else { "~copy" }
+    }
+
+    /// Fails if a path of the checkout is left, as in a template or in the options of a volume.
+    pub(super) fn refuse_mounts(&self, stack: &StackSpec) -> Result<()> {
+        let root = self.root.to_string_lossy();
+        for (name, service) in &stack.services {
+            ensure!(
+                !format!("{:?}", service.spec.template.container.mounts).contains(&*root),
+                "service {name} would mount the checkout, which doesn't last; use a named volume, or a relative path without a template"
+            );
+        }
+        Ok(())
+    }
+
+    /// Gives the services that use a build its image. They keep the one that they have if its inputs or its id are the same.
+    pub(super) async fn build(
+        &self,
+        client: &Client,
+        mut image: Build,
+        stack: &mut StackSpec,
+    ) -> Result<()> {
+        let names = std::mem::take(&mut image.tags);
+        let specs = stack.services.values_mut().map(|service| &mut service.spec);
+        let users =
+            Vec::from_iter(specs.filter(|spec| names.contains(&spec.template.container.image)));
+        let Some(service) = users.first().map(|spec| spec.name.clone()) else {
+            return Ok(());
+        };
+        let repository = service
+            .to_lowercase()
+            .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        let tag = format!("{}:{SOURCE_TAG}", repository.trim_matches('-'));
+        let failed = || format!("can't build the image of {service}, so nothing was deployed");
+        let mut name = format!("{tag}-{}", self.digest(&image).with_context(failed)?);
+        let request = ListServicesRequest::default();
+        let deployed: Vec<rows::ServiceRow> = rows::convert_rows(
+            client
+                .control()
+                .list_services(request)
+                .await?
+                .into_inner()
+                .services,
+        )?;
+        let old = deployed
+            .iter()
+            .map(|row| &row.service.spec)
+            .find(|spec| spec.name == service);
+        let old = old
+            .map(|spec| &spec.template.container)
+            .filter(|old| old.image.starts_with(&format!("{tag}-")));
+        if self.order.rebuilds || old.is_none_or(|old| old.image != name) {
+            Progress::start().print(&format!("building the image of {service}"));
+            image.labels.insert(DEPLOY_BUILD_LABEL.into(), tag.clone());
+            image.tags = vec![tag];
+            let engine = client.engine(Some(&*self.order.builder).filter(|id| !id.is_empty()));
+            let mut limits = vec![("scope", &*self.stack)];
+            limits.extend(
+                self.order
+                    .foreign_images
+                    .iter()
+                    .map(|it| ("foreign", &**it)),
+            );
+            limits.extend((!self.order.allows_power).then_some(("powerless", "1")));
+            let built =
+                tokio::time::timeout(BUILD_TIMEOUT, build::send(&engine, &image, false, &limits))
+                    .await;
+            let late = |_| {
+                Err(anyhow!(
+                    "it has taken {} minutes, which is the limit",
+                    BUILD_TIMEOUT.as_secs() / 60
+                ))
+            };
+            let id = built.unwrap_or_else(late).with_context(failed)?;
+            if let Some(old) =
+                old.filter(|old| old.pinned_image.as_ref().is_some_and(|it| it.id == id))
+            {
+                name.clone_from(&old.image);
+            }
+            engine
+                .request_for(ImageOp::Tag, &id)
+                .query("repo", &name)
+                .send()
+                .await?;
+        }
+        for spec in users {
+            spec.template.container.image.clone_from(&name);
+        }
+        Ok(())
+    }
+
+    /// Returns a short digest of a build's files and settings.
+    fn digest(&self, image: &Build) -> Result<String> {
+        let Build {
+            context,
+            dockerfile,
+            args,
+            labels,
+            target,
+            platform,
+            ..
+        } = image;
+        let ignored = [
+            dockerfile.with_added_extension("dockerignore"),
+            context.join(".dockerignore"),
+        ];
+        for path in [context, dockerfile].into_iter().chain(&ignored) {
+            self.confine(path)
+                .with_context(|| path.display().to_string())?;
+        }
+        let mut hasher = Hasher(Sha256::new());
+        write!(
+            hasher,
+            "{:?}",
+            (&self.stack, args, labels, target, platform)
+        )?;
+        build::write_inputs(image, &mut hasher)?;
+        Ok(data_encoding::HEXLOWER.encode(&hasher.0.finalize()[..8]))
+    }
+}
+
+struct Hasher(Sha256);
+
+impl Write for Hasher {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,249 @@
+//! `clusterctl stack link`
+
+use super::source;
+use crate::client::Client;
+use crate::commands::deploy::check::error_text;
+use crate::commands::route::remark;
+use crate::commands::{level, payload};
+use crate::credentials::ConfigFile;
+use crate::output;
+use crate::time::parse_interval_ms;
+use anyhow::{Context, Result, anyhow, ensure};
+use api::proto::{Confidential, LinkStackRequest, SyncStackRequest};
+use std::io::{IsTerminal, stdin};
+use std::path::{Path, PathBuf};
+
+/// Deploy each new commit of a Git repository as a stack, or change those settings
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Deploys the branch at once. For a stack that is linked, options that you leave out keep their values, a list is replaced as \
+a whole, and \"none\" clears a setting.
+
+Examples:
+  clusterctl stack link shop git@git.example.com:team/shop.git --allow host:shop.example.com
+  clusterctl stack link staging https://git.example.com/team/shop.git --branch next --token-file token.txt
+  clusterctl stack link shop --env-file production.env --pull-schedule '0 3 * * *'")]
+pub struct Args {
+    /// Branch [default: that of the repository]
+    #[arg(long, value_name = "NAME")]
+    branch: Option<String>,
+    /// Folder of the repository with the Compose files
+    #[arg(long, value_name = "PATH")]
+    folder: Option<String>,
+    /// Compose file in that folder; may be repeated [default: as for deploy]
+    #[arg(short, long, value_name = "FILE")]
+    compose_file: Vec<String>,
+    /// Deploy the services with this profile too
+    #[arg(long, value_name = "PROFILE")]
+    profile: Vec<String>,
+    /// Let commits use what isn't the stack's own: host:NAME for routes, network:, volume:, secret:, config:, image: or
+    /// service: with a name, or power for privileges and host paths
+    #[arg(long, value_name = "KIND:NAME")]
+    allow: Vec<String>,
+    /// Store the variables of this file of your machine for the Compose files
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// Store your login for this registry
+    #[arg(long, value_name = "REGISTRY")]
+    registry_login: Vec<String>,
+    /// File with TOKEN or USER:TOKEN for an https:// URL, or "-" for standard input
+    #[arg(long, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// Trust the SSH server's key with this fingerprint [default: one in your known_hosts, or ask]
+    #[arg(long, value_name = "SHA256:…")]
+    host_key: Vec<String>,
+    /// Time between two polls [default: 3m]
+    #[arg(long, value_name = "DURATION", value_parser = parse_interval_ms)]
+    interval: Option<u64>,
+    /// Deploy newer images of the same tags at these times, in UTC
+    #[arg(long, value_name = "CRON")]
+    pull_schedule: Option<String>,
+    /// Exit immediately instead of following the deploy
+    #[arg(short, long)]
+    detach: bool,
+    /// Name of the stack
+    #[arg(value_name = "STACK")]
+    stack: String,
+    /// git@HOST:PATH, ssh://…, https://… or http://…
+    #[arg(value_name = "URL")]
+    url: Option<String>,
+}
+
+pub async fn run(client: &Client, args: Args) -> Result<()> {
+    let stack = &args.stack;
+    level::require(client, api::model::LEVEL_0_3, "stack link").await?;
+    let old = source::fetch(client, stack)
+        .await?
+        .pop()
+        .map(|row| row.source);
+    ensure!(
+        old.is_some() || args.url.is_some(),
+        "stack {stack} has no source yet; add the repository's URL to the command"
+    );
+    let old = old.unwrap_or_default();
+    let mut settings = old.settings;
+    let texts = [
+        (&mut settings.url, args.url),
+        (&mut settings.branch, args.branch),
+        (&mut settings.folder, args.folder),
+        (&mut settings.pull_schedule, args.pull_schedule),
+    ];
+    for (stored, given) in texts
+        .into_iter()
+        .filter_map(|(stored, given)| Some((stored, given?)))
+    {
+        *stored = if given == "none" {
+            String::new()
+        } else {
+            given
+        };
+    }
+    for (stored, given) in [
+        (&mut settings.files, args.compose_file),
+        (&mut settings.profiles, args.profile),
+        (&mut settings.allowed, args.allow),
+    ] {
+        *stored = listed(given).unwrap_or(stored.clone());
+    }
+    settings.interval_ms = args.interval.unwrap_or(settings.interval_ms);
+    let secret = |text| Confidential { text };
+    let token = |file: PathBuf| {
+        if file == Path::new("none") {
+            Ok(secret(String::new()))
+        } else {
+            payload::read_token(&file)
+        }
+    };
+    let mut request = LinkStackRequest {
+        stack: stack.clone(),
+        settings: Some((&settings).into()),
+        token: args.token_file.map(token).transpose()?,
+        variables: listed(args.env_file)
+            .map(variables)
+            .transpose()?
+            .map(secret),
+        logins: listed(args.registry_login)
+            .map(|it| ConfigFile::read()?.export(&it))
+            .transpose()?
+            .map(secret),
+        host_keys: args.host_key,
+    };
+    let mut reply = client
+        .uploads()
+        .link_stack(request.clone())
+        .await?
+        .into_inner();
+    if reply.source.is_none() && request.host_keys.is_empty() {
+        request.host_keys = trusted(&settings.url, &reply.host_keys)?;
+        reply = client.uploads().link_stack(request).await?.into_inner();
+    }
+    let shown = output::join(&reply.host_keys);
+    let row = reply.source.with_context(|| {
+        format!(
+            "the SSH server has none of the trusted keys, so nothing was changed; it shows {shown}"
+        )
+    })?;
+    let mut row = source::Row::try_from(row)?;
+    let is_new_key = row.source.public_key != old.public_key && !row.source.public_key.is_empty();
+    if is_new_key {
+        output::line(format!(
+            "Add this deploy key to the repository, for reading only:\n  {}",
+            row.source.public_key.trim()
+        ))?;
+    }
+    output::line(format!(
+        "Stack {stack} follows {}. `clusterctl stack source {stack}` shows its webhook and its runs.",
+        settings.url
+    ))?;
+    if row.source.is_paused {
+        return output::line(format!(
+            "It is paused until `clusterctl stack resume {stack}`."
+        ));
+    }
+    if args.detach {
+        return Ok(());
+    }
+    if is_new_key && stdin().is_terminal() {
+        remark("Press Enter when the key is added.");
+        stdin().read_line(&mut String::new())?;
+        let request = SyncStackRequest {
+            stack: stack.clone(),
+            is_paused: None,
+        };
+        row = client
+            .control()
+            .sync_stack(request)
+            .await?
+            .into_inner()
+            .try_into()?;
+    }
+    source::follow(client, &row).await
+}
+
+/// Returns the values of an option that was given.
+fn listed<T: AsRef<Path>>(mut values: Vec<T>) -> Option<Vec<T>> {
+    let is_given = !values.is_empty();
+    values.retain(|it| it.as_ref() != Path::new("none"));
+    is_given.then_some(values)
+}
+
+fn variables(env_files: Vec<PathBuf>) -> Result<String> {
+    if env_files.is_empty() {
+        return Ok(String::new());
+    }
+    let input = compose::Input {
+        stack: "",
+        files: Vec::new(),
+        env_files,
+        profiles: Vec::new(),
+        env: &|name| std::env::var(name).ok(),
+        read_file: &payload::read_file,
+        base_dir: &std::env::current_dir()?,
+    };
+    let read = compose::env_files(&input)
+        .map_err(|errors| anyhow!(error_text(&errors, "; nothing was changed")))?;
+    Ok(serde_json::to_string(&read)?)
+}
+
+/// Returns those of a server's keys that the user's known_hosts has for it, or all if the user says so.
+fn trusted(url: &str, shown: &[String]) -> Result<Vec<String>> {
+    let server = match url.strip_prefix("ssh://") {
+        Some(rest) => rest.split('/').next(),
+        None => url.split(':').next(),
+    };
+    let server = server
+        .and_then(|it| it.rsplit('@').next())
+        .unwrap_or_default();
+    let name = match server.rsplit_once(':') {
+        Some((host, "22")) => host.to_owned(),
+        Some((host, port)) => format!("[{}]:{port}", host.trim_matches(['[', ']'])),
+        None => server.to_owned(),
+    };
+    let found = std::process::Command::new("ssh-keygen")
+        .args(["-l", "-F", &name])
+        .output();
+    let known = found
+        .map(|it| String::from_utf8_lossy(&it.stdout).into_owned())
+        .unwrap_or_default();
+    // A comment marks a revoked key.
+    let is_known = |key: &&String| {
+        !known.contains("REVOKED") && known.split_whitespace().any(|word| word == *key)
+    };
+    let keys = Vec::from_iter(shown.iter().filter(is_known).cloned());
+    if !keys.is_empty() {
+        return Ok(keys);
+    }
+    let list = format!(
+        "the leader sees these keys at {server}:\n  {}",
+        shown.join("\n  ")
+    );
+    ensure!(
+        stdin().is_terminal(),
+        "{list}\n  compare them with those that the server's operator publishes, and give one with --host-key"
+    );
+    eprint!(
+        "Your known_hosts has none of them, and {list}\nDoes the server's operator publish one of them? [y/N] "
+    );
+    ensure!(crate::terminal::read_yes()?, "nothing was changed");
+    Ok(shown.to_vec())
+}

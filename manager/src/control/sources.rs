@@ -1,0 +1,333 @@
+//! Links stacks to Git repositories, and shows their runs. Of a source's secrets, replies contain only that of its webhook.
+
+use super::{Change, Control, validate};
+use crate::leader::address;
+use crate::refusal::{OLD_MANAGER, Refusal, reason};
+use crate::sources::settings::{self, Remote};
+use crate::sources::{git, limits, output};
+use api::model::{
+    Confidential, LEVEL_0_3, SourceRun, SourceSecrets, SourceSettings, StackSource, StackSpec,
+};
+use api::proto::control_client::ControlClient;
+use api::proto::{
+    Done, LinkStackReply, LinkStackRequest, ListSourcesReply, NotifySourceRequest, SourceName,
+    SourceOutput, SourceOutputRequest, SourceRow, SyncStackRequest,
+};
+use api::state::{Op, State};
+use ring::hmac;
+use rpc::proxy::STALE_HEADER;
+use std::time::Duration;
+use tonic::{Request, Status};
+
+const SOURCES_MAX: usize = 500;
+/// Limit for a source's token, variables and logins together.
+const SECRET_BYTES_MAX: usize = 256 << 10;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+fn find<'a>(state: &'a State, stack: &str) -> Result<&'a StackSource, Refusal> {
+    let missing = || {
+        Refusal::not_found(format!(
+            "stack {stack:?} has no source; `clusterctl stack source` lists those that have one"
+        ))
+    };
+    Ok(state.record(stack).ok_or_else(missing)?.content)
+}
+
+/// Returns the run that a deploy belongs to, if the source may deploy this stack.
+pub(super) fn admit<'a>(
+    state: &'a State,
+    stack: &StackSpec,
+    number: u64,
+) -> Result<&'a SourceRun, Refusal> {
+    let source = find(state, &stack.name)?;
+    let run = source.running().filter(|run| run.number == number);
+    let run = run
+        .ok_or_else(|| Refusal::first(format!("run {number} of stack {} has ended", stack.name)))?;
+    limits::problems(state, stack, source)
+        .map_or(Ok(run), |text| Err(super::permission::denied(text)))
+}
+
+pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkStackReply, Status> {
+    let stack = &request.stack;
+    let invalid = |text: String| Refusal::invalid(format!("stack {stack}: {text}"));
+    let mut problems = Vec::new();
+    validate::stack(
+        &StackSpec {
+            name: stack.clone(),
+            ..StackSpec::default()
+        },
+        &mut problems,
+    );
+    if let Some(problem) = problems.pop() {
+        return Err(Refusal::invalid(problem).into());
+    }
+    let given = SourceSettings::try_from(request.settings.clone().unwrap_or_default())
+        .map_err(Refusal::from)?;
+    let settings = settings::checked(given).map_err(invalid)?;
+    let remote = Remote::of(&settings.url).map_err(invalid)?;
+    let mut new = control
+        .read(|state| find(state, stack).cloned().unwrap_or_default())
+        .await?;
+    // A token is for one server, and a host key of one.
+    if Remote::of(&new.settings.url) != Ok(remote) {
+        (new.secrets.credential, new.public_key, new.known_hosts) = Default::default();
+    }
+    let SourceSecrets {
+        credential,
+        hook,
+        variables,
+        logins,
+    } = &mut new.secrets;
+    match (&request.token, remote) {
+        (Some(token), Remote::Https(_)) => {
+            let user = if token.text.is_empty() || token.text.contains(':') {
+                ""
+            } else {
+                "git:"
+            };
+            credential.text = format!("{user}{}", token.text);
+        }
+        (Some(_), _) => {
+            return Err(invalid(
+                "a token travels only over https://; change the URL, or leave --token-file out"
+                    .into(),
+            )
+            .into());
+        }
+        (None, _) => {}
+    }
+    for (stored, given) in [
+        (&mut *variables, &request.variables),
+        (&mut *logins, &request.logins),
+    ] {
+        stored.text = given.as_ref().map_or(&stored.text, |it| &it.text).clone();
+    }
+    if credential.text.len() + variables.text.len() + logins.text.len() > SECRET_BYTES_MAX {
+        return Err(invalid(format!(
+            "the token, variables and logins may have {SECRET_BYTES_MAX} bytes in all"
+        ))
+        .into());
+    }
+    if hook.text.is_empty() {
+        hook.text = format!(
+            "{:032x}{:08x}",
+            rand::random::<u128>(),
+            rand::random::<u32>()
+        );
+    }
+    if let Remote::Ssh { host, port } = remote {
+        if new.known_hosts.is_empty() || !request.host_keys.is_empty() {
+            let keys = git::host_keys(host, port).await.map_err(Refusal::first)?;
+            new.known_hosts = keys
+                .iter()
+                .filter(|it| request.host_keys.contains(&it.0))
+                .map(|it| &*it.1)
+                .collect();
+            if new.known_hosts.is_empty() {
+                return Ok(LinkStackReply {
+                    source: None,
+                    host_keys: keys.into_iter().map(|it| it.0).collect(),
+                });
+            }
+        }
+        if new.public_key.is_empty() {
+            (credential.text, new.public_key) =
+                git::deploy_key(stack).await.map_err(Refusal::first)?;
+        }
+    }
+    let change = control.change(|state, now| {
+        let old = find(state, stack).ok();
+        if state.level() < LEVEL_0_3 {
+            return Err(Refusal::first(format!("stack link: {OLD_MANAGER}")));
+        }
+        if old.is_none() && state.records::<StackSource>().count() >= SOURCES_MAX {
+            return Err(Refusal::exhausted(format!(
+                "{SOURCES_MAX} stacks have a source, which is the limit"
+            )));
+        }
+        let source = StackSource {
+            settings: settings.clone(),
+            secrets: new.secrets.clone(),
+            public_key: new.public_key.clone(),
+            known_hosts: new.known_hosts.clone(),
+            pulled_at: now,
+            ..old.cloned().unwrap_or_default()
+        };
+        Ok(put(control, state, stack, forced(source)))
+    });
+    Ok(LinkStackReply {
+        source: Some(change.await?),
+        host_keys: Vec::new(),
+    })
+}
+
+fn forced(source: StackSource) -> StackSource {
+    StackSource {
+        requested: source.requested + 1,
+        is_forced: true,
+        ..source
+    }
+}
+
+fn put(control: &Control, state: &State, stack: &str, source: StackSource) -> Change<SourceRow> {
+    Change {
+        answer: row(control, state, stack, &source),
+        ops: vec![state.put_record(stack, source)],
+    }
+}
+
+pub async fn unlink(control: &Control, SourceName { stack }: SourceName) -> Result<Done, Status> {
+    let change = control.change(|state, _| {
+        find(state, &stack).map(|_| Change::of(vec![Op::remove_record::<StackSource>(&stack)]))
+    });
+    change.await?;
+    collect(control);
+    Ok(Done {})
+}
+
+/// Removes the output of the sources that have ended.
+pub(super) fn collect(control: &Control) {
+    if control.sources.exists() {
+        control.read_own(|state| rpc::blocking(|| output::collect(&control.sources, state)));
+    }
+}
+
+pub async fn sync(control: &Control, request: SyncStackRequest) -> Result<SourceRow, Status> {
+    let stack = &request.stack;
+    let change = control.change(|state, _| {
+        let source = find(state, stack)?.clone();
+        let source = match request.is_paused {
+            Some(is_paused) => StackSource { is_paused, ..source },
+            None if source.is_paused => {
+                return Err(Refusal::first(format!("the source of stack {stack} is paused; run `clusterctl stack resume {stack}` first")));
+            }
+            None => forced(source),
+        };
+        Ok(put(control, state, stack, source))
+    });
+    change.await
+}
+
+pub async fn list(
+    control: &Control,
+    SourceName { stack }: SourceName,
+) -> Result<ListSourcesReply, Status> {
+    let rows = |state: &State| {
+        let all = state
+            .records::<StackSource>()
+            .filter(|it| control.sees(Some(it.name)) && (stack.is_empty() || it.name == stack));
+        ListSourcesReply {
+            sources: all
+                .map(|it| row(control, state, it.name, it.content))
+                .collect(),
+        }
+    };
+    control.read(rows).await
+}
+
+fn row(control: &Control, state: &State, stack: &str, source: &StackSource) -> SourceRow {
+    let mut shown = StackSource {
+        secrets: SourceSecrets::default(),
+        ..source.clone()
+    };
+    if !control.principal.sees_values() {
+        shown.runs.iter_mut().for_each(|run| run.reason.clear());
+    }
+    let dashboard = state.route_settings().dashboard.as_ref();
+    SourceRow {
+        stack: stack.into(),
+        source: Some((&shown).into()),
+        hook_url: dashboard
+            .map(|route| format!("{}/hooks/{stack}", route.url()))
+            .unwrap_or_default(),
+        hook_secret: control
+            .principal
+            .may_call("LinkStack")
+            .then(|| (&source.secrets.hook).into()),
+    }
+}
+
+/// Asks the manager that has run the deploy.
+pub async fn output(
+    control: &Control,
+    request: SourceOutputRequest,
+) -> Result<SourceOutput, Status> {
+    let SourceOutputRequest {
+        stack,
+        run: number,
+        offset,
+    } = &request;
+    let holder = |state: &State| {
+        let run = find(state, stack)?
+            .runs
+            .iter()
+            .find(|run| run.number == *number);
+        let run = run.ok_or_else(|| {
+            Refusal::not_found(format!(
+                "stack {stack} has no run {number}; `clusterctl stack source {stack}` lists them"
+            ))
+        })?;
+        Ok::<_, Refusal>(run.manager.map(|id| (id, state.nodes().get(&id).cloned())))
+    };
+    let gone =
+        |why: &str| Status::not_found(format!("the output of run {number} is out of reach: {why}"));
+    match control.read(holder).await?? {
+        None => Ok(SourceOutput::default()),
+        Some((id, _)) if id == control.local.id => {
+            let data = rpc::blocking(|| output::read(&control.sources, stack, *number, *offset));
+            Ok(SourceOutput {
+                data: data.map_err(|error| gone(&error.to_string()))?.into(),
+            })
+        }
+        Some((id, Some(node))) if !control.stale => {
+            let mut call = Request::new(request.clone());
+            call.metadata_mut().insert(
+                STALE_HEADER,
+                tonic::metadata::MetadataValue::from_static("1"),
+            );
+            let mut client = ControlClient::new(control.local.dialer.node(&address(&node), id));
+            let name = &node.description.hostname;
+            match tokio::time::timeout(ANSWER_TIMEOUT, client.read_source_output(call)).await {
+                Ok(reply) => Ok(reply
+                    .map_err(|status| gone(&format!("node {name}: {}", reason(&status))))?
+                    .into_inner()),
+                Err(_) => Err(gone(&format!("node {name} doesn't answer"))),
+            }
+        }
+        Some(_) => Err(gone("another manager had it")),
+    }
+}
+
+fn is_proven(secret: &Confidential, request: &NotifySourceRequest) -> bool {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret.text.as_bytes());
+    let proof = request
+        .proof
+        .as_ref()
+        .map_or(&[][..], |proof| proof.text.as_bytes());
+    match &request.body {
+        Some(body) => data_encoding::HEXLOWER_PERMISSIVE
+            .decode(proof)
+            .is_ok_and(|tag| hmac::verify(&key, body, &tag).is_ok()),
+        // A comparison of tags takes the same time for each guess.
+        None => hmac::verify(
+            &key,
+            proof,
+            hmac::sign(&key, secret.text.as_bytes()).as_ref(),
+        )
+        .is_ok(),
+    }
+}
+
+pub async fn notify(control: &Control, request: NotifySourceRequest) -> Result<SourceRow, Status> {
+    let stack = &request.stack;
+    if !control
+        .read_own(|state| find(state, stack).is_ok_and(|it| is_proven(&it.secrets.hook, &request)))
+    {
+        return Err(Status::unauthenticated("the secret or the stack is wrong"));
+    }
+    let request =
+        |_: &State, source: &mut StackSource, _| source.requested += u64::from(!source.is_paused);
+    control.update_record(stack, request).await?;
+    Ok(control
+        .read_own(|state| find(state, stack).map(|source| row(control, state, stack, source)))?)
+}

@@ -1,0 +1,101 @@
+//! Changes records of DNS. Errors are texts for users, without the credentials.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `plan` | the addresses that names shall have, pure |
+//! | `challenge` | the place of a TXT record for DNS-01, and the wait for it |
+//! | `rfc2136`, `hosted` | the providers |
+//! | `wire` | messages to name servers |
+
+pub(crate) mod challenge;
+mod hosted;
+pub(crate) mod plan;
+mod rfc2136;
+mod wire;
+
+use api::model::{DnsProvider, DnsZone};
+use std::net::IpAddr;
+
+/// TTL of new records. Cloudflare accepts no lower one.
+const TTL_S: u32 = 60;
+
+/// Content of a record.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Value {
+    Address(IpAddr),
+    Text(String),
+}
+
+impl Value {
+    fn kind(&self) -> &'static str {
+        match self {
+            Self::Address(IpAddr::V4(_)) => "A",
+            Self::Address(IpAddr::V6(_)) => "AAAA",
+            Self::Text(_) => "TXT",
+        }
+    }
+}
+
+/// An A or AAAA record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Address {
+    pub address: IpAddr,
+    pub ttl_s: u32,
+    /// Cloudflare answers with addresses of its own.
+    pub is_proxied: bool,
+}
+
+/// Access to one zone. Each change can be repeated, and leaves the name's other values alone.
+pub(crate) enum Provider {
+    Rfc2136(rfc2136::Server),
+    Hosted(hosted::Api),
+}
+
+impl Provider {
+    pub fn new(name: &str, zone: &DnsZone) -> Result<Self, String> {
+        match zone.provider {
+            DnsProvider::Rfc2136 => rfc2136::Server::new(name, zone).map(Self::Rfc2136),
+            _ => hosted::Api::new(name, zone).map(Self::Hosted),
+        }
+    }
+
+    /// Returns false if [`Self::addresses`] may return those of a wildcard record.
+    pub fn lists_exactly(&self) -> bool {
+        matches!(self, Self::Hosted(_))
+    }
+
+    pub async fn addresses(&self, name: &str) -> Result<Vec<Address>, String> {
+        match self {
+            Self::Rfc2136(server) => server.addresses(name).await,
+            Self::Hosted(api) => api.addresses(name).await,
+        }
+    }
+
+    /// Adds values. They get the settings of the records `beside` them.
+    pub async fn add(
+        &self,
+        name: &str,
+        values: &[Value],
+        beside: &[Address],
+    ) -> Result<(), String> {
+        let ttl_s = beside.iter().map(|it| it.ttl_s).min().unwrap_or(TTL_S);
+        match self {
+            // One update, so that a name never has only a part of the addresses that a wildcard gave it.
+            Self::Rfc2136(server) => server.update(name, values, Some(ttl_s)).await,
+            Self::Hosted(api) => {
+                let is_proxied = beside.iter().any(|it| it.is_proxied);
+                for value in values {
+                    api.add(name, value, ttl_s, is_proxied).await?;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    pub async fn remove(&self, name: &str, value: Value) -> Result<(), String> {
+        match self {
+            Self::Rfc2136(server) => server.update(name, &[value], None).await,
+            Self::Hosted(api) => api.remove(name, &value).await,
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Findings about zones, and about the addresses to which the names of routes lead. Pure.
+
+use crate::dns::plan;
+use crate::leader::proxies::serving_nodes;
+use api::model::Severity::{Fault, Warning};
+use api::model::{
+    DnsZone, Finding, FindingKind, Node, NodeState, Subject, SubjectKind, is_private_host,
+};
+use api::state::{State, Stored};
+use api::text::few;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// Longest TTL that needs no warning.
+const TTL_MAX_S: u32 = 300;
+/// Number of names that `doctor` resolves.
+const NAMES_MAX: usize = 32;
+
+pub(crate) fn findings(state: &State) -> impl Iterator<Item = Finding> {
+    state
+        .records::<DnsZone>()
+        .filter_map(|zone| of_zone(state, &zone))
+}
+
+/// Returns a zone's gravest problem.
+pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Finding> {
+    let (name, zone) = (stored.name, stored.content);
+    let finding = |severity, cause: String, cure: &str| {
+        Some(Subject::named(SubjectKind::Zone, name, None).finding(
+            severity,
+            FindingKind::Dns,
+            cause,
+            cure,
+        ))
+    };
+    let published = zone.published.clone().unwrap_or_default();
+    if !zone.failure.is_empty() {
+        let severity = if published.addresses == zone.wanted {
+            Warning
+        } else {
+            Fault
+        };
+        let (cause, cure) = zone
+            .failure
+            .rsplit_once("; ")
+            .unwrap_or((&zone.failure, "the cluster tries again"));
+        return finding(
+            severity,
+            format!("the records of zone {name} can't be changed: {cause}"),
+            cure,
+        );
+    }
+    if zone.names.is_empty() {
+        return None;
+    }
+    if !published.foreign.is_empty() {
+        let records = few(published.foreign.iter().map(String::as_str));
+        return finding(
+            Warning,
+            format!("zone {name} has records that lead to no node: {records}"),
+            "delete them at the provider; the cluster removes only the addresses of its nodes",
+        );
+    }
+    if let Some(node) = plan::candidates(state).find(|node| node.public_addresses().is_empty()) {
+        let node = &node.description.hostname;
+        let cure = format!("run `clusterctl node update --public-addr ADDRESS {node}`");
+        return finding(
+            Warning,
+            format!(
+                "the names of zone {name} don't lead to node {node}, which has no public address"
+            ),
+            &cure,
+        );
+    }
+    let ttl = api::text::format_duration(published.ttl_s.into());
+    let cause = format!(
+        "resolvers keep the address of a lost node for {ttl}, the TTL of the records in zone {name}"
+    );
+    finding(
+        Warning,
+        cause,
+        "set their TTL to 60 seconds at the provider",
+    )
+    .filter(|_| published.ttl_s > TTL_MAX_S)
+}
+
+/// Returns the public names of routes that follow no nodes, if another node could serve them.
+pub(crate) fn unmanaged_names(state: &State) -> Vec<String> {
+    let follows = |host: &str| {
+        state
+            .zone_of(host)
+            .is_some_and(|zone| zone.content.names.iter().any(|it| it == host))
+    };
+    let hosts = BTreeSet::from_iter(state.routes().map(|(route, _)| route.host.as_str()));
+    let hosts = hosts
+        .into_iter()
+        .filter(|host| !is_private_host(host) && !host.starts_with('*') && !follows(host));
+    let count = if serving_nodes(state).len() > 1 {
+        NAMES_MAX
+    } else {
+        0
+    };
+    hosts.take(count).map(Into::into).collect()
+}
+
+/// Returns the finding about a name that leads to a single node, or to one that is down.
+pub(crate) fn of_name(state: &State, name: &str, addresses: &[IpAddr]) -> Option<Finding> {
+    let has = |node: &Node, address: &IpAddr| {
+        *address == node.addr || node.public_addresses().contains(&address.to_string())
+    };
+    let nodes = state
+        .nodes()
+        .values()
+        .filter(|node| addresses.iter().any(|it| has(node, it)));
+    let nodes = Vec::from_iter(nodes);
+    let down = nodes
+        .iter()
+        .find(|node| node.status.state == NodeState::Down);
+    let (severity, cause, cure) = match (down, &nodes[..]) {
+        (Some(node), _) => (
+            Fault,
+            format!(
+                "{name} leads to node {}, which is down",
+                node.description.hostname
+            ),
+            "remove its address from the name's records",
+        ),
+        (None, [only]) if addresses.iter().all(|it| has(only, it)) => (
+            Warning,
+            format!(
+                "{name} leads only to node {}, and goes down with it",
+                only.description.hostname
+            ),
+            "add the other nodes' addresses to its records",
+        ),
+        _ => return None,
+    };
+    let cure = format!("{cure}, or let the cluster keep them: `clusterctl dns add --help`");
+    Some(Subject::named(SubjectKind::Route, name, None).finding(
+        severity,
+        FindingKind::Dns,
+        cause,
+        cure,
+    ))
+}

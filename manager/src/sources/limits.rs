@@ -1,0 +1,420 @@
+//! Keeps the commits of a source within their stack. Pure.
+
+use api::model::{
+    HTTP_PORT, HTTPS_PORT, Mount, MountSource, NetworkMode, ServiceSpec, StackSource, StackSpec,
+    is_source_place, registry_of,
+};
+use api::state::State;
+use std::collections::BTreeSet;
+
+/// Log drivers that connect to nothing but the node's journal.
+const LOCAL_LOGS: [&str; 5] = ["", "json-file", "local", "none", "journald"];
+
+/// Returns an image's name without tag and digest, as users write it.
+fn repository(image: &str) -> &str {
+    let name = image.split('@').next().unwrap_or(image);
+    let name = name
+        .rsplit_once(':')
+        .filter(|it| !it.1.contains('/'))
+        .map_or(name, |it| it.0);
+    let hubs = ["docker.io/", "index.docker.io/", "registry-1.docker.io/"];
+    let name = hubs
+        .iter()
+        .find_map(|hub| name.strip_prefix(hub))
+        .unwrap_or(name);
+    name.strip_prefix("library/").unwrap_or(name)
+}
+
+/// Returns the repositories of the images that other stacks have built or loaded, or have pulled with a login that the
+/// source lacks.
+pub(crate) fn foreign_images<'a>(
+    state: &'a State,
+    stack: &str,
+    source: &StackSource,
+) -> BTreeSet<&'a str> {
+    let (mut own, mut foreign) = (BTreeSet::new(), BTreeSet::new());
+    for spec in state.services().values().map(|service| &service.spec) {
+        let (container, name) = (
+            &spec.template.container,
+            repository(&spec.template.container.image),
+        );
+        let is_local = container
+            .pinned_image
+            .as_ref()
+            .is_some_and(|it| it.digest.is_none());
+        let has_login = spec
+            .registry_auth
+            .as_ref()
+            .is_some_and(|it| *it != Default::default());
+        let lacks_login = !source
+            .secrets
+            .logins
+            .text
+            .contains(&format!("{:?}", registry_of(&container.image)));
+        if spec.stack.as_deref() == Some(stack) {
+            own.insert(name);
+        } else if is_local || (has_login && lacks_login && name.contains('/')) {
+            foreign.insert(name);
+        }
+    }
+    foreign.retain(|name| !own.contains(name) && !source.settings.allows("image", name));
+    foreign
+}
+
+struct Check<'a> {
+    state: &'a State,
+    stack: &'a StackSpec,
+    source: &'a StackSource,
+    /// Each with the value of `--allow` that would admit it.
+    problems: BTreeSet<(String, String)>,
+}
+
+/// Returns all that a commit's stack may not have, with the cure.
+pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -> Option<String> {
+    let mut check = Check {
+        state,
+        stack,
+        source,
+        problems: BTreeSet::new(),
+    };
+    for name in stack.networks.keys().chain(&stack.external_networks) {
+        let is_declared = stack.networks.contains_key(name);
+        let owner = state
+            .network_by_name(name)
+            .map(|it| it.spec.stack.as_deref());
+        check.object("network", name, is_declared, owner);
+    }
+    let declared = stack.payloads.iter().map(|it| (it.key(), true));
+    for (key, is_declared) in declared.chain(
+        stack
+            .external_payloads
+            .iter()
+            .map(|key| (key.clone(), false)),
+    ) {
+        let owner = state
+            .payloads()
+            .values()
+            .find(|it| it.spec.key() == key)
+            .map(|it| it.spec.stack.as_deref());
+        check.object(key.kind.as_str(), &key.name, is_declared, owner);
+    }
+    for name in stack.volumes.keys().chain(stack.policies.keys()) {
+        check.volume(name);
+    }
+    let foreign = foreign_images(state, &stack.name, source);
+    for service in stack.services.values() {
+        check.service(&service.spec, &foreign);
+    }
+    let (texts, allowed): (Vec<_>, BTreeSet<_>) = check.problems.into_iter().unzip();
+    let all = source.settings.allowed.iter().chain(&allowed);
+    let options: String = all
+        .map(|it| format!(" --allow '{}'", it.replace('\'', "")))
+        .collect();
+    (!texts.is_empty()).then(|| {
+        format!(
+            "a commit may use only what belongs to its stack: {}; change the commit, or as an administrator who trusts it run `clusterctl stack link {}{options}`",
+            texts.join(", "),
+            stack.name
+        )
+    })
+}
+
+impl Check<'_> {
+    fn is_own(&self, owner: Option<&str>) -> bool {
+        owner == Some(&self.stack.name)
+    }
+
+    /// Returns true if a name begins with the stack's, and with that of no other stack that is longer.
+    fn has_own_prefix(&self, name: &str) -> bool {
+        let begins = |stack: &str| {
+            name.strip_prefix(stack)
+                .is_some_and(|rest| rest.starts_with('_'))
+        };
+        let own = &self.stack.name;
+        begins(own)
+            && !self
+                .state
+                .stacks()
+                .keys()
+                .any(|other| other.len() > own.len() && begins(other))
+    }
+
+    fn require(&mut self, is_own: bool, kind: &str, name: &str) {
+        if !is_own && !self.source.settings.allows(kind, name) {
+            self.problems
+                .insert((format!("not the {kind} {name}"), format!("{kind}:{name}")));
+        }
+    }
+
+    /// `owner` is the stack of the object that has this name now.
+    fn object(&mut self, kind: &str, name: &str, is_declared: bool, owner: Option<Option<&str>>) {
+        let is_own = owner.map_or(is_declared && self.has_own_prefix(name), |it| {
+            self.is_own(it)
+        });
+        self.require(is_own, kind, name);
+    }
+
+    fn volume(&mut self, name: &str) {
+        // A template may become any text.
+        let (start, is_template) = name
+            .split_once("{{")
+            .map_or((name, false), |it| (it.0, true));
+        let may_be = |other: &str| match other.split_once("{{") {
+            Some((other, _)) => {
+                start.starts_with(other) || (is_template && other.starts_with(start))
+            }
+            None => other == name || (is_template && other.starts_with(start)),
+        };
+        let others = self
+            .state
+            .services()
+            .values()
+            .filter(|it| !self.is_own(it.spec.stack.as_deref()));
+        let mounts = others.flat_map(|it| &it.spec.template.container.mounts);
+        let mounted = mounts.filter_map(|mount| match &mount.source {
+            MountSource::Volume(other) => Some(other),
+            _ => None,
+        });
+        let stacks = self
+            .state
+            .stacks()
+            .values()
+            .filter(|it| it.name != self.stack.name);
+        let mut foreign = mounted.chain(stacks.flat_map(|it| &it.volumes));
+        // Another service may mount a volume that this stack has had all along.
+        let is_known = self
+            .state
+            .stacks()
+            .get(&*self.stack.name)
+            .is_some_and(|it| it.volumes.iter().any(|own| own == name));
+        let is_own =
+            self.has_own_prefix(start) && (is_known || !foreign.any(|other| may_be(other)));
+        self.require(is_own, "volume", name);
+    }
+
+    /// Returns true for a relative path of the stack, or for the folder that it had before the stack was linked.
+    fn is_own_path(&self, mount: &Mount) -> bool {
+        let MountSource::Bind(path) = &mount.source else {
+            return false;
+        };
+        let services = self.state.services_of_stack(&self.stack.name);
+        let mut deployed = services.flat_map(|it| &it.spec.template.container.mounts);
+        let is_kept = |old: &Mount| {
+            old.project_kind().is_data()
+                && old.source == mount.source
+                && old.bind_root() == mount.bind_root()
+        };
+        mount.options.propagation.is_none()
+            && ((is_source_place(&self.stack.name, path) && mount.bind_root() == Some(path))
+                || deployed.any(is_kept))
+    }
+
+    fn power(&self, spec: &ServiceSpec) -> Option<&'static str> {
+        let mut template = spec.template.clone();
+        template
+            .container
+            .mounts
+            .retain(|mount| !self.is_own_path(mount));
+        let is_sibling = |name: &String| self.stack.services.contains_key(name);
+        if matches!(&template.network_mode, NetworkMode::Service(name) if is_sibling(name)) {
+            template.network_mode = NetworkMode::None;
+        }
+        template
+            .container
+            .pid_service
+            .take_if(|name| is_sibling(name));
+        template
+            .container
+            .ipc_service
+            .take_if(|name| is_sibling(name));
+        let container = &template.container;
+        let mut ports = (spec.ports.iter().map(|it| it.published))
+            .chain(spec.ingress_ports.iter().map(|it| it.published));
+        let is_nested = |mount: &Mount| {
+            mount
+                .options
+                .project
+                .as_ref()
+                .is_some_and(|it| it.root.is_some())
+        };
+        [
+            (
+                container.mounts.iter().any(is_nested),
+                "mounts a folder inside another one that is mounted and written",
+            ),
+            (
+                !LOCAL_LOGS.contains(&&*container.logging.driver),
+                "lets its node send logs",
+            ),
+            (container.cgroup_parent.is_some(), "chooses its cgroup"),
+            (
+                container.oom_score_adj.is_some_and(|it| it < 0)
+                    || container.resources.oom_kill_disable,
+                "evades the OOM killer",
+            ),
+            (
+                ports.any(|port| [HTTP_PORT, HTTPS_PORT].contains(&port)),
+                "publishes a port of the routes",
+            ),
+        ]
+        .into_iter()
+        .find_map(|(is_set, power)| is_set.then_some(power))
+        .or_else(|| template.power())
+    }
+
+    fn service(&mut self, spec: &ServiceSpec, foreign_images: &BTreeSet<&str>) {
+        if let Some(power) = self
+            .power(spec)
+            .filter(|_| !self.source.settings.allows_power())
+        {
+            self.problems.insert((
+                format!("not a service that {power} ({})", spec.name),
+                "power".into(),
+            ));
+        }
+        let container = &spec.template.container;
+        for mount in &container.mounts {
+            if let MountSource::Volume(name) = &mount.source {
+                self.volume(name);
+            }
+        }
+        let image = repository(&container.image);
+        // The start of an id names any image of a node.
+        let is_id = image == "sha256" || container.image.bytes().all(|b| b.is_ascii_hexdigit());
+        self.require(!is_id && !foreign_images.contains(image), "image", image);
+        for route in &spec.routes {
+            self.require(false, "host", &route.host);
+            if let Some(auth) = &route.forward_auth {
+                let names = [
+                    format!("{}_{}", self.stack.name, auth.service),
+                    auth.service.clone(),
+                ];
+                self.require(
+                    names.iter().any(|it| self.stack.services.contains_key(it)),
+                    "service",
+                    &auth.service,
+                );
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{mount, service, state_of};
+    use api::model::PinnedImage;
+    use api::state::Op;
+    use std::path::Path;
+
+    /// Returns the problems of the stack `shop` beside a service of another stack.
+    fn refusal(file: &str, allowed: &[&str]) -> String {
+        let mut other = service(1, "shop_x_db");
+        let container = &mut other.spec.template.container;
+        container.mounts = vec![mount(MountSource::Volume("shop_x_data".into()))];
+        (container.image, container.pinned_image) = (
+            "docker.io/library/blog-web:1".into(),
+            Some(PinnedImage::default()),
+        );
+        let (stack, _) = compose::read(compose::Input {
+            stack: "shop",
+            files: vec![("compose.yml".into(), file.into())],
+            env_files: Vec::new(),
+            profiles: Vec::new(),
+            env: &|_| None,
+            read_file: &|_, _| Err(std::io::ErrorKind::NotFound.into()),
+            base_dir: Path::new("/"),
+        })
+        .unwrap();
+        let mut source = StackSource::default();
+        source.settings.allowed = allowed.iter().map(ToString::to_string).collect();
+        problems(
+            &state_of(vec![Op::CreateService(Box::new(other))]),
+            &stack,
+            &source,
+        )
+        .unwrap_or_default()
+    }
+
+    #[test]
+    fn each_way_out_of_the_stack_needs_the_exception_that_its_refusal_names() {
+        for (web, rest, exception) in [
+            ("privileged: true", "", "power"),
+            ("volumes: ['/run/docker.sock:/s']", "", "power"),
+            ("volumes: ['/srv/clusterd/shop/data/link:/s']", "", "power"),
+            ("volumes: ['/srv/clusterd/blog/data:/s']", "", "power"),
+            ("pid: host", "", "power"),
+            ("ports: ['443:443']", "", "power"),
+            ("logging: {driver: syslog}", "", "power"),
+            (
+                "volumes: ['v:/v']",
+                "volumes: {v: {driver_opts: {type: none, o: bind, device: /}}}",
+                "power",
+            ),
+            (
+                "volumes: ['v:/v']",
+                "volumes: {v: {name: blog_data}}",
+                "volume:blog_data",
+            ),
+            (
+                "volumes: ['v:/v']",
+                "volumes: {v: {external: true}}",
+                "volume:v",
+            ),
+            (
+                "volumes: ['x_data:/v']",
+                "volumes: {x_data: }",
+                "volume:shop_x_data",
+            ),
+            (
+                "networks: [n]",
+                "networks: {n: {external: true}}",
+                "network:n",
+            ),
+            (
+                "networks: [n]",
+                "networks: {n: {name: blog_default}}",
+                "network:blog_default",
+            ),
+            ("secrets: [s]", "secrets: {s: {external: true}}", "secret:s"),
+            (
+                "configs: [c]",
+                "configs: {c: {name: blog_c, content: x}}",
+                "config:blog_c",
+            ),
+            (
+                "x-routes: ['https://bank.test -> 80']",
+                "",
+                "host:bank.test",
+            ),
+            (
+                "x-routes: [{url: 'https://a.shop.test', port: 80, forward_auth: 'http://blog_db/'}]",
+                "",
+                "service:blog_db",
+            ),
+        ] {
+            let file = format!("services:\n  web: {{image: app, {web}}}\n{rest}");
+            let text = refusal(&file, &["host:*.shop.test"]);
+            assert!(
+                text.ends_with(&format!(
+                    "--allow 'host:*.shop.test' --allow '{exception}'`"
+                )),
+                "{web}: {text}"
+            );
+            assert_eq!(
+                refusal(&file, &["host:*.shop.test", exception]),
+                "",
+                "{web}"
+            );
+        }
+        for image in ["blog-web", "library/blog-web:2", "'1a'"] {
+            assert!(
+                refusal(&format!("services: {{web: {{image: {image}}}}}"), &[])
+                    .contains("not the image"),
+                "{image}"
+            );
+        }
+        let own = "services: {a: {image: app, volumes: ['v:/v', '/srv/clusterd/shop/data:/d']}, b: {image: app, network_mode: 'service:a'}}\nvolumes: {v: }";
+        assert_eq!(refusal(own, &[]), "");
+    }
+}

@@ -1,0 +1,121 @@
+//! Runs the programs of a source. None outlives the future that waits for it.
+
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::sys::signal::{Signal, killpg};
+use nix::unistd::Pid;
+use std::ffi::OsStr;
+use std::fs::{File, Permissions};
+use std::io::{self, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::process::{Child, Command};
+use tokio::time::timeout;
+
+/// Variables of the daemon that the programs get.
+const PASSED: [&str; 9] = [
+    "PATH",
+    "SSL_CERT_FILE",
+    "GIT_SSL_CAINFO",
+    "http_proxy",
+    "https_proxy",
+    "no_proxy",
+    "HTTPS_PROXY",
+    "NO_PROXY",
+    "TMPDIR",
+];
+const OUTPUT_BYTES_MAX: u64 = 64 << 20;
+const ERROR_BYTES_MAX: u64 = 16 << 10;
+
+/// A process in a group of its own, which is killed when this is dropped.
+pub(crate) struct Group(pub Child);
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        if let Some(id) = self.0.id() {
+            // The group may have ended meanwhile.
+            let _ = killpg(Pid::from_raw(id.cast_signed()), Signal::SIGKILL);
+        }
+    }
+}
+
+/// Returns a command with pipes for its output, and without the daemon's other variables.
+pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    let passed = PASSED
+        .iter()
+        .filter_map(|name| Some((name, std::env::var_os(name)?)));
+    command
+        .env_clear()
+        .envs(passed)
+        .current_dir("/")
+        .process_group(0);
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    command
+}
+
+pub(crate) fn start(command: &mut Command) -> Result<Group, String> {
+    command.spawn().map(Group).map_err(|error| {
+        let name = command.as_std().get_program().display();
+        format!("{name} can't be started on the leader ({error}); install the packages git and openssh-client on all managers")
+    })
+}
+
+/// Returns the start of a pipe's content, and reads the rest.
+pub(crate) async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes_max: u64) -> String {
+    let mut bytes = Vec::new();
+    if let Some(mut pipe) = pipe {
+        // The exit status shows a failure.
+        let _ = (&mut pipe).take(bytes_max).read_to_end(&mut bytes).await;
+        let _ = tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await;
+    }
+    String::from_utf8_lossy(&bytes).into_owned()
+}
+
+/// Returns the output of a command. `explain` gets the words of its failure.
+pub(crate) async fn output(
+    command: &mut Command,
+    limit: Duration,
+    explain: impl FnOnce(&str) -> String,
+) -> Result<String, String> {
+    let mut group = start(command)?;
+    let (out, errors) = (group.0.stdout.take(), group.0.stderr.take());
+    let ended = timeout(limit, async {
+        let (out, errors) =
+            tokio::join!(read(out, OUTPUT_BYTES_MAX), read(errors, ERROR_BYTES_MAX));
+        (group.0.wait().await, out, errors)
+    });
+    let words = match ended.await {
+        Ok((Ok(status), out, _)) if status.success() => return Ok(out),
+        Ok((_, _, errors)) => Vec::from_iter(errors.split_whitespace()).join(" "),
+        Err(_) => format!("no result within {} s", limit.as_secs()),
+    };
+    Err(explain(&api::text::printable_within(&words, 300)))
+}
+
+/// A file in memory that children of this process can open by its path.
+pub(crate) struct MemoryFile {
+    pub path: String,
+    _file: File,
+}
+
+impl MemoryFile {
+    pub fn new(text: &str) -> Result<Self, String> {
+        let create = || {
+            let mut file = File::from(memfd_create(c"source", MFdFlags::MFD_CLOEXEC)?);
+            file.set_permissions(Permissions::from_mode(0o600))?;
+            file.write_all(text.as_bytes())?;
+            let process = std::fs::read_link("/proc/self")?;
+            io::Result::Ok(Self {
+                path: format!("/proc/{}/fd/{}", process.display(), file.as_raw_fd()),
+                _file: file,
+            })
+        };
+        create().map_err(|error| format!("a key can't be passed to ssh: {error}"))
+    }
+}

@@ -1,0 +1,365 @@
+//! Stacks that follow a Git repository, with real `git` over sshd and `git http-backend`.
+
+use crate::alerts::webhook::Webhook;
+use crate::shell::{IDLE, LIMIT, Shell, contains};
+use anyhow::{Result, ensure};
+use cluster_tests::{Lab, git::Repository, paths, server::Server, wait_for, web::Client};
+
+const SITE: &str = "echo 'FROM busybox:1
+COPY page /www/index.html
+COPY start /start
+CMD sh /start' >Dockerfile
+echo 'exec httpd -f -h /www' >start; echo one >page; echo first >settings
+echo 'services:
+  web:
+    build: .
+    stop_signal: SIGKILL
+    x-routes: [http://shop.test -> 80]
+  db:
+    image: busybox:1
+    command: sleep 100000
+    stop_signal: SIGKILL
+    environment: {PASSWORD: $PASSWORD}
+    volumes: [./data:/data, ./settings:/settings:ro]' >compose.yml
+printf '%s\\n' '*' '!page' '!start' >.dockerignore";
+
+fn with_repository(
+    nodes: usize,
+    managers: usize,
+    scenario: impl FnOnce(&Lab, Shell<'_>, Repository) -> Result<()>,
+) {
+    let lab = Lab::builder()
+        .nodes(nodes)
+        .managers(managers)
+        .neighbour()
+        .up()
+        .expect("a lab");
+    let run = || {
+        let manager = Shell(lab.node(1));
+        manager.ok(&format!(
+            "c image load -i '{}'",
+            paths::image("busybox")?.display()
+        ))?;
+        scenario(&lab, manager, Repository::start(&lab)?)
+    };
+    lab.passes(run());
+}
+
+/// Returns the script that writes a Compose file.
+fn compose(text: &str) -> String {
+    format!("cat >compose.yml <<'END'\n{IDLE}\n{text}\nEND")
+}
+
+/// Waits until the run of a commit has ended. Returns its result and its reason.
+fn result(manager: Shell<'_>, commit: &str) -> Result<String> {
+    let filter = format!(
+        r#".runs[0] | select(.commit == "{commit}" and .result != "running") | .result + " " + .reason"#
+    );
+    let mut text = String::new();
+    wait_for(format!("commit {commit} was tried"), LIMIT, || {
+        text = manager.ok(&format!(
+            "c stack source shop --format json | jq -r '{filter}'"
+        ))?;
+        Ok(!text.is_empty())
+    })?;
+    Ok(text)
+}
+
+fn tasks(manager: Shell<'_>, service: &str) -> Result<String> {
+    manager.ok(&format!(
+        "c service ps --format json {service} | jq -r '.[] | select(.desired == \"running\").id'"
+    ))
+}
+
+/// Starts an sshd on the neighbour, with an account and a /run of its own. Returns it, and the fingerprint of its key.
+fn sshd(lab: &Lab) -> Result<(Server, String)> {
+    let host = Shell(lab.neighbour()?);
+    let fingerprint = host.ok("ssh-keygen -q -t ed25519 -N '' -f host_key; mkdir -p /run/sshd
+        printf '%s\\n' 'git:*:0:0::/srv:/bin/sh' 'sshd:*:100:65534::/run/sshd:/bin/false' >passwd
+        printf '%s\\n' 'HostKey /srv/host_key' 'AuthorizedKeysFile /srv/keys' 'AuthenticationMethods publickey' \\
+            'KexAlgorithms curve25519-sha256' 'StrictModes no' 'PidFile none' >sshd_config
+        ssh-keygen -lf host_key | cut -d ' ' -f 2")?;
+    let script =
+        "mount -n --bind /srv/passwd /etc/passwd; exec /usr/sbin/sshd -De -f /srv/sshd_config";
+    let server = Server::start(
+        host.0.command(["unshare", "-m", "sh", "-ec", script])?,
+        &lab.record().dir()?.join("sshd.log"),
+    )?;
+    host.prints_soon("ssh-keyscan 127.0.0.1", "ssh-ed25519")?;
+    Ok((server, fingerprint))
+}
+
+#[test]
+fn a_push_is_built_and_released_and_a_broken_one_is_one_alert() {
+    with_repository(2, 1, |lab, manager, git| {
+        let ((_sshd, fingerprint), hook) = (sshd(lab)?, Webhook::start(lab)?);
+        let (host, client) = (Shell(lab.neighbour()?), Client::new(lab.node(1).address()));
+        let page = || client.wait_for("http://shop.test/", 200).map(|it| it.body);
+        let first = git.push("Open the shop", SITE)?;
+        let link = format!(
+            "c stack link shop ssh://git@{}{}/shop.git --interval 1s --env-file env --allow host:shop.test </dev/null",
+            host.0.address(),
+            git.folder.display()
+        );
+        manager.ok(r"printf '\357\273\277PASSWORD=a-private-value\r\n' >env")?;
+        manager.fails(&link, &fingerprint)?;
+        manager.fails(
+            &format!("{link} --host-key SHA256:other"),
+            "nothing was changed",
+        )?;
+        manager.fails(
+            &format!("{link} --host-key {fingerprint}"),
+            "add the deploy key",
+        )?;
+        let source = manager.ok("c stack source shop --format json")?;
+        ensure!(
+            !source.contains("private-value") && !source.contains("PRIVATE"),
+            "{source}"
+        );
+        host.ok(&format!(
+            "echo '{}' >keys",
+            manager.ok("c stack source shop --format json | jq -r .deploy_key")?
+        ))?;
+        contains(&result(manager, &first)?, &["succeeded"])?;
+        assert_eq!(page()?, "one\n");
+        manager.prints("c stack source shop --output", "COPY page")?;
+        manager.prints(
+            "c exec shop_db sh -c 'echo kept >/data/file; echo $PASSWORD'",
+            "a-private-value",
+        )?;
+        manager.ok(&format!("c alert add --after 3s {}", hook.url("json")))?;
+
+        let (web, db) = (tasks(manager, "shop_web")?, tasks(manager, "shop_db")?);
+        contains(
+            &result(manager, &git.push("Explain", "echo text >README")?)?,
+            &["succeeded"],
+        )?;
+        assert_eq!(tasks(manager, "shop_web")?, web);
+        let second = git.push("Count on", "echo two >page")?;
+        contains(&result(manager, &second)?, &["succeeded"])?;
+        assert_eq!((page()?, tasks(manager, "shop_db")?), ("two\n".into(), db));
+        contains(
+            &manager.ok("c stack history shop")?,
+            &[&second[..7], "Count on", "Developer"],
+        )?;
+
+        let broken = git.push(
+            "Break it",
+            "echo three >page; echo 'echo no such module; exit 1' >start",
+        )?;
+        contains(&result(manager, &broken)?, &["failed"])?;
+        contains(&hook.request("json", 1)?.body, &[&broken[..7], "Break it"])?;
+        assert_eq!(page()?, "two\n");
+        manager.prints("c stack source shop --output", "no such module")?;
+        let fixed = git.push(
+            "Mend it",
+            "git checkout -q HEAD~ start; echo second >settings",
+        )?;
+        contains(&result(manager, &fixed)?, &["succeeded"])?;
+        assert_eq!(page()?, "three\n");
+        manager.prints("c exec shop_db cat /data/file /settings", "kept\nsecond")?;
+        contains(&hook.summary("json", 2)?, &["resolved"])?;
+        assert_eq!(hook.requests("json").len(), 2);
+
+        manager.ok("c stack rollback shop; c stack pause shop")?;
+        git.push("Skip this", "echo four >page")?;
+        let last = git.push("Take this", "echo five >page")?;
+        assert_eq!(page()?, "two\n");
+        manager.ok("c stack resume shop")?;
+        contains(&result(manager, &last)?, &["succeeded"])?;
+        ensure!(page()? == "five\n" && !manager.ok("c stack source shop")?.contains("Skip this"));
+        manager.prints(
+            "c image prune -af --node node2; c volume prune -af; c exec shop_db cat /data/file",
+            "kept",
+        )?;
+        manager.fails("c stack rm shop; c stack sync shop", "has no source")
+    });
+}
+
+#[test]
+fn a_commit_reaches_nothing_outside_its_stack() {
+    with_repository(1, 1, |_, manager, git| {
+        manager.ok("echo KEY=of-the-manager >secret; echo 'services: {a: {image: of-the-manager}}' >other.yml")?;
+        manager.deploy("services: {db: {<<: *idle, volumes: ['data:/d']}}\nvolumes: {data: }")?;
+        let web = |keys: &str, rest: &str| {
+            compose(&format!("services: {{web: {{<<: *idle, {keys}}}}}\n{rest}"))
+        };
+        git.push(
+            "Begin",
+            &format!(
+                "ln -s /srv link; {}",
+                web("environment: {SEEN: '-${HOME:-}${PATH:-}-'}", "")
+            ),
+        )?;
+        manager.prints(
+            &format!(
+                "c stack link shop {}; c exec shop_web printenv SEEN",
+                git.url
+            ),
+            "\n--",
+        )?;
+        let outside = "leads out of the repository";
+        for (script, reason) in [
+            (web("env_file: /srv/secret", ""), outside),
+            (web("env_file: link/secret", ""), outside),
+            (
+                web("env_file: ../../../../../../../../../srv/secret", ""),
+                outside,
+            ),
+            (
+                web("extends: {file: link/other.yml, service: a}", ""),
+                outside,
+            ),
+            (web("init: true", "include: [link/other.yml]"), outside),
+            (
+                web("secrets: [s]", "secrets: {s: {file: link/secret}}"),
+                outside,
+            ),
+            (web("volumes: ['./link/secret:/s:ro']", ""), outside),
+            (web("build: link", ""), outside),
+            (
+                web("build: {context: ., dockerfile: link/secret}", ""),
+                outside,
+            ),
+            (web("volumes: ['/srv:/s']", ""), "--allow 'power'"),
+            (web("privileged: true", ""), "--allow 'power'"),
+            (
+                web("volumes: ['v:/d']", "volumes: {v: {name: s_data}}"),
+                "--allow 'volume:s_data'",
+            ),
+            (
+                web(
+                    "networks: [n]",
+                    "networks: {n: {external: true, name: s_default}}",
+                ),
+                "--allow 'network:s_default'",
+            ),
+            (
+                "echo '*.bin filter=lfs' >.gitattributes; echo x >a.bin".into(),
+                "a.bin is in Git LFS",
+            ),
+            (
+                "git rm -q a.bin; git clone -q ../shop.git inner".into(),
+                "inner is a submodule",
+            ),
+            (
+                format!(
+                    "git rm -q --cached inner; rm -rf inner; {}",
+                    web("x-routes: ['http://bank.test -> 80']", "")
+                ),
+                "host:bank.test",
+            ),
+        ] {
+            git.push("Try", &script)?;
+            manager.fails("c stack sync shop", reason)?;
+            ensure!(
+                !manager
+                    .ok("c stack source shop --output; c stack source shop")?
+                    .contains("of-the-manager"),
+                "{script}"
+            );
+        }
+        let cure =
+            manager.ok("c stack source shop | sed -n 's/.* run `\\(.*\\)`.*/\\1/p' | head -1")?;
+        manager.prints(&format!("{cure}; c route ls"), "bank.test")?;
+        manager.prints("c stack unlink shop; c service ls", "shop_web")
+    });
+}
+
+#[test]
+fn webhooks_and_pipelines_only_make_the_leader_look() {
+    with_repository(1, 1, |lab, manager, mut git| {
+        git.serve_https(lab, "git:a-token")?;
+        let version = |number: u32| {
+            compose(&format!(
+                "services: {{web: {{<<: *idle, environment: {{V: {number}}}}}}}"
+            ))
+        };
+        git.push("Begin", &version(0))?;
+        let link = format!("c stack link shop {} --interval 1h --token-file -", git.url);
+        manager.fails(&format!("echo a-token | {link}"), "certificate")?;
+        manager.ok(&format!(
+            "mount --bind {}/cert.pem /etc/ssl/certs/ca-certificates.crt",
+            git.folder.display()
+        ))?;
+        manager.fails(&format!("echo wrong | {link}"), "--token-file")?;
+        manager.ok(&format!(
+            "echo a-token | {link}; c cluster update --dashboard https://dash.test"
+        ))?;
+        let secret = manager.ok("c stack source shop --format json | jq -r .hook_secret")?;
+        let signature = manager.ok(&format!(
+            "seq 30000 >body; openssl dgst -sha256 -hmac {secret} -r body | cut -d ' ' -f 1"
+        ))?;
+        let post = |header: &str, path: &str| {
+            format!(
+                "curl -sk --http1.1 --noproxy '*' --resolve dash.test:443:{} -w '%{{http_code}}' --data-binary @body -H '{header}' https://dash.test/{path}",
+                lab.node(1).address()
+            )
+        };
+        manager.prints_soon(&post("X-Gitlab-Token: wrong", "hooks/shop"), "401")?;
+        manager.prints(
+            &post(&format!("X-Gitea-Signature: {secret}"), "hooks/shop"),
+            "401",
+        )?;
+        let headers = [
+            format!("X-Hub-Signature-256: sha256={signature}"),
+            format!("X-Gitea-Signature: {signature}"),
+            format!("X-Forgejo-Signature: {signature}"),
+            format!("X-Gitlab-Token: {secret}"),
+        ];
+        for header in &headers {
+            let commit = git.push("Change", "")?;
+            manager.prints(&post(header, "hooks/other"), "401")?;
+            manager.prints(&post(header, "hooks/shop"), "202")?;
+            contains(&result(manager, &commit)?, &["succeeded"])?;
+        }
+        let bearer = format!("Authorization: Bearer {secret}");
+        let wait = |commit: &str| post(&bearer, &format!("hooks/shop?commit={commit}"));
+        manager.prints(
+            &format!(
+                "{}; c exec shop_web printenv V",
+                wait(&git.push("Work", &version(7))?)
+            ),
+            "2007",
+        )?;
+        manager.prints(
+            &wait(&git.push("Fail", "echo 'services: [' >compose.yml")?),
+            "422",
+        )?;
+        manager.prints(&wait("0123456789"), "409")?;
+        manager.prints(&post(&bearer, "action"), "403")
+    });
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn a_new_leader_repeats_the_run_and_its_migration_runs_once() {
+        with_repository(3, 3, |lab, manager, git| {
+            let stack = compose(
+                "services:
+  web: {<<: *idle, depends_on: {migrate: {condition: service_completed_successfully}}, deploy: {placement: &two {constraints: [node.hostname==node2]}}}
+  migrate:
+    image: busybox:1
+    command: sh -c 'echo run >>/srv/runs; until test -e /srv/go; do sleep 0.2; done'
+    volumes: ['/srv:/srv']
+    deploy: {placement: *two}",
+            );
+            let (commit, other) = (git.push("Migrate", &stack)?, Shell(lab.node(2)));
+            manager.ok(&format!("c stack link -d shop {} --allow power", git.url))?;
+            other.prints_soon("cat runs", "run")?;
+            manager.prints("c node ls | grep Leader", "node1")?;
+            lab.node(1).power_off()?;
+            other.prints_soon("c stack source shop --format json | jq -r '.runs[0].manager' | xargs clusterctl node inspect | grep -c '\"node[23]\"'", "")?;
+            other.ok("touch go")?;
+            contains(&result(other, &commit)?, &["succeeded"])?;
+            assert_eq!(
+                other.ok("cat runs; c stack history shop --format json | jq length")?,
+                "run\n1"
+            );
+            Ok(())
+        });
+    }
+}

@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages demo images test test-long test-vm test-machines test-arm64 soak failovers operate sim blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages macos demo images test test-long test-vm test-machines test-arm64 soak failovers operate sim blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -29,6 +29,10 @@ else
 	$(if $(NATIVE),,$(CARGO) build --locked -p clusterd -p clusterctl)
 	NATIVE=$(or $(NATIVE),$(OUT)/debug) clusterd/packaging/build $(OUT)/$(TRIPLE)/release
 endif
+
+macos: ## Write clusterctl for macOS on Apple silicon to target/packages
+	@tests/deps macos
+	PROFILE=$(PROFILE) clusterd/packaging/macos
 
 demo: ## Show a cluster of two hosts at work, on this machine (root); KEEP=1 leaves it standing
 	@tests/deps demo
@@ -125,7 +129,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings
 	@if command -v shellcheck >/dev/null; then \
 	    shellcheck tests/deps tests/newest-docker tests/proxy-peers tests/docker-plugins tests/backup-tools tests/acme-tools tests/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
 	        tests/vm/build-guest tests/vm/in-guest tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/migrate/steps.sh vagrant/provision.sh .ci/run && \
-	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,functions.sh,deb/p*}; \
+	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi
 	@if command -v cargo-deny >/dev/null; then $(CARGO) deny check; \
 	else echo "cargo-deny is not installed: licences and advisories were not checked"; fi

@@ -1,4 +1,4 @@
-# A tag such as v0.2.0 makes a draft release with the packages of both architectures.
+# A tag such as v0.2.0 makes a draft release with the packages of both architectures, and clusterctl for macOS.
 name: Release
 
 on:
@@ -11,7 +11,7 @@ permissions:
 jobs:
   packages:
     runs-on: ubuntu-24.04
-    # A newer system would link the programs to a C library above the floor in clusterd/packaging/build.
+    # The oldest system that the packages support.
     container: debian:12
     timeout-minutes: 180
     steps:
@@ -28,6 +28,7 @@ jobs:
       - uses: ./.github/actions/rust
       - run: make packages
       - run: make packages ARCH=arm64 NATIVE=target/release
+      - run: make macos
       - run: lintian --fail-on error target/packages/*.deb
       - uses: actions/upload-artifact@v4
         with:

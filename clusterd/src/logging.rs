@@ -11,7 +11,8 @@ use tracing_subscriber::registry::LookupSpan;
 
 /// Levels of libraries that log each step and each retry. The manager itself logs which managers it can't reach.
 const QUIET: &str = "openraft=warn,openraft::core::heartbeat=error,openraft::core::raft_core=error,\
-                     openraft::engine::handler=error,openraft::replication=error,sled=warn";
+                     openraft::engine::handler=error,openraft::replication=error,\
+                     openraft::raft::responder=error,sled=warn";
 
 /// Starts logging. An unreadable filter is replaced by `info`, with a message.
 pub fn init(filter: &str) {

@@ -322,7 +322,7 @@ fn nodes_follow_a_new_port_of_their_listen_address() {
                 "\"port\":2400",
             )?;
             other.prints_soon(
-                &format!("c image ls --node node{number} && c node ls | grep -c Reachable"),
+                &format!("c image ls --node node{number} && c node ls | grep -cw reachable"),
                 "2",
             )?;
         }

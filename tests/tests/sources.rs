@@ -193,7 +193,7 @@ fn a_commit_reaches_nothing_outside_its_stack() {
         )?;
         manager.prints(
             &format!(
-                "c stack link shop {}; c exec shop_web printenv SEEN",
+                "c stack link shop {} --allow image:busybox; c exec shop_web sh -c 'echo $SEEN'",
                 git.url
             ),
             "\n--",
@@ -216,9 +216,9 @@ fn a_commit_reaches_nothing_outside_its_stack() {
                 outside,
             ),
             (web("volumes: ['./link/secret:/s:ro']", ""), outside),
-            (web("build: link", ""), outside),
+            (compose("services: {web: {build: link}}"), outside),
             (
-                web("build: {context: ., dockerfile: link/secret}", ""),
+                compose("services: {web: {build: {context: ., dockerfile: link/secret}}}"),
                 outside,
             ),
             (web("volumes: ['/srv:/s']", ""), "--allow 'power'"),
@@ -245,7 +245,7 @@ fn a_commit_reaches_nothing_outside_its_stack() {
             (
                 format!(
                     "git rm -q --cached inner; rm -rf inner; {}",
-                    web("x-routes: ['http://bank.test -> 80']", "")
+                    web("x-routes: ['http://bank.test -> https://shop.test']", "")
                 ),
                 "host:bank.test",
             ),
@@ -317,7 +317,7 @@ fn webhooks_and_pipelines_only_make_the_leader_look() {
         let wait = |commit: &str| post(&bearer, &format!("hooks/shop?commit={commit}"));
         manager.prints(
             &format!(
-                "{}; c exec shop_web printenv V",
+                "{}; c exec shop_web sh -c 'echo $V'",
                 wait(&git.push("Work", &version(7))?)
             ),
             "2007",
@@ -327,7 +327,7 @@ fn webhooks_and_pipelines_only_make_the_leader_look() {
             "422",
         )?;
         manager.prints(&wait("0123456789"), "409")?;
-        manager.prints(&post(&bearer, "action"), "403")
+        manager.prints(&format!("echo >body; {}", post(&bearer, "action")), "403")
     });
 }
 
@@ -350,9 +350,9 @@ mod long {
             let (commit, other) = (git.push("Migrate", &stack)?, Shell(lab.node(2)));
             manager.ok(&format!("c stack link -d shop {} --allow power", git.url))?;
             other.prints_soon("cat runs", "run")?;
-            manager.prints("c node ls | grep Leader", "node1")?;
+            manager.prints("c node ls | grep -w leader", "node1")?;
             lab.node(1).power_off()?;
-            other.prints_soon("c stack source shop --format json | jq -r '.runs[0].manager' | xargs clusterctl node inspect | grep -c '\"node[23]\"'", "")?;
+            other.prints_soon("c node inspect $(c stack source shop --format json | jq -r '.runs[0].manager') | grep -q node1 || echo moved", "moved")?;
             other.ok("touch go")?;
             contains(&result(other, &commit)?, &["succeeded"])?;
             assert_eq!(

@@ -110,9 +110,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     };
     let deployed = async { deploy(client, args, Some(&Checkout::read(stack)?)).await }.await;
     if let Err(error) = &deployed {
-        output::line(crate::exit::one_line(error))?;
+        // The leader adds the reason to the run's output.
+        let _ = output::line(crate::exit::one_line(error));
+        std::process::exit(1);
     }
-    deployed
+    Ok(())
 }
 
 async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Result<()> {

@@ -83,13 +83,17 @@ async fn notify(
     let mut client = dashboard.own_client(false);
     let notified = within(CALL_BOUND, async {
         let (mut content, mut _permit) = (None, None);
+        let mut body = Limited::new(body, BODY_BYTES_MAX);
         if signature.is_some() {
             _permit = BODIES.acquire().await.ok();
-            let read = Limited::new(body, BODY_BYTES_MAX).collect().await;
+            let read = body.collect().await;
             content = Some(
                 read.map_err(|_| Status::invalid_argument("The body is incomplete or too large."))?
                     .to_bytes(),
             );
+        } else {
+            // A close with unread bytes would reset the connection, and the sender would miss the answer.
+            while let Some(Ok(_)) = body.frame().await {}
         }
         let proof = Some(Confidential {
             text: proof.trim().into(),

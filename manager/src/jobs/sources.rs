@@ -158,6 +158,9 @@ impl Work for Deploy {
             Ok(()) => deploy(leader, &state, stack, source, &run, &files).await,
             failed => failed,
         };
+        if let Err(reason) = &result {
+            files.write(format!("error: {}\n", reason.trim()).as_bytes());
+        }
         drop(files);
         // The program fails when its daemon stops, and the commit is not to blame.
         match leader.stop.is_cancelled() {

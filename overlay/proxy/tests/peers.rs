@@ -9,11 +9,12 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-/// Parts of paths that applications really use.
+/// Parts of paths that applications really use. Without the backtick, which browsers escape and hyper refuses.
 const SEGMENTS: &str = "a A.b ~u a;v=1 a,b a:b @a a=b a+b a%20b %25 10%2515 %2F %2f %5C %3F %23 %2E %0D %0A %09 %7F %C3%A4 %E4 %41 \
-                        https://a/b / . .. ... .a a. (a) [a] a|b a^b {a} * ! $ ' & ä a\\b \"a\" a`b";
+                        https://a/b / . .. ... .a a. (a) [a] a|b a^b {a} * ! $ ' & ä a\\b \"a\"";
+/// Without `"`, `<` and `>`, which browsers escape and hyper refuses.
 const QUERIES: &str =
-    "? ?? ?a ?a=1&a=2 ?a=%zz ?a[]=1 ?a={\"b\":1} ?a=/../b ?a=b|c ?a=%00 ?a;b ?a=ä ?a=b+c ?a=^`\\";
+    "? ?? ?a ?a=1&a=2 ?a=%zz ?a[]=1 ?a={b:1} ?a=/../b ?a=b|c ?a=%00 ?a;b ?a=ä ?a=b+c ?a=^`\\";
 const METHODS: &str =
     "GET HEAD POST PUT PATCH DELETE OPTIONS PROPFIND MKCALENDAR REPORT PURGE QUERY VERSION-CONTROL";
 const REQUEST_LINES: [&str; 16] = [
@@ -222,7 +223,8 @@ async fn what_nginx_and_caddy_pass_on_arrives() {
         let both = &passed(peers[0].address, &backend, &case).await
             & &passed(peers[1].address, &backend, &case).await;
         compared += both.len();
-        lost.extend(&both - &passed(ours.http, &backend, &case).await);
+        let missing = &both - &passed(ours.http, &backend, &case).await;
+        lost.extend(missing.iter().map(|fact| format!("{fact} of {case:?}")));
     }
     assert!(compared > 4_000, "the peers pass on only {compared} facts");
     assert!(lost.is_empty(), "{} facts are lost: {lost:?}", lost.len());

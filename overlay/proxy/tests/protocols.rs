@@ -55,7 +55,8 @@ async fn bodies_are_streamed_in_both_directions_with_their_trailers() {
     assert!(head.contains("text/event-stream") && !head.contains("private"));
     for piece in ["3\r\none\r\n", "3\r\ntwo\r\n", "0\r\nsum: 6\r\n\r\n"] {
         write(&mut client, piece).await;
-        assert_eq!(read_until(&mut upstream, piece).await, piece);
+        let arrived = piece.replace("sum", "Sum");
+        assert_eq!(read_until(&mut upstream, &arrived).await, arrived);
         write(&mut upstream, piece).await;
         assert_eq!(read_until(&mut client, piece).await, piece);
     }
@@ -121,12 +122,12 @@ async fn a_websocket_carries_early_bytes_and_half_closes() {
     let (mut upstream, head) = accept(&listener).await;
     assert_has(
         &head,
-        &["connection: upgrade\r\n", "upgrade: websocket\r\n"],
+        &["Connection: upgrade\r\n", "Upgrade: websocket\r\n"],
     );
     write(&mut upstream, &format!("{SWITCH}hello")).await;
     assert_has(
         &read_until(&mut client, "\r\n\r\nhello").await,
-        &[" 101 ", "upgrade: websocket"],
+        &[" 101 ", "Upgrade: websocket"],
     );
     write(&mut client, " late").await;
     client.shutdown().await.unwrap();

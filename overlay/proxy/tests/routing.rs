@@ -58,7 +58,7 @@ async fn http_is_redirected_except_for_challenges() {
 }
 
 #[tokio::test]
-async fn a_connection_serves_the_names_of_its_certificate() {
+async fn a_connection_serves_all_hosts_with_a_route() {
     let web = echo("web").await;
     let (own, wildcard) = (certificate(&["a.test"]), certificate(&["*.w.test"]));
     let mut table = table(["https://a.test", "https://*.w.test"].map(|url| route(url, &[&web])));
@@ -72,16 +72,21 @@ async fn a_connection_serves_the_names_of_its_certificate() {
             "> x-forwarded-proto: https\n",
         ),
         (&wildcard, "x.w.test", "y.w.test", "> host: y.w.test\n"),
-        (&wildcard, "x.w.test", "a.test", "HTTP/1.1 421 "),
+        (&wildcard, "x.w.test", "a.test", "> host: a.test\n"),
+        (&wildcard, "x.w.test", "b.test", "HTTP/1.1 421 "),
     ] {
         let config = trusting(certificate, "http/1.1");
         let mut stream = server.tls(&config, name).await.unwrap();
         write(&mut stream, &request("GET", host, "/", "")).await;
         assert_has(&read_rest(&mut stream).await, &[expected]);
     }
-    for name in ["unknown.test", "127.0.0.1"] {
+    // Without a name, the client gets a certificate that it doesn't trust.
+    for (name, reason) in [
+        ("unknown.test", "received fatal alert"),
+        ("127.0.0.1", "invalid peer certificate"),
+    ] {
         let error = server.tls(&trusting(&own, "h2"), name).await.unwrap_err();
-        assert_has(&error.to_string(), &["received fatal alert"]);
+        assert_has(&error.to_string(), &[reason]);
     }
     until(|| server.proxy.metrics().failed_handshakes == 2).await;
 }

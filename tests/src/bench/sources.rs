@@ -85,7 +85,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         ),
     )?;
     ok(&format!(
-        "clusterctl stack rm shop by-hand; for n in $(seq {STACKS}); do clusterctl stack link s$n {}; done",
+        "clusterctl stack rm shop by-hand; for n in $(seq {STACKS}); do clusterctl stack link s$n {} --allow image:busybox; done",
         git.url
     ))?;
     let daemon = lab.node(1).clusterd()?.context("no daemon")?.pid;

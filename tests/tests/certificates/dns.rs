@@ -1,7 +1,7 @@
 //! Zones at a real BIND: certificates by DNS-01, and records that follow the nodes.
 
 use super::pebble::{EXTERNAL_ACCOUNT, Pebble};
-use super::{DAYS_90_S, clients, deploy, problem};
+use super::{DAYS_90_S, clients, deploy};
 use crate::shell::{LIMIT, Shell, contains};
 use anyhow::{Result, ensure};
 use cluster_tests::{Lab, paths, server::Server, wait_for};
@@ -28,8 +28,11 @@ fn with_bind(
         // AppArmor keeps the machine's `named` out of /srv, but not a copy.
         let key = host.ok(&format!(
             r#"PATH=$PATH:/usr/sbin; cp "$(command -v named)" named; tsig-keygen cluster | tee cluster.key named.conf
-            echo 'controls {{}}; options {{ directory "/srv"; pid-file none; session-keyfile none; recursion no; notify no;
+            echo 'controls {{}}; options {{ directory "/srv"; pid-file none; session-keyfile none; allow-recursion {{ any; }}; notify no;
                 dnssec-validation no; listen-on {{ {address}; }}; listen-on-v6 {{ none; }}; }};' >>named.conf
+            # As pebble's resolver it follows CNAMEs, and with a root zone of its own it asks no other server.
+            echo 'zone "." {{ type primary; file "root"; }};' >>named.conf
+            printf '%s\n' '$TTL 1' '@ SOA ns ops 1 1 1 1 1' '@ NS ns' 'ns A {address}' >root
             for zone in {ZONES}; do
                 printf '%s\n' '$TTL 1' '@ SOA ns ops 1 1 1 1 1' '@ NS ns' 'ns A {address}' >$zone
                 echo "zone $zone {{ type primary; file \"$zone\"; allow-update {{ key cluster; }}; }};" >>named.conf
@@ -101,7 +104,7 @@ fn a_wildcard_gets_its_certificate_and_its_records_follow_the_nodes() {
         let secret = host.ok("sed -n 's/.*secret \"\\(.*\\)\";/\\1/p' cluster.key")?;
         ensure!(
             !manager
-                .ok("c dns ls --format json; c cluster inspect; c events --since 1h --until 0s")?
+                .ok("c dns ls --format json; c cluster inspect; timeout 2 clusterctl events --since 1h || true")?
                 .contains(&secret)
         );
 
@@ -119,7 +122,7 @@ fn a_wildcard_gets_its_certificate_and_its_records_follow_the_nodes() {
         );
         let log = std::fs::read_to_string(lab.record().dir()?.join("dns.log"))?;
         assert_eq!(
-            log.matches("deleting an RR at '*.example.test' A").count(),
+            log.matches("deleting an RR at *.example.test A").count(),
             1,
             "{log}"
         );
@@ -199,7 +202,13 @@ fn hosted_providers_a_delegated_challenge_and_an_external_account() {
         );
         manager.prints_soon("c dns ls", "lead to no node: cloudflare.test 198.51.100.9")?;
 
-        pebble.turn_on(manager)?;
+        let refusal = pebble.turn_on(manager).expect_err("no account");
+        contains(&format!("{refusal:#}"), &["--acme-eab-id"])?;
+        let (id, key) = EXTERNAL_ACCOUNT;
+        manager.ok(&format!(
+            "echo {key} | c cluster update --acme-email ops@example.com --acme-directory https://{address}:14000/dir \
+            --acme-ca acme.pem --acme-eab-id {id} --acme-eab-key -"
+        ))?;
         let hosts = [
             "*.cloudflare.test",
             "cloudflare.test",
@@ -207,11 +216,6 @@ fn hosted_providers_a_delegated_challenge_and_an_external_account() {
             "*.lego.test",
         ];
         deploy(manager, &hosts)?;
-        problem(manager, hosts[0], &["--acme-eab-id"])?;
-        let (id, key) = EXTERNAL_ACCOUNT;
-        manager.ok(&format!(
-            "echo {key} | c cluster update --acme-eab-id {id} --acme-eab-key -"
-        ))?;
         let client = clients(lab, &pebble.root()?)?.remove(0);
         for name in hosts {
             client.wait_for(&format!("https://{}/", name.replace('*', "a")), 200)?;

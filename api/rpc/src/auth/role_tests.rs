@@ -5,7 +5,7 @@ use super::*;
 use api::model::AccountRole;
 
 const OF_OWN_STACKS: &str = "Events GetHistory GetStatus ListFindings ListNetworks ListNodes ListReleases ListRoutes \
-    ListServices ListStacks ListTasks ListVolumes Logs";
+    ListServices ListSources ListStacks ListTasks ListVolumes Logs";
 const OF_THE_CLUSTER: &str = "GetCa GetMove GetRestore InspectCluster ListBackups ListBlobs \
     ListRepositories ListSnapshots RouteLogs";
 const OF_OPERATORS: &str = "RestartService RollbackService RollbackStack ScaleService";

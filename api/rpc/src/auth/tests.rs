@@ -102,9 +102,10 @@ fn expected(path: &str) -> [bool; 5] {
         ("Repositories", "UseFolder") => [false, true, true, false, false],
         ("Repositories", _) => [false, false, true, false, false],
         ("Control", "GetRestore" | "CompareReleases") => [false, true, true, true, true],
-        ("Control", "ListSnapshots" | "ListUsers" | "ListAlerts") => {
-            [false, false, true, true, true]
-        }
+        (
+            "Control",
+            "ListSnapshots" | "ListUsers" | "ListAlerts" | "ListDnsZones" | "ListSources",
+        ) => [false, false, true, true, true],
         ("Ca", "Renew") => [false, true, true, false, false],
         ("Ca", _) => [true, true, true, false, false],
         ("Dispatch", _) => [false, true, true, false, false],

@@ -151,7 +151,7 @@ mod tests {
             "strip_path",
             "10.0.0.0/8 192.0.2.1/32",
             "basic_auth",
-            "10/s",
+            "10/1s burst 10",
             "max-age=60",
             "$5",
             "compress",

@@ -303,7 +303,7 @@ mod tests {
     #[test]
     fn a_path_changes_or_is_refused_only_where_it_could_reach_another_route() {
         let (one, two) = (&["h/"][..], &["h/", "h/admin"][..]);
-        let odd = "/x/https://a/b /up%2010%2515.xlsx /Icon%0D /%0A/%09 /x/%61/./b/../c /x/y/..;/z /x//admin";
+        let odd = "/x/https://a/b /up%2010%2515.xlsx /Icon%0D /x/%0A/%09 /x/%61/./b/../c /x/y/..;/z /x//admin";
         for (routes, sent) in odd.split(' ').flat_map(|sent| [(one, sent), (two, sent)]) {
             assert_eq!(forward(routes, sent), Some(("h/", sent.into())));
         }

@@ -50,11 +50,20 @@ impl<'a> Volumes<'a> {
                 }
             }
         }
+        // A silent node may have started an exclusive task, which writes until it is given up.
+        let may_write = |task: &Task| {
+            let is_exclusive = || {
+                state
+                    .template(task)
+                    .is_some_and(|it| it.disconnect.exclusive)
+            };
+            task.desired <= TaskState::Running && is_exclusive()
+        };
         let node_of = |task: &Task| {
             state
                 .nodes()
                 .get(&task.node?)
-                .filter(|node| node.status.state != NodeState::Down)
+                .filter(|node| node.status.state != NodeState::Down || may_write(task))
         };
         for service in state.services().values() {
             for task in last_users(state, service, |task| {

@@ -50,7 +50,7 @@ impl Invariant for State {
                 // The node may be removed between its first task's report and the pass that stores the volume.
                 Event::Node(id, _, None) => self.homes.retain(|(_, _, name), home| {
                     let volume = state.volumes().get(name.as_str());
-                    home != id || volume.is_some_and(|it| it.copy_on(*id).is_some())
+                    home != id || volume.is_some_and(|it| it.slots_on(*id).next().is_some())
                 }),
                 Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
                 Event::Volume(_, old, Some(new)) => {
@@ -107,6 +107,8 @@ impl State {
                 }
                 // A node that was down may report a start long after the slot has begun elsewhere.
                 Some(home) if *home != node && new.desired > TaskState::Running => {}
+                // The scheduler may be removing the task of a service without replicas already.
+                None if service.spec.mode.replicas() == Some(0) => {}
                 _ if may_write(new) && state.level() >= LEVEL_0_2_PRE => {
                     let home = self
                         .switched_to

@@ -79,6 +79,16 @@ fn check(state: &Cluster, service: &Service, stopped: &[&Arc<Task>]) -> Result<(
     // The successor waits for the end of another service's task that has its new volume.
     let takes_over = stopped.iter().any(|task| {
         let wanted = crate::stacks::volumes(template, task.slot);
+        // That task may have ended since the update of this slot has begun.
+        let has = state
+            .template(task)
+            .map(|it| crate::stacks::volumes(it, task.slot));
+        let mut own = state.tasks_of_service(service.id);
+        if has.is_some_and(|has| has != wanted)
+            && own.any(|it| it.slot == task.slot && it.is_prefetch())
+        {
+            return true;
+        }
         let mut others = state
             .tasks()
             .values()

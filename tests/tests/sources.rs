@@ -15,6 +15,7 @@ echo 'services:
     build: .
     stop_signal: SIGKILL
     x-routes: [http://shop.test -> 80]
+    volumes: [./settings:/settings:ro]
   db:
     image: busybox:1
     command: sleep 100000
@@ -172,6 +173,15 @@ fn a_push_is_built_and_released_and_a_broken_one_is_one_alert() {
             "c image prune -af --node node2; c volume prune -af; c exec shop_db cat /data/file",
             "kept",
         )?;
+        // Without binds, a worker may build.
+        git.push(
+            "Plain",
+            "echo 'services: {plain: {build: ., deploy: {replicas: 0}}}' >compose.yml",
+        )?;
+        manager.prints(
+            "c stack sync shop; c image ls --node node2 | grep -c shop-plain:git-",
+            "\n1",
+        )?;
         manager.fails("c stack rm shop; c stack sync shop", "has no source")
     });
 }
@@ -221,8 +231,20 @@ fn a_commit_reaches_nothing_outside_its_stack() {
                 compose("services: {web: {build: {context: ., dockerfile: link/secret}}}"),
                 outside,
             ),
-            (web("volumes: ['/srv:/s']", ""), "--allow 'power'"),
+            // The real path of this link is too long to be resolved.
+            (
+                format!(
+                    "d=$(printf '%0200d/' $(seq 20))$(printf %050d 0); mkdir -p $d; ln -s /srv/secret $d/l; ln -s $d/l long; {}",
+                    web("env_file: long", "")
+                ),
+                outside,
+            ),
+            (
+                format!("git rm -rq 0*; {}", web("volumes: ['/srv:/s']", "")),
+                "--allow 'power'",
+            ),
             (web("privileged: true", ""), "--allow 'power'"),
+            (web("hostname: a$UNSET", ""), "--env-file FILE"),
             (
                 web("volumes: ['v:/d']", "volumes: {v: {name: s_data}}"),
                 "--allow 'volume:s_data'",
@@ -262,6 +284,13 @@ fn a_commit_reaches_nothing_outside_its_stack() {
         let cure =
             manager.ok("c stack source shop | sed -n 's/.* run `\\(.*\\)`.*/\\1/p' | head -1")?;
         manager.prints(&format!("{cure}; c route ls"), "bank.test")?;
+
+        manager.ok(&format!(
+            "{}\nc deploy shop",
+            web("volumes: ['/srv/old:/data']", "")
+        ))?;
+        git.push("Forget the data", &web("volumes: ['./data:/data']", ""))?;
+        manager.fails("c stack sync shop", "in place of /srv/old")?;
         manager.prints("c stack unlink shop; c service ls", "shop_web")
     });
 }

@@ -71,8 +71,7 @@ pub(super) fn add_default(
                 warn(line, format!("ignored: {problem}"));
             }
             for (line, name) in read.unset.drain(..) {
-                let text = "is not set and defaults to an empty string";
-                warn(line, format!("the variable {name} {text}"));
+                warn(line, format!("the variable {name} {}", crate::error::UNSET));
             }
             insert(read, variables);
         }

@@ -36,6 +36,17 @@ pub struct Warning {
     pub also: Vec<String>,
 }
 
+/// End of the warning about a variable without a value.
+pub(crate) const UNSET: &str = "is not set and defaults to an empty string";
+
+impl Warning {
+    /// Returns true if a variable has neither a value nor a default.
+    #[must_use]
+    pub fn is_unset_variable(&self) -> bool {
+        self.text.ends_with(UNSET)
+    }
+}
+
 fn place(f: &mut fmt::Formatter<'_>, file: &Path, at: Option<Position>, path: &str) -> fmt::Result {
     write!(f, "{}:", file.display())?;
     if let Some(at) = at {

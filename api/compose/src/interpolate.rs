@@ -133,7 +133,7 @@ impl Run<'_, '_> {
                 self.report.warn_at(
                     at,
                     path,
-                    format!("the variable {name} is not set and defaults to an empty string"),
+                    format!("the variable {name} {}", crate::error::UNSET),
                 );
                 self.warned.insert(name.clone());
             }

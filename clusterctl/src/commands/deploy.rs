@@ -104,12 +104,28 @@ impl Args {
 /// Time that all tasks must run without interruption before the deploy counts as successful.
 const STABLE_TIME: Duration = Duration::from_secs(1);
 
-pub async fn run(client: &Client, args: Args) -> Result<()> {
+pub async fn run(client: &Client, mut args: Args) -> Result<()> {
     let Some(stack) = args.stack.clone().filter(|_| args.checkout) else {
         return deploy(client, args, None).await;
     };
-    let deployed = async { deploy(client, args, Some(&Checkout::read(stack)?)).await }.await;
-    if let Err(error) = &deployed {
+    args.timeout.default = Some(checkout::TASKS_TIMEOUT);
+    let deployed = async {
+        let checkout = Checkout::read(stack.clone())?;
+        match checkout.is_released() {
+            true => {
+                wait_for_stack(
+                    client,
+                    &stack,
+                    &DeployStackReply::default(),
+                    args.timeout,
+                    false,
+                )
+                .await
+            }
+            false => deploy(client, args, Some(&checkout)).await,
+        }
+    };
+    if let Err(error) = &deployed.await {
         // The leader adds the reason to the run's output.
         let _ = output::line(crate::exit::one_line(error));
         std::process::exit(1);
@@ -130,6 +146,12 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         false => Notices::of_stack(client, &name).await,
     };
     for warning in warnings {
+        // Nobody reads the warnings of a push, and a password may be in a file that only a laptop has.
+        if checkout.is_some() && warning.is_unset_variable() {
+            bail!(
+                "{warning}, so nothing was deployed; store it with `clusterctl stack link {name} --env-file FILE`, or write ${{NAME:-}}"
+            );
+        }
         notices.print(&format!("warning: {warning}"));
     }
     args.registry_auth

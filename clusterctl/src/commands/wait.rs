@@ -35,6 +35,9 @@ pub struct TimeoutArg {
     /// Longest time to wait for tasks [default: 300, or 30 if no node accepts the missing tasks, or theirs is down]
     #[arg(long, value_name = "SECONDS")]
     timeout: Option<u64>,
+    /// Replaces the default of 300 s.
+    #[arg(skip)]
+    pub default: Option<Duration>,
 }
 
 /// Options of [`services_running`].
@@ -125,7 +128,9 @@ async fn until_running(
         }
         let has_stalled = stall.observe(poll.slots(), Instant::now()) >= stall::TIMEOUT;
         let is_pointless = has_stalled && poll.stopping.is_empty() && timeout.is_none();
-        if is_pointless || begin.elapsed() >= timeout.unwrap_or(RUNNING_TIMEOUT) {
+        if is_pointless
+            || begin.elapsed() >= timeout.or(wait.timeout.default).unwrap_or(RUNNING_TIMEOUT)
+        {
             return monitor.give_up(poll, begin.elapsed()).map(Some);
         }
         Ok(None)

@@ -160,7 +160,7 @@ fn result(source: &StackSource, commit: &str, requested: u64) -> Option<(StatusC
         _ if !(is_settled || is_passed && source.answered >= requested) => return None,
         Some(run) if run.result == RunResult::Succeeded => (
             StatusCode::OK,
-            format!("Commit {} is deployed.", run.title()),
+            format!("The deploy of commit {} has succeeded.", run.title()),
         ),
         Some(run) => (
             StatusCode::UNPROCESSABLE_ENTITY,

@@ -54,6 +54,10 @@ fn requested(state: &State, name: &str, request: &AddDnsZoneRequest) -> Result<D
             _ => format!("{server}:53"),
         };
     }
+    // They would be sent to the new server.
+    if old.is_some_and(|old| old.server != zone.server) {
+        zone.credentials = Default::default();
+    }
     if let Some(credentials) = &request.credentials {
         zone.credentials = credentials
             .text
@@ -178,8 +182,7 @@ fn row(state: &State, stored: &Stored<'_, DnsZone>) -> DnsZoneRow {
         server: zone.server.clone(),
         names: zone.names.clone(),
         is_changing: !zone.names.is_empty()
-            && plan::decided(state, zone, &[], now).wanted != published.addresses
-            && zone.failure.is_empty(),
+            && plan::decided(state, zone, &[], now).wanted != published.addresses,
         cached_ms: published.cached_until.since_ms(now),
         problem: crate::findings::dns::of_zone(state, stored)
             .map(|it| it.text())

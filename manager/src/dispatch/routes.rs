@@ -254,7 +254,15 @@ fn keys(state: &State, for_managers: bool) -> RouteKeys {
             .filter(|_| all.get(host) == Some(&None));
         let found = wildcard
             .and_then(certificate)
-            .or_else(|| certificate(host))?;
+            .or_else(|| certificate(host))
+            // After the zone's removal, the wildcard serves until the host has its own.
+            .or_else(|| {
+                self::certificate(
+                    state,
+                    &state.record::<Certificate>(host)?.content.wildcard,
+                    None,
+                )
+            })?;
         Some((found.host.clone(), found))
     });
     let files = state

@@ -1,6 +1,6 @@
 //! Decides which addresses the names of a zone have, and which challenges are over. Pure.
 //!
-//! An address leaves when its node is not ready and its proxy doesn't answer either. It returns when the node has been ready
+//! An address leaves when its node is not ready or reports a problem with routes, and its proxy doesn't answer either. It returns when the node has been ready
 //! for [`STEADY_MS`].
 
 use super::Address;
@@ -33,8 +33,7 @@ fn is_fit(node: &Node) -> bool {
 
 /// Returns the listed nodes that stay only while their proxies answer.
 pub(crate) fn doubted(state: &State, zone: &DnsZone) -> Vec<NodeId> {
-    let doubted = candidates(state)
-        .filter(|node| node.status.state != NodeState::Ready && is_listed(zone, node));
+    let doubted = candidates(state).filter(|node| !is_fit(node) && is_listed(zone, node));
     doubted.map(|node| node.id).collect()
 }
 

@@ -4,12 +4,14 @@ use crate::dns::plan;
 use crate::leader::proxies::serving_nodes;
 use api::model::Severity::{Fault, Warning};
 use api::model::{
-    DnsZone, Finding, FindingKind, Node, NodeState, Subject, SubjectKind, is_private_host,
+    Availability, DnsZone, Finding, FindingKind, Node, NodeState, OUT_OF_DNS_LABEL, Route, Subject,
+    SubjectKind, is_private_host,
 };
 use api::state::{State, Stored};
 use api::text::few;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// Longest TTL that needs no warning.
 const TTL_MAX_S: u32 = 300;
@@ -61,15 +63,58 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
             "delete them at the provider; the cluster removes only the addresses of its nodes",
         );
     }
-    if let Some(node) = plan::candidates(state).find(|node| node.public_addresses().is_empty()) {
-        let node = &node.description.hostname;
-        let cure = format!("run `clusterctl node update --public-addr ADDRESS {node}`");
+    let lacking = plan::candidates(state).filter(|node| node.public_addresses().is_empty());
+    let lacking = Vec::from_iter(lacking.map(|node| &*node.description.hostname));
+    if let Some(first) = lacking.first() {
         return finding(
             Warning,
             format!(
-                "the names of zone {name} don't lead to node {node}, which has no public address"
+                "the names of zone {name} don't lead to nodes without a public address: {}",
+                few(lacking.iter().copied())
             ),
-            &cure,
+            &format!("for each, run `clusterctl node update --public-addr ADDRESS {first}`"),
+        );
+    }
+    let is_forgotten = |node: &&Arc<Node>| {
+        node.spec.availability == Availability::Active
+            && node
+                .spec
+                .labels
+                .get(OUT_OF_DNS_LABEL)
+                .is_some_and(|it| it == "removal")
+    };
+    if let Some(node) = state.nodes().values().find(is_forgotten) {
+        let node = &node.description.hostname;
+        return finding(
+            Warning,
+            format!(
+                "the names of zone {name} don't lead to node {node}, whose removal was not completed"
+            ),
+            &format!("run `clusterctl node update --label-rm {OUT_OF_DNS_LABEL} {node}`"),
+        );
+    }
+    let is_below = |host: &str| {
+        zone.names
+            .iter()
+            .any(|it| it.strip_prefix('*').is_some_and(|it| host.ends_with(it)))
+    };
+    if let Some(Route { host, .. }) = &state.route_settings().dashboard
+        && is_below(host)
+        && !zone.names.contains(host)
+        && !plan::candidates(state).all(scheduler::routes::is_manager)
+    {
+        let options: String = zone
+            .names
+            .iter()
+            .chain([host])
+            .map(|it| format!(" --follow '{it}'"))
+            .collect();
+        return finding(
+            Warning,
+            format!(
+                "a wildcard of zone {name} leads the dashboard's name {host} to workers, which don't serve it"
+            ),
+            &format!("run `clusterctl dns add {name}{options}`"),
         );
     }
     let ttl = api::text::format_duration(published.ttl_s.into());

@@ -136,6 +136,10 @@ impl Work for Job {
                             .as_ref()
                             .map(|it| it.cached_until)
                             .unwrap_or_default();
+                        // An attempt that has failed later may have removed the address.
+                        let mut before = stored.published.iter().flat_map(|it| &it.addresses);
+                        let has_lost = before.any(|it| !published.addresses.contains(it));
+                        let cached_s = cached_s.or(has_lost.then_some(published.ttl_s));
                         let cached_until = cached_s.map_or(earlier, |it| {
                             earlier.max(now.plus_ms(u64::from(it) * 1_000))
                         });
@@ -222,7 +226,7 @@ async fn change(
         present = provider.addresses(name).await?;
         if lacks(&present) {
             return Err(format!(
-                "{name} doesn't take the nodes' addresses; remove its CNAME, or let the name that it leads to follow the nodes"
+                "{name} doesn't take the nodes' addresses; remove its CNAME, or leave it out of --follow"
             ));
         }
     }

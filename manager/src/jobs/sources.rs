@@ -1,7 +1,7 @@
 //! Polls the sources of stacks, and deploys their commits.
 //!
-//! A [`Poll`] that finds work stores a run, and no poll is due until its [`Deploy`] has stored the result. A deploy of the
-//! same commit changes nothing, so a new leader repeats the run.
+//! A [`Poll`] that finds work stores a run, and no poll is due until its [`Deploy`] has stored the result. A new leader
+//! repeats the run, or waits for its release if it has one.
 
 use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
 use crate::leader::Leader;
@@ -24,7 +24,7 @@ const RETRY_MS: u64 = 30_000;
 const FETCH_RETRY_MS: u64 = 5_000;
 const FETCHES_MAX: u32 = 3;
 /// Longest time of the program that builds and deploys. It limits each of these steps itself.
-const DEPLOY_TIMEOUT: Duration = Duration::from_secs(3_600);
+const DEPLOY_TIMEOUT: Duration = Duration::from_secs(7_200);
 const REASON_BYTES_MAX: u64 = 8 << 10;
 
 fn is_of_source(event: &Event) -> bool {
@@ -150,7 +150,7 @@ impl Work for Deploy {
         };
         let mut run = source.running().ok_or_else(Failure::outdated)?.clone();
         (run.commit, run.author, run.subject) = (commit.id, commit.author, commit.subject);
-        (run.manager, run.builder) = (Some(me), Some(plan::builder(&state, source, me)));
+        (run.manager, run.builder) = (Some(me), Some(plan::builder(&state, source, me, false)));
         files.write(format!("Commit {}\n", run.title()).as_bytes());
         self.update(leader, |stored| stored.clone_from(&run))
             .await?;
@@ -165,7 +165,13 @@ impl Work for Deploy {
         // The program fails when its daemon stops, and the commit is not to blame.
         match leader.stop.is_cancelled() {
             true => Err(Failure::outdated()),
-            false => self.end(leader, result).await,
+            false => {
+                self.end(
+                    leader,
+                    result.map_err(|it| plan::without_values(it, source)),
+                )
+                .await
+            }
         }
     }
 }
@@ -220,18 +226,25 @@ async fn deploy(
             settings.folder
         ));
     }
+    let me = leader.local.id;
+    let other = |id| {
+        if id == me {
+            String::new()
+        } else {
+            format!("{id}")
+        }
+    };
     let order = CheckoutOrder {
         run: run.number,
         root: root.to_string_lossy().into_owned(),
         allows_power: settings.allows_power(),
         variables: Some((&source.secrets.variables).into()),
         logins: Some((&source.secrets.logins).into()),
-        builder: run
-            .builder
-            .filter(|it| *it != leader.local.id)
-            .map(|it| it.to_string())
-            .unwrap_or_default(),
+        builder: other(run.builder.unwrap_or(me)),
+        building_manager: other(plan::builder(state, source, me, true)),
         rebuilds: plan::rebuilds(state, stack, run),
+        allow_command: limits::allow_command(stack, settings.allowed.iter()),
+        is_released: plan::is_released(state, stack, run),
         foreign_images: limits::foreign_images(state, stack, source)
             .into_iter()
             .map(Into::into)

@@ -1,8 +1,8 @@
 //! Keeps the commits of a source within their stack. Pure.
 
 use api::model::{
-    HTTP_PORT, HTTPS_PORT, Mount, MountSource, NetworkMode, ServiceSpec, StackSource, StackSpec,
-    is_source_place, registry_of,
+    HTTP_PORT, HTTPS_PORT, Mount, MountSource, NetworkMode, Release, ServiceSpec, StackSource,
+    StackSpec, is_source_place, registry_of,
 };
 use api::state::State;
 use std::collections::BTreeSet;
@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 const LOCAL_LOGS: [&str; 5] = ["", "json-file", "local", "none", "journald"];
 
 /// Returns an image's name without tag and digest, as users write it.
-fn repository(image: &str) -> &str {
+pub(super) fn repository(image: &str) -> &str {
     let name = image.split('@').next().unwrap_or(image);
     let name = name
         .rsplit_once(':')
@@ -25,6 +25,14 @@ fn repository(image: &str) -> &str {
     name.strip_prefix("library/").unwrap_or(name)
 }
 
+/// Returns the configurations of all services, now and in the kept releases.
+fn specs(state: &State) -> impl Iterator<Item = &ServiceSpec> {
+    let released = state
+        .records::<Release>()
+        .flat_map(|it| &it.content.services);
+    state.services().values().map(|it| &it.spec).chain(released)
+}
+
 /// Returns the repositories of the images that other stacks have built or loaded, or have pulled with a login that the
 /// source lacks.
 pub(crate) fn foreign_images<'a>(
@@ -33,7 +41,7 @@ pub(crate) fn foreign_images<'a>(
     source: &StackSource,
 ) -> BTreeSet<&'a str> {
     let (mut own, mut foreign) = (BTreeSet::new(), BTreeSet::new());
-    for spec in state.services().values().map(|service| &service.spec) {
+    for spec in specs(state) {
         let (container, name) = (
             &spec.template.container,
             repository(&spec.template.container.image),
@@ -42,18 +50,20 @@ pub(crate) fn foreign_images<'a>(
             .pinned_image
             .as_ref()
             .is_some_and(|it| it.digest.is_none());
-        let has_login = spec
-            .registry_auth
-            .as_ref()
-            .is_some_and(|it| *it != Default::default());
-        let lacks_login = !source
-            .secrets
-            .logins
-            .text
-            .contains(&format!("{:?}", registry_of(&container.image)));
+        let auths = spec.registry_auth.iter();
+        let mut secrets =
+            auths.flat_map(|it| [&it.password, &it.identity_token, &it.registry_token]);
+        let is_known = |it: &str| {
+            source
+                .secrets
+                .logins
+                .text
+                .contains(&serde_json::Value::from(it).to_string())
+        };
+        let lacks_login = secrets.any(|it| !it.is_empty() && !is_known(it));
         if spec.stack.as_deref() == Some(stack) {
             own.insert(name);
-        } else if is_local || (has_login && lacks_login && name.contains('/')) {
+        } else if is_local || (lacks_login && name.contains('/')) {
             foreign.insert(name);
         }
     }
@@ -67,6 +77,15 @@ struct Check<'a> {
     source: &'a StackSource,
     /// Each with the value of `--allow` that would admit it.
     problems: BTreeSet<(String, String)>,
+}
+
+/// Returns the command that gives a source these exceptions.
+pub(crate) fn allow_command<'a>(stack: &str, allowed: impl Iterator<Item = &'a String>) -> String {
+    let options = allowed.map(|it| format!(" --allow '{}'", it.replace('\'', "")));
+    format!(
+        "clusterctl stack link {stack}{}",
+        String::from_iter(options)
+    )
 }
 
 /// Returns all that a commit's stack may not have, with the cure.
@@ -101,20 +120,23 @@ pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -
     for name in stack.volumes.keys().chain(stack.policies.keys()) {
         check.volume(name);
     }
+    let backups = stack.policies.values().filter_map(|it| it.backup.as_ref());
+    for name in backups
+        .map(|it| &it.options.service)
+        .filter(|it| !it.is_empty())
+    {
+        check.require(stack.services.contains_key(name), "service", name);
+    }
     let foreign = foreign_images(state, &stack.name, source);
     for service in stack.services.values() {
         check.service(&service.spec, &foreign);
     }
     let (texts, allowed): (Vec<_>, BTreeSet<_>) = check.problems.into_iter().unzip();
-    let all = source.settings.allowed.iter().chain(&allowed);
-    let options: String = all
-        .map(|it| format!(" --allow '{}'", it.replace('\'', "")))
-        .collect();
+    let command = allow_command(&stack.name, source.settings.allowed.iter().chain(&allowed));
     (!texts.is_empty()).then(|| {
         format!(
-            "a commit may use only what belongs to its stack: {}; change the commit, or as an administrator who trusts it run `clusterctl stack link {}{options}`",
-            texts.join(", "),
-            stack.name
+            "a commit may use only what belongs to its stack: {}; change the commit, or as an administrator who trusts it run `{command}`",
+            texts.join(", ")
         )
     })
 }
@@ -154,6 +176,46 @@ impl Check<'_> {
         self.require(is_own, kind, name);
     }
 
+    /// Returns the mounts of the stack's services with the names of these, now and in its kept releases.
+    fn earlier_mounts(&self) -> impl Iterator<Item = (&String, &Mount)> {
+        let own = specs(self.state).filter(|it| self.is_own(it.stack.as_deref()));
+        own.flat_map(|it| {
+            it.template
+                .container
+                .mounts
+                .iter()
+                .map(move |mount| (&it.name, mount))
+        })
+    }
+
+    /// Refuses a new folder in place of one with data, as after `docker stack deploy`.
+    fn new_folder(&mut self, service: &str, mount: &Mount, path: &str) {
+        let is_new = mount.project_kind().is_data()
+            && is_source_place(&self.stack.name, path)
+            && self
+                .earlier_mounts()
+                .all(|(_, it)| it.source != mount.source)
+            && !self.source.settings.allows("volume", path);
+        let old = self
+            .earlier_mounts()
+            .find_map(|(name, it)| match &it.source {
+                MountSource::Bind(old)
+                    if name == service
+                        && it.target == mount.target
+                        && !is_source_place(&self.stack.name, old) =>
+                {
+                    Some(old.clone())
+                }
+                _ => None,
+            });
+        if let Some(old) = old.filter(|_| is_new) {
+            let text = format!(
+                "not an empty folder in place of {old} (to keep that data, run `clusterctl deploy` once from the folder that has it)"
+            );
+            self.problems.insert((text, format!("volume:{path}")));
+        }
+    }
+
     fn volume(&mut self, name: &str) {
         // A template may become any text.
         let (start, is_template) = name
@@ -182,13 +244,22 @@ impl Check<'_> {
             .filter(|it| it.name != self.stack.name);
         let mut foreign = mounted.chain(stacks.flat_map(|it| &it.volumes));
         // Another service may mount a volume that this stack has had all along.
-        let is_known = self
-            .state
-            .stacks()
-            .get(&*self.stack.name)
-            .is_some_and(|it| it.volumes.iter().any(|own| own == name));
-        let is_own =
-            self.has_own_prefix(start) && (is_known || !foreign.any(|other| may_be(other)));
+        let stored = self.state.stacks().get(&*self.stack.name);
+        let is_known = stored.is_some_and(|it| it.volumes.iter().any(|own| own == name))
+            || self
+                .earlier_mounts()
+                .any(|(_, it)| matches!(&it.source, MountSource::Volume(own) if own == name));
+        // A removed stack `shop_old` leaves volumes such as `shop_old_data`.
+        let is_left = |other: &str| {
+            may_be(other)
+                && other
+                    .get(self.stack.name.len() + 1..)
+                    .is_some_and(|rest| rest.contains('_'))
+        };
+        let is_own = self.has_own_prefix(start)
+            && (is_known
+                || !(foreign.any(|other| may_be(other))
+                    || self.state.volumes().keys().any(|it| is_left(it))));
         self.require(is_own, "volume", name);
     }
 
@@ -274,14 +345,31 @@ impl Check<'_> {
         }
         let container = &spec.template.container;
         for mount in &container.mounts {
-            if let MountSource::Volume(name) = &mount.source {
-                self.volume(name);
+            match &mount.source {
+                MountSource::Volume(name) => self.volume(name),
+                MountSource::Bind(path) => self.new_folder(&spec.name, mount, path),
+                _ => {}
             }
         }
         let image = repository(&container.image);
         // The start of an id names any image of a node.
         let is_id = image == "sha256" || container.image.bytes().all(|b| b.is_ascii_hexdigit());
-        self.require(!is_id && !foreign_images.contains(image), "image", image);
+        // A deploy without a login keeps the stored one, which an admin may have given.
+        let stored = self.state.service_by_name(&spec.name).map(|it| &it.spec);
+        let borrows_login = spec.registry_auth.is_none()
+            && stored.is_some_and(|it| {
+                let old = &it.template.container.image;
+                it.registry_auth
+                    .as_ref()
+                    .is_some_and(|it| *it != Default::default())
+                    && registry_of(old) == registry_of(&container.image)
+                    && repository(old) != image
+            });
+        self.require(
+            !is_id && !borrows_login && !foreign_images.contains(image),
+            "image",
+            image,
+        );
         for route in &spec.routes {
             self.require(false, "host", &route.host);
             if let Some(auth) = &route.forward_auth {
@@ -375,6 +463,11 @@ mod tests {
                 "networks: [n]",
                 "networks: {n: {name: blog_default}}",
                 "network:blog_default",
+            ),
+            (
+                "volumes: ['v:/v']",
+                "volumes: {v: {x-backup: {to: r, schedule: '@daily', service: x_db, before: ls}}}",
+                "service:shop_x_db",
             ),
             ("secrets: [s]", "secrets: {s: {external: true}}", "secret:s"),
             (

@@ -6,9 +6,12 @@ use api::model::{
 };
 use api::state::State;
 use scheduler::routes::is_manager;
+use std::collections::BTreeMap;
 
 /// Number of a source's runs that are kept, with their output.
 const RUNS_KEPT: usize = 10;
+/// Number of the runs that may fail to fetch one commit.
+const UNFETCHED_MAX: usize = 3;
 
 /// Notes the result of a poll that began after this number of requests, and starts a run if one is due.
 pub(crate) fn polled(
@@ -37,13 +40,17 @@ pub(crate) fn polled(
         .is_some_and(|it| it.due(source.pulled_at, now).is_some());
     let last = source.runs.first();
     // Newer images must not undo a rollback, or a deploy by hand.
-    let is_current = state
-        .releases(stack)
-        .next()
-        .is_some_and(|it| !it.content.commit.is_empty());
+    let is_current = state.releases(stack).next().is_none_or(|it| {
+        !it.content.commit.is_empty() || last.is_some_and(|run| it.meta.created_at < run.at)
+    });
+    // The server may fail between a poll and its fetch.
+    let unfetched = source.runs.iter().take_while(|run| {
+        run.commit == *commit && run.manager.is_none() && run.result == RunResult::Failed
+    });
+    let is_retry = (1..UNFETCHED_MAX).contains(&unfetched.count());
     let cause = if source.is_forced {
         RunCause::User
-    } else if last.is_none_or(|run| run.commit != *commit) {
+    } else if is_retry || last.is_none_or(|run| run.commit != *commit) {
         RunCause::Commit
     } else if is_scheduled
         && is_current
@@ -72,14 +79,18 @@ pub(crate) fn polled(
 }
 
 /// Returns the node that builds: not the leader if another suits, and if possible the last one, which has the cache.
-pub(crate) fn builder(state: &State, source: &StackSource, leader: NodeId) -> NodeId {
+pub(crate) fn builder(
+    state: &State,
+    source: &StackSource,
+    leader: NodeId,
+    needs_manager: bool,
+) -> NodeId {
     let arch = state
         .nodes()
         .get(&leader)
         .map(|node| &node.description.arch);
     // A worker that built an image could choose its content.
-    let trusts_workers =
-        !crate::lookup::are_workers_strict(state) && !source.settings.allows_power();
+    let trusts_workers = crate::images::origin::are_workers_trusted(state) && !needs_manager;
     let suits = |node: &&Node| {
         let description = &node.description;
         node.id != leader
@@ -102,23 +113,35 @@ pub(crate) fn builder(state: &State, source: &StackSource, leader: NodeId) -> No
     best.map_or(leader, |node| node.id)
 }
 
+pub(crate) fn is_released(state: &State, stack: &str, run: &SourceRun) -> bool {
+    let mut releases = state.releases(stack);
+    releases.any(|it| it.content.commit == run.commit && it.meta.created_at >= run.at)
+}
+
+/// Returns the reason of a failure without the stored variables' values: it appears in findings and alerts.
+pub(crate) fn without_values(reason: String, source: &StackSource) -> String {
+    let variables: BTreeMap<String, String> =
+        serde_json::from_str(&source.secrets.variables.text).unwrap_or_default();
+    let mut values = Vec::from_iter(variables.into_values().filter(|it| it.len() >= 6));
+    values.sort_by_key(|it| std::cmp::Reverse(it.len()));
+    values
+        .iter()
+        .fold(reason, |text, value| text.replace(value, "(hidden)"))
+}
+
 /// Returns true if a run also builds the images whose files haven't changed: for newer base images, or because a user asks
-/// while a service lacks its tasks. A run that is repeated after its release doesn't, because that would restart them.
+/// while a service lacks its tasks.
 pub(crate) fn rebuilds(state: &State, stack: &str, run: &SourceRun) -> bool {
-    let newest = state.releases(stack).next();
-    let is_released =
-        newest.is_some_and(|it| it.content.commit == run.commit && it.meta.created_at >= run.at);
     let mut services = state
         .services_of_stack(stack)
         .filter(|it| !it.spec.job && state.desired_tasks(it) > 0);
-    !is_released
-        && match run.cause {
-            RunCause::Commit => false,
-            RunCause::Schedule => true,
-            RunCause::User => {
-                services.any(|it| !state.tasks_of_service(it.id).any(|task| task.is_ready()))
-            }
+    match run.cause {
+        RunCause::Commit => false,
+        RunCause::Schedule => true,
+        RunCause::User => {
+            services.any(|it| !state.tasks_of_service(it.id).any(|task| task.is_ready()))
         }
+    }
 }
 
 #[cfg(test)]
@@ -169,6 +192,7 @@ mod tests {
         assert_eq!((poll(&state, source, "a", 0), &*source), (None, &before));
         assert_eq!(poll(&state, source, "a", 1), Some(RunCause::Schedule));
         assert_eq!(poll(&state, source, "a", 1), None);
+        source.runs[0].at = Timestamp(0);
         release(&mut state, 2, "");
         assert_eq!(poll(&state, source, "a", 2), None);
         assert_eq!(poll(&state, source, "b", 2), Some(RunCause::Commit));
@@ -176,6 +200,15 @@ mod tests {
         assert_eq!(poll(&state, source, "b", 2), Some(RunCause::User));
         source.is_paused = true;
         assert_eq!(poll(&state, source, "c", 2), None);
+    }
+
+    #[test]
+    fn a_commit_that_was_not_fetched_gets_three_runs() {
+        let source = &mut StackSource::default();
+        while poll(&State::default(), source, "a", 0).is_some() && source.runs.len() < RUNS_KEPT {
+            source.runs[0].result = RunResult::Failed;
+        }
+        assert_eq!(source.runs.len(), 3);
     }
 
     #[test]
@@ -207,7 +240,12 @@ mod tests {
                 }
                 Op::CreateNode(Box::new(node))
             });
-            builder(&state_of(nodes.into()), &StackSource::default(), NodeId(1))
+            builder(
+                &state_of(nodes.into()),
+                &StackSource::default(),
+                NodeId(1),
+                false,
+            )
         };
         assert_eq!(chosen(|_| {}), NodeId(2));
         assert_eq!(

@@ -131,6 +131,11 @@ pub(crate) fn checked(mut settings: SourceSettings) -> Result<SourceSettings, St
     if !pull_schedule.is_empty() {
         Schedule::new(pull_schedule, "UTC").map_err(|error| format!("--pull-schedule: {error}"))?;
     }
+    for text in &mut settings.allowed {
+        if let Some(image) = text.strip_prefix("image:") {
+            *text = format!("image:{}", super::limits::repository(image));
+        }
+    }
     Ok(settings)
 }
 

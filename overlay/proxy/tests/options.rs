@@ -236,7 +236,7 @@ async fn a_checker_admits_each_request_and_only_it_names_the_user() {
         "Cookie: a=b\r\nRemote-User: root\r\nRemote_Groups: admins\r\nX-Forwarded-Uri: /public\r\n";
     let ask = async |answer: &str| {
         let mut client = server
-            .open(&request("DELETE", "a.test", "/x?q", claims))
+            .open(&request("DELETE", "a.test", "/%78?q", claims))
             .await;
         let (mut stream, question) = accept(&questions).await;
         assert_has(
@@ -260,7 +260,7 @@ async fn a_checker_admits_each_request_and_only_it_names_the_user() {
         &[" 302 ", "Location: /login"],
     );
     let response = ask("204 Yes\r\nRemote-User: vera\r\nOther: secret").await;
-    assert_has(&response, &["web DELETE /x?q", "> remote-user: vera"]);
+    assert_has(&response, &["web DELETE /%78?q", "> remote-user: vera"]);
     assert!(
         ["root", "admins", "secret"]
             .iter()

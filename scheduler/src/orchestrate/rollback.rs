@@ -24,6 +24,9 @@ pub(super) fn automatic_rollback(
         };
         route.allow.clone_from(&current.allow);
         route.basic_auth.clone_from(&current.basic_auth);
+        if route.redirect.is_none() {
+            route.forward_auth.clone_from(&current.forward_auth);
+        }
         if route.https && current.https {
             (route.certificate, route.key) = (current.certificate.clone(), current.key.clone());
         }

@@ -445,6 +445,7 @@ fn an_automatic_rollback_opens_no_route_that_the_update_has_closed() {
         host: "shop.test".into(),
         port,
         allow: allow.iter().map(ToString::to_string).collect(),
+        forward_auth: allow.first().map(|_| api::model::ForwardAuth::default()),
         ..Route::default()
     };
     cluster.update(service, |spec| spec.routes = vec![route(80, &[])]);

@@ -13,11 +13,15 @@ use docker_types::ImageOp;
 use prost::Message;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
+use std::io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 const BUILD_TIMEOUT: Duration = Duration::from_secs(1_800);
+/// Longest wait for the tasks. Nobody is there to choose a `--timeout`.
+pub(super) const TASKS_TIMEOUT: Duration = Duration::from_secs(1_800);
+const LINKS_MAX: u32 = 40;
 
 pub struct Checkout {
     stack: String,
@@ -50,13 +54,43 @@ impl Checkout {
         self.order.run
     }
 
-    /// Fails if a path, or the part of it that exists, leads out of the checkout.
+    /// Returns true if an earlier leader has deployed this run. A further deploy would run a failed migration again.
+    pub(super) fn is_released(&self) -> bool {
+        self.order.is_released
+    }
+
+    /// Fails if a path leads out of the checkout.
     pub(super) fn confine(&self, path: &Path) -> io::Result<()> {
-        let path = std::path::absolute(path)?;
-        match path.ancestors().find_map(|part| part.canonicalize().ok()) {
-            Some(real) if real.starts_with(&self.root) && path.starts_with(&self.root) => Ok(()),
-            _ => Err(io::Error::other("the path leads out of the repository")),
+        let mut here = self.root.clone();
+        let inside = std::path::absolute(path)?;
+        let inside = inside.strip_prefix(&self.root).ok();
+        inside
+            .and_then(|it| self.walk(&mut here, it, &mut { LINKS_MAX }))
+            .ok_or_else(|| io::Error::other("the path leads out of the repository"))
+    }
+
+    /// Follows a relative path from `here` as the kernel does. Returns `None` if a step leaves the checkout, or can't be checked.
+    fn walk(&self, here: &mut PathBuf, path: &Path, links_left: &mut u32) -> Option<()> {
+        for part in path.components() {
+            match part {
+                Component::CurDir => {}
+                Component::ParentDir if *here != self.root => drop(here.pop()),
+                Component::Normal(name) => match here.join(name).read_link() {
+                    Ok(target) => {
+                        *links_left = links_left.checked_sub(1)?;
+                        self.walk(here, &target, links_left)?;
+                    }
+                    Err(error)
+                        if matches!(error.kind(), InvalidInput | NotFound | NotADirectory) =>
+                    {
+                        here.push(name)
+                    }
+                    Err(_) => return None,
+                },
+                _ => return None,
+            }
         }
+        Some(())
     }
 
     /// Returns the path on the nodes for one of the checkout. A node would prefer an earlier commit's data to a copy, so
@@ -88,6 +122,15 @@ impl Checkout {
         stack: &mut StackSpec,
     ) -> Result<()> {
         let names = std::mem::take(&mut image.tags);
+        // No worker may choose the image of a service with binds, or of one that shares its volumes.
+        let builder = match stack
+            .services
+            .values()
+            .any(|it| it.spec.template.power().is_some())
+        {
+            true => &self.order.building_manager,
+            false => &self.order.builder,
+        };
         let specs = stack.services.values_mut().map(|service| &mut service.spec);
         let users =
             Vec::from_iter(specs.filter(|spec| names.contains(&spec.template.container.image)));
@@ -120,8 +163,8 @@ impl Checkout {
             Progress::start().print(&format!("building the image of {service}"));
             image.labels.insert(DEPLOY_BUILD_LABEL.into(), tag.clone());
             image.tags = vec![tag];
-            let engine = client.engine(Some(&*self.order.builder).filter(|id| !id.is_empty()));
-            let mut limits = vec![("scope", &*self.stack)];
+            let engine = client.engine(Some(&**builder).filter(|id| !id.is_empty()));
+            let mut limits = vec![("scope", &*self.order.allow_command)];
             limits.extend(
                 self.order
                     .foreign_images

@@ -1,6 +1,6 @@
 //! Takes a node out of DNS before its machine stops answering.
 
-use super::board::{self, Line};
+use super::board::Line;
 use super::cluster;
 use crate::client::Client;
 use crate::commands::dns::zones;
@@ -11,14 +11,20 @@ use std::time::{Duration, Instant};
 /// Longest wait for a provider.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Takes the node's addresses out of the records, and waits until resolvers have forgotten them.
-pub async fn leave(client: &Client, node: &Node, reason: &str, line: &Line) -> Result<()> {
+/// Takes the node's addresses out of the records, and waits until resolvers have forgotten them. Returns the problem
+/// if a name still leads to it.
+pub async fn leave(
+    client: &Client,
+    node: &Node,
+    reason: &str,
+    line: &Line,
+) -> Result<Option<String>> {
     if zones(client)
         .await?
         .iter()
         .all(|zone| zone.names.is_empty())
     {
-        return Ok(());
+        return Ok(None);
     }
     // The user's own reason stays.
     if !node.spec.labels.contains_key(OUT_OF_DNS_LABEL) {
@@ -34,15 +40,13 @@ pub async fn leave(client: &Client, node: &Node, reason: &str, line: &Line) -> R
         tokio::time::sleep(Duration::from_millis(250)).await;
     };
     let own = node.public_addresses();
-    for zone in zones
+    let mut listing = zones
         .iter()
-        .filter(|zone| zone.addresses.iter().any(|it| own.contains(it)))
-    {
+        .filter(|zone| zone.addresses.iter().any(|it| own.contains(it)));
+    let problem = listing.next().map(|zone| {
         let (names, name) = (zone.names.join(", "), &node.description.hostname);
-        board::print(format_args!(
-            "Warning: the records of {names} still lead to {name}; see `clusterctl dns ls`"
-        ));
-    }
+        format!("the records of {names} still lead to {name}; see `clusterctl dns ls`")
+    });
     let cached = Duration::from_millis(
         zones
             .iter()
@@ -57,7 +61,7 @@ pub async fn leave(client: &Client, node: &Node, reason: &str, line: &Line) -> R
         ));
         tokio::time::sleep(cached).await;
     }
-    Ok(())
+    Ok(problem)
 }
 
 /// Lets the node into the records again if it has left them for this reason.

@@ -261,7 +261,9 @@ async fn take_turn(
         }
     }
     let manager = &fleet.members[0];
-    dns::leave(&manager.client, &row.node, "reboot", line).await?;
+    if let Some(problem) = dns::leave(&manager.client, &row.node, "reboot", line).await? {
+        super::board::print(format_args!("Warning: {problem}"));
+    }
     // Several volumes may move as one.
     while let Some(switch) = effects(&manager.client, row).await?.switches.first() {
         line.show(&format!(

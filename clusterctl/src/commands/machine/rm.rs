@@ -127,7 +127,11 @@ pub async fn remove(
         format!("node {name} stays in the cluster{promoted}, because it can't be drained")
     })?;
 
-    dns::leave(client, &row.node, "removal", &machine.session.line).await?;
+    if let Some(problem) = dns::leave(client, &row.node, "removal", &machine.session.line).await? {
+        anyhow::bail!(
+            "node {name} is drained and stays in the cluster: {problem}, correct that, and run this command again"
+        );
+    }
     let mut hosts = vec![machine.session.destination.url()];
     hosts.extend((logins.context_node() == Some(id)).then(|| client.host.clone()));
     move_contexts(&hosts, manager, &client.host).await?;

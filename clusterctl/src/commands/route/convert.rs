@@ -168,6 +168,19 @@ mod tests {
     }
 
     #[test]
+    fn no_route_serves_the_paths_of_a_lost_guard() {
+        let text = converted(
+            "http.routers.open.rule=Host(`a.test`) || Host(`b.test`)
+             http.routers.admin.rule=Host(`a.test`) && PathPrefix(`/admin`)
+             http.routers.admin.middlewares=login@file",
+        );
+        assert!(
+            text.starts_with("http://b.test -> 80\n") && text.contains("http://a.test is left out"),
+            "{text}"
+        );
+    }
+
+    #[test]
     fn a_router_whose_rule_or_guard_is_unknown_gets_no_route() {
         for (label, named) in [
             (

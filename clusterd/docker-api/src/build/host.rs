@@ -141,7 +141,9 @@ impl Host for NodeHost {
             let is_id = name.starts_with("sha256:") || name.bytes().all(|b| b.is_ascii_hexdigit());
             if is_id || name.parse().is_ok_and(is_same) {
                 return Err(Error::Host(format!(
-                    "the image {name} belongs to another stack; an administrator admits it with `clusterctl stack link --allow image:NAME`"
+                    "the image {name} belongs to another stack; an administrator admits it with `{} --allow 'image:{}'`",
+                    self.settings.allow_command,
+                    name.replace('\'', "")
                 )));
             }
         }

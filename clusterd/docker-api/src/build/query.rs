@@ -32,6 +32,8 @@ pub(super) struct Settings {
     /// For the source of a stack: repositories whose images the build may not read, and whether it may use the node's network.
     pub foreign_images: Option<Vec<images::Reference>>,
     pub lacks_power: bool,
+    /// Command that lets the source use more, without its last option.
+    pub allow_command: String,
 }
 
 pub(super) fn options(request: &Request) -> Result<builder::Options> {
@@ -85,6 +87,7 @@ pub(super) fn settings(request: &Request) -> Result<Settings> {
             .unwrap_or_default()
             .into(),
         secrets: secrets(request)?,
+        allow_command: request.param("scope").unwrap_or_default().into(),
         foreign_images: request.param("scope").map(|_| {
             request
                 .params("foreign")

@@ -131,7 +131,8 @@ impl<'a> Forwarder<'a> {
         };
         let mut fields = headers::for_backend(self.head, facts);
         fields.remove(CONTENT_LENGTH);
-        let uri = self.target.with_query(admitted.path);
+        // The checker's rules for `/admin` must also meet `//admin`.
+        let uri = self.target.with_query(&self.target.path);
         fields.insert(
             "x-forwarded-method",
             self.head.method.as_str().parse().ok()?,

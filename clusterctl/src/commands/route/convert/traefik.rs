@@ -72,7 +72,8 @@ fn plain(name: &str) -> String {
 /// Returns the result for each service that has labels for Traefik.
 pub fn convert(services: &BTreeMap<String, Labels>) -> BTreeMap<String, Converted> {
     let middlewares = objects(services.values().flatten(), "middlewares");
-    let mut all = BTreeMap::new();
+    // Routers without a route that may be guards, with their rules.
+    let (mut all, mut guarded) = (BTreeMap::new(), Vec::new());
     for (name, labels) in services
         .iter()
         .filter(|it| it.1.get("traefik.enable").is_none_or(|it| it != "false"))
@@ -101,9 +102,22 @@ pub fn convert(services: &BTreeMap<String, Labels>) -> BTreeMap<String, Converte
                     converted.routes.extend(routes);
                     converted.notes.extend(router.notes);
                 }
-                Err(what) => converted.notes.push(format!(
-                    "router {name} has no route: x-routes can't express {what}"
-                )),
+                Err(what) => {
+                    converted.notes.push(format!(
+                        "router {name} has no route: x-routes can't express {what}"
+                    ));
+                    if settings.contains_key("middlewares") || settings.contains_key("tls.options")
+                    {
+                        guarded.push((
+                            name.clone(),
+                            settings
+                                .get("rule")
+                                .cloned()
+                                .unwrap_or_default()
+                                .to_lowercase(),
+                        ));
+                    }
+                }
             }
         }
         // A route for HTTPS redirects plain requests.
@@ -123,6 +137,16 @@ pub fn convert(services: &BTreeMap<String, Labels>) -> BTreeMap<String, Converte
         if !converted.routes.is_empty() || !converted.notes.is_empty() {
             all.insert(name.clone(), converted);
         }
+    }
+    for Converted { routes, notes } in all.values_mut() {
+        routes.retain(|route| {
+            let url = route["url"].as_str().unwrap_or_default();
+            let host = url.split('/').nth(2).unwrap_or_default();
+            let names = |rule: &str| rule.split(['`', '"']).any(|it| it == host) || !rule.contains("host(");
+            let guard = guarded.iter().find(|(_, rule)| names(rule));
+            notes.extend(guard.map(|(name, _)| format!("{url} is left out: it could serve the requests of router {name} without its middlewares")));
+            guard.is_none()
+        });
     }
     all
 }
@@ -266,6 +290,11 @@ impl Router<'_> {
                 ("headers", _) => {
                     self.header(option, value, settings);
                     continue;
+                }
+                ("basicauth", "headerfield") | ("forwardauth", "authresponseheadersregex") => {
+                    return Err(format!(
+                        "{key} in the middleware {name}, so a client could send that header"
+                    ));
                 }
                 ("digestauth" | "plugin" | "redirectregex", _) => {
                     return Err(format!("{kind} in the middleware {name}"));

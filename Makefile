@@ -129,7 +129,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings
 	@if command -v shellcheck >/dev/null; then \
 	    shellcheck tests/deps tests/newest-docker tests/proxy-peers tests/docker-plugins tests/backup-tools tests/acme-tools tests/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/images/build tests/fuzz/run tests/vm/run \
 	        tests/vm/build-guest tests/vm/in-guest tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/migrate/steps.sh vagrant/provision.sh .ci/run && \
-	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,functions.sh,deb/p*}; \
+	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,sums,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi
 	@if command -v cargo-deny >/dev/null; then $(CARGO) deny check; \
 	else echo "cargo-deny is not installed: licences and advisories were not checked"; fi

@@ -54,7 +54,7 @@ fn requested(state: &State, name: &str, request: &AddDnsZoneRequest) -> Result<D
             _ => format!("{server}:53"),
         };
     }
-    // They would be sent to the new server.
+    // Stored credentials must not reach another server.
     if old.is_some_and(|old| old.server != zone.server) {
         zone.credentials = Default::default();
     }

@@ -75,7 +75,7 @@ struct Check<'a> {
     state: &'a State,
     stack: &'a StackSpec,
     source: &'a StackSource,
-    /// Each with the value of `--allow` that would admit it.
+    /// Refusals, each with the value of `--allow` that lifts it.
     problems: BTreeSet<(String, String)>,
 }
 
@@ -391,7 +391,10 @@ impl Check<'_> {
 mod tests {
     use super::*;
     use crate::testing::{mount, service, state_of};
-    use api::model::PinnedImage;
+    use api::model::{
+        ClusterVolume, CopyState, LEVEL, NodeId, PinnedImage, RegistryAuth, Stack, Timestamp,
+        VolumeCopy,
+    };
     use api::state::Op;
     use std::path::Path;
 
@@ -416,12 +419,35 @@ mod tests {
         .unwrap();
         let mut source = StackSource::default();
         source.settings.allowed = allowed.iter().map(ToString::to_string).collect();
-        problems(
-            &state_of(vec![Op::CreateService(Box::new(other))]),
-            &stack,
-            &source,
-        )
-        .unwrap_or_default()
+        let mut own = service(2, "shop_web");
+        (own.spec.stack, own.spec.template.container.image) =
+            (Some("shop".into()), "registry.test/shop".into());
+        own.spec.registry_auth = Some(RegistryAuth {
+            password: "of-an-admin".into(),
+            ..RegistryAuth::default()
+        });
+        let left = ClusterVolume {
+            name: "shop_old_data".into(),
+            copies: vec![VolumeCopy {
+                id: None,
+                node: NodeId(1),
+                hostname: "node1".into(),
+                state: CopyState::Present,
+                used_at: Timestamp(0),
+            }],
+            ..ClusterVolume::default()
+        };
+        let ops = vec![
+            Op::RaiseLevel(LEVEL),
+            Op::PutStack(Stack {
+                name: "shop".into(),
+                ..Stack::default()
+            }),
+            Op::CreateService(Box::new(other)),
+            Op::CreateService(Box::new(own)),
+            Op::PutVolume(Box::new(left)),
+        ];
+        problems(&state_of(ops), &stack, &source).unwrap_or_default()
     }
 
     #[test]
@@ -469,6 +495,11 @@ mod tests {
                 "volumes: {v: {x-backup: {to: r, schedule: '@daily', service: x_db, before: ls}}}",
                 "service:shop_x_db",
             ),
+            (
+                "volumes: ['old_data:/v']",
+                "volumes: {old_data: }",
+                "volume:shop_old_data",
+            ),
             ("secrets: [s]", "secrets: {s: {external: true}}", "secret:s"),
             (
                 "configs: [c]",
@@ -500,7 +531,12 @@ mod tests {
                 "{web}"
             );
         }
-        for image in ["blog-web", "library/blog-web:2", "'1a'"] {
+        for image in [
+            "blog-web",
+            "library/blog-web:2",
+            "'1a'",
+            "registry.test/other",
+        ] {
             assert!(
                 refusal(&format!("services: {{web: {{image: {image}}}}}"), &[])
                     .contains("not the image"),
@@ -509,5 +545,9 @@ mod tests {
         }
         let own = "services: {a: {image: app, volumes: ['v:/v', '/srv/clusterd/shop/data:/d']}, b: {image: app, network_mode: 'service:a'}}\nvolumes: {v: }";
         assert_eq!(refusal(own, &[]), "");
+        assert_eq!(
+            refusal("services: {web: {image: 'registry.test/shop:2'}}", &[]),
+            ""
+        );
     }
 }

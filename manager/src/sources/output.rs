@@ -18,7 +18,7 @@ fn path(folder: &Path, stack: &str, run: u64) -> PathBuf {
 
 /// Removes the files of the runs and sources that the state doesn't have. Blocks.
 pub(crate) fn collect(folder: &Path, state: &State) {
-    // What can't be removed now is tried again with the next run.
+    // Errors are ignored: the next run repeats each removal.
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let stack = entry.file_name().to_string_lossy().into_owned();
         let Some(source) = state.record::<StackSource>(&stack) else {
@@ -51,7 +51,7 @@ pub(crate) fn read(folder: &Path, stack: &str, run: u64, offset: u64) -> io::Res
 
 /// The files of a run in progress. Dropping it removes the checkout.
 pub(crate) struct Run {
-    /// Has the empty folder `files` at first.
+    /// Folder for the repository. The commit is written to its subfolder `files`.
     pub checkout: PathBuf,
     log: File,
 }

@@ -212,6 +212,17 @@ mod tests {
     }
 
     #[test]
+    fn a_reason_shows_no_stored_value() {
+        let mut source = StackSource::default();
+        source.secrets.variables.text =
+            r#"{"A": "secret", "B": "secret-too", "PORT": "80"}"#.into();
+        assert_eq!(
+            without_values("80: secret-too, secret".into(), &source),
+            "80: (hidden), (hidden)"
+        );
+    }
+
+    #[test]
     fn a_lasting_failure_is_written_once() {
         let (state, mut source) = (State::default(), StackSource::default());
         for (requested, reason, stored) in

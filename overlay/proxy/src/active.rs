@@ -61,9 +61,9 @@ pub(crate) struct ActiveRoute {
 /// The headers that a route's options name.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Headers {
-    /// Those of each response.
+    /// Headers to set in each response.
     pub set: Vec<(HeaderName, HeaderValue)>,
-    /// Those that a checker's answer gives to the request.
+    /// Headers to copy from a checker's answer to the request.
     pub copied: Vec<HeaderName>,
 }
 

@@ -4,7 +4,7 @@ use crate::shared::{LIMIT, column, contains, fails, interrupt, load_image, nodes
 use anyhow::{Result, ensure};
 use cluster_tests::machines::{Client, Machine, Machines};
 use cluster_tests::operate::{Clients, Store, read};
-use cluster_tests::{wait_for, web};
+use cluster_tests::{server::Server, wait_for, web};
 use serde_json::json;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
@@ -180,6 +180,59 @@ fn a_machine_that_works_hands_everything_to_its_replacement() {
         })?;
         same(column(&report["nodes"], "/change"), "rebooted")?;
         same(files(client)?, "kept kept kept")
+    };
+    machines.passes(scenario());
+}
+
+#[test]
+fn a_machine_leaves_its_zone_before_it_goes() {
+    let machines = Machines::up(2).expect("machines");
+    let scenario = || -> Result<()> {
+        let client = machines.client();
+        // AppArmor keeps the machine's `named` out of this folder, but not a copy.
+        let server = client.ok(
+            r#"PATH=$PATH:/usr/sbin; cp "$(command -v named)" named; tsig-keygen cluster | tee cluster.key >named.conf
+            echo 'controls {}; options { pid-file none; session-keyfile none; recursion no; notify no; dnssec-validation no; };
+                zone shop.test { type primary; file "zone"; allow-update { key cluster; }; };' >>named.conf
+            printf '%s\n' '$TTL 3' '@ SOA ns ops 1 1 1 1 1' '@ NS ns' 'ns A 127.0.0.1' '@ A 192.0.2.1' >zone
+            clusterctl machine init --workers open node1 >&2; ssh node1 'echo ${SSH_CLIENT%% *}'"#,
+        )?;
+        let named = client.command(&["./named", "-g", "-4", "-n", "1", "-c", "named.conf"])?;
+        let _named = Server::start(named, &client.home()?.join("named.log"))?;
+        let leads_to = |addresses: &str| {
+            wait_for(format!("the name leads to {addresses}"), LIMIT, || {
+                same(
+                    client.ok("dig +short @127.0.0.1 shop.test | sort | xargs")?,
+                    addresses,
+                )
+                .map(|()| true)
+            })
+        };
+        leads_to("192.0.2.1")?;
+        client.ok(&format!(
+            "clusterctl node update --public-addr 192.0.2.1 node1
+            clusterctl dns add shop.test --provider rfc2136 --server {server} --credentials cluster.key --follow shop.test"
+        ))?;
+        let replace = "clusterctl machine replace node1 node2";
+        fails(
+            client,
+            replace,
+            &["stays in the cluster", "still lead to node1"],
+        )?;
+        client.ok(&format!(
+            "clusterctl node update --public-addr 192.0.2.2 node2; {replace}"
+        ))?;
+        same(client.ok("dig +short @127.0.0.1 shop.test")?, "192.0.2.2")?;
+
+        client.ok(
+            "clusterctl machine add node1; clusterctl node update --public-addr 192.0.2.3 node1",
+        )?;
+        leads_to("192.0.2.2 192.0.2.3")?;
+        let output = with_firmware(&machines, || {
+            client.ok("clusterctl machine reboot node1 2>&1")
+        })?;
+        contains(&output, &["until resolvers have forgotten its address"])?;
+        leads_to("192.0.2.2 192.0.2.3")
     };
     machines.passes(scenario());
 }

@@ -14,9 +14,9 @@ use crate::error::{Context, invalid};
 /// Choice of the owners and modes in an archive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Owners {
-    /// Those of the files.
+    /// Keeps the owner and the mode of each file.
     Kept,
-    /// For files that are only read. One that everybody may read belongs to root, so neither the user nor the umask counts.
+    /// Gives world-readable files to root, with fixed modes, so that the archive depends on neither the user nor the umask.
     Neutral,
 }
 

@@ -193,7 +193,7 @@ fn forward_auth(field: &Field<'_>, report: &mut Report<'_>) -> Option<ForwardAut
     if !field.is_map() {
         return url(field, report);
     }
-    // Without a URL, the route's own check refuses this one.
+    // If `url` is missing, the route's check refuses the empty default.
     let (mut auth, mut headers) = (ForwardAuth::default(), Vec::new());
     for key in field.fields(report, "a mapping")? {
         match key.key {

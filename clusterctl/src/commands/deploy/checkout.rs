@@ -26,7 +26,7 @@ const LINKS_MAX: u32 = 40;
 pub struct Checkout {
     stack: String,
     order: CheckoutOrder,
-    /// Has no links.
+    /// Canonical path of the checkout.
     root: PathBuf,
     pub(super) variables: BTreeMap<String, String>,
 }

@@ -29,7 +29,7 @@ pub struct Args {
 struct Converted {
     /// Items of `x-routes`, by their keys in a Compose file.
     routes: Vec<BTreeMap<&'static str, Value>>,
-    /// What is missing, or left to the user.
+    /// Labels that no route expresses, and steps that the user has to take.
     notes: Vec<String>,
 }
 

@@ -99,7 +99,7 @@ struct Shown<'a> {
     failure: &'a str,
     deploy_key: &'a str,
     hook_url: Option<&'a str>,
-    /// Not in lists.
+    /// Secret of the webhook, shown only for a single source.
     hook_secret: Option<&'a str>,
     runs: &'a [SourceRun],
 }
@@ -331,10 +331,7 @@ async fn print_output(client: &Client, stack: &str, number: u64) -> Result<Sourc
         };
         let (data, has_ended) = match client.control().read_source_output(request).await {
             Err(_) if run.result == RunResult::Running => (bytes::Bytes::new(), false),
-            reply => (
-                reply?.into_inner().data.into(),
-                run.result != RunResult::Running,
-            ),
+            reply => (reply?.into_inner().data, run.result != RunResult::Running),
         };
         std::io::stderr().write_all(&data)?;
         offset += data.len() as u64;

@@ -98,7 +98,9 @@ async fn write_folder(archive: Streaming<DataChunk>, path: &Path) -> Result<()> 
     }
     let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
     let staged = tempfile::tempdir_in(path.parent().unwrap_or(&path))?;
-    let (mut archive, dir) = (ChunkReader::new(archive), staged.path().to_owned());
+    #[cfg(target_os = "linux")]
+    let dir = staged.path().to_owned();
+    let mut archive = ChunkReader::new(archive);
     let cancel = archive.canceller();
     let mut progress = Progress::start();
     progress.show_on_terminal("exporting");

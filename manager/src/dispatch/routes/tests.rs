@@ -74,6 +74,25 @@ fn only_managers_get_the_dashboard_and_its_key() {
 }
 
 #[test]
+fn a_host_keeps_the_wildcard_of_a_removed_zone() {
+    let mut state = shop();
+    let ops =
+        [("shop.test", "", "*.test"), ("*.test", "chain", "")].map(|(host, chain, wildcard)| {
+            let certificate = Certificate {
+                chain_pem: chain.into(),
+                wildcard: wildcard.into(),
+                ..Certificate::default()
+            };
+            state.put_record(host, certificate)
+        });
+    apply(&mut state, ops.into());
+    assert_eq!(
+        hosts_with_keys(&Core::default().open(&state, NodeId(2))),
+        ["*.test"]
+    );
+}
+
+#[test]
 fn a_node_that_a_constraint_excludes_loses_routes_keys_and_address() {
     let (mut state, mut core) = (shop(), Core::default());
     for id in [1, 2] {

@@ -380,7 +380,7 @@ impl<'a> Forwarder<'a> {
         *request.uri_mut() = uri;
         *request.version_mut() = facts.version;
         *request.headers_mut() = headers::for_backend(self.head, facts);
-        // They have the case of the headers' names.
+        // hyper keeps the case of the headers' names in the extensions.
         *request.extensions_mut() = self.head.extensions.clone();
         if let Some(pass) = &self.pass {
             headers::replace_named(request.headers_mut(), &route.headers.copied, &pass.1);

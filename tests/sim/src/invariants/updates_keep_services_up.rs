@@ -79,7 +79,7 @@ fn check(state: &Cluster, service: &Service, stopped: &[&Arc<Task>]) -> Result<(
     // The successor waits for the end of another service's task that has its new volume.
     let takes_over = stopped.iter().any(|task| {
         let wanted = crate::stacks::volumes(template, task.slot);
-        // That task may have ended since the update of this slot has begun.
+        // A slot that began to update stop-first continues so, also after the other service's task has ended.
         let has = state
             .template(task)
             .map(|it| crate::stacks::volumes(it, task.slot));

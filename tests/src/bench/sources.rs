@@ -92,15 +92,20 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     let index = || {
         anyhow::Ok(ok("curl -s --noproxy '*' 127.0.0.1:9324/metrics | sed -n 's/^clusterd_raft_applied_index //p'")?.parse::<f64>()?)
     };
-    let (entries, before) = (index()?, cpu_seconds(daemon)?);
-    std::thread::sleep(REST);
+    let percent = || {
+        let before = cpu_seconds(daemon)?;
+        std::thread::sleep(REST);
+        anyhow::Ok((cpu_seconds(daemon)? - before) * 100.0 / REST.as_secs_f64())
+    };
+    let (entries, linked) = (index()?, percent()?);
+    let writes = index()? - entries;
+    ok(&format!(
+        "for n in $(seq {STACKS}); do clusterctl stack unlink s$n; done"
+    ))?;
     samples.add(vec![
-        (
-            "sources-cpu".into(),
-            "%",
-            (cpu_seconds(daemon)? - before) * 100.0 / REST.as_secs_f64(),
-        ),
-        ("sources-writes".into(), "entries", index()? - entries),
+        ("cpu-linked".into(), "%", linked),
+        ("cpu-unlinked".into(), "%", percent()?),
+        ("sources-writes".into(), "entries", writes),
     ]);
     Ok(samples.figures())
 }

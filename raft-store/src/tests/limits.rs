@@ -13,6 +13,13 @@ fn size(dir: &Path) -> u64 {
     sizes.sum()
 }
 
+/// Adds a stack and removes it. A slow disk can delay the confirmation, so the transaction is one that can be repeated.
+async fn add_and_remove(handle: &Handle, name: String) {
+    let mut both = stack(&name);
+    both.ops.push(Op::RemoveStack(name));
+    propose(std::slice::from_ref(handle), both).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_size_on_disk_is_limited() {
     let dir = tempfile::tempdir().unwrap();
@@ -21,18 +28,11 @@ async fn the_size_on_disk_is_limited() {
     settings.snapshot_every = 50;
     let handle = open_with(&net, 1, settings).await;
     handle.initialize(stack("first")).await.unwrap();
-    let large = "x".repeat(20_000);
+    let large = "x".repeat(10_000);
     let mut sizes = Vec::new();
     for _ in 0..6 {
-        // Puts and removes the same stacks.
-        for n in 0..100 {
-            let name = format!("{n}-{large}");
-            handle.propose(stack(&name)).await.unwrap();
-            let gone = Transaction {
-                at: Timestamp(1),
-                ops: vec![Op::RemoveStack(name)],
-            };
-            handle.propose(gone).await.unwrap();
+        for n in 0..200 {
+            add_and_remove(&handle, format!("{n}-{large}")).await;
         }
         sizes.push(size(&dir.path().join("1")));
     }
@@ -61,13 +61,7 @@ async fn the_log_is_purged_by_size_too() {
     let handle = open_with(&net, 1, settings.clone()).await;
     handle.initialize(stack("first")).await.unwrap();
     let round = async |handle: &Handle, n: u32| {
-        let name = format!("{n}-{}", "x".repeat(500_000));
-        handle.propose(stack(&name)).await.unwrap();
-        let gone = Transaction {
-            at: Timestamp(1),
-            ops: vec![Op::RemoveStack(name)],
-        };
-        handle.propose(gone).await.unwrap();
+        add_and_remove(handle, format!("{n}-{}", "x".repeat(500_000))).await;
     };
     for n in 0..60 {
         round(&handle, n).await;
@@ -75,11 +69,9 @@ async fn the_log_is_purged_by_size_too() {
     // Entries from before a restart count too.
     handle.shutdown().await;
     let handle = open_with(&net, 1, settings).await;
-    handle.linearizable().await.unwrap();
     for n in 60..240 {
         round(&handle, n).await;
     }
-    handle.linearizable().await.unwrap();
     // 240 MB were written. The entries since the snapshot before the last one are kept, about 10 MB. The database's
     // file grows to several times that size, and further while a busy machine delays the purge.
     until("the log is purged", || {

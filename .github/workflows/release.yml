@@ -52,4 +52,4 @@ jobs:
           GH_REPO: ${{ github.repository }}
         run: >-
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "clusterd ${GITHUB_REF_NAME#v}"
-          --notes "CHANGELOG.md lists the changes, and docs/upgrade.md the steps of an upgrade." ./*
+          --notes "CHANGELOG.md lists the changes, and docs/guides/upgrade.md the steps of an upgrade." ./*

@@ -1,6 +1,6 @@
 //! The keys of each mapping in a Compose file, and the messages for keys that are ignored, refused or unknown.
 //!
-//! The table of keys in `docs/compose.md` lists the same keys. A test compares them.
+//! The table of keys in `docs/reference/compose.md` lists the same keys. A test compares them.
 
 mod nearest;
 mod service;

@@ -4,7 +4,7 @@
 //! node reports its own parts. Only the leader reports the cluster's objects, so that sums over all nodes are right.
 //!
 //! `server` answers requests, and `text` writes the format. The other modules each describe one group of metrics; a change of
-//! them belongs in `docs/metrics.md`, too.
+//! them belongs in `docs/reference/metrics.md`, too.
 
 mod cluster;
 mod consensus;

@@ -137,7 +137,7 @@ fn the_successor_of_a_lost_app_waits_for_a_database_that_starts() {
     assert_eq!(cluster.nodes_of(app), [1]);
 }
 
-/// The table of docs/services.md.
+/// The table of docs/reference/services.md.
 #[test]
 fn each_end_counts_against_an_update_and_the_attempts_or_not() {
     use TaskState::{Complete, Failed, Rejected, Shutdown};

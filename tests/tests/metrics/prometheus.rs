@@ -151,7 +151,7 @@ fn names(text: &str) -> BTreeSet<&str> {
 fn check_docs(lab: &Lab, prometheus: &Prometheus<'_>) -> Result<()> {
     let all = lab.nodes().map(|node| checked_metrics(Shell(node)));
     let all = all.collect::<Result<Vec<_>>>()?.join("\n");
-    let (exported, page) = (names(&all), doc("metrics.md")?);
+    let (exported, page) = (names(&all), doc("reference/metrics.md")?);
     let documented = names(&page);
     let different: Vec<_> = exported.symmetric_difference(&documented).collect();
     ensure!(

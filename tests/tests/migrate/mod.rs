@@ -1,4 +1,4 @@
-//! The steps of docs/migrate.md work against a real dockerd, which runs beside clusterd in a node of the lab.
+//! The steps of docs/guides/migrate.md work against a real dockerd, which runs beside clusterd in a node of the lab.
 
 use anyhow::{Result, ensure};
 use cluster_tests::{Lab, paths, run};

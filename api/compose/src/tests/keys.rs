@@ -54,13 +54,13 @@ fn no_key_is_accepted_without_an_effect_or_a_notice() {
 
 #[test]
 fn every_key_is_listed_once_and_explained_in_the_manual() {
-    let manual = include_str!("../../../../docs/compose.md");
+    let manual = include_str!("../../../../docs/reference/compose.md");
     for section in sections::all() {
         let mut keys: Vec<&str> = section.keys.all().collect();
         for key in &keys {
             assert!(
                 manual.contains(&format!("`{key}`")) || manual.contains(&format!("`{key}: ")),
-                "docs/compose.md doesn't mention {key}"
+                "docs/reference/compose.md doesn't mention {key}"
             );
         }
         let count = keys.len();

@@ -9,6 +9,7 @@ use crate::model::{
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::Ipv4Addr;
+use std::str::FromStr;
 use std::sync::Arc;
 
 /// Result of a search by name, id or prefix of an id.
@@ -267,30 +268,32 @@ impl State {
             .and_then(|id| self.networks.get(id))
     }
 
-    /// Finds a service by name, id or prefix of its id.
+    /// Finds a service by id, name or prefix of its id.
     #[must_use]
     pub fn find_service(&self, text: &str) -> Lookup<Arc<Service>> {
-        match self.service_by_name(text) {
+        match by_id(&self.services, text).or_else(|| self.service_by_name(text)) {
             Some(service) => Lookup::Found(service.clone()),
             None => by_prefix(&self.services, text),
         }
     }
 
-    /// Finds a network by name, id or prefix of its id.
+    /// Finds a network by id, name or prefix of its id.
     #[must_use]
     pub fn find_network(&self, text: &str) -> Lookup<Arc<Network>> {
-        match self.network_by_name(text) {
+        match by_id(&self.networks, text).or_else(|| self.network_by_name(text)) {
             Some(network) => Lookup::Found(network.clone()),
             None => by_prefix(&self.networks, text),
         }
     }
 
-    /// Finds a secret or a config by name, id or prefix of its id. A name finds the newest version.
+    /// Finds a secret or a config by id, name or prefix of its id. A name finds the newest version.
     #[must_use]
     pub fn find_payload(&self, kind: PayloadKind, text: &str) -> Lookup<Arc<Payload>> {
         let name = text.into();
-        if let Some(newest) = self.payloads_named(&PayloadKey { kind, name }).next_back() {
-            return Lookup::Found(newest.clone());
+        let key = PayloadKey { kind, name };
+        let exact = by_id(&self.payloads, text).filter(|payload| payload.spec.kind == kind);
+        if let Some(found) = exact.or_else(|| self.payloads_named(&key).next_back()) {
+            return Lookup::Found(found.clone());
         }
         let of_kind = self
             .payloads
@@ -299,9 +302,12 @@ impl State {
         by_prefix(of_kind, text)
     }
 
-    /// Finds a node by host name, id or prefix of its id.
+    /// Finds a node by id, host name or prefix of its id.
     #[must_use]
     pub fn find_node(&self, text: &str) -> Lookup<Arc<Node>> {
+        if let Some(node) = by_id(&self.nodes, text) {
+            return Lookup::Found(node.clone());
+        }
         let mut named = self
             .nodes
             .values()
@@ -344,6 +350,10 @@ fn uses(template: &TaskTemplate, id: PayloadId) -> bool {
         .payloads
         .iter()
         .any(|reference| reference.payload == id)
+}
+
+fn by_id<'a, K: FromStr + Ord, V>(table: &'a Table<K, V>, text: &str) -> Option<&'a V> {
+    table.get(&text.parse::<K>().ok()?)
 }
 
 fn by_prefix<'a, K: Display + 'a, V: Clone + 'a>(

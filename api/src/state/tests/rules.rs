@@ -443,6 +443,31 @@ fn objects_are_found_by_name_id_or_prefix_of_the_id() {
 }
 
 #[test]
+fn an_id_goes_before_a_name_that_equals_it() {
+    let (mut state, one) = (State::default(), ServiceId(1).to_string());
+    for (id, name) in [(1, "first"), (2, one.as_str())] {
+        let mut node = node(id);
+        node.description.hostname = name.into();
+        state.nodes.insert(node.id, node.into());
+        let (network, payload) = (network(id, name, 1, 1), payload(id, name, None, 0));
+        state.indexes.network_names.insert(name.into(), network.id);
+        state.networks.insert(network.id, network.into());
+        let service = service(id, spec(name, "a", &[]), BTreeMap::new());
+        state.indexes.service_names.insert(name.into(), service.id);
+        state.services.insert(service.id, service.into());
+        let ops = vec![Op::CreatePayload(payload.into())];
+        let revision = state.revision() + 1;
+        let transaction = resolve(&state, revision, ops);
+        state.apply(revision, transaction).unwrap();
+    }
+    assert!(matches!(state.find_node(&one), Lookup::Found(n) if n.id.0 == 1));
+    assert!(matches!(state.find_network(&one), Lookup::Found(n) if n.id.0 == 1));
+    assert!(matches!(state.find_service(&one), Lookup::Found(s) if s.id.0 == 1));
+    let secret = state.find_payload(PayloadKind::Secret, &one);
+    assert!(matches!(secret, Lookup::Found(p) if p.id.0 == 1));
+}
+
+#[test]
 fn a_node_that_is_down_gets_no_new_task() {
     let mut state = base();
     let mut apply = |op| {

@@ -140,6 +140,11 @@ pub(crate) const SERVICE: Keys = Keys {
             "run them in entrypoint: before the program",
         ),
         (
+            "pre_start",
+            "commands can't be run before the start, so the container would lack what they set up",
+            "run them in entrypoint: before the program",
+        ),
+        (
             "pre_stop",
             "commands can't be run before the stop, so what they save or sign off would be lost",
             "let the program do it when it receives stop_signal",

@@ -112,6 +112,7 @@ pub(super) fn section() -> Section {
             ("gpus", "image: nginx, gpus: all"),
             ("models", "image: nginx, models: [a]"),
             ("post_start", "image: nginx, post_start: [{command: a}]"),
+            ("pre_start", "image: nginx, pre_start: [{command: a}]"),
             ("pre_stop", "image: nginx, pre_stop: [{command: a}]"),
             ("provider", "image: nginx, provider: {type: a}"),
             ("use_api_socket", "image: nginx, use_api_socket: true"),

@@ -40,12 +40,7 @@ fn check_platform(name: &str, found: &Platform, wanted: Option<&str>) -> Result<
     let Some(wanted) = wanted.filter(|wanted| !wanted.is_empty()) else {
         return Ok(());
     };
-    let Platform {
-        os, architecture, ..
-    } = &Platform::named(wanted);
-    // An image without a platform may be for any.
-    let is_match = |have: &str, want: &str| have.is_empty() || have.eq_ignore_ascii_case(want);
-    if is_match(&found.os, os) && is_match(&found.architecture, architecture) {
+    if Platform::named(wanted).accepts(found) {
         return Ok(());
     }
     Err(ImageError::Platform {

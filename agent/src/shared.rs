@@ -2,7 +2,10 @@
 
 pub use crate::agent_service::exec_user;
 pub use crate::container::etc_files::EtcBase;
-pub use crate::container::{BindMount, ContainerError, cgroup_limits, health_probe};
+pub use crate::container::{
+    BindMount, ContainerError, MASKED_PATHS, READ_ONLY_PATHS, all_capabilities, cgroup_limits,
+    health_probe,
+};
 pub use crate::launch::{ContainerNetwork, Files, Launch, LaunchError, SharedNamespaces};
 pub use crate::overlay_view::protocol as overlay_protocol;
 pub use crate::owner::Owner;

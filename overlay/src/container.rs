@@ -83,6 +83,9 @@ pub struct PortBinding {
     pub host_addr: Option<Ipv4Addr>,
     /// Port on the node. A request may have 0 for a free one.
     pub host_port: u16,
+    /// In a request, the end of a range that starts at `host_port`. The first free port of the range is taken.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_port_last: Option<u16>,
     /// Port in the container.
     pub target: u16,
 }
@@ -93,6 +96,7 @@ impl From<PublishedPort> for PortBinding {
             protocol: port.protocol,
             host_addr: None,
             host_port: port.published,
+            host_port_last: None,
             target: port.target,
         }
     }
@@ -109,6 +113,7 @@ impl PortBinding {
                 .find(|known| known.to_string().eq_ignore_ascii_case(protocol))?,
             host_addr: None,
             host_port: 0,
+            host_port_last: None,
             target: target.parse().ok().filter(|port| *port != 0)?,
         })
     }

@@ -102,6 +102,7 @@ fn names_and_filters(sh: &Shell<'_>) -> Result<()> {
         "Images 2",
     )?;
     sh.refuses("docker images -f colour=red", "invalid filter 'colour'")?;
+    sh.refuses("docker tag busybox:1 sha256:x", "read as an id")?;
     sh.refuses("docker tag missing other", "No such image: missing")
 }
 

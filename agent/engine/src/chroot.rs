@@ -50,7 +50,9 @@ fn bind_in(rootfs: &Path, bind: &BindMount) -> io::Result<()> {
     // A container can create the file of any device, which must not be opened with the daemon's rights.
     let mut restricted = MsFlags::MS_REMOUNT | MsFlags::MS_NODEV;
     restricted.set(MsFlags::MS_RDONLY, bind.read_only);
-    for flags in [MsFlags::MS_REC, restricted] {
+    let mut depth = MsFlags::empty();
+    depth.set(MsFlags::MS_REC, !bind.options.contains(&"bind"));
+    for flags in [depth, restricted] {
         let inside = OpenHow::new()
             .flags(OFlag::O_PATH | OFlag::O_CLOEXEC)
             .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);

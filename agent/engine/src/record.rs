@@ -49,6 +49,10 @@ pub struct Config {
     pub pid_of: Option<String>,
     /// Container whose IPC namespace and `/dev/shm` this one shares.
     pub ipc_of: Option<String>,
+    /// Leaves out `/dev/shm`.
+    pub without_shm: bool,
+    /// Targets of the binds that leave out the mounts below their source.
+    pub non_recursive: BTreeSet<String>,
     pub restart: RestartPolicy,
     /// True for a task that its service replaces after a failure.
     pub is_replaced: bool,

@@ -22,12 +22,14 @@ use crate::root_dir::{RootDir, file_type, proc_path, split};
 use crate::unpack::{OPAQUE_XATTR, WHITEOUT, WHITEOUT_OPAQUE, is_whiteout};
 
 /// Writes the archive of `upper` to `tar`, and its recipe if one is given. Returns the size of all files in bytes.
+/// Empty files at the absolute paths `placeholders` are left out.
 pub(crate) fn pack(
     upper: &Path,
+    placeholders: &[&str],
     tar: &mut dyn Write,
     recipe: Option<&mut RecipeWriter>,
 ) -> Result<u64> {
-    pack_from(Source::Upper, upper, tar, recipe)
+    pack_from(Source::Upper { placeholders }, upper, tar, recipe)
 }
 
 /// Writes an archive of an unpacked layer, and its recipe. The archive is the same wherever the layer was unpacked.
@@ -41,8 +43,10 @@ pub(crate) fn pack_stored(
 }
 
 #[derive(Clone, Copy)]
-enum Source {
-    Upper,
+enum Source<'a> {
+    Upper {
+        placeholders: &'a [&'a str],
+    },
     /// Folders that the layer's archive left out have the time of the unpacking. So no folder gets a later time than
     /// the newest file.
     Layer {
@@ -68,7 +72,7 @@ fn newest_file_s(root: &RootDir) -> io::Result<i64> {
 }
 
 fn pack_from(
-    source: Source,
+    source: Source<'_>,
     upper: &Path,
     tar: &mut dyn Write,
     recipe: Option<&mut RecipeWriter>,
@@ -94,11 +98,11 @@ fn pack_from(
     Ok(packer.bytes)
 }
 
-struct Packer<'a, W: Write> {
-    source: Source,
+struct Packer<'a, 'b, W: Write> {
+    source: Source<'a>,
     root: RootDir,
     tar: io::BufWriter<W>,
-    recipe: Option<&'a mut RecipeWriter>,
+    recipe: Option<&'b mut RecipeWriter>,
     /// Paths to add, the next one last.
     pending: Vec<Vec<u8>>,
     /// First path of each file with several names, by inode.
@@ -106,7 +110,7 @@ struct Packer<'a, W: Write> {
     bytes: u64,
 }
 
-impl<W: Write> Packer<'_, W> {
+impl<W: Write> Packer<'_, '_, W> {
     fn add(&mut self, path: &[u8]) -> io::Result<()> {
         let node = match self.root.resolve(path, OFlag::O_PATH | OFlag::O_NOFOLLOW) {
             // Removed since its folder was listed.
@@ -162,6 +166,14 @@ impl<W: Write> Packer<'_, W> {
     }
 
     fn file(&mut self, mut entry: Entry, node: &OwnedFd, stat: &FileStat) -> io::Result<()> {
+        if let Source::Upper { placeholders } = self.source
+            && stat.st_size == 0
+            && placeholders
+                .iter()
+                .any(|path| path.trim_start_matches('/').as_bytes() == entry.path)
+        {
+            return Ok(());
+        }
         if stat.st_nlink > 1 {
             if let Some(first) = self.linked.get(&stat.st_ino) {
                 (entry.kind, entry.target) = (Kind::HardLink, first.clone());

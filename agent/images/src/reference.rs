@@ -43,6 +43,20 @@ impl Reference {
         }
     }
 
+    /// Refuses a name that an image can't be given.
+    pub fn check_new(&self) -> Result<(), Error> {
+        let name = self.familiar();
+        let reason = if self.digest().is_some() {
+            "a new name can't have a digest; write NAME[:TAG]"
+        } else if name.starts_with("sha256:") {
+            "it would be read as an id; choose another name than sha256"
+        } else {
+            return Ok(());
+        };
+        let reason = reason.to_owned();
+        Err(Error::BadReference { name, reason })
+    }
+
     /// Returns the name without its digest, or `None` if it has no tag.
     pub(crate) fn without_digest(&self) -> Option<Self> {
         let tag = self.0.tag()?;

@@ -15,7 +15,10 @@ const OUTPUT_MAX: usize = 4_096;
 ///
 /// All processes of a run are killed and reaped when the command ends, when the run is cancelled, and when the daemon ends.
 #[derive(Debug, Default)]
-pub struct RepeatedCommand(Option<ExecSession>);
+pub struct RepeatedCommand {
+    session: Option<ExecSession>,
+    output: Vec<u8>,
+}
 
 impl RepeatedCommand {
     /// Runs the command once. Returns its exit code and the end of its output. `id` and `args` must be the same in each call.
@@ -28,8 +31,9 @@ impl RepeatedCommand {
         id: &str,
         args: &[String],
     ) -> Result<(i32, Vec<u8>)> {
+        self.output.clear();
         // Dropping the session kills what the command has started.
-        let mut session = match self.0.take() {
+        let mut session = match self.session.take() {
             Some(session) => session,
             None => {
                 let spec = ExecSpec {
@@ -40,23 +44,28 @@ impl RepeatedCommand {
                 runtime.exec(id, spec).await?
             }
         };
-        let (result, output) = run_once(&mut session)
+        let result = run_once(&mut session, &mut self.output)
             .await
             .context(|| format!("container {id} has ended, or the command's parent was killed"))?;
         if !result.has_leftovers {
-            self.0 = Some(session);
+            self.session = Some(session);
         }
-        Ok((result.code, output))
+        Ok((result.code, self.take_output()))
+    }
+
+    /// Returns the end of the output that a cancelled run has written.
+    pub fn take_output(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.output)
     }
 }
 
-async fn run_once(session: &mut ExecSession) -> io::Result<(RunResult, Vec<u8>)> {
+async fn run_once(session: &mut ExecSession, output: &mut Vec<u8>) -> io::Result<RunResult> {
     let ended = || io::Error::from(io::ErrorKind::UnexpectedEof);
     let requests = session.stdin.as_mut().ok_or_else(ended)?;
     let results = session.stdout.as_mut().ok_or_else(ended)?;
     let written = session.stderr.as_mut().ok_or_else(ended)?;
     requests.write_all(&[1]).await?;
-    let (mut output, mut buffer) = (Vec::new(), [0; 1024]);
+    let mut buffer = [0; 1024];
     let mut result = [0; 2];
     {
         let read = results.read_exact(&mut result);
@@ -67,13 +76,13 @@ async fn run_once(session: &mut ExecSession) -> io::Result<(RunResult, Vec<u8>)>
                 read = &mut read => { read?; break }
                 count = written.read(&mut buffer) => match count? {
                     0 => return Err(ended()),
-                    count => add(&mut output, buffer.get(..count).unwrap_or_default()),
+                    count => add(output, buffer.get(..count).unwrap_or_default()),
                 },
             }
         }
     }
-    add(&mut output, &written_output(written));
-    Ok((RunResult::decode(result), output))
+    add(output, &written_output(written));
+    Ok(RunResult::decode(result))
 }
 
 fn add(output: &mut Vec<u8>, more: &[u8]) {

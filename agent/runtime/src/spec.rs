@@ -155,6 +155,9 @@ pub struct ExecSpec {
     pub cwd: Option<PathBuf>,
     /// User; the container's if `None`.
     pub user: Option<User>,
+    /// Capabilities that the process can have at most; the container's if `None`.
+    #[serde(default)]
+    pub capabilities: Option<oci::Capabilities>,
     /// Size of the process's terminal. `None`: it has pipes instead of a terminal.
     #[serde(default)]
     pub terminal: Option<TerminalSize>,

@@ -91,7 +91,7 @@ async fn exec_spec(
         cwd,
         user,
         terminal: start.terminal.map(terminal_size),
-        repeated: false,
+        ..ExecSpec::default()
     })
 }
 

@@ -11,7 +11,7 @@ pub struct BindMount {
     pub target: String,
     /// True if the container can't write to it.
     pub read_only: bool,
-    /// Additional mount options, such as `nosuid`.
+    /// Additional mount options, such as `nosuid`. With `bind`, the mounts below the source are left out.
     pub options: &'static [&'static str],
 }
 

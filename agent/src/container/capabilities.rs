@@ -132,6 +132,13 @@ pub(super) fn bounding(
     }))
 }
 
+/// Returns all capabilities that this node can grant.
+pub fn all_capabilities() -> runtime::oci::Capabilities {
+    let names = NodeSupport::read().capabilities.names();
+    let parse = |name: String| serde_json::from_value(name.into()).ok();
+    names.into_iter().filter_map(parse).collect()
+}
+
 /// Returns true if the list contains `ALL`, and the bits of the other capabilities.
 fn parse(setting: &'static str, names: &[String]) -> Result<(bool, u64), ContainerError> {
     let mut bits = 0;

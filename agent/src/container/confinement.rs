@@ -3,7 +3,7 @@
 use super::input::{ContainerError, ContainerInput};
 
 /// Paths that a container can't read. The list is Docker's.
-const MASKED_PATHS: [&str; 12] = [
+pub const MASKED_PATHS: [&str; 12] = [
     "/proc/acpi",
     "/proc/asound",
     "/proc/interrupts",
@@ -19,7 +19,7 @@ const MASKED_PATHS: [&str; 12] = [
 ];
 
 /// Paths that a container can't write. The list is Docker's.
-const READ_ONLY_PATHS: [&str; 5] = [
+pub const READ_ONLY_PATHS: [&str; 5] = [
     "/proc/bus",
     "/proc/fs",
     "/proc/irq",

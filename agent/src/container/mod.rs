@@ -45,6 +45,8 @@ mod system_mounts;
 pub(crate) use apparmor::load_profile as load_apparmor_profile;
 pub use bind_mount::BindMount;
 pub(crate) use bind_mount::TmpfsMount;
+pub use capabilities::all_capabilities;
+pub use confinement::{MASKED_PATHS, READ_ONLY_PATHS};
 pub use health::probe as health_probe;
 pub(crate) use hostname::hostname;
 pub use input::ContainerError;

@@ -33,7 +33,9 @@ pub(super) fn root_propagation(spec: &ContainerSpec) -> Option<&'static str> {
 
 fn bind(mount: &BindMount) -> Value {
     let mut options = mount.options.to_vec();
-    options.push("rbind");
+    if !options.contains(&"bind") {
+        options.push("rbind");
+    }
     if mount.read_only {
         // `rro` also makes the mounts below it read-only.
         options.extend(["ro", "rro"]);

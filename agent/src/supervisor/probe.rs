@@ -55,10 +55,7 @@ impl Prober {
         let (exit_code, output) = match result {
             Some(Ok((code, output))) => (code, String::from_utf8_lossy(&output).into_owned()),
             Some(Err(error)) => (NO_RESULT, error.to_string()),
-            None => (
-                NO_RESULT,
-                format!("no result within {} ms", probe.timeout_ms),
-            ),
+            None => (NO_RESULT, timed_out(limit, &self.0.take_output())),
         };
         CheckResult {
             start,
@@ -67,6 +64,13 @@ impl Prober {
             output,
         }
     }
+}
+
+/// Returns the output of a check that has timed out, in Docker's words.
+fn timed_out(limit: Duration, output: &[u8]) -> String {
+    let separator = if output.is_empty() { "" } else { ": " };
+    let output = String::from_utf8_lossy(output);
+    format!("Health check exceeded timeout ({limit:?}){separator}{output}")
 }
 
 /// Returns the output as one line for a message, without control characters.

@@ -16,6 +16,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
 
 /// The mounts of a container, ready for the runtime.
 #[derive(Debug, Default)]
@@ -241,6 +242,14 @@ impl Preparation<'_> {
             },
             _ => VolumeError::io(volume, "open", &data.join(subpath))(error),
         })?;
+        // With the dot, calls that follow no link reach the folder too.
+        let folder = in_root::proc_path(&found).join(".");
+        if folder.is_dir() && !mount.options.no_copy {
+            let seed = find_seed(self.input.rootfs, &mount.target);
+            let lock = self.volumes.lock_of(volume);
+            let _one_at_a_time = lock.lock().unwrap_or_else(PoisonError::into_inner);
+            directory::fill(volume, &folder, seed.as_deref())?;
+        }
         let source = self.prepare(number, &found.into(), Propagation::Private)?;
         self.push(source, mount.clone());
         Ok(())

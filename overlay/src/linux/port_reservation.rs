@@ -41,6 +41,7 @@ impl PortReservation {
             host_addr,
             host_port: published,
             target,
+            ..
         } = port;
         if protocol == Protocol::Sctp && published != 0 {
             // Hardly any program of a host uses SCTP, and many kernels have it only as a module.

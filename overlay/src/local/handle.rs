@@ -7,7 +7,7 @@ use super::{
     sandbox::Sandbox,
 };
 use crate::{
-    ContainerLink, ContainerNet, Error, NetworkId, Result, TaskId, View,
+    ContainerLink, ContainerNet, Error, NetworkId, PortBinding, Result, TaskId, View,
     dns::{upstream::Upstream, zone},
     linux::{Deletions, Ns, PortReservation, Rtnl, address_of, blocking, host_routes, mounted_ids},
     network_companion::{NetworkCompanion, Resolver, ResolverOf, saved_names},
@@ -309,20 +309,34 @@ impl LocalNetworks {
         }
         let _reserving = self.reserving.lock().await;
         for mut port in wanted {
-            let is_repeated = net.ports.iter().any(|own| own.collides_with(&port));
-            let own = is_repeated.then(|| "another port of this container".to_owned());
-            if let Some(holder) = own.or_else(|| self.registry.port_holder(&port)) {
-                return Err(Error::PortTaken {
-                    protocol: port.protocol,
-                    port: port.host_port,
-                    holder,
-                });
-            }
-            held.push(ports::hold(&self.host.thread, &self.companion, &net.id, &mut port).await?);
+            let last = port.host_port_last.take().unwrap_or(port.host_port);
+            held.push(loop {
+                match self.reserve_port(net, &mut port).await {
+                    Err(Error::PortTaken { .. }) if port.host_port < last => port.host_port += 1,
+                    reserved => break reserved?,
+                }
+            });
             net.ports.push(port);
         }
         self.registry.set(&net.id, Some(Arc::new(net.clone())));
         Ok(held)
+    }
+
+    async fn reserve_port(
+        &self,
+        net: &ContainerNet,
+        port: &mut PortBinding,
+    ) -> Result<PortReservation> {
+        let is_repeated = net.ports.iter().any(|own| own.collides_with(port));
+        let own = is_repeated.then(|| "another port of this container".to_owned());
+        if let Some(holder) = own.or_else(|| self.registry.port_holder(port)) {
+            return Err(Error::PortTaken {
+                protocol: port.protocol,
+                port: port.host_port,
+                holder,
+            });
+        }
+        ports::hold(&self.host.thread, &self.companion, &net.id, port).await
     }
 
     async fn apply(

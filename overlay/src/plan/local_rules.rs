@@ -199,6 +199,7 @@ mod tests {
             protocol: Protocol::Udp,
             host_addr: Some(Ipv4Addr::LOCALHOST),
             host_port: 53,
+            host_port_last: None,
             target: 5353,
         };
         let rules = |last| LocalRules {

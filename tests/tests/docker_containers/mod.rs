@@ -148,7 +148,7 @@ fn tasks_are_listed_beside_containers_and_only_the_cluster_changes_them() {
         prints(node, &read, "hello in hosts")?;
         prints(
             node,
-            &format!("docker rm -f {task} 2>&1 | grep -o 'is a task'"),
+            &format!("docker pause {task} 2>&1 | grep -o 'is a task'"),
             "is a task",
         )?;
         node.kill()?;

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import docker
@@ -86,8 +87,71 @@ def reach_db() -> None:
     refuses(f"docker run --rm --network back --mac-address {MAC} {IMAGE} true", "belongs to db")
 
 
+def exit_is_recorded_when_the_output_ends() -> None:
+    for _ in range(6):
+        container = client.containers.create(IMAGE, ["sh", "-c", "echo hi; exit 3"])
+        output = container.attach(stream=True)
+        container.start()
+        assert b"".join(output) == b"hi\n"
+        state = api.inspect_container(container.id)["State"]
+        assert (state["Status"], state["ExitCode"]) == ("exited", 3), state
+        container.remove()
+
+
+def ids_go_before_names() -> None:
+    # This name is listed after any id.
+    named = sh("docker network create zulu")
+    other = sh(f"docker network create {named}")
+    container = client.containers.run(IMAGE, "sleep 1000", detach=True, network=other)
+    assert endpoint(container.id, named)["NetworkID"] == other
+    sh(f"docker network rm {named}")
+    assert api.inspect_network(named)["Id"] == other
+    container.remove(force=True)
+
+
+def rarer_settings() -> None:
+    sh(f"""mkdir -p /srv/tree/below; mount -t tmpfs none /srv/tree/below; touch /srv/tree/below/file
+        docker create --name rare --network later --ipc none --pids-limit 50 --cpu-quota 50000 \\
+            -p 8090-8092:80 -p 8090-8092:81 --health-cmd 'echo why; sleep 60' --health-timeout 1s --health-interval 100ms \\
+            --mount type=bind,src=/srv/tree,dst=/flat,bind-recursive=disabled \\
+            --mount type=bind,src=/srv/tree,dst=/deep,ro,bind-recursive=readonly,bind-propagation=rprivate {IMAGE} sleep 1000""")
+    refuses("docker start rare", "network later not found")
+    sh("docker network create later; docker start rare")
+    assert sh("docker port rare | sed 's/.*://' | sort -u").split() == ["8090", "8091"]
+    assert sh("docker exec rare find /flat /deep -type f") == "/deep/below/file"
+    assert "file" not in sh("docker cp rare:/flat - | tar t")
+    refuses("docker exec rare touch /deep/below/new", "Read-only")
+    assert "/dev/shm" not in sh("docker exec rare cat /proc/mounts")
+
+    limits = "docker exec rare sh -c 'cd /sys/fs/cgroup; cat pids.max cpu.max pids/pids.max cpu/cpu.cfs_quota_us 2>/dev/null; true'"
+    assert sh(limits).split()[:2] == ["50", "50000"]
+    sh("docker update --pids-limit -1 --cpu-quota -1 rare")
+    assert sh(limits).split()[:2] in (["max", "max"], ["max", "-1"])
+
+    sys_admin = 1 << 21
+    for option, expected in [("", 0), ("--privileged", sys_admin)]:
+        status = sh(f"docker exec {option} rare grep -E 'CapEff|Seccomp:' /proc/self/status").split()
+        assert (int(status[1], 16) & sys_admin, status[3]) == (expected, "2"), status
+
+    refuses("docker exec -u nosuch rare true", "Error response from daemon")
+    refuses(f"docker create --link nosuch {IMAGE}", "No such container: nosuch")
+    refuses(f"docker create --pull never --platform windows/amd64 {IMAGE}", "for the platform windows/amd64")
+
+    sh("docker cp rare:/ /srv/root; test -e /srv/root/bin/sh")
+    assert ".dockerenv" in sh("docker export rare | tar t").split()
+    assert ".dockerenv" not in sh("docker export $(docker create $(docker commit rare)) | tar t").split()
+
+    while not (log := api.inspect_container("rare")["State"]["Health"]["Log"]):
+        time.sleep(0.05)
+    assert log[0]["Output"] == "Health check exceeded timeout (1s): why\n", log
+    sh("docker rm -f rare; umount /srv/tree/below")
+
+
 if sys.argv[1] == "first":
     lenient_requests()
+    exit_is_recorded_when_the_output_ends()
+    ids_go_before_names()
+    rarer_settings()
     images()
     networks()
 else:

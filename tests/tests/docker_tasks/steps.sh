@@ -131,6 +131,12 @@ removal() {
     docker rm "$(container once -a)"
     prints '' container once -a
     eventually prints '*last words' clusterctl service logs once
+    local task
+    task=$(running kept)
+    fails 1 'is running' docker rm "$task"
+    docker rm -f "$task"
+    prints '' docker ps -aq -f "id=$task"
+    [[ $(running kept) != "$task" ]]
     docker service rm kept
     eventually prints '' container kept -a
     docker service rm looping

@@ -2,13 +2,14 @@
 
 use crate::error::blocking;
 use crate::record::Status;
-use crate::{Container, Engine, Error, Result, chroot};
+use crate::{Container, Engine, Error, Result, WaitFor, chroot};
 use bytes::Bytes;
 use nix::sched::{CloneFlags, setns};
 use runtime::Attachment;
 use runtime::logs::Stream;
 use std::fs::File;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 
@@ -16,12 +17,14 @@ use tokio::sync::{mpsc, oneshot};
 const QUEUE_LEN: usize = 8;
 /// Number of clients that may wait for a container's start.
 const WAITING_MAX: usize = 64;
+/// Maximum wait for the record of a container's exit after its output has ended.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client's side of a process's standard streams.
 pub struct Streams {
     /// Dropping it ends the client's input.
     pub input: mpsc::Sender<Bytes>,
-    /// Ends after the process.
+    /// Ends after the process's exit is recorded.
     pub output: mpsc::Receiver<(Stream, Vec<u8>)>,
 }
 
@@ -49,6 +52,8 @@ impl Engine {
     /// Attaches to a container's current run, or to its next one from the first byte on.
     pub async fn attach(&self, container: &Container, with_stdin: bool) -> Result<Streams> {
         let mut pending = container.lock().await?;
+        // Before the status is read: the end of a task is recorded without the lock.
+        let ended = container.wait(WaitFor::NextExit);
         let record = container.record();
         let (attached, attachment) = oneshot::channel();
         pending.attachments.retain(|client| !client.is_closed());
@@ -75,15 +80,21 @@ impl Engine {
             _ => pending.attachments.push(attached),
         }
         self.publish(container, "attach", &[]);
-        let (streams, client) = streams();
+        let (streams, mut client) = streams();
         let with_stdin = with_stdin && record.config.spec.stdin_open;
         let closes_stdin = record.config.stdin_once && !record.config.spec.tty;
         tokio::spawn(async move {
-            tokio::select! {
-                attachment = attachment => if let Ok(attachment) = attachment {
-                    forward(attachment, client, with_stdin, closes_stdin).await;
+            let has_ended = tokio::select! {
+                attachment = attachment => match attachment {
+                    Ok(attachment) => forward(attachment, &mut client, with_stdin, closes_stdin).await,
+                    Err(_) => true,
                 },
-                () = client.output.closed() => {}
+                () = client.output.closed() => false,
+            };
+            // Clients read the exit code, or remove the container's networks, as soon as the output ends.
+            if has_ended {
+                client.input.close();
+                let _ = tokio::time::timeout(EXIT_TIMEOUT, ended).await;
             }
         });
         Ok(streams)
@@ -108,12 +119,13 @@ impl Engine {
     }
 }
 
+/// Copies the streams. Returns true if the container's output has ended, and false if the client has left.
 async fn forward(
     mut container: Attachment,
-    mut client: Client,
+    client: &mut Client,
     with_stdin: bool,
     closes_stdin: bool,
-) {
+) -> bool {
     let output = async {
         while let Some(piece) = container.output.next().await {
             // The input learns of a client that has disconnected.
@@ -135,7 +147,7 @@ async fn forward(
         client.output.closed().await;
     };
     tokio::select! {
-        () = output => {}
-        () = input => {}
+        () = output => true,
+        () = input => false,
     }
 }

@@ -55,11 +55,14 @@ impl Engine {
         Ok(container.clone())
     }
 
-    /// Checks that the networks and containers in the settings exist, and replaces short ids.
+    /// Checks that the containers in the settings exist, and replaces short ids. A network need not exist before the start.
     async fn resolve_references(&self, config: &mut Config) -> Result<()> {
         let mut seen = BTreeSet::new();
         for endpoint in &mut config.endpoints {
-            let network = self.networks().find(&endpoint.network).await?;
+            let network = match self.networks().find(&endpoint.network).await {
+                Err(Error::NotFound(_)) => continue,
+                found => found?,
+            };
             config.network_ids.insert(network.name.clone(), network.id);
             endpoint.network = network.name;
         }
@@ -93,6 +96,9 @@ impl Engine {
                 .spec
                 .hostname
                 .get_or_insert_with(|| self.parts.hostname.clone());
+        }
+        for link in &config.links {
+            self.find(&link.container)?;
         }
         for id in config.pid_of.iter_mut().chain(&mut config.ipc_of) {
             *id = self.find(id)?.id.clone();

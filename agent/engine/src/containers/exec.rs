@@ -22,10 +22,15 @@ const NOT_STARTED: i32 = 126;
 
 impl Engine {
     /// Registers a process, and returns its id.
-    pub fn create_exec(&self, container: &Container, request: ExecRequest) -> Result<String> {
+    pub async fn create_exec(&self, container: &Container, request: ExecRequest) -> Result<String> {
         check_can_exec(container)?;
         if request.spec.args.is_empty() {
             return Err(Error::Invalid("No exec command specified".into()));
+        }
+        if !request.user.is_empty() {
+            // The start looks the user up again, because the container may change its files until then.
+            let user = exec_user(&container.dir, &request.user, &mut Vec::new()).await;
+            user.map_err(Error::Invalid)?;
         }
         let id = names::random_id();
         self.publish(

@@ -8,7 +8,7 @@ use runtime::Signal;
 use std::{fs, io};
 
 impl Engine {
-    /// Removes a container, or a task that has ended. `force` kills a running one, and `with_volumes` removes its anonymous volumes.
+    /// Removes a container or a task. `force` kills a running one, and `with_volumes` removes its anonymous volumes.
     pub async fn remove(
         &self,
         container: &Container,
@@ -16,9 +16,6 @@ impl Engine {
         with_volumes: bool,
     ) -> Result<()> {
         let record = container.record();
-        if record.is_task() && record.state.status.has_process() {
-            return Err(Error::only_for_cluster(&record.name));
-        }
         if force {
             self.kill(container, Signal::KILL).await?;
         }

@@ -6,6 +6,7 @@ use crate::record::{HealthState, Status};
 use crate::{Container, Engine, Error, Result};
 use agent::shared::{SharedNamespaces, health_probe};
 use jiff::Timestamp;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,12 +88,18 @@ impl Engine {
             ipc: record.config.ipc_of.as_ref().map(pid_of).transpose()?,
         };
         let engine = self.clone();
-        let ((mut shim, config), held) = blocking(move || {
+        let ((mut shim, mut config), held) = blocking(move || {
             launch.enter(&mut files, shared, engine.volumes())?;
             engine.provide_docker_folders(&launch.dir, &launch.spec);
             Ok((launch.configure(&files, &network)?, network.held))
         })
         .await?;
+        if let Some(mounts) = config.mounts_mut()
+            && record.config.without_shm
+        {
+            // A mount of the user at /dev/shm has another source.
+            mounts.retain(|mount| mount.source().as_deref() != Some(Path::new("shm")));
+        }
         shim.raw_output = true;
         shim.terminal_size = record.config.terminal_size;
         let started = self

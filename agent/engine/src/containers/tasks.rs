@@ -226,6 +226,7 @@ fn record_of(running: RunningTask) -> Record {
         protocol: overlay_protocol(port.protocol),
         host_addr: None,
         host_port: port.published,
+        host_port_last: None,
         target: port.target,
     });
     let mut sandbox = Sandbox {

@@ -36,8 +36,19 @@ impl Engine {
         change(&mut changed.config);
         validate(&changed)?;
         if changed.state.status.has_process() {
-            let limits =
-                cgroup_limits(&changed.config.spec.resources).map_err(LaunchError::from)?;
+            let before = container.record();
+            let (old, new) = (
+                &before.config.spec.resources,
+                &changed.config.spec.resources,
+            );
+            let mut limits = cgroup_limits(new).map_err(LaunchError::from)?;
+            // The cgroup keeps a limit that is absent, and drops a negative one.
+            if old.pids_max.is_some() && new.pids_max.is_none() {
+                limits.pids_mut().get_or_insert_default().set_limit(-1);
+            }
+            if old.nano_cpus_max.is_some() && new.nano_cpus_max.is_none() {
+                limits.cpu_mut().get_or_insert_default().set_quota(Some(-1));
+            }
             self.runtime().set_limits(&container.id, limits).await?;
         }
         container.change(|record| record.config = changed.config);

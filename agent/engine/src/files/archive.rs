@@ -51,7 +51,12 @@ impl FileView {
 
     /// Writes an archive of a file or folder. The names in it begin with the last part of the path.
     pub fn pack(&self, path: &str, to: &mut (dyn Write + Send)) -> Result<()> {
-        self.inside(path, || pack(path, to))
+        self.inside(path, || pack(path, last_part(path), to))
+    }
+
+    /// Writes an archive of all files, with names that are relative to the root.
+    pub fn export(&self, to: &mut (dyn Write + Send)) -> Result<()> {
+        self.inside("/", || pack("/", "", to))
     }
 
     /// Unpacks an archive into an existing folder. The files belong to the container's user if `as_user` is true.
@@ -88,18 +93,23 @@ impl FileView {
     }
 }
 
-/// Returns the last part of a path as it is written: `.` for `/a/.`, and nothing for `/`.
+/// Returns the last part of a path: `.` for `/a/.`, `a` for `/a/b/..`, and `/` for the root.
 fn last_part(path: &str) -> &str {
-    path.trim_end_matches('/')
-        .rsplit('/')
-        .next()
-        .unwrap_or_default()
+    let mut parts = Vec::new();
+    for part in path.split('/').filter(|part| !part.is_empty()) {
+        parts.pop_if(|last| *last == ".");
+        match part {
+            ".." => drop(parts.pop()),
+            _ => parts.push(part),
+        }
+    }
+    parts.pop().unwrap_or("/")
 }
 
-fn pack(path: &str, to: &mut dyn Write) -> io::Result<()> {
+fn pack(path: &str, name: &str, to: &mut dyn Write) -> io::Result<()> {
     let mut archive = Builder::new(to);
     let mut hard_links = BTreeMap::new();
-    let mut left = vec![(PathBuf::from(path), PathBuf::from(last_part(path)))];
+    let mut left = vec![(PathBuf::from(path), PathBuf::from(name))];
     while let Some((path, name)) = left.pop() {
         let added = path.symlink_metadata().and_then(|meta| {
             if meta.is_dir() {
@@ -270,4 +280,18 @@ fn make_special(path: &Path, header: &Header) -> io::Result<()> {
     mknod(path, kind, Mode::empty(), device)?;
     lchown(path, Some(meta.uid()), Some(meta.gid()))?;
     fs::set_permissions(path, meta.permissions())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_names_in_an_archive_begin_with_the_last_part_of_its_path() {
+        let paths = ["/", "//", "/..", "/a/./..", "/a/b/..", "a/", "/a/.", "/./a"];
+        assert_eq!(
+            paths.map(last_part),
+            ["/", "/", "/", "/", "a", "a", ".", "a"]
+        );
+    }
 }

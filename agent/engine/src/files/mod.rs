@@ -25,6 +25,9 @@ pub(crate) const MOUNT_POINTS: [&str; 6] = [
     "/etc/resolv.conf",
 ];
 
+/// File by which programs detect that they run in a container. The node creates it.
+const MARKER: &str = "/.dockerenv";
+
 impl Engine {
     /// Mounts a container's image, and opens its volumes. The caller holds the lock.
     pub(crate) async fn mount(&self, container: &Container) -> Result<Files> {
@@ -37,9 +40,10 @@ impl Engine {
         blocking(move || {
             let rootfs =
                 images::mount_rootfs(&parts.images.get(&record.image_id)?, &dir.image_mount())?;
-            Ok(record
-                .launch(&dir)
-                .reopen_files(rootfs, &parts.volumes, is_in_use)?)
+            let launch = record.launch(&dir);
+            let mut files = launch.reopen_files(rootfs, &parts.volumes, is_in_use)?;
+            mark_non_recursive(&mut files.mounts, &record);
+            Ok(files)
         })
         .await
     }
@@ -55,6 +59,7 @@ impl Engine {
             false => self.mount(container).await?.mounts,
         };
         mounts.retain(|_| with_mounts);
+        mark_non_recursive(&mut mounts, &record);
         let user = container.file_users.clone();
         blocking(move || {
             if !is_running {
@@ -125,9 +130,10 @@ impl Engine {
         let pause = pause && record.state.status == Status::Running && !record.is_task();
         let is_paused = pause && self.runtime().set_paused(&container.id, true).is_ok();
         let commit = move || {
-            Ok(images.commit(
+            Ok(images.commit_without(
                 Some(images.get(&record.image_id)?.id),
                 upper.exists().then_some(&upper),
+                &[&MOUNT_POINTS[..], &[MARKER]].concat(),
                 config,
             )?)
         };
@@ -166,6 +172,14 @@ pub(crate) async fn unmount(container: &Container) {
         // A mount that is busy stays until the next end or the removal.
         let _ =
             tokio::task::spawn_blocking(move || umount2(&rootfs, MntFlags::UMOUNT_NOFOLLOW)).await;
+    }
+}
+
+fn mark_non_recursive(mounts: &mut [BindMount], record: &Record) {
+    for mount in mounts {
+        if record.config.non_recursive.contains(&mount.target) {
+            mount.options = &["bind"];
+        }
     }
 }
 

@@ -114,14 +114,12 @@ impl Networks {
         endpoints.sort_by_key(|endpoint| Reverse(endpoint.options.gateway_priority));
         for endpoint in endpoints {
             let text = endpoint.network.as_str();
-            let joined = net
-                .links
-                .iter()
-                .find(|link| link.network.name == text || link.network.id.as_str() == text);
+            let joined = net.links.iter().find(|link| link.network.name == text);
             let (network, settings) = match joined {
                 Some(link) => (link.network.clone(), NetworkSettings::default()),
                 None => {
-                    let found = self.find(text).await?;
+                    // A container stores the names of its networks.
+                    let found = self.search(text, false).await?;
                     (found.segment()?, found.settings)
                 }
             };

@@ -79,17 +79,25 @@ impl Networks {
 
     /// Finds a network by id, name or the beginning of its id. A local network hides one of the cluster with its name.
     pub async fn find(&self, name_or_id: &str) -> Result<NetworkInfo> {
-        let text = if name_or_id == "default" {
-            DEFAULT
-        } else {
-            name_or_id
+        self.search(name_or_id, true).await
+    }
+
+    /// Does the same as [`Self::find`]. Without `prefers_id`, a name goes before an id that equals it.
+    pub(super) async fn search(&self, text: &str, prefers_id: bool) -> Result<NetworkInfo> {
+        let text = if text == "default" { DEFAULT } else { text };
+        let best = |networks: &[NetworkInfo]| {
+            let find = |test: &dyn Fn(&NetworkInfo) -> bool| networks.iter().find(|own| test(own));
+            find(&|network| prefers_id && network.id == text)
+                .or_else(|| find(&|network| network.name == text))
+                .or_else(|| {
+                    find(&|network| text.len() >= SHORT_ID_LEN && network.id.starts_with(text))
+                })
+                .cloned()
         };
-        let is_named = |network: &&NetworkInfo| {
-            network.name == text || text.len() >= SHORT_ID_LEN && network.id.starts_with(text)
-        };
-        let local = self.table().list();
-        if let Some(network) = local.iter().find(is_named) {
-            return Ok(network.clone());
+        let mut all = self.table().list();
+        let may_be_of_cluster = prefers_id && text.parse::<api::model::NetworkId>().is_ok();
+        if let Some(network) = best(&all).filter(|_| !may_be_of_cluster) {
+            return Ok(network);
         }
         let (of_cluster, doubt) = match self.0.cluster.list().await {
             Err(status) if status.code() == Code::Unavailable => {
@@ -97,12 +105,12 @@ impl Networks {
             }
             listed => (listed.unwrap_or_default(), String::new()),
         };
-        if let Some(network) = of_cluster.iter().find(is_named) {
-            return Ok(network.clone());
+        all.extend(of_cluster);
+        if let Some(network) = best(&all) {
+            return Ok(network);
         }
-        let mut found = local
+        let mut found = all
             .into_iter()
-            .chain(of_cluster)
             .filter(|network| network.id.starts_with(text));
         match (found.next(), found.next()) {
             (Some(network), None) => Ok(network),

@@ -94,7 +94,7 @@ impl Neighbours<'_> {
                 )))
             });
         };
-        let gateway = settings.gateway6.or_else(|| subnet.hosts().nth(1));
+        let gateway = settings.ipv6_gateway();
         let holder = |addr: Ipv6Addr| {
             let has_it =
                 |link: &ContainerLink| link.options.addr6.is_some_and(|own| own.addr() == addr);

@@ -66,6 +66,13 @@ pub struct NetworkSettings {
     pub aux_addresses: Labels,
 }
 
+impl NetworkSettings {
+    /// Returns the chosen IPv6 gateway, or else the first host address of the IPv6 subnet.
+    pub fn ipv6_gateway(&self) -> Option<Ipv6Addr> {
+        self.gateway6.or_else(|| self.spec.subnet6?.hosts().nth(1))
+    }
+}
+
 /// A network of this node or of the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct NetworkInfo {

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::json::nullable;
 
@@ -13,7 +13,7 @@ pub struct Platform {
     #[serde(default, deserialize_with = "nullable")]
     pub os: String,
     /// Architecture by its name in Go, such as `amd64` or `arm64`.
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(default, deserialize_with = "architecture")]
     pub architecture: String,
     /// Variant of the architecture, such as `v7` for arm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,14 +41,9 @@ impl Platform {
             (Some("linux"), None) => return Self::host(),
             _ => ("linux", text),
         };
-        let architecture = match architecture {
-            "x86_64" | "x86-64" => "amd64",
-            "aarch64" => "arm64",
-            other => other,
-        };
         Self {
-            os: os.to_owned(),
-            architecture: architecture.to_owned(),
+            os: os.to_ascii_lowercase(),
+            architecture: go_name(architecture),
             variant: parts.next().map(String::from),
         }
     }
@@ -68,6 +63,12 @@ impl Platform {
             architecture: architecture.to_owned(),
             variant: None,
         }
+    }
+
+    /// Returns true if an image for `offered` has this system and architecture. An image without them may be for any.
+    pub fn accepts(&self, offered: &Self) -> bool {
+        let is_match = |have: &str, want: &str| have.is_empty() || have.eq_ignore_ascii_case(want);
+        is_match(&offered.os, &self.os) && is_match(&offered.architecture, &self.architecture)
     }
 
     /// Returns how well an image for `offered` suits this platform, or `None` if it doesn't.
@@ -109,4 +110,20 @@ impl Platform {
             None => format!("{}/{}", self.os, self.architecture),
         }
     }
+}
+
+/// Returns Go's name of an architecture that may have the name of `uname` or Debian.
+fn go_name(architecture: &str) -> String {
+    match architecture.to_ascii_lowercase().as_str() {
+        "x86_64" | "x86-64" => "amd64",
+        "aarch64" => "arm64",
+        "i386" => "386",
+        "armhf" => "arm",
+        other => other,
+    }
+    .to_owned()
+}
+
+fn architecture<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    nullable(from).map(|name: String| go_name(&name))
 }

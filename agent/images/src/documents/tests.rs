@@ -154,3 +154,14 @@ fn the_highest_variant_that_runs_is_selected() {
         assert_eq!(found, expected, "{wanted} of {offered}");
     }
 }
+
+#[test]
+fn an_index_may_spell_an_architecture_like_uname() {
+    for (written, wanted) in [("x86_64", "linux/amd64"), ("aarch64", "linux/arm64")] {
+        let entry = serde_json::json!({
+            "digest": Digest::of(b"m"), "size": 1, "platform": { "os": "linux", "architecture": written },
+        });
+        let entry: Descriptor = serde_json::from_value(entry).unwrap();
+        assert!(entry.fit(&Platform::named(wanted)).is_some(), "{written}");
+    }
+}

@@ -34,8 +34,19 @@ impl Store {
         upper: Option<&Path>,
         config: Value,
     ) -> Result<ImageId> {
-        let layer = upper.map(|upper| self.stage_copy(upper)).transpose()?;
-        let id = self.add_image(base, layer, config)?;
+        self.commit_without(base, upper, &[], config)
+    }
+
+    /// Does the same as [`commit`](Self::commit), but leaves out empty files at the absolute paths `placeholders`.
+    pub fn commit_without(
+        &self,
+        base: Option<ImageId>,
+        upper: Option<&Path>,
+        placeholders: &[&str],
+        config: Value,
+    ) -> Result<ImageId> {
+        let layer = upper.map(|upper| self.stage_copy(upper, placeholders));
+        let id = self.add_image(base, layer.transpose()?, config)?;
         if upper.is_some() {
             self.sync()?;
         }
@@ -77,10 +88,10 @@ impl Store {
         Ok(id)
     }
 
-    fn stage_copy(&self, upper: &Path) -> Result<StagedLayer> {
+    fn stage_copy(&self, upper: &Path, placeholders: &[&str]) -> Result<StagedLayer> {
         let (reader, mut writer) = io::pipe().map_err(Error::io("pack", upper))?;
         std::thread::scope(|scope| {
-            let packing = scope.spawn(move || pack(upper, &mut writer, None));
+            let packing = scope.spawn(move || pack(upper, placeholders, &mut writer, None));
             // The archive describes all its folders, so the lower layers aren't needed.
             let staged = self
                 .inner
@@ -103,13 +114,13 @@ impl Store {
         let tree = temp.path().join(TREE);
         match fs::rename(upper, &tree) {
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
-                return self.stage_copy(upper);
+                return self.stage_copy(upper, &[]);
             }
             moved => moved.map_err(Error::io("move", upper))?,
         }
         let mut recipe = RecipeWriter::create(&temp.path().join(RECIPE))?;
         let mut hasher = Hasher::default();
-        let bytes = pack(&tree, &mut hasher, Some(&mut recipe))?;
+        let bytes = pack(&tree, &[], &mut hasher, Some(&mut recipe))?;
         recipe.finish()?;
         Ok(StagedLayer {
             temp,

@@ -135,12 +135,7 @@ impl Store {
 
     /// Gives the image `name` the further name `new`. An image that has that name loses it.
     pub fn tag(&self, name: &str, new: &Reference) -> Result<()> {
-        if new.digest().is_some() {
-            return Err(Error::BadReference {
-                name: new.familiar(),
-                reason: "a new name can't have a digest".to_owned(),
-            });
-        }
+        new.check_new()?;
         let image = self.describe(name)?;
         // Other nodes ask by name, also for an image that was built on one of release 0.1.0.
         self.repack_or_warn(image.id);

@@ -28,15 +28,20 @@ pub(super) fn exec_process(container: &Spec, exec: &ExecSpec) -> Result<Process,
             .build()
             .map_err(|e| e.to_string())?;
         process.set_user(oci_user);
-        if let Some(mut capabilities) = process.capabilities().clone() {
-            // Only root starts with capabilities. Others can gain them through a set-uid program.
-            let own = match user.uid {
-                0 => capabilities.bounding().clone(),
-                _ => Some(Capabilities::new()),
-            };
-            capabilities.set_effective(own.clone()).set_permitted(own);
-            process.set_capabilities(Some(capabilities));
+    }
+    if (exec.user.is_some() || exec.capabilities.is_some())
+        && let Some(mut capabilities) = process.capabilities().clone()
+    {
+        if exec.capabilities.is_some() {
+            capabilities.set_bounding(exec.capabilities.clone());
         }
+        // Only root starts with capabilities. Others can gain them through a set-uid program.
+        let own = match process.user().uid() {
+            0 => capabilities.bounding().clone(),
+            _ => Some(Capabilities::new()),
+        };
+        capabilities.set_effective(own.clone()).set_permitted(own);
+        process.set_capabilities(Some(capabilities));
     }
     Ok(process)
 }

@@ -181,6 +181,13 @@ fn a_subpath_stays_in_its_volume() {
             "{subpath}"
         );
     }
+    // Only an empty folder gets the image's files.
+    fs::create_dir_all(node.dir.path().join("rootfs/srv/sample")).unwrap();
+    fs::create_dir(data.join("empty")).unwrap();
+    for (subpath, is_filled) in [("empty", true), ("sites/a", false), ("sites/a/file", false)] {
+        sub(subpath).unwrap();
+        assert_eq!(data.join(subpath).join("sample").exists(), is_filled);
+    }
     for missing in ["sites/b", "out"] {
         let error = sub(missing).unwrap_err();
         let wanted =

@@ -34,6 +34,7 @@ pub(super) fn parse(
         (builder::Options::default(), Settings::default(), None);
     options.dockerfile = "Dockerfile".into();
     let container = &mut settings.container;
+    container.resources = query::resources(|name| given.get(name).map(String::as_str))?;
     for (key, value) in given {
         let (kind, name) = key.split_once(':').unwrap_or((key, ""));
         let items = || value.split(',').filter(|item| !item.is_empty());
@@ -187,6 +188,19 @@ mod tests {
     }
 
     #[test]
+    fn resource_limits_apply_to_the_steps() {
+        let limits = |key| {
+            parse_one(key, "50000")
+                .unwrap()
+                .settings
+                .container
+                .resources
+        };
+        assert_eq!(limits("memory").memory_bytes_max, Some(50_000));
+        assert_eq!(limits("cpuquota").nano_cpus_max, Some(500_000_000));
+    }
+
+    #[test]
     fn options_that_would_change_the_result_are_refused() {
         for (key, value, expected) in [
             (
@@ -199,6 +213,7 @@ mod tests {
             ("requestid", "frontend.lint", "--check"),
             ("ulimit", "nofile=many", "is invalid"),
             ("add-hosts", "a=b", "is invalid"),
+            ("cpusetmems", "0", "leave it out"),
         ] {
             let message = parse_one(key, value).err().unwrap().message;
             assert!(message.contains(expected), "{message}");

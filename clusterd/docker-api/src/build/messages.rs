@@ -102,8 +102,14 @@ pub(super) struct SolveRequest {
     pub options: BTreeMap<String, String>,
     #[prost(btree_map = "string, message", tag = "10")]
     pub inputs: BTreeMap<String, Definition>,
+    /// Encoded rules for the build's sources.
+    #[prost(bytes = "vec", tag = "12")]
+    pub policy: Vec<u8>,
     #[prost(message, repeated, tag = "13")]
     pub exporters: Vec<Name>,
+    /// Session that decides which sources the build may use.
+    #[prost(string, tag = "15")]
+    pub policy_session: String,
 }
 
 #[derive(Clone, Message)]

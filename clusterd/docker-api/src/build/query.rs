@@ -37,7 +37,7 @@ pub(super) struct Settings {
 }
 
 pub(super) fn options(request: &Request) -> Result<builder::Options> {
-    refuse(request, &["squash", "outputs", "cpusetmems", "securityopt"])?;
+    refuse(request, &["squash", "outputs", "securityopt"])?;
     // Docker 20.10 announces the archive in one request, and sends it in a second one.
     let is_upload = |text: &str| text.starts_with("upload-request");
     if ["remote", "buildid"]
@@ -100,12 +100,9 @@ pub(super) fn settings(request: &Request) -> Result<Settings> {
 }
 
 pub(super) fn tag(name: &str) -> Result<images::Reference> {
-    match name.parse::<images::Reference>()? {
-        tag if tag.digest().is_none() => Ok(tag),
-        _ => Err(ApiError::invalid(format!(
-            "the name {name} has a digest; write NAME:TAG"
-        ))),
-    }
+    let tag: images::Reference = name.parse()?;
+    tag.check_new()?;
+    Ok(tag)
 }
 
 /// Parses `NAME:ADDRESS` or `NAME=ADDRESS`.
@@ -125,14 +122,35 @@ pub(super) fn host(text: &str) -> Result<HostEntry> {
     }
 }
 
-fn container(request: &Request) -> Result<ContainerSpec> {
-    let positive = |name| -> Result<Option<u64>> {
-        Ok(request
-            .number::<i64>(name)?
-            .filter(|value| *value > 0)
-            .map(i64::unsigned_abs))
+/// Reads the limits of the steps. The query and the options of BuildKit's clients have the same names for them.
+pub(super) fn resources<'a>(option: impl Fn(&str) -> Option<&'a str>) -> Result<Resources> {
+    if option("cpusetmems").is_some() {
+        return Err(ApiError::invalid(
+            "clusterd does not support the build option cpusetmems; leave it out",
+        ));
+    }
+    let number = |name| {
+        let parsed = option(name).map(str::parse::<i64>).transpose();
+        parsed.map_err(|_| ApiError::invalid(format!("the build option {name} is not a number")))
     };
+    let positive = |name| number(name).map(above_zero);
     let period = positive("cpuperiod")?.unwrap_or(CPU_PERIOD_DEFAULT_US);
+    Ok(Resources {
+        memory_bytes_max: positive("memory")?,
+        memory_swap_bytes_max: number("memswap")?.filter(|bytes| *bytes != 0),
+        nano_cpus_max: positive("cpuquota")?
+            .map(|quota| quota.saturating_mul(1_000_000_000) / period),
+        cpu_shares: positive("cpushares")?,
+        cpuset: option("cpusetcpus").map(Into::into),
+        ..Resources::default()
+    })
+}
+
+fn above_zero(value: Option<i64>) -> Option<u64> {
+    value.filter(|value| *value > 0).map(i64::unsigned_abs)
+}
+
+fn container(request: &Request) -> Result<ContainerSpec> {
     let limits: Vec<Limit> = json(request, "ulimits")?;
     Ok(ContainerSpec {
         extra_hosts: request
@@ -140,21 +158,13 @@ fn container(request: &Request) -> Result<ContainerSpec> {
             .into_iter()
             .map(host)
             .collect::<Result<_>>()?,
-        shm_size: positive("shmsize")?,
+        shm_size: above_zero(request.number("shmsize")?),
         cgroup_parent: request.param("cgroupparent").map(Into::into),
         ulimits: limits
             .into_iter()
             .map(|Limit { name, soft, hard }| Ulimit { name, soft, hard })
             .collect(),
-        resources: Resources {
-            memory_bytes_max: positive("memory")?,
-            memory_swap_bytes_max: request.number("memswap")?.filter(|bytes| *bytes != 0),
-            nano_cpus_max: positive("cpuquota")?
-                .map(|quota| quota.saturating_mul(1_000_000_000) / period),
-            cpu_shares: positive("cpushares")?,
-            cpuset: request.param("cpusetcpus").map(Into::into),
-            ..Resources::default()
-        },
+        resources: resources(|name| request.param(name))?,
         ..ContainerSpec::default()
     })
 }

@@ -178,6 +178,7 @@ impl Build {
             settings,
             upload,
         } = frontend::parse(&call.options, &call.inputs).map_err(refused)?;
+        check_policy(request, upload.is_some())?;
         let session = api.buildkit.sessions.get(&request.session).await?;
         let tags = tags(request).map_err(refused)?;
         (options.tags, options.project) = (tags.clone(), session.project.clone());
@@ -221,6 +222,16 @@ fn only_dockerfiles() -> Status {
     Status::unknown(
         "clusterd builds only Dockerfiles; for other input, use a builder of `docker buildx create`",
     )
+}
+
+/// Refuses a build whose sources a policy restricts. For a context from standard input, buildx names a session also without one.
+fn check_policy(request: &SolveRequest, is_upload: bool) -> Result<(), Status> {
+    if request.policy.is_empty() && (request.policy_session.is_empty() || is_upload) {
+        return Ok(());
+    }
+    Err(Status::unknown(
+        "clusterd does not apply source policies such as Dockerfile.rego; use a builder of `docker buildx create`, or --policy disabled=true",
+    ))
 }
 
 /// Returns the names of the image. Refuses other outputs than an image on the node.
@@ -309,5 +320,20 @@ fn failure(error: &builder::Error) -> Status {
             })
         }
         _ => Status::unknown(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_build_with_a_source_policy_is_refused() {
+        // The fields 15 and 12 of BuildKit's message.
+        let [session, rules] =
+            [b"\x7a\x01s", b"\x62\x01r"].map(|bytes| SolveRequest::decode(&bytes[..]).unwrap());
+        assert!(check_policy(&session, false).is_err() && check_policy(&rules, true).is_err());
+        assert!(check_policy(&session, true).is_ok());
+        assert!(check_policy(&SolveRequest::default(), false).is_ok());
     }
 }

@@ -1,9 +1,9 @@
 //! Endpoints for additional processes in a container.
 
-use super::attach;
 use super::detach_keys::DetachKeys;
 use super::logs::OutputFormat;
-use crate::protocol::{ApiError, Request, Response, Result, response};
+use super::{attach, settings};
+use crate::protocol::{Request, Response, Result, response};
 use docker_types::container::Created;
 use docker_types::exec::{Create, Details, Process, Start};
 use engine::{Container, Engine, ExecRequest, ExecState};
@@ -20,13 +20,8 @@ pub(super) async fn create(
     mut request: Request,
 ) -> Result<Response> {
     let mut body: Create = request.json().await?;
-    // All processes of a privileged container are privileged.
-    if body.privileged && !container.record().config.spec.privileged {
-        return Err(ApiError::invalid(
-            "clusterd does not support Exec.Privileged; leave it out, or create the container with --privileged",
-        ));
-    }
     DetachKeys::parse(&body.detach_keys)?;
+    settings::check_env(&body.env)?;
     // `-e NAME` of a variable that the client doesn't have.
     body.env.retain(|entry| entry.contains('='));
     let exec = ExecRequest {
@@ -37,6 +32,7 @@ pub(super) async fn create(
             args: body.cmd,
             env: body.env,
             cwd: (!body.working_dir.is_empty()).then(|| body.working_dir.into()),
+            capabilities: body.privileged.then(agent::shared::all_capabilities),
             ..ExecSpec::default()
         },
         user: body.user,
@@ -45,7 +41,7 @@ pub(super) async fn create(
         stderr: body.attach_stderr,
         detach_keys: body.detach_keys,
     };
-    let id = engine.create_exec(container, exec)?;
+    let id = engine.create_exec(container, exec).await?;
     Ok(response::created(&Created { id }))
 }
 
@@ -105,7 +101,8 @@ pub(super) fn inspect(engine: &Engine, id: &str) -> Result<Response> {
             arguments: args.collect(),
             tty: request.spec.terminal.is_some(),
             user: request.user.clone(),
-            privileged: container.record().config.spec.privileged,
+            privileged: request.spec.capabilities.is_some()
+                || container.record().config.spec.privileged,
         },
     }))
 }

@@ -58,12 +58,7 @@ pub(super) async fn upload(
 
 fn describe(file: &FileStat) -> PathStat {
     PathStat {
-        name: if file.name.is_empty() {
-            "/"
-        } else {
-            &file.name
-        }
-        .into(),
+        name: file.name.clone(),
         size: file.meta.len(),
         mode: go_mode(file.meta.mode()),
         mtime: time::format_ms(file.meta.mtime().saturating_mul(1000)),
@@ -104,6 +99,6 @@ pub(super) async fn export(engine: &Engine, container: &Container) -> Result<Res
     let files = engine.files(container, false).await?;
     engine.publish(container, "export", &[]);
     Ok(response::written(response::TAR, move |to| {
-        files.pack("/", to).map_err(io::Error::other)
+        files.export(to).map_err(io::Error::other)
     }))
 }

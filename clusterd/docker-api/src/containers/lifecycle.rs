@@ -30,9 +30,7 @@ pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> 
     }
     if let Some(platform) = request.param("platform")
         && let Ok(image) = api.images.get(&config.spec.image)
-        && platform.split('/').nth(1).is_some_and(|wanted| {
-            wanted != image.config.platform.architecture && wanted != std::env::consts::ARCH
-        })
+        && !images::Platform::named(platform).accepts(&image.config.platform)
     {
         return Err(ApiError::not_found(format!(
             "No such image: {} for the platform {platform}",

@@ -25,15 +25,12 @@ pub(crate) fn requested(request: &Request) -> Result<Option<Reference>> {
     let Some(repo) = request.param("repo") else {
         return Ok(None);
     };
-    if repo.contains('@') || repository(repo) == "sha256" {
-        return Err(ApiError::invalid(format!(
-            "the new name `{repo}` is or has a digest; write NAME[:TAG]"
-        )));
-    }
-    Ok(Some(match request.param("tag") {
+    let name: Reference = match request.param("tag").filter(|_| !repo.contains('@')) {
         Some(tag) => format!("{}:{tag}", repository(repo)).parse()?,
         None => repo.parse()?,
-    }))
+    };
+    name.check_new()?;
+    Ok(Some(name))
 }
 
 /// Returns a name without its tag.

@@ -93,6 +93,7 @@ fn pools(network: &NetworkInfo) -> Vec<IpamConfig> {
     });
     let ipv6 = settings.spec.subnet6.map(|subnet| IpamConfig {
         subnet: Some(subnet.to_string()),
+        gateway: settings.ipv6_gateway().map(|addr| addr.to_string()),
         ..IpamConfig::default()
     });
     ipv4.into_iter().chain(ipv6).collect()

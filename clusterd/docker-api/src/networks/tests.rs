@@ -117,3 +117,10 @@ fn a_bridge_gets_the_settings_of_its_ipv6_pool() {
     );
     assert!(warnings[0].contains("outside over IPv4"), "{warnings:?}");
 }
+
+#[test]
+fn an_ipv6_subnet_shows_its_gateway() {
+    let body =
+        json!({"Name": "web", "EnableIPv6": true, "IPAM": {"Config": [{"Subnet": "fd00::/64"}]}});
+    assert_eq!(created(&body)["IPAM"]["Config"][1]["Gateway"], "fd00::1");
+}

@@ -2,6 +2,7 @@
 
 use super::{Find, given, limits, mounts, or_empty, unsupported};
 use crate::protocol::{ApiError, Result};
+use agent::shared::{MASKED_PATHS, READ_ONLY_PATHS};
 use api::model::{Device, DeviceRequest, HostNamespaces, LogSettings, SecurityOptions, Ulimit};
 use docker_types::host_config::{self, DeviceMapping, HostConfig, LogConfig};
 use engine::Config;
@@ -32,16 +33,21 @@ pub(super) fn apply(host: &HostConfig, config: &mut Config, find: Find<'_>) -> R
     config.terminal_size = TerminalSize { rows, columns };
     config.pid_of = host.pid_mode.strip_prefix("container:").map(str::to_owned);
     config.ipc_of = host.ipc_mode.strip_prefix("container:").map(str::to_owned);
+    config.without_shm = host.ipc_mode == "none";
     let spec = &mut config.spec;
     spec.host_namespaces = HostNamespaces {
         pid: config.pid_of.is_none() && one_of("PidMode", &host.pid_mode, &["host"])? == "host",
         ipc: config.ipc_of.is_none()
-            && one_of("IpcMode", &host.ipc_mode, &["host", "private", "shareable"])? == "host",
+            && one_of(
+                "IpcMode",
+                &host.ipc_mode,
+                &["host", "none", "private", "shareable"],
+            )? == "host",
         uts: one_of("UTSMode", &host.uts_mode, &["host"])? == "host",
         cgroup: one_of("CgroupnsMode", &host.cgroupns_mode, &["host", "private"])? == "host",
     };
     limits::apply(host, &mut spec.resources);
-    spec.mounts = mounts::convert(host, find)?;
+    spec.mounts = mounts::convert(host, find, &mut config.non_recursive)?;
     spec.logging = logging(&host.log_config)?;
     spec.init = host.init == Some(true);
     spec.privileged = host.privileged;
@@ -57,7 +63,7 @@ pub(super) fn apply(host: &HostConfig, config: &mut Config, find: Find<'_>) -> R
     spec.group_add = or_empty(&host.group_add);
     spec.security = security(&or_empty(&host.security_opt))?;
     // An empty list is `--security-opt systempaths=unconfined`.
-    spec.security.unmask_paths |= host.masked_paths.is_some();
+    spec.security.unmask_paths |= host.masked_paths.as_ref().is_some_and(Vec::is_empty);
     for mapping in or_empty(&host.devices) {
         // Clients without support for CDI send the name of such a device as a path.
         match DeviceRequest::named(&mapping.path_on_host) {
@@ -81,12 +87,21 @@ pub(super) fn apply(host: &HostConfig, config: &mut Config, find: Find<'_>) -> R
 }
 
 fn refuse_unsupported(host: &HostConfig) -> Result<()> {
-    for (field, is_empty) in [
-        ("MaskedPaths", or_empty(&host.masked_paths).is_empty()),
-        ("ReadonlyPaths", or_empty(&host.readonly_paths).is_empty()),
+    // Clients send the default lists back from `inspect`.
+    let is_usual = |paths: &Option<Vec<String>>, default: &[&str]| {
+        paths
+            .as_ref()
+            .is_none_or(|paths| paths.is_empty() || paths == default)
+    };
+    for (field, is_supported) in [
+        ("MaskedPaths", is_usual(&host.masked_paths, &MASKED_PATHS)),
+        (
+            "ReadonlyPaths",
+            is_usual(&host.readonly_paths, &READ_ONLY_PATHS),
+        ),
         ("StorageOpt", or_empty(&host.storage_opt).is_empty()),
     ] {
-        if !is_empty {
+        if !is_supported {
             return Err(unsupported(&format!("HostConfig.{field}")));
         }
     }

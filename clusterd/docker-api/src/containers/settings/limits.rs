@@ -93,11 +93,6 @@ pub(crate) struct Update {
 
 impl Update {
     pub fn new(limits: HostConfig) -> Result<Self> {
-        if limits.pids_limit.is_some_and(i64::is_negative) || limits.cpu_quota < 0 {
-            return Err(ApiError::invalid(
-                "clusterd can't remove PidsLimit or CpuQuota from a container; set a high limit",
-            ));
-        }
         Ok(Self {
             restart: restart_policy(&limits.restart_policy)?,
             limits,
@@ -111,6 +106,12 @@ impl Update {
     pub fn apply(self, config: &mut Config) {
         let (mut new, mut request) = (self.limits, read_back::request(config));
         let old = &mut request.host_config;
+        if new.pids_limit.is_some_and(|limit| limit <= 0) {
+            config.spec.resources.pids_max = None;
+        }
+        if new.cpu_quota < 0 {
+            config.spec.resources.nano_cpus_max = None;
+        }
         if new.nano_cpus != 0 {
             (old.cpu_quota, old.cpu_period) = (0, 0);
         } else if new.cpu_quota != 0 || new.cpu_period != 0 {

@@ -60,6 +60,17 @@ pub(super) fn warnings(request: &Create) -> Vec<String> {
     warnings
 }
 
+/// Refuses a variable that no process can have.
+pub(super) fn check_env(env: &[String]) -> Result<()> {
+    let is_invalid =
+        |entry: &&String| entry.is_empty() || entry.starts_with('=') || entry.contains('\0');
+    env.iter().find(is_invalid).map_or(Ok(()), |entry| {
+        Err(ApiError::invalid(format!(
+            "invalid environment variable: {entry:?}; write NAME=VALUE"
+        )))
+    })
+}
+
 pub(crate) fn config(request: &Create, find: Find<'_>) -> Result<Config> {
     let body = request.config.clone();
     if !body.working_dir.is_empty() && !body.working_dir.starts_with('/') {
@@ -90,6 +101,7 @@ pub(crate) fn config(request: &Create, find: Find<'_>) -> Result<Config> {
         healthcheck: body.healthcheck.map(health_check).transpose()?,
         ..ContainerSpec::default()
     };
+    check_env(&spec.env)?;
     let keys = |set: Option<Set>| set.unwrap_or_default().into_keys().collect();
     let mut config = Config {
         spec,

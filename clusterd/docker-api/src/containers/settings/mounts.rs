@@ -1,14 +1,20 @@
 //! `-v`, `--mount`, `--tmpfs` and `--volumes-from`.
 
-use super::{Find, given, or_empty, unsupported};
+use super::{Find, given, or_empty};
 use crate::protocol::{ApiError, Result};
 use crate::volumes::read_driver;
 use api::model::{Mount, MountOptions, MountSource};
 use docker_types::host_config::HostConfig;
 use docker_types::models::{self, MountTypeEnum};
+use std::collections::BTreeSet;
 use std::path::Path;
 
-pub(super) fn convert(host: &HostConfig, find: Find<'_>) -> Result<Vec<Mount>> {
+/// Returns the mounts, and adds the targets of binds without the mounts below them to `non_recursive`.
+pub(super) fn convert(
+    host: &HostConfig,
+    find: Find<'_>,
+    non_recursive: &mut BTreeSet<String>,
+) -> Result<Vec<Mount>> {
     let binds = host.binds.iter().flatten().map(|text| short(text));
     let mut mounts = binds.collect::<Result<Vec<_>>>()?;
     // The driver applies to volumes only, and `Mounts` name their own.
@@ -19,7 +25,7 @@ pub(super) fn convert(host: &HostConfig, find: Find<'_>) -> Result<Vec<Mount>> {
         mount.options.driver = read_driver(&host.volume_driver)?;
     }
     for mount in or_empty(&host.mounts) {
-        mounts.push(long(mount)?);
+        mounts.push(long(mount, non_recursive)?);
     }
     for (target, options) in host.tmpfs.iter().flatten() {
         let options = options.split_terminator(',').map(str::to_owned);
@@ -39,6 +45,7 @@ pub(super) fn convert(host: &HostConfig, find: Find<'_>) -> Result<Vec<Mount>> {
                     .iter()
                     .any(|own| Path::new(&own.target) == Path::new(&mount.target))
             {
+                non_recursive.extend(other.config.non_recursive.get(&mount.target).cloned());
                 mounts.push(Mount {
                     read_only: mount.read_only || mode.split(',').any(|word| word == "ro"),
                     ..mount.clone()
@@ -102,18 +109,14 @@ fn short(text: &str) -> Result<Mount> {
     Ok(mount)
 }
 
-fn long(mount: models::Mount) -> Result<Mount> {
+fn long(mount: models::Mount, non_recursive: &mut BTreeSet<String>) -> Result<Mount> {
     let (source, mut options) = (mount.source.unwrap_or_default(), MountOptions::default());
     let source = match mount.typ.unwrap_or(MountTypeEnum::EMPTY) {
         MountTypeEnum::BIND => {
             let bind = mount.bind_options.unwrap_or_default();
+            // Read-only binds always include the mounts below them, as `ReadOnlyForceRecursive` demands.
             if bind.non_recursive == Some(true) {
-                return Err(unsupported("HostConfig.Mounts.BindOptions.NonRecursive"));
-            }
-            if bind.read_only_force_recursive == Some(true) {
-                return Err(unsupported(
-                    "HostConfig.Mounts.BindOptions.ReadOnlyForceRecursive",
-                ));
+                non_recursive.extend(mount.target.clone());
             }
             options.propagation = bind.propagation.and_then(|mode| given(mode.to_string()));
             options.create_source = bind.create_mountpoint == Some(true);

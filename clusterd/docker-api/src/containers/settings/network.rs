@@ -177,14 +177,19 @@ fn address(text: &str) -> Result<Option<Ipv4Addr>> {
 fn binding(port: &str, host: HostPort) -> Result<PortBinding> {
     let invalid = |text: &str| {
         ApiError::invalid(format!(
-            "invalid port {text:?}; use one number from 1 to 65535"
+            "invalid port {text:?}; use a number from 1 to 65535, or on the node a range such as 8090-8092"
         ))
     };
-    let host_port =
-        given(host.host_port).map_or(Ok(0), |text| text.parse().map_err(|_| invalid(&text)))?;
+    let text = given(host.host_port.as_str()).unwrap_or("0");
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let range = first.parse::<u16>().ok().zip(last.parse().ok());
+    let (first, last) = range
+        .filter(|(first, last)| first <= last)
+        .ok_or_else(|| invalid(text))?;
     Ok(PortBinding {
         host_addr: address(&host.host_ip)?,
-        host_port,
+        host_port: first,
+        host_port_last: (first < last).then_some(last),
         ..PortBinding::of_exposed(port).ok_or_else(|| invalid(port))?
     })
 }

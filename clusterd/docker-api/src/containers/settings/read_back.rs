@@ -1,6 +1,7 @@
 //! Returns a container's settings as `inspect` shows them: as they were written, with the image's settings and later changes.
 
 use super::{NANOS_PER_MS, given, limits, link_text, or_empty};
+use agent::shared::{MASKED_PATHS, READ_ONLY_PATHS};
 use api::model::HealthCheck;
 use docker_types::container::{self, Create, SummaryHostConfig, Words, set_of};
 use docker_types::host_config::{self, HostConfig, LogConfig};
@@ -133,7 +134,14 @@ fn host(config: &Config, name: &str, written: HostConfig) -> HostConfig {
     };
     let is_quota =
         written.nano_cpus == 0 && limits::nano_cpus_of_quota(&written) == limits.nano_cpus_max;
+    let protected = |paths: &[&str], written: &Option<Vec<String>>| match spec.privileged {
+        true => written.clone(),
+        false if spec.security.unmask_paths => Some(Vec::new()),
+        false => Some(paths.iter().map(|path| (*path).to_owned()).collect()),
+    };
     HostConfig {
+        masked_paths: protected(&MASKED_PATHS, &written.masked_paths),
+        readonly_paths: protected(&READ_ONLY_PATHS, &written.readonly_paths),
         network_mode: network_mode(config, &written.network_mode),
         links: given(
             config

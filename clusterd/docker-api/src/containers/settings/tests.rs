@@ -17,7 +17,6 @@ fn shown(config: &Config) -> Value {
 
 #[test]
 fn a_setting_that_changes_isolation_data_or_reachability_is_refused_by_name() {
-    let bind = json!({ "Type": "bind", "Source": "/a", "BindOptions": { "NonRecursive": true } });
     for (host, name) in [
         (
             json!({ "StorageOpt": { "size": "1G" } }),
@@ -40,7 +39,10 @@ fn a_setting_that_changes_isolation_data_or_reachability_is_refused_by_name() {
             json!({ "Mounts": [{ "Type": "image", "Target": "/a" }] }),
             "image",
         ),
-        (json!({ "Mounts": [bind] }), "NonRecursive"),
+        (
+            json!({ "PortBindings": { "80/tcp": [{ "HostPort": "9-8" }] } }),
+            "9-8",
+        ),
         (
             json!({ "PortBindings": { "80/tcp": [{ "HostPort": "70000" }] } }),
             "70000",
@@ -124,6 +126,28 @@ fn an_update_changes_only_its_own_limits() {
         json!([1_000_000_000, [50_000, 0, 9, 20]])
     );
     assert_eq!(update(json!({ "NanoCpus": 7 })), json!([7, [0, 7, 9, 20]]));
+    assert_eq!(
+        update(json!({ "CpuQuota": -1 })),
+        json!([null, [-1, 0, 9, 20]])
+    );
+}
+
+#[test]
+fn a_variable_without_a_name_is_refused() {
+    for entry in ["=foo", "", "A=\0"] {
+        let error = convert(json!({ "Image": "a", "Env": [entry] })).unwrap_err();
+        assert!(error.message.contains("invalid environment variable"));
+    }
+}
+
+#[test]
+fn the_protected_paths_are_shown_and_stay_protected_in_a_successor() {
+    let first = shown(&with_host(json!({})).unwrap());
+    assert_eq!(first["HostConfig"]["MaskedPaths"][0], "/proc/acpi");
+    assert_eq!(first["HostConfig"]["ReadonlyPaths"][0], "/proc/bus");
+    assert!(!convert(first).unwrap().spec.security.unmask_paths);
+    let privileged = shown(&with_host(json!({ "Privileged": true })).unwrap());
+    assert_eq!(privileged["HostConfig"]["MaskedPaths"], Value::Null);
 }
 
 /// Version 0.1 stored the request as the client sent it, and changed only the engine's settings in an update.

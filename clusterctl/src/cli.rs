@@ -18,10 +18,9 @@ use clap::{Parser, Subcommand};
     arg_required_else_help = true,
     after_help = "\
 Examples:
-  clusterctl init --advertise-addr 192.168.205.10
-  clusterctl network create -d overlay demo
-  clusterctl deploy -c flask-redis.yml shop
-  clusterctl service ls
+  clusterctl machine init root@203.0.113.10 root@203.0.113.11 root@203.0.113.12
+  clusterctl deploy -c compose.yml shop
+  clusterctl status
 
 With --stale, `exec` and commands that only read use the local manager's state, or on a worker that of any manager. \
 Other commands ignore the option.

@@ -8,6 +8,7 @@ mod credentials;
 mod engine;
 mod exit;
 mod follow;
+mod help;
 mod host;
 mod names;
 mod output;
@@ -19,10 +20,8 @@ mod stale;
 mod terminal;
 mod time;
 
-use clap::Parser;
-
 fn main() -> std::process::ExitCode {
-    let cli = cli::Cli::parse();
+    let cli = help::parse();
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

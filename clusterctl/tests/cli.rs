@@ -46,12 +46,12 @@ fn an_unknown_command_exits_with_2_and_suggests_a_similar_one() {
     );
 }
 
-/// Returns the names in the "Commands:" section of a help text, without `help`.
+/// Returns the names in the lists of commands of a help text, without `help`.
 fn subcommands(help: &str) -> Vec<&str> {
-    help.lines()
-        .skip_while(|line| !line.starts_with("Commands:"))
-        .skip(1)
-        .take_while(|line| !line.is_empty())
+    help.split("\n\n")
+        .filter_map(|section| section.split_once(":\n"))
+        .filter(|(heading, _)| heading.to_lowercase().ends_with("commands"))
+        .flat_map(|(_, list)| list.lines())
         // Names are indented by two spaces; wrapped descriptions are indented further.
         .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
         .filter(|name| !name.is_empty() && *name != "help")

@@ -1,0 +1,77 @@
+//! The main help text, which lists the commands in groups. clap has headings only for options.
+
+use crate::cli::Cli;
+use clap::{Command, CommandFactory, Parser};
+
+/// The start of each heading, and the names of its commands.
+const GROUPS: [(&str, &str); 9] = [
+    (
+        "Application",
+        "deploy stack service route dns secret config network volume",
+    ),
+    (
+        "Cluster",
+        "machine context cluster node rebalance ca unlock unlock-key",
+    ),
+    ("Monitoring", "status doctor events alert dashboard user"),
+    ("Backup", "repository backup restore"),
+    (
+        "Container",
+        "run ps logs exec attach cp port-forward inspect stats top start stop restart kill rm",
+    ),
+    ("Image", "build image images tag rmi save load"),
+    ("Registry", "login logout pull push"),
+    ("Manual setup", "init join join-token leave"),
+    ("Other", "completions man help"),
+];
+
+/// Parses the command line, or prints help or an error and exits.
+pub fn parse() -> Cli {
+    // Rendering the groups takes time, so a valid command line skips it.
+    Cli::try_parse()
+        .unwrap_or_else(|error| grouped().try_get_matches().err().unwrap_or(error).exit())
+}
+
+/// Returns the definition with the command `help`, which clap adds.
+fn built() -> Command {
+    let mut cli = Cli::command();
+    cli.build();
+    cli
+}
+
+fn grouped() -> Command {
+    let cli = built();
+    let style = cli.get_styles().get_header();
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned();
+    for (heading, names) in GROUPS {
+        let commands = names.split(' ').flat_map(|name| cli.find_subcommand(name));
+        let rows = commands.map(|command| {
+            Command::new(command.get_name().to_owned())
+                .about(command.get_about().cloned().unwrap_or_default())
+        });
+        let list = Command::new("group")
+            .disable_help_subcommand(true)
+            .subcommands(rows)
+            .help_template("{subcommands}")
+            .render_help();
+        template += &format!("{style}{heading} commands:{style:#}\n{}\n", list.ansi());
+    }
+    template += &format!("{style}Options:{style:#}\n{{options}}{{after-help}}");
+    Cli::command().help_template(template)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_visible_command_is_in_exactly_one_group() {
+        let cli = built();
+        let visible = cli.get_subcommands().filter(|it| !it.is_hide_set());
+        let mut visible = Vec::from_iter(visible.map(Command::get_name));
+        let mut listed = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| names.split(' ')));
+        visible.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, visible);
+    }
+}

@@ -18,6 +18,7 @@ mod install;
 mod logins;
 mod offer;
 mod payload;
+mod prepare;
 mod reboot;
 mod replace;
 mod report;
@@ -53,9 +54,10 @@ enum Command {
     Replace(replace::Args),
     Reboot(reboot::Args),
     Upgrade(upgrade::Args),
+    Install(prepare::Args),
 }
 
-/// Runs the command and returns its exit code. `target` returns the cluster, which `init` doesn't need.
+/// Runs the command and returns its exit code. `target` returns the cluster, which `init` and `install` don't need.
 pub async fn run(target: impl Fn() -> Result<Target>, args: Args) -> Result<u8> {
     let signals = Signals::catch()?;
     match args.command {
@@ -65,6 +67,7 @@ pub async fn run(target: impl Fn() -> Result<Target>, args: Args) -> Result<u8> 
         Command::Replace(args) => return signals.cancel(1, replace::run(&target()?, args)).await,
         Command::Reboot(args) => reboot::run(&target()?, args, &signals).await?,
         Command::Upgrade(args) => upgrade::run(&target()?, args, &signals).await?,
+        Command::Install(args) => signals.cancel(1, prepare::run(args)).await?,
     }
     Ok(0)
 }

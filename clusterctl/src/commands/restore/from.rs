@@ -94,7 +94,7 @@ fn summary(done: &RecoverDone) -> Result<String> {
         ));
     }
     lines.push(
-        "To add machines, run `clusterctl join-token worker` or `clusterctl join-token manager`."
+        "To add machines, run `clusterctl machine add`, or `clusterctl join-token` for the way by hand."
             .into(),
     );
     Ok(lines.join("\n"))

@@ -122,7 +122,7 @@ tasks() {
     clusterctl exec pair.2 cat /variables | cmp - variables
     prints '*sleep 1000*' clusterctl top job
     fails 1 'pair.1, pair.2' clusterctl kill pair
-    fails 1 service clusterctl rm -f pair.1
+    fails 1 running clusterctl rm pair.1
 }
 
 on_worker() {

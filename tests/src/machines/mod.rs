@@ -61,6 +61,12 @@ impl Machines {
         self.lab.nodes().map(|node| Machine::new(self, node))
     }
 
+    /// Returns the lab that connects the machines, for servers beside them.
+    #[must_use]
+    pub fn lab(&self) -> &Lab {
+        &self.lab
+    }
+
     /// Returns the user's computer.
     #[must_use]
     pub fn client(&self) -> Client<'_> {

@@ -4,6 +4,17 @@ mod add_and_rm;
 mod harness;
 mod init;
 mod packages;
+mod production;
 mod second_week;
 mod shared;
 mod upgrade;
+
+#[expect(dead_code, reason = "shared with the end-to-end tests")]
+#[path = "../certificates/pebble.rs"]
+mod pebble;
+#[expect(dead_code, reason = "shared with the end-to-end tests")]
+#[path = "../shell.rs"]
+mod shell;
+#[expect(dead_code, reason = "shared with the end-to-end tests")]
+#[path = "../alerts/webhook.rs"]
+mod webhook;

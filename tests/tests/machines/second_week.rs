@@ -238,7 +238,7 @@ fn a_machine_leaves_its_zone_before_it_goes() {
 }
 
 /// Runs `work`, and meanwhile boots each machine that has shut down.
-fn with_firmware<T: Send>(
+pub fn with_firmware<T: Send>(
     machines: &Machines,
     work: impl FnOnce() -> Result<T> + Send,
 ) -> Result<T> {

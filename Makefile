@@ -64,6 +64,8 @@ test-machines: ## Test packages, `clusterd install` and `clusterctl machine` on 
 	@tests/deps test-machines
 	$(CARGO) build --workspace --bins --tests
 	@TARGETS=--tests tests/images/build
+	@tests/backup-tools
+	@tests/acme-tools
 	$(CARGO) test --workspace --test machines -- --test-threads=1 $(FILTER)
 
 test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there (root); DEB=FILE takes one that exists

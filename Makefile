@@ -115,7 +115,7 @@ crashes: ## Many losses of power, kills, damages and failing calls under the sto
 large: ## Let a manager join a state of 500 MB while others write, and say how long a write waited
 	$(CARGO) test --release -p raft-store --lib joins_500_mb -- --ignored --nocapture
 
-bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memory" chooses
+bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memory" chooses, EARLIER=commit adds a release
 	@tests/deps bench
 	@tests/newest-docker
 	@tests/proxy-peers
@@ -123,7 +123,7 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 	@tests/backup-tools
 	@tests/images/build
 	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-tests $(addprefix --bin ,clusterd clusterctl bench lab scale)
-	$(OUT)/$(PROFILE)/bench $(ROWS)
+	$(OUT)/$(PROFILE)/bench $(if $(EARLIER),--earlier $(EARLIER)) $(ROWS)
 
 lint: ## Check formatting, clippy's and the shell scripts' warnings
 	$(CARGO) fmt --all --check

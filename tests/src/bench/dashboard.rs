@@ -184,7 +184,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     ])?;
     let image = crate::paths::image("busybox")?.display().to_string();
     manager.run_ok(["clusterctl", "image", "load", "-i", &image])?;
-    let agents = Agents::start(bin_dir, &lab, NODES)?;
+    let agents = Agents::start(&lab, NODES)?;
     agents.wait("all agents have joined", |open| open == NODES)?;
     let mut command = Command::new(bin_dir.join("clusterctl"));
     command.arg("-H").arg(manager.socket()?).arg("dashboard");

@@ -8,7 +8,7 @@ use serde::Serialize;
 pub struct Figure {
     /// Name of the measurement.
     pub row: String,
-    /// `ours` or `swarm`.
+    /// `ours`, `earlier` or `swarm`.
     pub system: String,
     /// Median of the runs.
     pub value: f64,
@@ -42,6 +42,19 @@ impl Figure {
             runs.max_by(f64::total_cmp)
         };
         worst.filter(|_| self.runs.len() > 1)
+    }
+
+    /// Returns the factor by which this figure is better than `other`. Below 1, it is worse.
+    fn better_than(&self, other: &Self) -> f64 {
+        let (better, worse) = if is_higher_better(self.unit) {
+            (self.value, other.value)
+        } else {
+            (other.value, self.value)
+        };
+        if better == worse {
+            return 1.0;
+        }
+        (better / worse * 100.0).round() / 100.0
     }
 
     /// Prints the figure as a JSON line. Called as soon as a figure is measured, so that an interrupted benchmark
@@ -94,22 +107,12 @@ pub fn ratios(figures: &[Figure]) -> Vec<Ratio> {
         let Some(swarm) = of(&ours.row, "swarm") else {
             continue;
         };
-        let (better, worse) = if is_higher_better(ours.unit) {
-            (ours.value, swarm.value)
-        } else {
-            (swarm.value, ours.value)
-        };
-        let better = if worse > 0.0 {
-            (better / worse * 100.0).round() / 100.0
-        } else {
-            f64::INFINITY
-        };
         ratios.push(Ratio {
             row: ours.row.clone(),
             ours: ours.value,
             swarm: swarm.value,
             unit: ours.unit,
-            better,
+            better: ours.better_than(swarm),
         });
     }
     ratios
@@ -124,29 +127,27 @@ pub fn table(figures: &[Figure]) -> String {
             rows.push(&figure.row);
         }
     }
-    let ratios = ratios(figures);
-    let mut out = format!(
-        "{:<34} {:>12} {:>12} {:>12} {:>8}  better by\n",
-        "", "ours", "at worst", "swarm", ""
-    );
+    let has = |peer: &&str| figures.iter().any(|f| f.system == *peer);
+    let peers: Vec<&str> = ["swarm", "earlier"].into_iter().filter(has).collect();
+    let mut out = format!("{:<34} {:>8} {:>12} {:>12}", "", "", "ours", "at worst");
+    for peer in &peers {
+        out += &format!(" {peer:>12} {:>10}", "better by");
+    }
+    let cell = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |v| v.to_string());
     for row in rows {
         let of = |system: &str| figures.iter().find(|f| f.row == row && f.system == system);
-        let cell =
-            |system: &str| of(system).map_or_else(|| "-".to_owned(), |f| f.value.to_string());
         let unit = figures.iter().find(|f| f.row == row).map_or("", |f| f.unit);
-        let ratio = ratios
-            .iter()
-            .find(|r| r.row == row)
-            .map_or_else(String::new, |r| format!("{}x", r.better));
-        let worst = of("ours").and_then(Figure::worst);
-        out += &format!(
-            "{row:<34} {:>12} {:>12} {:>12} {unit:>8}  {ratio}\n",
-            cell("ours"),
-            worst.map_or_else(|| "-".to_owned(), |worst| worst.to_string()),
-            cell("swarm")
-        );
+        let ours = of("ours");
+        let (value, worst) = (ours.map(|f| f.value), ours.and_then(Figure::worst));
+        let (value, worst) = (cell(value), cell(worst));
+        out += &format!("\n{row:<34} {unit:>8} {value:>12} {worst:>12}");
+        for peer in peers.iter().map(|peer| of(peer)) {
+            let better = ours.zip(peer).map(|(ours, peer)| ours.better_than(peer));
+            let (value, better) = (cell(peer.map(|f| f.value)), cell(better));
+            out += &format!(" {value:>12} {better:>10}");
+        }
     }
-    out
+    out + "\n"
 }
 
 /// Returns the 99th percentile.
@@ -180,6 +181,7 @@ mod tests {
             figure("tcp", "ours", "Gbit/s", 12.0),
             figure("tcp", "swarm", "Gbit/s", 8.0),
             figure("single", "ours", "s", 1.0),
+            figure("deploy", "earlier", "s", 1.5),
         ];
         let better: Vec<(String, f64)> = ratios(&figures)
             .into_iter()
@@ -190,7 +192,12 @@ mod tests {
             [("deploy".to_owned(), 5.0), ("tcp".to_owned(), 1.5)]
         );
         let table = table(&figures);
-        assert!(table.contains("5x") && table.contains("single"), "{table}");
+        let cells = |line| table.lines().nth(line).expect("a line").split_whitespace();
+        assert!(
+            cells(1).eq("deploy s 2 - 10 5 1.5 0.75".split(' ')),
+            "{table}"
+        );
+        assert!(cells(3).eq("single s 1 - - - - -".split(' ')), "{table}");
         let worst = |unit, runs: &[f64]| Figure::of("kills", "ours", unit, runs)?.worst();
         assert_eq!(worst("s", &[0.7, 1.2, 0.8]), Some(1.2));
         assert_eq!(worst("/s", &[700.0, 600.0]), Some(600.0));

@@ -70,11 +70,11 @@ impl Drop for Agents {
 }
 
 impl Agents {
-    pub(super) fn start(bin_dir: &Path, lab: &Lab, count: usize) -> Result<Self> {
+    pub(super) fn start(lab: &Lab, count: usize) -> Result<Self> {
         let token = lab
             .node(1)
             .run_ok(["clusterctl", "join-token", "--quiet", "worker"])?;
-        let mut child = Command::new(bin_dir.join("scale"))
+        let mut child = Command::new(crate::paths::bin_dir()?.join("scale"))
             .args([
                 "agents",
                 "--count",
@@ -134,7 +134,7 @@ pub fn agents(bin_dir: &Path) -> Result<Vec<Figure>> {
         .managers(super::NODES)
         .bin_dir(bin_dir.to_owned())
         .up()?;
-    let agents = Agents::start(bin_dir, &lab, AGENTS)?;
+    let agents = Agents::start(&lab, AGENTS)?;
     agents.wait("all agents have joined", |open| open == AGENTS)?;
     let leader = leader(&lab)?;
     let record = lab.record();

@@ -1,6 +1,9 @@
-//! `make bench`: measures this project and Docker Swarm in one run.
+//! `make bench`: measures this project, Docker Swarm and, if asked, an earlier release in one run.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
@@ -14,6 +17,8 @@ use cluster_tests::{
         swarm::{self, Swarm},
         volumes,
     },
+    lab::Programs,
+    machines::files,
     paths,
 };
 
@@ -24,7 +29,7 @@ use cluster_tests::{
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
     published encrypted port-change routes route-requests sources\n\
     docker images buildx plan-100 volumes backups databases failover history dashboard floor-100.\n\
-A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput"
+A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput\n  bench --earlier c822373f memory"
 )]
 struct Cli {
     /// Rows to measure [default: all]
@@ -35,7 +40,10 @@ struct Cli {
     /// Folder of clusterd, clusterctl and lab [default: that of bench]
     #[arg(long)]
     bin_dir: Option<PathBuf>,
-    /// Number of rounds; each round measures both systems
+    /// Also measure the programs of this commit, which the first run builds
+    #[arg(long, value_name = "COMMIT")]
+    earlier: Option<String>,
+    /// Number of rounds; each round measures all systems
     #[arg(long, default_value_t = 1)]
     rounds: usize,
 }
@@ -64,78 +72,59 @@ fn run(cli: &Cli) -> Result<()> {
             .with_context(|| format!("cannot use --bin-dir {}", dir.display()))?,
         None => paths::bin_dir()?,
     };
-    let mut figures: Vec<Figure> = Vec::new();
-    let mut problems = Vec::new();
+    let earlier = cli.earlier.as_deref().map(files::optimised_release);
+    let earlier = earlier.map(|folder| Programs::of(&folder?)).transpose()?;
+    let mut releases = Vec::new();
+    if cli.system != Some(Which::Swarm) {
+        releases.push(("ours", bin_dir.clone()));
+        releases.extend(earlier.iter().map(|old| ("earlier", old.dir().to_owned())));
+    }
     let both = rows.iter().any(|row| measure::ROWS.contains(row));
     let has_peer = both && cli.system != Some(Which::Ours);
     let peer = has_peer.then(swarm::version).transpose()?;
     if let Some(version) = &peer {
         println!("{}", serde_json::json!({"peer": version}));
     }
-    for _ in 0..cli.rounds.max(1) {
-        for which in [Which::Ours, Which::Swarm] {
-            if !both || cli.system.is_some_and(|only| only != which) {
-                continue;
-            }
-            let mut keep = |figure: Option<Figure>| -> Result<()> {
-                if let Some(figure) = figure {
-                    figure.print()?;
-                    figures.push(figure);
-                }
-                Ok(())
-            };
-            let system: Result<Box<dyn System>> = match which {
-                Which::Ours => Ours::up(bin_dir.clone()).map(|s| Box::new(s) as Box<dyn System>),
-                Which::Swarm => Swarm::up(bin_dir.clone()).map(|s| Box::new(s) as Box<dyn System>),
-            };
-            // If one system fails, continue with the other.
-            let name = if which == Which::Ours {
-                "ours"
-            } else {
-                "swarm"
-            };
-            let done = system.and_then(|system| {
-                measure::measure(system.as_ref(), &rows, &mut keep).with_context(|| {
-                    let tails = system
-                        .lab()
-                        .nodes()
-                        .map(|n| format!("{}: {}", n.name(), n.log_tail(10)));
-                    format!("logs end with:\n{}", tails.collect::<Vec<_>>().join("\n"))
-                })
-            });
-            problems.extend(done.err().map(|e| format!("{name}: {e:#}")));
+    let mut figures: Vec<Figure> = Vec::new();
+    let mut keep = |name: &str, mut figure: Figure| -> Result<()> {
+        if figure.system == "ours" {
+            name.clone_into(&mut figure.system);
         }
-    }
-    if cli.system != Some(Which::Swarm) {
+        figure.print()?;
+        figures.push(figure);
+        Ok(())
+    };
+    // If one system or row fails, the others are still measured.
+    let mut problems = Vec::new();
+    let mut check = |what: &str, done: Result<()>| {
+        problems.extend(done.err().map(|error| format!("{what}: {error:#}")));
+    };
+    for _ in 0..cli.rounds.max(1) {
+        for (name, dir) in releases.iter().filter(|_| both) {
+            let ours = Ours::up(dir.clone());
+            check(
+                name,
+                ours.and_then(|s| shared_rows(&s, &rows, |f| keep(name, f))),
+            );
+        }
+        if has_peer {
+            let swarm = Swarm::up(bin_dir.clone());
+            check(
+                "swarm",
+                swarm.and_then(|s| shared_rows(&s, &rows, |f| keep("swarm", f))),
+            );
+        }
         for row in rows.iter().filter(|row| !measure::ROWS.contains(row)) {
-            let measured = match *row {
-                "scale-tasks" => scale::tasks(&bin_dir),
-                "scale-agents" => scale::agents(&bin_dir),
-                "plan-100" => services::plan(&bin_dir),
-                "health-100" => services::health(&bin_dir),
-                "published" => ports::published(&bin_dir),
-                "encrypted" => ports::encrypted(&bin_dir),
-                "port-change" => changes::measure(&bin_dir),
-                "routes" => routes::measure(&bin_dir),
-                "route-requests" => routes::failed_requests(&bin_dir),
-                "bad-releases" => cluster_tests::bench::releases::bad(&bin_dir),
-                "many-releases" => cluster_tests::bench::releases::many(&bin_dir),
-                "sources" => cluster_tests::bench::sources::measure(&bin_dir),
-                "history" => cluster_tests::bench::history::measure(&bin_dir),
-                "dashboard" => cluster_tests::bench::dashboard::measure(&bin_dir),
-                "floor-100" => floor::measure(),
-                "volumes" => volumes::measure(&bin_dir),
-                row if backups::ROWS.contains(&row) => backups::measure(&bin_dir, row),
-                row if databases::ROWS.contains(&row) => databases::measure(&bin_dir, row),
-                "failover" => failover::measure(&bin_dir),
-                _ => services::requests(&bin_dir),
+            // These run no daemon, so there is nothing of an earlier release to measure.
+            let count = if ["scale-tasks", "floor-100"].contains(row) {
+                1
+            } else {
+                2
             };
-            match measured {
-                Ok(found) => {
-                    found.iter().try_for_each(Figure::print)?;
-                    figures.extend(found);
-                }
-                Err(error) => problems.push(format!("{row}: {error:#}")),
+            for (name, dir) in releases.iter().take(count) {
+                let found = own_row(row, dir);
+                let kept = found.and_then(|all| all.into_iter().try_for_each(|f| keep(name, f)));
+                check(&format!("{row} of {name}"), kept);
             }
         }
     }
@@ -151,6 +140,45 @@ fn run(cli: &Cli) -> Result<()> {
         Ok(())
     } else {
         bail!("{}", problems.join("\n"))
+    }
+}
+
+/// Measures the rows that Swarm has too.
+fn shared_rows(
+    system: &dyn System,
+    rows: &[&str],
+    mut keep: impl FnMut(Figure) -> Result<()>,
+) -> Result<()> {
+    measure::measure(system, rows, |figure| figure.map_or(Ok(()), &mut keep)).with_context(|| {
+        let nodes = system.lab().nodes();
+        let tails = nodes.map(|n| format!("{}: {}", n.name(), n.log_tail(10)));
+        format!("logs end with:\n{}", tails.collect::<Vec<_>>().join("\n"))
+    })
+}
+
+/// Measures a row that only this project has.
+fn own_row(row: &str, bin_dir: &Path) -> Result<Vec<Figure>> {
+    match row {
+        "scale-tasks" => scale::tasks(bin_dir),
+        "scale-agents" => scale::agents(bin_dir),
+        "plan-100" => services::plan(bin_dir),
+        "health-100" => services::health(bin_dir),
+        "published" => ports::published(bin_dir),
+        "encrypted" => ports::encrypted(bin_dir),
+        "port-change" => changes::measure(bin_dir),
+        "routes" => routes::measure(bin_dir),
+        "route-requests" => routes::failed_requests(bin_dir),
+        "bad-releases" => cluster_tests::bench::releases::bad(bin_dir),
+        "many-releases" => cluster_tests::bench::releases::many(bin_dir),
+        "sources" => cluster_tests::bench::sources::measure(bin_dir),
+        "history" => cluster_tests::bench::history::measure(bin_dir),
+        "dashboard" => cluster_tests::bench::dashboard::measure(bin_dir),
+        "floor-100" => floor::measure(),
+        "volumes" => volumes::measure(bin_dir),
+        row if backups::ROWS.contains(&row) => backups::measure(bin_dir, row),
+        row if databases::ROWS.contains(&row) => databases::measure(bin_dir, row),
+        "failover" => failover::measure(bin_dir),
+        _ => services::requests(bin_dir),
     }
 }
 

@@ -40,12 +40,18 @@ pub fn root() -> Result<PathBuf> {
 
 /// Returns a folder with `clusterd`, `clusterctl` and the systemd units of an earlier commit.
 pub fn release(commit: &str) -> Result<PathBuf> {
-    let folder = cache()?.join(commit);
-    build(
-        Command::new(script("build-release"))
-            .arg(commit)
-            .arg(&folder),
-    )?;
+    build_release(commit, cache()?.join(commit), "dev")
+}
+
+/// Does the same as [`release`], with the programs as that commit's `make build` optimises them.
+pub fn optimised_release(commit: &str) -> Result<PathBuf> {
+    let folder = cache()?.join(format!("{commit}-release"));
+    build_release(commit, folder, "release")
+}
+
+fn build_release(commit: &str, folder: PathBuf, profile: &str) -> Result<PathBuf> {
+    let mut command = Command::new(script("build-release"));
+    build(command.arg(commit).arg(&folder).arg(profile))?;
     Ok(folder)
 }
 

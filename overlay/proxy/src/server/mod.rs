@@ -109,7 +109,7 @@ impl Proxy {
                 scheme,
                 tls: (scheme == Scheme::Https).then(|| tls.clone()),
             };
-            tasks.spawn(acceptor.run(TcpListener::from_std(socket)?));
+            acceptor.spawn(TcpListener::from_std(socket)?, &mut tasks);
         }
         let serving = async {
             shutdown.await;
@@ -174,6 +174,11 @@ struct Acceptor {
 }
 
 impl Acceptor {
+    /// Neither generic nor async, so that the code of requests is compiled in this crate, which is optimised for speed.
+    fn spawn(self, listener: TcpListener, tasks: &mut JoinSet<()>) {
+        tasks.spawn(self.run(listener));
+    }
+
     /// All branches of the `select!` are cancel-safe.
     async fn run(self, listener: TcpListener) {
         let mut connections = JoinSet::new();

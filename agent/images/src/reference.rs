@@ -2,7 +2,10 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::LazyLock;
 
+use oci_spec::distribution::{self, ParseError};
+use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
@@ -11,7 +14,7 @@ use crate::error::Error;
 /// Full image name: registry and repository, with a tag, a digest or both.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct Reference(oci_spec::distribution::Reference);
+pub struct Reference(distribution::Reference);
 
 impl Reference {
     /// Returns the registry's host, with the port if there is one: `docker.io`, `localhost:5000`.
@@ -60,7 +63,7 @@ impl Reference {
     /// Returns the name without its digest, or `None` if it has no tag.
     pub(crate) fn without_digest(&self) -> Option<Self> {
         let tag = self.0.tag()?;
-        Some(Self(oci_spec::distribution::Reference::with_tag(
+        Some(Self(distribution::Reference::with_tag(
             self.0.registry().to_owned(),
             self.0.repository().to_owned(),
             tag.to_owned(),
@@ -82,14 +85,11 @@ impl FromStr for Reference {
             name: text.chars().take(300).collect(),
             reason,
         };
-        let reference: oci_spec::distribution::Reference =
-            text.parse()
-                .map_err(|error: oci_spec::distribution::ParseError| {
-                    match text.chars().any(char::is_uppercase) {
-                        true => bad(format!("{error} (names are lower case)")),
-                        false => bad(error.to_string()),
-                    }
-                })?;
+        let reference =
+            parse(text).map_err(|error| match text.chars().any(char::is_uppercase) {
+                true => bad(format!("{error} (names are lower case)")),
+                false => bad(error.to_string()),
+            })?;
         if let Some(digest) = reference.digest() {
             digest
                 .parse::<Digest>()
@@ -97,6 +97,49 @@ impl FromStr for Reference {
         }
         Ok(Self(reference))
     }
+}
+
+/// Reads the same names as oci-spec, whose expression takes megabytes because it counts the characters of the tag. Doesn't
+/// check the digest.
+fn parse(text: &str) -> Result<distribution::Reference, ParseError> {
+    const TAG_CHARS_MAX: usize = 128;
+    const REPOSITORY_BYTES_MAX: usize = 255;
+    static GRAMMAR: LazyLock<Regex> = LazyLock::new(|| {
+        let label = "[[:alnum:]]+(?:-+[[:alnum:]]+)*";
+        let part = "[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*";
+        let name = format!(r"(?:{label}(?:\.{label})*(?::[0-9]+)?/)?{part}(?:/{part})*");
+        let digest = "[[:alnum:]]+:[[:xdigit:]]{32,}";
+        Regex::new(&format!(r"^({name})(?::(\w[\w.-]*))?(?:@({digest}))?$")).expect("it is valid")
+    });
+    let found = GRAMMAR.captures(text).ok_or(match text {
+        "" => ParseError::NameEmpty,
+        _ => ParseError::ReferenceInvalidFormat,
+    })?;
+    let (registry, path) = match found[1].split_once('/') {
+        Some(("index.docker.io", path)) => ("docker.io", path),
+        Some((host, path)) if host.contains(['.', ':']) || host == "localhost" => (host, path),
+        _ => ("docker.io", &found[1]),
+    };
+    let path = match registry == "docker.io" && !path.contains('/') {
+        true => format!("library/{path}"),
+        false => path.to_owned(),
+    };
+    let registry = registry.to_owned();
+    Ok(
+        match [2, 3].map(|group| found.get(group).map(|it| it.as_str().to_owned())) {
+            [Some(tag), _] if tag.chars().count() > TAG_CHARS_MAX => {
+                return Err(ParseError::ReferenceInvalidFormat);
+            }
+            _ if path.len() > REPOSITORY_BYTES_MAX => return Err(ParseError::NameTooLong),
+            [Some(tag), Some(digest)] => {
+                distribution::Reference::with_tag_and_digest(registry, path, tag, digest)
+            }
+            [None, Some(digest)] => distribution::Reference::with_digest(registry, path, digest),
+            [tag, None] => {
+                distribution::Reference::with_tag(registry, path, tag.unwrap_or("latest".into()))
+            }
+        },
+    )
 }
 
 impl TryFrom<String> for Reference {
@@ -162,6 +205,18 @@ mod tests {
             assert_eq!(reference.to_string(), whole);
             assert_eq!(reference.familiar(), familiar);
             assert_eq!(reference, reference.to_string().parse().unwrap());
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(proptest::test_runner::Config::with_cases(2000))]
+
+        /// Earlier releases have stored the names that oci-spec accepts.
+        #[test]
+        fn names_are_read_as_by_oci_spec(
+            text in r"((index\.)?docker\.io/|localhost/|[aB.-]{1,3}(:5)?/)?(a([._/-]{0,2}[a1]){0,2}|a{246,257})(:([aBé_./-]{0,3}|é{127,129}))?(@sha256:[a1]{64})?"
+        ) {
+            assert_eq!(parse(&text), text.parse());
         }
     }
 

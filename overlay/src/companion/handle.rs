@@ -271,7 +271,13 @@ impl Supervisor {
         let failed = || Error::io("sending its table");
         if entries.is_empty() {
             if let Some(mut link) = self.link.take() {
+                let was_used = !link.sent.is_empty();
                 let closed = link.sync(entries).await;
+                // It stays until the next heartbeat, so that short containers in a row don't each start one.
+                if was_used && closed.is_ok() {
+                    self.link = Some(link);
+                    return Ok(());
+                }
                 dismiss::<S>(&self.run_dir);
                 link.retire().await;
                 closed.map_err(failed())?;

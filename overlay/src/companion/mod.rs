@@ -7,7 +7,7 @@
 //! | event | effect |
 //! | --- | --- |
 //! | first entry | the daemon starts the companion |
-//! | last entry removed | the companion ends |
+//! | last entry removed | the companion ends at the next heartbeat |
 //! | the daemon ends or hangs | the service takes over the entries that the daemon has served itself |
 //! | a daemon starts | it gets all entries back; if it is another build, it starts its own companion and retires the old one |
 //! | the companion ends or hangs | the daemon starts another |

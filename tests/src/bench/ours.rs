@@ -137,7 +137,11 @@ impl System for Ours {
     }
 
     fn containers(&self) -> Result<usize> {
-        Ok(self.shims()?.len())
+        let is_shim = |pid: &i32| {
+            std::fs::read_to_string(format!("/proc/{pid}/comm"))
+                .is_ok_and(|name| name.trim() != "clusterd-net")
+        };
+        Ok(self.shims()?.into_iter().filter(is_shim).count())
     }
 
     fn daemons_mib(&self) -> Result<Vec<f64>> {

@@ -147,7 +147,10 @@ fn promoted(volumes: &Volumes<'_>, volume: &ClusterVolume, now: Timestamp) -> Op
         volume.copy_on(last.to)?.hostname,
         promotion.instant()
     );
-    let cure = "if you need them, export the copy that the former node sets aside when it is back";
+    let cure = match volumes.state.nodes().contains_key(&last.from) {
+        true => "if you need them, export the copy that the former node sets aside when it is back",
+        false => "if you need them, get them from the disk of the former node, which was removed",
+    };
     let object = volumes.subject(&volume.name);
     Some(Finding {
         peers: vec![promotion.from.clone()],

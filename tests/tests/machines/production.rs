@@ -164,6 +164,10 @@ fn scenario(machines: &Machines) -> Result<()> {
     })?;
     reader.own.push(("web1".into(), lost));
     reader.follow("Lose a machine")?;
+    contains(
+        &client.ok("clusterctl doctor || true")?,
+        &["which was removed"],
+    )?;
     left.push(4);
     point_to(&[4])?;
     reader.sees_site()?;
@@ -184,6 +188,8 @@ fn scenario(machines: &Machines) -> Result<()> {
     point_to(&[5, 6, 7])?;
     reader.sees_site()?;
     same(nodes(client, "/cert/role")?, "manager manager manager")?;
+    let first = format!("root@{}", machines.machine(5).address());
+    contains(&nodes(client, "/spec/labels/clusterd.ssh")?, &[&first])?;
     contains(&client.ok("clusterctl alert ls")?, &["chat", "ping"])?;
     ensure!(ca.orders()? == 1, "the certificate was ordered again");
     ensure!(reader.blocks.next().is_none(), "a block was not run");

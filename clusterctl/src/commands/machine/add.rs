@@ -5,7 +5,7 @@ use super::grow::{self, Growth};
 use super::payload::PackagesArg;
 use super::report::Report;
 use super::roles::Wanted;
-use super::{board, cluster, facts, parse_host};
+use super::{board, cluster, facts, logins, parse_host};
 use crate::client::Client;
 use crate::contexts::Target;
 use crate::output::{self, FormatArg};
@@ -69,6 +69,7 @@ pub async fn run(target: &Target, args: Args) -> Result<()> {
     growth
         .install(&offer, Some(cluster), &cluster::nodes(&manager).await?)
         .await?;
+    logins::store_own(&manager).await?;
     let nodes = growth.join(&manager, cluster).await?;
     target.learn(&manager).await;
     drop(machines);

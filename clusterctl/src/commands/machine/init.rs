@@ -136,15 +136,20 @@ pub async fn run(args: Args) -> Result<u8> {
             "\nThe context {context} leads to this cluster, and is the current one.\n\n{findings}"
         ))?;
     }
-    if std::env::var_os("CLUSTERCTL_HOST").is_some() {
-        output::note("CLUSTERCTL_HOST overrides the context; unset it");
-    }
+    note_overridden_context();
     if !is_healthy {
         output::note(
             "the cluster is set up, but has a fault; correct it, then run `clusterctl doctor`",
         );
     }
     Ok(u8::from(!is_healthy))
+}
+
+/// Warns if later commands won't use the current context.
+pub fn note_overridden_context() {
+    if std::env::var_os("CLUSTERCTL_HOST").is_some() {
+        output::note("CLUSTERCTL_HOST overrides the context; unset it");
+    }
 }
 
 /// Checks that the first machine's cluster is the one that this command creates, and returns its nodes.

@@ -36,6 +36,19 @@ pub fn stored(row: &NodeRow) -> Option<Destination> {
     Destination::parse(row.node.spec.labels.get(LABEL)?)
 }
 
+/// Stores the destination by which a client reaches its node, if the node has none, as after a restore.
+pub async fn store_own(client: &Client) -> Result<()> {
+    let Ok(Host::Ssh(destination)) = Host::parse(&client.host) else {
+        return Ok(());
+    };
+    let id = api::convert::node_id(&facts::daemon_info(client).await?.node_id)?;
+    let own = cluster::find(client, &id.to_string()).await?;
+    if !own.node.spec.labels.contains_key(LABEL) {
+        cluster::set_label(client, own.node.id, LABEL, Some(destination.to_string())).await?;
+    }
+    Ok(())
+}
+
 /// Returns the host of each manager by its node's id, for a user who reaches the node `own` at `host`.
 pub fn hosts_of_managers(own: NodeId, host: &str, nodes: &[NodeRow]) -> BTreeMap<String, String> {
     let Ok(Host::Ssh(destination)) = Host::parse(host) else {

@@ -1,9 +1,10 @@
 //! `clusterctl machine install`
 
 use super::grow::{self, Growth};
-use super::parse_host;
 use super::payload::PackagesArg;
 use super::roles::Wanted;
+use super::{init, parse_host};
+use crate::contexts::Contexts;
 use crate::output;
 use crate::ssh::Destination;
 use anyhow::Result;
@@ -11,7 +12,8 @@ use anyhow::Result;
 /// Install clusterd on machines without making them nodes, as `clusterctl restore` needs
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-`machine init` and `machine add` include this step. Machines that belong to a cluster are refused.
+Saves a context for the first machine and makes it the current one, so that `clusterctl restore` can follow. \
+`machine init` and `machine add` install clusterd themselves. Machines that belong to a cluster are refused.
 
 Examples:
   clusterctl machine install root@203.0.113.20")]
@@ -33,6 +35,9 @@ pub async fn run(args: Args) -> Result<()> {
             node.facts.name
         )
     }))?;
+    let before = Contexts::load()?;
+    // A new name: an existing context of this address may still lead to the other managers of its cluster.
+    let context = before.name_for(None, &machines[0].facts.hostname, &[])?;
     let growth = Growth {
         machines: &machines,
         addresses: vec![None; machines.len()],
@@ -41,8 +46,16 @@ pub async fn run(args: Args) -> Result<()> {
     };
     growth.install(&offer, None, &[]).await?;
     drop(machines);
+    Contexts::change(|contexts| {
+        contexts.set(&context, &args.hosts[0].url(), Vec::new());
+        contexts.select(&context)
+    })?;
+    init::note_overridden_context();
     output::line(format!(
-        "clusterd runs on {}, without a cluster.",
-        output::join(&args.hosts)
+        "clusterd runs on {}, without a cluster.\nThe context {context} leads to {}, and is the current one. \
+         To return to the previous one, run `clusterctl context use {}`.",
+        output::join(&args.hosts),
+        args.hosts[0],
+        before.current()
     ))
 }

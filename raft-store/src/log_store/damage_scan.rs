@@ -144,10 +144,12 @@ fn message(bytes: &[u8], segment_number: u64) -> Option<(usize, u8)> {
 
 /// Returns the position in a segment of the first thing that is neither a message nor the unwritten rest.
 fn first_unreadable(segment: &[u8]) -> Option<usize> {
+    // Comparing blocks is much faster than testing each byte.
+    static ZEROS: [u8; 4096] = [0; 4096];
     let blank = |from: usize| {
         segment
             .get(from..)
-            .is_none_or(|rest| rest.iter().all(|b| *b == 0))
+            .is_none_or(|rest| rest.chunks(ZEROS.len()).all(|part| ZEROS.starts_with(part)))
     };
     if blank(0) {
         return None;

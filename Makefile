@@ -57,7 +57,7 @@ test-long: ## Run the lab tests that take minutes each: faults during moves, ear
 	@TARGETS=--tests tests/images/build
 	@tests/backup-tools
 	@tests/acme-tools
-	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 long::$(FILTER)
+	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 --skip ::record_ --skip ::vm:: --skip container_driver $(FILTER)
 
 test-vm: ## Run the tests of containers, limits and networks in a guest with Debian's kernel (root); FILTER=regex chooses
 	@tests/deps test-vm

@@ -142,6 +142,7 @@ fn deploy_all(lab: &Lab) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long: make test-long"]
 fn published_files_deploy_unchanged_on_one_node() {
     let lab = Lab::builder().nodes(1).up().expect("a lab");
     lab.passes(deploy_all(&lab));

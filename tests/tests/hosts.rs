@@ -112,6 +112,7 @@ fn private_network(lab: &Lab) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long: make test-long"]
 fn a_cluster_stays_in_its_private_network_and_uses_the_smallest_mtu() {
     let options = Lab::builder().init(false).second_interface();
     let lab = options.mtu(2, 1_280).up().expect("a lab");

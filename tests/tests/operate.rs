@@ -6,6 +6,7 @@ use cluster_tests::{operate, paths};
 const STEPS: &str = "release crashing, shutdown db-node, put-back ledger, thin ledger";
 
 #[test]
+#[ignore = "long: make test-long"]
 fn the_operator_finds_no_fault() {
     let steps = STEPS.split(',').map(|step| step.parse().unwrap());
     let (steps, programs) = (steps.collect::<Vec<_>>(), paths::bin_dir().unwrap());

@@ -79,6 +79,7 @@ fn add_zone(server: Ipv4Addr, options: &str) -> String {
 }
 
 #[test]
+#[ignore = "long: make test-long"]
 fn a_wildcard_gets_its_certificate_and_its_records_follow_the_nodes() {
     with_bind(3, false, |lab, pebble| {
         let (manager, host) = (Shell(lab.node(1)), Shell(lab.neighbour()?));

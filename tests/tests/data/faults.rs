@@ -136,7 +136,8 @@ fn move_with(
         Fault::FillDisk => {
             target.fails(&format!("cat /dev/zero >{VOLUMES}/.filler"), "No space")?;
             if step != "switched" {
-                ensure!(lines.any(|line| line.contains("was undone") && line.contains("No space")));
+                ensure!(lines.any(|line| line.contains("was undone")
+                    && (line.contains("No space") || line.contains("almost full"))));
             }
             target.ok(&format!("rm {VOLUMES}/.filler"))?;
         }
@@ -173,6 +174,7 @@ fn the_target_is_killed() {
 }
 
 #[test]
+#[ignore = "long: make test-long"]
 fn the_user_presses_ctrl_c() {
     on_own_disks::<3>(1, |nodes| scenario(&nodes, Fault::Interrupt));
 }

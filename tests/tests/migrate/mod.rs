@@ -7,6 +7,7 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_secs(280);
 
 #[test]
+#[ignore = "long: make test-long"]
 fn a_compose_project_and_a_swarm_stack_move_with_their_data_and_back() -> Result<()> {
     let lab = Lab::builder().nodes(1).init(false);
     let lab = lab.clusterd_arg("--listen-addr=0.0.0.0:2378").up()?;

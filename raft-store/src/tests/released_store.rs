@@ -92,6 +92,9 @@ fn to_json(tables: &Tables) -> Value {
         "tasks": tables.tasks,
         "templates": tables.templates,
         "payloads": payloads.collect::<Vec<_>>(),
+        "volumes": tables.volumes,
+        "repositories": Vec::from_iter(tables.repositories.iter().map(|it| (&it.name, &it.meta))),
+        "records": Vec::from_iter(tables.records.iter().map(|it| (it.body.kind().as_str(), &it.name, &it.meta))),
     })
 }
 

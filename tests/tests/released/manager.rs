@@ -48,7 +48,14 @@ services:
     command: 'true'
     volumes: ['schema:/schema']
     deploy: {mode: replicated-job}
-volumes: {schema: {}}
+  site:
+    image: busybox:1
+    command: httpd -f -h /pages
+    volumes: ['pages:/pages']
+    x-routes: ['https://site.test -> 80']
+volumes:
+  schema: {}
+  pages: {x-backup: {to: spare, schedule: '0 3 * * *'}, x-standby: {every: 1m}}
 ";
 
 #[test]
@@ -70,6 +77,9 @@ fn record_release() -> Result<()> {
     let script = "cd /srv
         clusterctl deploy -c shop.yml shop
         CLUSTERCTL_PASSPHRASE='fixture of a backup' clusterctl backup shop.backup
+        CLUSTERCTL_PASSPHRASE='fixture of a repository' clusterctl repository create spare /srv/backups
+        echo 'fixture of a user' | clusterctl user add wall --role viewer --password-stdin
+        clusterctl alert add --name chat http://127.0.0.1:9/chat
         clusterctl deploy --wait-jobs -c tools.yml tools
         clusterctl service update --env-add B=2 tools_monitor
         clusterctl network create -d overlay --attachable back

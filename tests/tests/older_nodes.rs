@@ -16,6 +16,7 @@ const GELF: &str = "services:
 const WITH_DATA: &str = "services:
   db:
     <<: *idle
+    command: [httpd, -f, -h, /data]
     volumes: ['db:/data']
     x-routes: ['http://db.test -> 80']
     deploy: {placement: {constraints: [node.hostname!=node1]}}

@@ -16,13 +16,25 @@ fn next_order_at(manager: Shell<'_>) -> Result<jiff::Timestamp> {
 #[test]
 #[ignore = "long: make test-long"]
 fn a_renewal_follows_the_advice_of_the_ca_and_fails_no_request() {
-    // By its lifetime, the renewal would be due after 2 minutes.
     with_ca(2, 1, 240, |lab, pebble| {
         let manager = Shell(lab.node(1));
         pebble.point_to_nodes(SHOP)?;
         pebble.turn_on(manager)?;
         deploy(manager, &[SHOP])?;
         let clients = clients(lab, &pebble.root()?)?;
+        let issued_at = || -> Result<jiff::Timestamp> {
+            let row = row(manager, SHOP)?;
+            let end: jiff::Timestamp = row["not_after"].as_str().context("no end")?.parse()?;
+            Ok(end - Duration::from_secs(240))
+        };
+        // The CA's first advice gives each certificate a random time of renewal. New advice is read after a minute, so it
+        // only affects a certificate whose time is later. In its first seconds, a certificate may have no advice yet.
+        wait_for("a certificate has a late renewal", 10 * LIMIT, || {
+            let (planned, issued_at) = (next_order_at(manager)?, issued_at()?);
+            Ok(jiff::Timestamp::now() > issued_at + Duration::from_secs(5)
+                && planned > issued_at + Duration::from_secs(80))
+        })?;
+        let orders = pebble.orders()?;
         let mut first = Vec::new();
         for client in &clients {
             first = client.wait_for(SHOP_URL, 200)?.certificate;
@@ -42,19 +54,15 @@ fn a_renewal_follows_the_advice_of_the_ca_and_fails_no_request() {
                 Ok(client.get(SHOP_URL)?.certificate != first)
             })?;
         }
-        let not_after: jiff::Timestamp = row(manager, SHOP)?["not_after"]
-            .as_str()
-            .context("no end")?
-            .parse()?;
-        let issued_at = not_after - Duration::from_secs(240);
+        let issued_at = issued_at()?;
         ensure!(
             issued_at + Duration::from_secs(5) < planned,
             "issued at {issued_at}, planned for {planned}"
         );
         load.advance(20)?;
         load.stop().check()?;
-        assert_eq!(pebble.orders()?, 2);
-        assert_eq!(pebble.count("is a replacement of")?, 1);
+        assert_eq!(pebble.orders()?, orders + 1);
+        assert_eq!(pebble.count("is a replacement of")?, orders);
         Ok(())
     });
 }

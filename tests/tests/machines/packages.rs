@@ -46,7 +46,7 @@ fn checkout(path: &str) -> PathBuf {
 }
 
 /// Packs the built programs into a new folder.
-fn pack(formats: &[&str], variables: &[(&str, &str)]) -> Result<(TempDir, Output)> {
+pub fn pack(formats: &[&str], variables: &[(&str, &str)]) -> Result<(TempDir, Output)> {
     let out = tempfile::tempdir_in("/var/tmp")?;
     let mut command = Command::new(checkout("clusterd/packaging/build"));
     command

@@ -1,5 +1,6 @@
 //! `clusterctl machine upgrade`
 
+use crate::packages::pack;
 use crate::shared::{
     LIMIT, column, contains, fails, interrupt, load_image, nodes, same, wait_clean, write,
 };
@@ -210,14 +211,14 @@ fn machines_with_the_package_are_upgraded_with_a_package() {
     let machines = Machines::up(2).expect("machines");
     let scenario = || -> Result<()> {
         let client = machines.client();
-        let (build, binaries) = (
-            concat!(env!("CARGO_MANIFEST_DIR"), "/../clusterd/packaging/build"),
-            files::binaries()?,
-        );
-        let pack = format!("FAST=1 GLIBC_MAX=9 '{build}' '{}'", binaries.display());
-        client.ok(&format!(
-            "{pack} now deb tar; VERSION=99.0.0 {pack} next deb"
-        ))?;
+        for (name, formats, version) in [
+            ("now", &["deb", "tar"][..], RELEASE),
+            ("next", &["deb"], "99.0.0"),
+        ] {
+            let (folder, output) = pack(formats, &[("VERSION", version)])?;
+            output.checked()?;
+            client.ok(&format!("cp -r '{}' {name}", folder.path().display()))?;
+        }
         // Without apt-get, a machine gets the archive.
         machines.machine(2).ok("mv /usr/bin/apt-get /root")?;
         client.ok("clusterctl machine init --packages now node1 admin@node2")?;

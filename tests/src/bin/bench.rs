@@ -27,7 +27,7 @@ use cluster_tests::{
 #[command(
     after_help = "Rows: deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
-    published encrypted port-change routes route-requests sources\n\
+    published encrypted port-change routes route-requests bad-releases many-releases sources\n\
     docker images buildx plan-100 volumes backups databases failover history dashboard floor-100.\n\
 A prefix selects all rows that start with it.\n\nExamples:\n  bench\n  bench deploy remove\n  bench --system ours throughput\n  bench --earlier c822373f memory"
 )]

@@ -30,6 +30,7 @@ pub fn stacks(control: &Control, mut reply: ListStacksReply) -> ListStacksReply 
         for options in policies.filter_map(|policy| policy.backup.as_mut()?.options.as_mut()) {
             hide_words(&mut options.before, 0);
             hide_words(&mut options.after, 0);
+            hide_words(&mut options.dump, 0);
         }
     }
     reply

@@ -6,15 +6,18 @@ use crate::node_context::NodeContext;
 use crate::volumes::instant::{Hook, Source};
 use api::proto::{DataChunk, ReadDumpRequest};
 use bytes::BytesMut;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use repository::{Backup, ReadFile, Saved, Stream};
 use rpc::chunks::Chunks;
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::path::PathBuf;
+use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -23,6 +26,12 @@ const CHUNK_BYTES: usize = 64 << 10;
 fn path_of(pipe: &impl AsRawFd) -> io::Result<PathBuf> {
     let own = fs::canonicalize("/proc/self")?;
     Ok(own.join(format!("fd/{}", pipe.as_raw_fd())))
+}
+
+/// Returns true while a process has a pipe open for writing.
+fn has_writer(pipe: &impl AsFd) -> io::Result<bool> {
+    let mut polled = [PollFd::new(pipe.as_fd(), PollFlags::empty())];
+    Ok(poll(&mut polled, PollTimeout::ZERO)? == 0)
 }
 
 /// Runs a command, and saves its output as the dump of `name`. Saves nothing unless the command succeeds.
@@ -53,9 +62,21 @@ pub(super) async fn save(
         path: snapshots::dump_path(name),
     });
     let produce = async {
+        let end = Instant::now() + command.timeout;
         command.finish(session).await.map_err(failed)?;
         File::create(complete)?;
         drop(open_end);
+        // A process that the command has left behind may still add to the dump.
+        while has_writer(&output)? {
+            if Instant::now() > end + Duration::from_secs(1) {
+                return Err(Status::failed_precondition(format!(
+                    "the dump's command has ended, but a process that it has started still has its output open after {:?}; \
+                     give that process `>/dev/null`",
+                    command.timeout
+                )));
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
         Ok(())
     };
     let (saved, ()) = tokio::try_join!(link.run(backup, reporter), produce)?;

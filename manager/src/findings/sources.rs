@@ -1,7 +1,8 @@
 //! Findings about the sources of stacks. Pure.
 
 use api::model::{
-    Finding, FindingKind, RunResult, Severity, SourceRun, StackSource, Subject, SubjectKind,
+    Finding, FindingKind, ReleaseResult, RunResult, Severity, SourceRun, StackSource, Subject,
+    SubjectKind,
 };
 use api::state::State;
 use api::text::printable_within;
@@ -13,6 +14,18 @@ pub(crate) fn failed_run(source: &StackSource) -> Option<&SourceRun> {
         .iter()
         .find(|run| run.result != RunResult::Running);
     last.filter(|run| run.result == RunResult::Failed)
+}
+
+/// Returns the number of the newest release if it has ended the effects of a failed run: a user has made it since, or the run's
+/// own has recovered.
+fn later_release(state: &State, stack: &str, run: &SourceRun) -> Option<u32> {
+    let newest = state
+        .releases(stack)
+        .next()
+        .filter(|it| it.meta.created_at >= run.at)?
+        .content;
+    (newest.commit != run.commit || newest.result == ReleaseResult::Succeeded)
+        .then_some(newest.number)
 }
 
 /// Returns at most one finding for each source.
@@ -29,6 +42,11 @@ pub(crate) fn findings(state: &State) -> impl Iterator<Item = Finding> {
             }
             true => {
                 let run = failed_run(source)?;
+                if let Some(release) = later_release(state, stack, run) {
+                    let cause = format!("commit {} of stack {stack} has failed, and the stack has release {release} now", run.title());
+                    let object = Subject::named(SubjectKind::Stack, stack, Some(stack));
+                    return Some(object.finding(Severity::Note, FindingKind::Source, cause, "the next commit replaces that release"));
+                }
                 (
                     format!("commit {} of stack {stack} has failed: {}", run.title(), printable_within(&run.reason, 300)),
                     format!("push a commit that works; `clusterctl stack source {stack} --output {}` shows the deploy", run.number),

@@ -1,8 +1,11 @@
 //! Deletes the files that this node has kept for services that no longer exist: volumes without a name, and project files.
-//! None of them is deleted without an answer of the leader. Also collects the local copies of volumes.
+//! None of them is deleted without an answer of the leader, which may have the volumes set aside instead.
+//! Also collects the local copies of volumes.
 
 use crate::node_context::NodeContext;
 use crate::project_files::blocking;
+use crate::volumes::{SlotDir, Volumes};
+use api::model::split_slot;
 use api::proto::{ListNeededRequest, Needed};
 use std::fs;
 use std::io;
@@ -44,7 +47,8 @@ async fn collect(node: &NodeContext) -> Result<(), Status> {
     };
     let volumes = node.volumes.clone();
     blocking(move || {
-        for dir in unneeded(slots, files, &needed) {
+        let emptied = Vec::from_iter(slots.iter().filter(|dir| set_aside(&volumes, dir, &needed)).cloned());
+        for dir in unneeded(slots, files, &needed).chain(emptied) {
             if let Err(error) = fs::remove_dir_all(&dir) {
                 tracing::warn!(dir = %dir.display(), %error, "can't remove the files of a removed service");
             }
@@ -54,6 +58,24 @@ async fn collect(node: &NodeContext) -> Result<(), Status> {
         io::Result::Ok(())
     })
     .await
+}
+
+/// Sets the volumes of a slot aside if the leader asks for that. Returns true if none is left.
+fn set_aside(volumes: &Volumes, dir: &Path, needed: &Needed) -> bool {
+    let (id, number) = split_slot(
+        dir.file_name()
+            .and_then(|it| it.to_str())
+            .unwrap_or_default(),
+    );
+    let Some(service) = needed.set_aside.get(id) else {
+        return false;
+    };
+    let slot = SlotDir::at(dir.to_owned(), &format!("{service}.{number}"));
+    let done = slot
+        .targets()
+        .iter()
+        .try_for_each(|target| slot.set_aside(volumes, target));
+    done.inspect_err(|error| tracing::warn!(dir = %dir.display(), %error, "can't set the files of a removed service aside")).is_ok()
 }
 
 fn entries(dir: &Path) -> Vec<PathBuf> {
@@ -104,6 +126,7 @@ mod tests {
         let needed = Needed {
             service_ids: vec!["web".into()],
             digests: vec!["used".into()],
+            ..Needed::default()
         };
         let found: Vec<_> =
             unneeded(vec!["web.2".into(), "gone.1".into()], files.into(), &needed).collect();

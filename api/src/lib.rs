@@ -35,3 +35,14 @@ pub mod template;
 pub mod text;
 pub mod wire;
 pub mod yaml;
+
+/// Returns true if a historic bug is active. Without the feature `sabotage`, it is the constant `false`.
+#[macro_export]
+macro_rules! is_sabotaged {
+    ($bug:ident) => {
+        cfg_select! {
+            feature = "sabotage" => $crate::sabotage::has($crate::sabotage::Bug::$bug),
+            _ => false,
+        }
+    };
+}

@@ -49,10 +49,38 @@ pub enum Bug {
     HeldStandbyOverwritten,
     /// A switch that keeps failing holds the services down without a finding.
     FailedSwitchIsSilent,
+    /// A policy ends when its volume leaves the Compose file, or its stack is removed.
+    PolicyLeavesWithFile,
+    /// Only the reader of a Compose file makes services exclusive for `x-standby`.
+    ExclusiveOnlyByFile,
+    /// A release deletes the volumes without a name of the services that it removes, without a word.
+    UnnamedDataDeleted,
+    /// A change warns only if a path gets another named volume.
+    OnlyNewMountsAreJudged,
+    /// A release removes services before it has worked.
+    RemovedAtOnce,
+    /// After a change by hand, a rollback passes over the newest release.
+    RollbackSkipsRelease,
+    /// `doctor` promises a failover for each volume with a standby.
+    DoctorIgnoresObstacles,
+    /// A one-off command counts as a second writer, so that a dump has no service.
+    CommandCountsAsWriter,
 }
 
 impl Bug {
-    /// All bugs.
+    /// Bugs that only sequences of edits show.
+    pub const OF_EDITS: [Self; 8] = [
+        Self::PolicyLeavesWithFile,
+        Self::ExclusiveOnlyByFile,
+        Self::UnnamedDataDeleted,
+        Self::OnlyNewMountsAreJudged,
+        Self::RemovedAtOnce,
+        Self::RollbackSkipsRelease,
+        Self::DoctorIgnoresObstacles,
+        Self::CommandCountsAsWriter,
+    ];
+
+    /// Bugs that faults and timing show.
     pub const ALL: [Self; 21] = [
         Self::AddressLeaked,
         Self::AddressLeasedTwice,

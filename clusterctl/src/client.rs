@@ -32,15 +32,22 @@ impl Client {
     /// Returns a client for the cluster's API, which a manager serves.
     pub fn control(&self) -> ControlClient<InterceptedService<NoticeChannel, StaleHeader>> {
         ControlClient::with_interceptor(
-            NoticeChannel(self.channel.clone()),
+            NoticeChannel {
+                channel: self.channel.clone(),
+                is_patient: false,
+            },
             StaleHeader(self.stale),
         )
         .max_decoding_message_size(MESSAGE_LIMIT)
     }
 
     /// Returns a client for uploads, which take long and show their own progress.
-    pub fn uploads(&self) -> ControlClient<InterceptedService<Channel, StaleHeader>> {
-        ControlClient::with_interceptor(self.channel.clone(), StaleHeader(self.stale))
+    pub fn uploads(&self) -> ControlClient<InterceptedService<NoticeChannel, StaleHeader>> {
+        let channel = NoticeChannel {
+            channel: self.channel.clone(),
+            is_patient: true,
+        };
+        ControlClient::with_interceptor(channel, StaleHeader(self.stale))
     }
 
     /// Returns a client for the Docker API of a node, or of this node.

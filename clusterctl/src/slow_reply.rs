@@ -1,4 +1,4 @@
-//! Prints a notice once when clusterd takes long to reply.
+//! Prints a notice once when clusterd takes long to reply, and the remarks that its replies carry.
 
 use http::{Request, Response};
 use std::future::Future;
@@ -8,15 +8,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tonic::body::Body;
+use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Error};
 use tower::Service;
 
 /// Time that a call may take before the notice appears.
 const NOTICE_AFTER: Duration = Duration::from_millis(1500);
 
-/// A channel that prints a notice on stderr during the process's first slow call.
+/// A channel that prints the remarks of each reply on stderr, and a notice during the process's first slow call.
 #[derive(Clone)]
-pub struct NoticeChannel(pub Channel);
+pub struct NoticeChannel {
+    pub channel: Channel,
+    /// The calls take long, and their commands show the progress.
+    pub is_patient: bool,
+}
 
 impl Service<Request<Body>> for NoticeChannel {
     type Response = Response<Body>;
@@ -24,18 +29,27 @@ impl Service<Request<Body>> for NoticeChannel {
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Error>> + Send>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Error>> {
-        Service::<Request<Body>>::poll_ready(&mut self.0, cx)
+        Service::<Request<Body>>::poll_ready(&mut self.channel, cx)
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        Box::pin(notify_after(NOTICE_AFTER, self.0.call(request), || {
+        // A closed stderr is no reason to fail.
+        let print = |text: &str| drop(writeln!(std::io::stderr().lock(), "{text}"));
+        let is_patient = self.is_patient;
+        let call = notify_after(NOTICE_AFTER, self.channel.call(request), move || {
             static PRINTED: AtomicBool = AtomicBool::new(false);
-            if !PRINTED.swap(true, Ordering::Relaxed) {
-                let text = "waiting for a reply from a manager; press Ctrl-C to stop waiting";
-                // A closed stderr is no reason to fail.
-                drop(writeln!(std::io::stderr().lock(), "{text}"));
+            if !is_patient && !PRINTED.swap(true, Ordering::Relaxed) {
+                print("waiting for a reply from a manager; press Ctrl-C to stop waiting");
             }
-        }))
+        });
+        Box::pin(async move {
+            let response = call.await?;
+            let headers = MetadataMap::from_headers(response.headers().clone());
+            rpc::remarks::read(&headers)
+                .iter()
+                .for_each(|line| print(line));
+            Ok(response)
+        })
     }
 }
 

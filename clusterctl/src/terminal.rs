@@ -52,10 +52,15 @@ pub fn size() -> TerminalSize {
         .unwrap_or_default()
 }
 
-/// Reads the answer to a question that ends with `[y/N]`.
-pub fn read_yes() -> anyhow::Result<bool> {
+/// Reads the answer to a question, in lower case.
+pub fn read_answer() -> anyhow::Result<String> {
     let mut answer = String::new();
     let read = std::io::stdin().read_line(&mut answer);
     anyhow::Context::context(read, "can't read the answer from standard input")?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    Ok(answer.trim().to_lowercase())
+}
+
+/// Reads the answer to a question that ends with `[y/N]`.
+pub fn read_yes() -> anyhow::Result<bool> {
+    Ok(matches!(read_answer()?.as_str(), "y" | "yes"))
 }

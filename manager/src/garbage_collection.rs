@@ -1,7 +1,11 @@
 //! Garbage collection: finds objects of the replicated state that nothing needs any more. Pure.
 
-use api::model::{Former, Network, NetworkId, PayloadId, Timestamp};
+use crate::findings::data_changes;
+use api::model::{
+    DataChange, Former, KeptPolicy, MountSource, Network, NetworkId, PayloadId, Timestamp,
+};
 use api::state::{Op, State};
+use scheduler::volumes::Scope;
 use std::collections::BTreeSet;
 
 /// Returns all removals that are due at this time. Each becomes a transaction of its own, so that a refused one doesn't
@@ -12,7 +16,30 @@ pub fn all(state: &State, at: Timestamp) -> Vec<Op> {
     ops.extend(payloads(state));
     ops.extend(given_up(state));
     ops.extend(former(state, at));
+    let ended = data_changes::all(state)
+        .into_iter()
+        .filter(|(_, lasts)| !lasts);
+    ops.extend(ended.map(|(it, _)| Op::remove_record::<DataChange>(it.name)));
+    ops.extend(kept_policies(state));
     ops
+}
+
+/// Removes the kept policies of volumes that no node has, and that no service or release mounts.
+fn kept_policies(state: &State) -> impl Iterator<Item = Op> {
+    let is_needed = |name: &str| {
+        let mut scope = Scope::default();
+        scope.add_data(name);
+        let mut mounts = state
+            .kept_specs()
+            .flat_map(|spec| &spec.template.container.mounts);
+        state.volumes().contains_key(name)
+            || state.volumes().keys().any(|other| scope.has_data(other))
+            || mounts.any(|it| matches!(&it.source, MountSource::Volume(own) if own == name))
+    };
+    let unneeded = state
+        .records::<KeptPolicy>()
+        .filter(move |it| !is_needed(it.name));
+    unneeded.map(|it| Op::remove_record::<KeptPolicy>(it.name))
 }
 
 /// Forgets the addresses of removed managers whose certificates have expired.

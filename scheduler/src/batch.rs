@@ -40,12 +40,12 @@ impl Batch {
         }
     }
 
-    /// Adds a change that may conflict with another of the pass. Its refusal then takes nothing else along.
-    pub fn add_alone(&mut self, op: Op) {
+    /// Adds changes that may conflict with others of the pass. Their refusal then takes nothing else along.
+    pub fn add_alone<const N: usize>(&mut self, ops: [Op; N]) {
         if !self.open.ops.is_empty() {
             self.close();
         }
-        self.add_each([op]);
+        self.add_together(ops.into_iter(), self.now);
         self.close();
     }
 

@@ -66,6 +66,7 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
     let mut plans = orchestrate::plans(&view, now);
     let (rebalance, rebalance_at) = rebalance::automatic(state, now);
     let (results, results_at) = releases::advance(state, now);
+    let (leaving, leaving_at) = releases::removals(state, now);
     let mut observed = volumes::observe(state);
     let standby_at = volumes::standby::assign(&view, &mut observed, now);
     let next = plans
@@ -73,6 +74,7 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
         .filter_map(|plan| plan.next)
         .chain(rebalance_at)
         .chain(results_at)
+        .chain(leaving_at)
         .chain(standby_at)
         .min();
     batch.add_each(rebalance);
@@ -95,7 +97,7 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
                 Op::UpdateService { id, vips, .. }
                     if state.services().get(id).is_some_and(|it| it.vips != *vips) =>
                 {
-                    batch.add_alone(op)
+                    batch.add_alone([op])
                 }
                 _ => batch.add_each([op]),
             }
@@ -110,6 +112,9 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
     for removal in orchestrate::finished_stacks(&view) {
         batch.add_together(removal.into_iter(), now);
     }
+    leaving
+        .into_iter()
+        .for_each(|removal| batch.add_alone(removal));
     batch.add_each(view.removable.into_iter().map(Op::RemoveTask));
     Decision {
         transactions: batch.finish(),

@@ -1,4 +1,4 @@
-//! Decides the result of each stack's newest release.
+//! Decides the result of each stack's newest release, and removes the services that have waited for it.
 //!
 //! ```text
 //! deploying ─┬─ all services have worked ────────────────────────────────► succeeded
@@ -49,6 +49,75 @@ pub(crate) fn advance(state: &State, now: Timestamp) -> (Vec<Op>, Option<Timesta
         ops.extend(judged.map(|judged| state.put_record(stored.name, judged)));
     }
     (ops, next.into_iter().filter(|at| *at > now).min())
+}
+
+/// Returns the removals of the services that releases have left running, once all others of their stack work, and the time at
+/// which further ones may be due. A service that a user has mended by hand counts with its new configuration.
+pub(crate) fn removals(state: &State, now: Timestamp) -> (Vec<[Op; 2]>, Option<Timestamp>) {
+    let (mut removals, mut next) = (Vec::new(), Vec::new());
+    for release in state
+        .records::<Release>()
+        .map(|it| it.content)
+        .filter(|it| !it.is_final)
+    {
+        let listed = release
+            .leaving
+            .iter()
+            .filter_map(|it| state.services().get(&it.service));
+        let is_newest = || {
+            state
+                .releases(&release.stack)
+                .next()
+                .is_some_and(|it| it.content.number == release.number)
+        };
+        let leaving = Vec::from_iter(listed.filter(|_| is_newest()));
+        if leaving.is_empty() {
+            continue;
+        }
+        let verdicts = release.services.iter().filter_map(|spec| {
+            match verdict(state, spec, now.plus_ms(1), now) {
+                Verdict::Changed => Some(verdict(
+                    state,
+                    &state.service_by_name(&spec.name)?.spec,
+                    now.plus_ms(1),
+                    now,
+                )),
+                verdict => Some(verdict),
+            }
+        });
+        let lacks_node = release
+            .services
+            .iter()
+            .filter_map(|spec| state.service_by_name(&spec.name))
+            .any(|service| {
+                let mut tasks = state.tasks_of_service(service.id);
+                reserves(service) && tasks.any(|task| has_no_node(task))
+            });
+        match verdicts.max() {
+            // Its successor may wait for the resources that it has reserved.
+            _ if lacks_node && leaving.iter().any(|it| reserves(it)) => {
+                removals.extend(
+                    leaving
+                        .into_iter()
+                        .filter(|it| reserves(it))
+                        .map(|it| crate::orchestrate::removal(it)),
+                );
+            }
+            None | Some(Verdict::Works) => removals.extend(
+                leaving
+                    .into_iter()
+                    .map(|it| crate::orchestrate::removal(it)),
+            ),
+            Some(Verdict::Starts(at)) => next.extend(at),
+            Some(_) => {}
+        }
+    }
+    (removals, next.into_iter().filter(|at| *at > now).min())
+}
+
+fn reserves(service: &Service) -> bool {
+    let resources = &service.spec.template.container.resources;
+    resources.memory_bytes_reserved.is_some() || resources.nano_cpus_reserved.is_some()
 }
 
 fn is_open(release: &Release) -> bool {
@@ -114,7 +183,7 @@ fn verdict(state: &State, spec: &ServiceSpec, deadline: Timestamp, now: Timestam
         return Verdict::Changed;
     };
     let fails = |why: &str| Verdict::Fails(format!("service {}: {why}", spec.name));
-    if !service.spec.template.has_same_settings(&spec.template) {
+    if !service.spec.template.follows(&spec.template) {
         let rollback = service.update.as_ref().filter(|it| it.state.is_rollback());
         return rollback.map_or(Verdict::Changed, |update| fails(&update.message));
     }

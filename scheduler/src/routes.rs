@@ -37,8 +37,14 @@ pub fn networks(state: &State) -> BTreeSet<NetworkId> {
     let mut ids = BTreeSet::new();
     let routed = state
         .routed_services()
-        .filter(|it| it.spec.routes.iter().any(|route| route.redirect.is_none()));
-    for service in routed.chain(state.checkers()) {
+        .filter(|it| it.spec.routes.iter().any(|route| route.redirect.is_none()))
+        .collect::<Vec<_>>();
+    let leaving = routed
+        .clone()
+        .into_iter()
+        .flat_map(|it| state.stand_ins(it))
+        .map(|(service, _)| service);
+    for service in leaving.chain(routed).chain(state.checkers()) {
         let earlier = state.tasks_of_service(service.id).filter(|task| {
             task.template_revision != service.template_revision && !task.status.state.is_ended()
         });

@@ -5,6 +5,7 @@ use crate::node_context::NodeContext;
 use api::model::Repository;
 use api::proto::{RepositoryAccess, RepositoryReport};
 use repository::{Access, ErrorKind, Operation, Progress, Request, Secret, THIS_PROGRAM};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tonic::Status;
@@ -39,6 +40,7 @@ pub(super) struct Link {
     pub name: String,
     access: Access,
     _borrowed: Option<loans::Borrowed>,
+    has_storage_failed: AtomicBool,
 }
 
 impl Link {
@@ -69,6 +71,7 @@ impl Link {
             name: repository.name,
             access,
             _borrowed: None,
+            has_storage_failed: AtomicBool::new(false),
         }
     }
 
@@ -99,12 +102,19 @@ impl Link {
         text.replace(" NAME`", &format!(" {}`", self.name))
     }
 
+    /// Returns true if the storage has refused an operation of this link, as a full one does.
+    pub fn has_storage_failed(&self) -> bool {
+        self.has_storage_failed.load(Ordering::Relaxed)
+    }
+
     /// Returns `Aborted` if another attempt may succeed soon.
     fn status(&self, error: &repository::Error) -> Status {
         let text = match self.name.as_str() {
             "" => error.to_string(),
             name => format!("repository {name}: {}", self.named(&error.message)),
         };
+        self.has_storage_failed
+            .fetch_or(error.kind == ErrorKind::Storage, Ordering::Relaxed);
         match error.kind {
             ErrorKind::Unreachable | ErrorKind::Locked | ErrorKind::Storage => {
                 Status::aborted(text)

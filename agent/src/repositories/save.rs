@@ -6,7 +6,7 @@ use super::{dump, invalid};
 use crate::node_context::NodeContext;
 use crate::volumes::instant::{Hook, InstantError, Options, Source};
 use api::convert;
-use api::model::{BackupOptions, Timestamp, data_title, is_folder, short_snapshot};
+use api::model::{BackupOptions, DataCopy, Timestamp, data_title, is_folder, rank, short_snapshot};
 use api::proto::{SaveRequest, SavedSnapshot, SnapshotPart};
 use repository::{Backup, Folder, Forget, Keep, List, Snapshot};
 use std::collections::BTreeMap;
@@ -36,26 +36,27 @@ pub(super) async fn run(
     }
     // An earlier leader may have missed the end of this run.
     let due = request.due.map(|due| due.to_string());
-    let same = earlier.pop_if(|last| due.is_some() && last.metadata.get(DUE) == due.as_ref());
+    let same = earlier
+        .iter()
+        .position(|it| due.is_some() && it.metadata.get(DUE) == due.as_ref());
     let mut saved = SavedSnapshot::default();
-    let snapshot = match (same, dump) {
-        (Some(snapshot), _) => snapshot,
+    let made = match (same, dump) {
+        (Some(at), _) => Ok(earlier.remove(at)),
         (None, Some(command)) => {
-            let (part, start) = (request.parts.first(), Instant::now());
-            let part = part.ok_or_else(|| invalid("no volume"))?;
-            let backup = new_backup(node, &request, &[part], rpc::now())?;
-            let uploaded = dump::save(node, &link, (&part.name, command), backup, reporter).await?;
-            saved.save_ms = millis(start.elapsed());
-            if !is_folder(&part.name) {
-                let files = node.volumes.mountpoint(&part.name);
-                rpc::blocking(|| node.volumes.mark_files(&part.name, &files));
-            }
-            (saved.warnings).extend(uploaded.warnings.iter().map(|it| link.named(it)));
-            uploaded.snapshot
+            save_dump(node, &link, (&request, command), reporter, &mut saved).await
         }
-        (None, None) => save(node, &link, (&request, options), reporter, &mut saved).await?,
+        (None, None) => save(node, &link, (&request, options), reporter, &mut saved).await,
     };
-    if let Some(forget) = retention(&request, &snapshot, earlier.last()) {
+    // The next attempt gets the space of the snapshots that the policy no longer keeps, and of this one's data.
+    if made.is_err()
+        && link.has_storage_failed()
+        && let Some(forget) = retention(&request, &earlier, None)
+        && let Err(status) = link.run(forget, reporter).await
+    {
+        tracing::warn!(reason = status.message(), "can't make room in a repository");
+    }
+    let snapshot = made?;
+    if let Some(forget) = retention(&request, &earlier, Some(&snapshot)) {
         match link.run(forget, reporter).await {
             Ok(forgotten) => {
                 let held = forgotten.held.iter();
@@ -69,6 +70,27 @@ pub(super) async fn run(
     }
     saved.snapshot = Some(snapshots::describe(&snapshot));
     Ok(saved)
+}
+
+/// Saves a new dump, and enters its time and remarks in `saved`.
+async fn save_dump(
+    node: &NodeContext,
+    link: &Link,
+    (request, command): (&SaveRequest, Hook),
+    reporter: &Reporter,
+    saved: &mut SavedSnapshot,
+) -> Result<Snapshot, Status> {
+    let (part, start) = (request.parts.first(), Instant::now());
+    let part = part.ok_or_else(|| invalid("no volume"))?;
+    let backup = new_backup(node, request, &[part], rpc::now())?;
+    let uploaded = dump::save(node, link, (&part.name, command), backup, reporter).await?;
+    saved.save_ms = millis(start.elapsed());
+    if !is_folder(&part.name) {
+        let files = node.volumes.mountpoint(&part.name);
+        rpc::blocking(|| node.volumes.mark_files(&part.name, &files));
+    }
+    (saved.warnings).extend(uploaded.warnings.iter().map(|it| link.named(it)));
+    Ok(uploaded.snapshot)
 }
 
 /// Returns the warning about a snapshot that stays because the later ones have much less data.
@@ -134,6 +156,7 @@ fn new_backup(
         .iter()
         .map(|it| (snapshots::copy_key(&it.name), it.copy.clone()));
     metadata.extend(copies);
+    metadata.extend(parts.iter().copied().flat_map(snapshots::descent_metadata));
     let names: Vec<String> = parts.iter().map(|part| part.name.clone()).collect();
     for volume in rpc::blocking(|| node.volumes.list_without_sizes(&names)) {
         let labels = serde_json::to_string(&volume.record.labels).map_err(invalid)?;
@@ -222,9 +245,29 @@ fn explain(error: InstantError) -> Status {
     Status::failed_precondition(format!("{error}{settings}"))
 }
 
-/// Returns the removal of the snapshots that the policy doesn't keep.
-fn retention(request: &SaveRequest, new: &Snapshot, previous: Option<&Snapshot>) -> Option<Forget> {
-    let keep = request.keep?;
+/// Returns the removal of the snapshots that the policy doesn't keep. Those between which a restore would choose stay.
+fn retention(
+    request: &SaveRequest,
+    earlier: &[Snapshot],
+    new: Option<&Snapshot>,
+) -> Option<Forget> {
+    let (keep, previous) = (
+        request.keep?,
+        earlier.iter().max_by_key(|it| (it.place(), it.time))?,
+    );
+    let all = Vec::from_iter(earlier.iter().chain(new).map(snapshots::describe));
+    let mut protect = Vec::from_iter(new.map(|it| it.id.clone()));
+    for part in &request.parts {
+        let copies = all
+            .iter()
+            .filter_map(|it| DataCopy::of_snapshot(it, &part.name, Some(0)));
+        protect.extend(
+            rank(copies.collect(), None)
+                .candidates()
+                .iter()
+                .map(|it| it.id.clone()),
+        );
+    }
     let day =
         |it: &Snapshot| Some(it.time.duration_since(UNIX_EPOCH).ok()?.as_secs() / DAY_SECONDS);
     Some(Forget {
@@ -238,9 +281,9 @@ fn retention(request: &SaveRequest, new: &Snapshot, previous: Option<&Snapshot>)
             monthly: keep.monthly,
             yearly: keep.yearly,
         },
-        protect: vec![new.id.clone()],
+        protect,
         time_zone: request.time_zone.clone(),
         // A prune reads the trees of all snapshots, so only the first backup of a day does it.
-        prune: day(previous?) != day(new),
+        prune: new.is_none_or(|new| day(previous) != day(new)),
     })
 }

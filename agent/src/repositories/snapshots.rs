@@ -1,14 +1,16 @@
 //! Layout of a snapshot: `/volumes/NAME` for each volume, `/binds/PATH` for each folder, `/dumps/NAME` for a dump, and its
 //! metadata.
 
-use api::model::{Labels, Timestamp, is_folder, series_restored_at};
+use api::model::{Descent, Labels, Timestamp, is_folder, series_restored_at};
 use api::proto::{SnapshotPart, VolumeSnapshot};
-use repository::Snapshot;
+use repository::{PLACE, Snapshot};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const VOLUMES: &str = "/volumes/";
 const BINDS: &str = "/binds";
 const DUMPS: &str = "/dumps";
+/// Beginning of a line that had the data of another copy.
+const CONTINUED: &str = "continued";
 
 /// Key of the due time of a scheduled backup, in milliseconds since the epoch.
 pub(super) const DUE: &str = "due";
@@ -18,6 +20,40 @@ pub(super) const PAUSE_MS: &str = "pause_ms";
 /// Returns the key of the name of a part's copy.
 pub(super) fn copy_key(name: &str) -> String {
     format!("copy:{name}")
+}
+
+/// Returns the metadata with the origin of a part's data.
+pub(super) fn descent_metadata(part: &SnapshotPart) -> Vec<(String, String)> {
+    let descent = part
+        .descent
+        .clone()
+        .and_then(|it| Descent::try_from(it).ok());
+    let Some(Descent {
+        line: Some(line),
+        place: Some(place),
+        is_continued,
+    }) = descent
+    else {
+        return Vec::new();
+    };
+    let start = if is_continued { CONTINUED } else { "empty" };
+    vec![
+        (line_key(&part.name), format!("{line} {start}")),
+        (PLACE.to_owned(), place.to_string()),
+    ]
+}
+
+fn line_key(name: &str) -> String {
+    format!("line:{name}")
+}
+
+fn descent_of(snapshot: &Snapshot, name: &str) -> Option<Descent> {
+    let (line, start) = snapshot.metadata.get(&line_key(name))?.split_once(' ')?;
+    Some(Descent {
+        line: Some(line.parse().ok()?),
+        place: Some(snapshot.place()?),
+        is_continued: start == CONTINUED,
+    })
 }
 
 /// Returns the key of a volume's labels, as JSON.
@@ -70,6 +106,8 @@ pub(super) fn describe(snapshot: &Snapshot) -> VolumeSnapshot {
             copy: value(&copy_key(name)),
             is_dump: path.starts_with(DUMPS),
             is_empty: snapshot.sizes.get(path).is_some_and(|size| size.bytes == 0),
+            bytes: snapshot.sizes.get(path).map(|size| size.bytes),
+            descent: descent_of(snapshot, name).as_ref().map(Into::into),
         })
     };
     let age = snapshot.time.duration_since(UNIX_EPOCH).unwrap_or_default();

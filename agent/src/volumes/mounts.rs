@@ -76,6 +76,7 @@ pub(crate) fn prepare_mounts(
         input,
         volumes,
         has_shared: false,
+        kept: BTreeSet::new(),
         made: ContainerMounts::default(),
     };
     for mount in &all {
@@ -89,6 +90,16 @@ pub(crate) fn prepare_mounts(
         for target in BTreeSet::from_iter(input.image_volumes) {
             if !uncovered.contains(target) {
                 volumes.provide_inner(input.mounts, target, (slot, input.rootfs))?;
+                preparation.kept.insert(target.into());
+            }
+        }
+        for target in slot
+            .targets()
+            .iter()
+            .filter(|it| !preparation.kept.contains(Path::new(it)))
+        {
+            if let Err(error) = slot.set_aside(volumes, target) {
+                tracing::warn!(%error, "the files at {target} stay with the slot");
             }
         }
     }
@@ -126,6 +137,8 @@ struct Preparation<'a> {
     volumes: &'a Volumes,
     /// True if a mount is shared with the node. The runtime then shares all mounts that exist before the container.
     has_shared: bool,
+    /// Paths at which the container has the files of the slot's volumes without a name, or a copy of them.
+    kept: BTreeSet<PathBuf>,
     made: ContainerMounts,
 }
 
@@ -144,14 +157,19 @@ impl Preparation<'_> {
                     .input
                     .slot
                     .and_then(|slot| slot.last_files(&mount.target));
-                let seed = last
-                    .filter(|_| {
-                        !options.no_copy
-                            && options.subpath.is_none()
-                            && options.driver_opts.is_empty()
-                            && !mount.has_plugin()
-                    })
-                    .or_else(seed);
+                let last = last.filter(|_| {
+                    !options.no_copy
+                        && options.subpath.is_none()
+                        && options.driver_opts.is_empty()
+                        && !mount.has_plugin()
+                });
+                let is_new = || {
+                    fs::read_dir(self.volumes.mountpoint(name))
+                        .map_or(true, |mut it| it.next().is_none())
+                };
+                self.kept
+                    .extend((last.is_some() && is_new()).then(|| PathBuf::from(&mount.target)));
+                let seed = last.or_else(seed);
                 let data = self
                     .volumes
                     .open(name, options, seed.as_deref(), self.input.dir)?;
@@ -164,7 +182,11 @@ impl Preparation<'_> {
             }
             MountSource::Anonymous => {
                 let dir = match self.input.slot {
-                    Some(slot) => slot.volume(&mount.target),
+                    Some(slot) => {
+                        slot.take_back(self.volumes, &mount.target)?;
+                        self.kept.insert(PathBuf::from(&mount.target));
+                        slot.volume(&mount.target)
+                    }
                     None => self.input.dir.volumes().join(number.to_string()),
                 };
                 directory::open_or_create(ANONYMOUS, &dir, seed().as_deref(), || Ok(()))?

@@ -1,12 +1,15 @@
-//! Volumes without a name. They belong to a slot, so its next task on this node gets them, and go with their service.
+//! Volumes without a name. They belong to a slot, so its next task on this node gets them. They are deleted with their
+//! service, unless a release leaves them behind: then they are set aside, and the slot takes them back when it returns.
 //!
 //! `slots/SERVICE_ID.SLOT` has one directory for each path in the container, and a file with the paths of the last task.
 
 use super::directory::{create_parent, data_path};
 use super::error::VolumeError;
+use super::local::directory_is_empty;
 use super::mounts::with_image_volumes;
+use super::{VolumeRecord, Volumes};
 use crate::task_dir::TaskDir;
-use api::model::{Mount, MountSource, Task};
+use api::model::{Mount, MountSource, Task, aside_origin, unnamed_name};
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,7 +26,11 @@ pub(crate) fn name_for(path: &str) -> String {
 
 /// Directory of one slot.
 #[derive(Debug, Clone)]
-pub struct SlotDir(PathBuf);
+pub struct SlotDir {
+    dir: PathBuf,
+    /// Name of the slot, such as `shop_db.1`.
+    name: String,
+}
 
 impl SlotDir {
     /// Returns the directory of all slots in clusterd's state directory.
@@ -34,7 +41,7 @@ impl SlotDir {
     /// Returns the names of the slots whose last task has left files, sorted.
     pub(crate) fn names(slots: &Path) -> Vec<String> {
         let entries = fs::read_dir(slots).into_iter().flatten().flatten();
-        let used = entries.filter(|entry| !Self(entry.path()).targets().is_empty());
+        let used = entries.filter(|entry| !Self::at(entry.path(), "").targets().is_empty());
         let mut names: Vec<String> = used
             .filter_map(|entry| entry.file_name().into_string().ok())
             .collect();
@@ -44,17 +51,68 @@ impl SlotDir {
 
     /// Returns the directory of a task's slot below `slots`.
     pub(crate) fn new(slots: &Path, task: &Task) -> Self {
-        Self(slots.join(format!("{}.{}", task.service, task.slot)))
+        Self::at(
+            slots.join(format!("{}.{}", task.service, task.slot)),
+            &task.name(),
+        )
     }
 
-    #[cfg(test)]
-    pub(super) fn at(dir: PathBuf) -> Self {
-        Self(dir)
+    /// Returns the slot with this directory and name.
+    pub(crate) fn at(dir: PathBuf, name: &str) -> Self {
+        Self {
+            dir,
+            name: name.to_owned(),
+        }
+    }
+
+    /// Sets the volume at a path of the slot's last task aside, if it has files.
+    pub(crate) fn set_aside(&self, volumes: &Volumes, target: &str) -> Result<(), VolumeError> {
+        let name = unnamed_name(&self.name, target);
+        match self.last_files(target) {
+            Some(files) if !directory_is_empty(&name, &files)? => {
+                create_parent(&name, volumes.dir())?;
+                let reason = format!(
+                    "files of {} at {target}, in a volume without a name",
+                    self.name
+                );
+                let record = VolumeRecord {
+                    created_at: rpc::now().0,
+                    ..VolumeRecord::default()
+                };
+                volumes
+                    .rename_aside((&name, rpc::now()), &self.volume(target), record, &reason)
+                    .map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes back the last volume that was set aside from a path, unless the slot has one there or a user has mounted it.
+    pub(super) fn take_back(&self, volumes: &Volumes, target: &str) -> Result<(), VolumeError> {
+        let (place, origin) = (self.volume(target), unnamed_name(&self.name, target));
+        if place.exists() {
+            return Ok(());
+        }
+        let names = fs::read_dir(volumes.dir()).into_iter().flatten().flatten();
+        let names = names.filter_map(|entry| entry.file_name().into_string().ok());
+        let Some(name) = names
+            .filter(|it| aside_origin(it) == Some(&origin) && volumes.users(it).is_empty())
+            .max()
+        else {
+            return Ok(());
+        };
+        create_parent(ANONYMOUS, &self.dir)?;
+        volumes.locked(&name, || {
+            fs::rename(volumes.dir_of(&name), &place)
+                .map_err(VolumeError::io(&name, "rename", &place))
+        })?;
+        volumes.notify();
+        Ok(())
     }
 
     /// Returns the directory of the volume at a path in the container.
     pub(super) fn volume(&self, target: &str) -> PathBuf {
-        self.0.join(name_for(target))
+        self.dir.join(name_for(target))
     }
 
     /// Returns the files at a path of the slot's last task, if that had a volume without a name there.
@@ -68,7 +126,7 @@ impl SlotDir {
 
     /// Returns the paths in the container whose files this node keeps for the slot.
     pub(crate) fn targets(&self) -> Vec<String> {
-        let bytes = fs::read(self.0.join("targets"));
+        let bytes = fs::read(self.dir.join("targets"));
         bytes
             .ok()
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
@@ -90,29 +148,29 @@ impl SlotDir {
         if more == self.targets() {
             return Ok(());
         }
-        create_parent(ANONYMOUS, &self.0)?;
+        create_parent(ANONYMOUS, &self.dir)?;
         let written = serde_json::to_vec(&more)
             .map_err(Into::into)
-            .and_then(|json| fs::write(self.0.join("targets"), json));
-        written.map_err(VolumeError::io(ANONYMOUS, "write to", &self.0))
+            .and_then(|json| fs::write(self.dir.join("targets"), json));
+        written.map_err(VolumeError::io(ANONYMOUS, "write to", &self.dir))
     }
 
     /// Returns true if the slot's last task has a volume of its image inside a named volume.
     pub(crate) fn has_inner_volume(&self) -> bool {
-        self.0.join(INNER).exists()
+        self.dir.join(INNER).exists()
     }
 
     /// Sets the result of [`Self::has_inner_volume`].
     pub(crate) fn mark_inner_volume(&self, has_inner: bool) -> Result<(), VolumeError> {
         let marked = match (self.has_inner_volume(), has_inner) {
             (false, true) => {
-                create_parent(ANONYMOUS, &self.0)?;
-                fs::write(self.0.join(INNER), "")
+                create_parent(ANONYMOUS, &self.dir)?;
+                fs::write(self.dir.join(INNER), "")
             }
-            (true, false) => fs::remove_file(self.0.join(INNER)),
+            (true, false) => fs::remove_file(self.dir.join(INNER)),
             _ => Ok(()),
         };
-        marked.map_err(VolumeError::io(ANONYMOUS, "write to", &self.0))
+        marked.map_err(VolumeError::io(ANONYMOUS, "write to", &self.dir))
     }
 
     /// Takes over the volumes that an earlier release has created in a task's directory. The task may be running.

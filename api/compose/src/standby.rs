@@ -4,8 +4,8 @@ use super::field::{Field, Report};
 use super::keys::{self, STANDBY};
 use super::{duration, quantity};
 use api::model::{
-    Failover, MountSource, STANDBY_BANDWIDTH_MIN, STANDBY_COPIES_MAX, STANDBY_EVERY_MAX_MS,
-    STANDBY_EVERY_MIN_MS, STANDBY_LEASE_MS, ServiceSpec, StackSpec, StandbyPolicy, UpdateOrder,
+    Failover, STANDBY_BANDWIDTH_MIN, STANDBY_COPIES_MAX, STANDBY_EVERY_MAX_MS,
+    STANDBY_EVERY_MIN_MS, ServiceSpec, StackSpec, StandbyPolicy, UpdateOrder, failing_over,
 };
 use std::collections::BTreeSet;
 
@@ -47,33 +47,30 @@ pub(super) fn read(report: &mut Report<'_>, field: &Field<'_>) -> Option<Standby
     Some(policy)
 }
 
-/// Makes all services exclusive whose volumes fail over with one that has the key. A promotion waits for their leases.
+/// Refuses the services that can't fail over with their volumes, and makes the others exclusive. Managers do the latter for
+/// all stacks, but those of 0.3.0 and earlier don't.
 pub(super) fn apply(report: &mut Report<'_>, stack: &mut StackSpec) {
-    let mut done = BTreeSet::new();
-    for (volume, policy) in &stack.policies {
-        if policy.standby.is_none() {
-            continue;
-        }
-        for name in services_with(stack, volume) {
-            let Some(service) = stack.services.get_mut(&name) else {
-                continue;
-            };
-            let spec = &mut service.spec;
-            if volumes(spec).next().is_none() || !done.insert(name.clone()) {
-                continue;
-            }
-            if let Some((problem, cure)) = conflict(spec) {
+    let specs = Vec::from_iter(stack.services.values().map(|service| &service.spec));
+    let mut names = BTreeSet::new();
+    for (volume, _) in stack.policies.iter().filter(|(_, it)| it.standby.is_some()) {
+        for spec in failing_over(&specs, [volume.as_str()].into()) {
+            let name = &spec.name;
+            if let Some((problem, cure)) = conflict(spec).filter(|_| !names.contains(name)) {
                 let problem = format!(
                     "service {name} fails over with volume {volume}, which has x-standby, but {problem}"
                 );
                 report.error(None, "volumes", problem, Some(cure.into()));
             }
-            let disconnect = &mut spec.template.disconnect;
-            if !disconnect.exclusive {
-                disconnect.exclusive = true;
-                disconnect.stop_after_ms.get_or_insert(STANDBY_LEASE_MS);
-            }
+            names.insert(name.clone());
         }
+    }
+    for (_, service) in stack
+        .services
+        .iter_mut()
+        .filter(|(name, _)| names.contains(*name))
+    {
+        let disconnect = &mut service.spec.template.disconnect;
+        *disconnect = disconnect.with_standby();
     }
 }
 
@@ -96,35 +93,5 @@ fn conflict(spec: &ServiceSpec) -> Option<(&'static str, &'static str)> {
         ))
     } else {
         None
-    }
-}
-
-/// Returns the named volumes of a service that are directories of its node.
-fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
-    let mounts = spec.template.container.mounts.iter();
-    mounts.filter_map(|mount| match &mount.source {
-        MountSource::Volume(name) if mount.options.driver_opts.is_empty() => Some(name.as_str()),
-        _ => None,
-    })
-}
-
-/// Returns the services that share a node with a volume: through it, through other volumes, or through namespaces.
-fn services_with(stack: &StackSpec, volume: &str) -> BTreeSet<String> {
-    let (mut names, mut mounted) = (BTreeSet::new(), BTreeSet::from([volume]));
-    loop {
-        let count = (names.len(), mounted.len());
-        for (name, service) in &stack.services {
-            let host = service.spec.template.host_service();
-            if names.contains(name.as_str())
-                || host.is_some_and(|host| names.contains(host))
-                || volumes(&service.spec).any(|own| mounted.contains(own))
-            {
-                names.extend(host.into_iter().chain([name.as_str()]));
-                mounted.extend(volumes(&service.spec));
-            }
-        }
-        if count == (names.len(), mounted.len()) {
-            return names.into_iter().map(str::to_owned).collect();
-        }
     }
 }

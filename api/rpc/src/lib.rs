@@ -19,6 +19,7 @@ mod expired_certificates;
 pub mod identity;
 pub mod places;
 pub mod proxy;
+pub mod remarks;
 pub mod removed_node;
 pub mod revoked;
 pub mod tcp;

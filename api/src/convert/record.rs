@@ -17,6 +17,8 @@ impl From<&Record> for proto::Record {
             RecordBody::Release(body) => Body::Release((&**body).into()),
             RecordBody::DnsZone(body) => Body::DnsZone((&**body).into()),
             RecordBody::StackSource(body) => Body::StackSource((&**body).into()),
+            RecordBody::KeptPolicy(body) => Body::KeptPolicy((&**body).into()),
+            RecordBody::DataChange(body) => Body::DataChange((&**body).into()),
         };
         Self {
             name: record.name.clone(),
@@ -41,6 +43,8 @@ impl TryFrom<proto::Record> for Record {
             Some(Body::Release(body)) => RecordBody::Release(Box::new(body.try_into()?)),
             Some(Body::DnsZone(body)) => RecordBody::DnsZone(Box::new(body.try_into()?)),
             Some(Body::StackSource(body)) => RecordBody::StackSource(Box::new(body.try_into()?)),
+            Some(Body::KeptPolicy(body)) => RecordBody::KeptPolicy(Box::new(body.try_into()?)),
+            Some(Body::DataChange(body)) => RecordBody::DataChange(Box::new(body.try_into()?)),
             None => return Err(ConvertError::new("Record", "body", Problem::Absent)),
         };
         Ok(Self {

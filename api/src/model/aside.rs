@@ -1,4 +1,4 @@
-//! Copies that are set aside: the data that a promotion or a restore has replaced.
+//! Copies that are set aside: the data that a promotion or a restore has replaced, or that a release has left behind.
 //!
 //! Such a copy is an ordinary volume with a name such as `shop_db.aside-20260102-030405`. No prune removes it.
 
@@ -8,6 +8,7 @@ use super::Timestamp;
 pub const ASIDE_LABEL: &str = "clusterd.set-aside";
 
 const SEPARATOR: &str = ".aside-";
+const UNNAMED: &str = ".unnamed";
 const TIME_FORMAT: &str = "%Y%m%d-%H%M%S";
 /// Length of the date and time in the name.
 const TIME_LEN: usize = 15;
@@ -28,6 +29,26 @@ pub fn aside_origin(name: &str) -> Option<&str> {
     let (origin, time) = name.rsplit_once(SEPARATOR)?;
     let is_time = time.bytes().all(|b| b.is_ascii_digit() || b == b'-');
     (time.len() == TIME_LEN && is_time).then_some(origin)
+}
+
+/// Returns the name of a slot's volume without a name, such as `shop_queue.1.unnamed_var_lib_redis`.
+#[must_use]
+pub fn unnamed_name(slot: &str, path: &str) -> String {
+    let escape = |c: char| match c {
+        '/' => '_',
+        c if c.is_ascii_alphanumeric() => c,
+        _ => '-',
+    };
+    let path = path.trim_end_matches('/').chars().map(escape);
+    let name = slot.chars().chain(UNNAMED.chars()).chain(path);
+    name.take(ORIGIN_LEN_MAX).collect()
+}
+
+/// Returns the slot in a result of [`unnamed_name`], or `None` for other names.
+#[must_use]
+pub fn unnamed_slot(name: &str) -> Option<&str> {
+    let (slot, path) = name.rsplit_once(UNNAMED)?;
+    (!path.contains('.') && super::split_slot(slot).1 > 0).then_some(slot)
 }
 
 /// Returns the time at which a copy was set aside, or `None` for other volumes.

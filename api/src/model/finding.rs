@@ -306,6 +306,8 @@ pub enum FindingKind {
     RouteOverlap,
     /// Volumes have neither a backup nor a standby copy.
     UnprotectedData,
+    /// A change has given a service other data, or has ended a backup or a standby copy.
+    DataChange,
     /// A backup has failed or is overdue, or would be lost with its volume.
     Backup,
     /// A route is not served, or not by all nodes, or its requests keep failing.
@@ -381,6 +383,7 @@ impl FindingKind {
             Self::DiskSlow => "disk_slow",
             Self::RouteOverlap => "route_overlap",
             Self::UnprotectedData => "unprotected_data",
+            Self::DataChange => "data_change",
             Self::Backup => "backup",
             Self::Route => "route",
             Self::Certificate => "certificate",

@@ -17,8 +17,10 @@ pub const LEVEL_0_2_PRE: u32 = 3;
 pub const LEVEL_0_2: u32 = 4;
 /// Level of 0.3.0: the releases of stacks, and the return of a slot to the revision that last worked.
 pub const LEVEL_0_3: u32 = 5;
+/// Level of 0.4.0: policies that stay with their volumes, lines of descent, and services that outlast their removal.
+pub const LEVEL_0_4: u32 = 6;
 /// Level of this release.
-pub const LEVEL: u32 = LEVEL_0_3;
+pub const LEVEL: u32 = LEVEL_0_4;
 
 impl NodeDescription {
     /// Returns the node's level, also for releases that don't report one.

@@ -1,7 +1,8 @@
 //! Records: small objects that have a name and are replaced as a whole. They share one table.
 
 use super::{
-    Account, Alert, Certificate, DnsZone, Issuer, Meta, Release, RouteSettings, StackSource,
+    Account, Alert, Certificate, DataChange, DnsZone, Issuer, KeptPolicy, Meta, Release,
+    RouteSettings, StackSource,
 };
 use crate::wire::Proto;
 
@@ -48,6 +49,8 @@ pub enum RecordKind {
     Release,
     DnsZone,
     StackSource,
+    KeptPolicy,
+    DataChange,
 }
 
 impl RecordKind {
@@ -63,6 +66,8 @@ impl RecordKind {
             Self::Release => "release",
             Self::DnsZone => "zone",
             Self::StackSource => "source",
+            Self::KeptPolicy => "policy of volume",
+            Self::DataChange => "change of data",
         }
     }
 }
@@ -122,5 +127,7 @@ contents!(
     Alert,
     Release,
     DnsZone,
-    StackSource
+    StackSource,
+    KeptPolicy,
+    DataChange
 );

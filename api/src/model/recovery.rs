@@ -43,8 +43,7 @@ impl Recovery {
     /// Returns the end of the names of this cluster's series.
     #[must_use]
     pub fn series_suffix(&self) -> String {
-        let last = self.restores.last();
-        last.map_or_else(String::new, |at| format!("{RESTORED}{}", at.0))
+        series_name("", self.restores.last().map(|at| at.0))
     }
 
     /// Returns the number of restores before the cluster that began at `restored_at`, or `None` if that is neither this
@@ -56,6 +55,12 @@ impl Recovery {
             Some(restores.position(|own| own.0 == at)? + 1)
         })
     }
+}
+
+/// Returns a name with the time of its cluster's restore, if it has had one.
+#[must_use]
+pub fn series_name(name: &str, restored_at: Option<i64>) -> String {
+    restored_at.map_or_else(|| name.to_owned(), |at| format!("{name}{RESTORED}{at}"))
 }
 
 /// Returns the time of the restore that began the cluster of a series, or `None` for the original cluster.

@@ -1,6 +1,6 @@
 //! Releases: the services of a stack as one deploy or rollback has left them.
 
-use super::{ServiceSpec, TaskTemplate};
+use super::{Route, ServiceId, ServiceSpec, TaskTemplate};
 use crate::proto;
 use crate::wire::Proto;
 use serde::Serialize;
@@ -39,6 +39,17 @@ pub struct Release {
     pub is_final: bool,
     /// Commit that the stack's source has deployed; empty for a user's deploy.
     pub commit: String,
+    /// Services that it removes once it has worked. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
+    pub leaving: Vec<Leaving>,
+}
+
+/// A service that runs until the release that removes it has worked.
+#[derive(Debug, Clone, PartialEq, Eq, Proto)]
+pub struct Leaving {
+    /// The service.
+    pub service: ServiceId,
+    /// Routes that it had. It serves them while their new service has no ready task.
+    pub routes: Vec<Route>,
 }
 
 /// Outcome of a [`Release`].
@@ -97,7 +108,7 @@ impl Release {
     #[must_use]
     pub fn has(&self, service: &str, template: &TaskTemplate) -> bool {
         let own = self.service(service);
-        own.is_some_and(|own| own.template.has_same_settings(template))
+        own.is_some_and(|own| template.follows(&own.template))
     }
 }
 

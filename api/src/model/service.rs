@@ -99,6 +99,20 @@ impl Service {
 }
 
 impl TaskTemplate {
+    /// Returns true if a template has the settings of a `released` one. The managers may have made it exclusive since, for the
+    /// `x-standby` of another stack.
+    #[must_use]
+    pub fn follows(&self, released: &Self) -> bool {
+        let disconnect = released.disconnect.with_standby();
+        self.has_same_settings(released)
+            || (self.disconnect == disconnect
+                && disconnect != released.disconnect
+                && self.has_same_settings(&Self {
+                    disconnect,
+                    ..released.clone()
+                }))
+    }
+
     /// Returns true if two templates differ at most in the number of restarts.
     #[must_use]
     pub fn has_same_settings(&self, other: &Self) -> bool {

@@ -6,9 +6,13 @@
 //! a node reports it ─────┘
 //! ```
 
-use super::{ClusterVolume, CopyId, CopyState, NodeId, Timestamp};
+use super::{
+    ClusterVolume, CopyId, CopyState, Disconnect, MountSource, NodeId, Overlap, ServiceSpec,
+    Timestamp,
+};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// Maximum number of standby copies of a volume.
 pub const STANDBY_COPIES_MAX: u32 = 8;
@@ -68,6 +72,71 @@ impl StandbyPolicy {
             && self
                 .bandwidth
                 .is_none_or(|limit| limit >= STANDBY_BANDWIDTH_MIN)
+    }
+}
+
+impl Disconnect {
+    /// Returns the settings of a service that fails over with a standby. A promotion waits for its lease.
+    #[must_use]
+    pub fn with_standby(self) -> Self {
+        match self.exclusive {
+            true => self,
+            false => Self {
+                exclusive: true,
+                stop_after_ms: self.stop_after_ms.or(Some(STANDBY_LEASE_MS)),
+            },
+        }
+    }
+}
+
+impl ServiceSpec {
+    /// Returns the named volumes that are directories of a node, with their placeholders.
+    pub fn plain_volumes(&self) -> impl Iterator<Item = &str> {
+        let mounts = self.template.container.mounts.iter();
+        mounts.filter_map(|mount| match &mount.source {
+            MountSource::Volume(name) if mount.options.driver_opts.is_empty() => {
+                Some(name.as_str())
+            }
+            _ => None,
+        })
+    }
+
+    /// Makes a service of [`failing_over`] exclusive, unless its other settings rule that or a failover out.
+    pub fn prepare_failover(&mut self) {
+        let may_overlap = self.schedule.iter().any(|it| it.overlap == Overlap::Allow);
+        if self.mode.replicas().is_some() && !self.template.placement.ignore_volumes && !may_overlap
+        {
+            self.template.disconnect = self.template.disconnect.with_standby();
+        }
+    }
+}
+
+/// Returns the services with volumes that fail over together with the `mounted` ones. They share a node through these volumes,
+/// through others, or through namespaces.
+#[must_use]
+pub fn failing_over<'s>(
+    specs: &[&'s ServiceSpec],
+    mut mounted: BTreeSet<&'s str>,
+) -> Vec<&'s ServiceSpec> {
+    let mut names = BTreeSet::new();
+    loop {
+        let count = (names.len(), mounted.len());
+        for spec in specs {
+            let host = spec.template.host_service();
+            if names.contains(spec.name.as_str())
+                || host.is_some_and(|host| names.contains(host))
+                || spec.plain_volumes().any(|own| mounted.contains(own))
+            {
+                names.extend(host.into_iter().chain([spec.name.as_str()]));
+                mounted.extend(spec.plain_volumes());
+            }
+        }
+        if count == (names.len(), mounted.len()) {
+            let is_found = |spec: &&ServiceSpec| {
+                names.contains(spec.name.as_str()) && spec.plain_volumes().next().is_some()
+            };
+            return specs.iter().copied().filter(is_found).collect();
+        }
     }
 }
 

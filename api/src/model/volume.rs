@@ -25,6 +25,9 @@ pub struct ClusterVolume {
     pub last_restore: Option<super::VolumeRestore>,
     /// Copies that were lost with the whole cluster. Read them through [`Self::awaited_copies`].
     pub awaited: Vec<super::AwaitedCopy>,
+    /// Lines of descent of the copies that didn't begin empty on their node. Read them through [`Self::line`].
+    #[serde(skip)]
+    pub lines: Vec<super::Line>,
     /// At most one copy for each node. Each has its own files.
     pub copies: Vec<VolumeCopy>,
     /// At most one standby copy for each node.

@@ -1,6 +1,6 @@
 //! Results of a volume's backups, and the steps of its restore.
 
-use super::{ClusterVolume, CopyId, NodeId, Timestamp};
+use super::{BackupPolicy, ClusterVolume, CopyId, Descent, NodeId, Timestamp};
 use crate::wire::Proto;
 use serde::Serialize;
 
@@ -15,10 +15,13 @@ pub struct BackupRecord {
     pub last: Option<VolumeBackup>,
     /// Failure of the scheduled backup that is due.
     pub failure: Option<FailedBackup>,
+    /// Policy of the last scheduled backup that has succeeded. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
+    #[serde(skip)]
+    pub tried: Option<BackupPolicy>,
 }
 
 /// A complete backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Proto)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Proto)]
 pub struct VolumeBackup {
     /// Instant that the snapshot shows.
     pub at: Timestamp,
@@ -30,6 +33,16 @@ pub struct VolumeBackup {
     pub pause_ms: u64,
     /// Problem that leaves the snapshot complete, such as a failure of the retention; empty for none.
     pub warning: String,
+    /// Line of the data. This field and the following ones need [`LEVEL_0_4`](super::LEVEL_0_4).
+    #[serde(skip)]
+    #[proto(default)]
+    pub descent: Descent,
+    /// Size of the volume in the snapshot.
+    #[serde(skip)]
+    pub bytes: Option<u64>,
+    /// The snapshot has the output of a command in place of the files.
+    #[serde(skip)]
+    pub is_dump: bool,
 }
 
 /// A failure of a scheduled backup.

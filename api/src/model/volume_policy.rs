@@ -28,6 +28,16 @@ impl VolumePolicy {
     }
 }
 
+/// Policy of a volume that has left the Compose file of its stack, or whose stack was removed. It applies while any service
+/// writes the volume. The record has the volume's name, which may have placeholders. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct KeptPolicy {
+    /// Stack whose file had the policy.
+    pub stack: String,
+    /// The policy.
+    pub policy: VolumePolicy,
+}
+
 /// Scheduled backups of a volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
 pub struct BackupPolicy {

@@ -43,6 +43,8 @@ pub(super) struct Indexes {
     pub services_with_power: OrdSet<ServiceId>,
     /// Services as they are with the last revision that worked, while a later one has not.
     pub proven_services: Table<ServiceId, Arc<Service>>,
+    /// The same services with the mounts of both revisions, if the later one lacks some.
+    pub with_former_data: Table<ServiceId, Arc<Service>>,
     /// Secrets and configs by name and version.
     pub payload_names: Table<(PayloadKey, u32), PayloadId>,
     /// Used addresses by network.
@@ -179,6 +181,8 @@ impl State {
         let old = replace(&mut self.services, id, new.clone());
         let proven = new.as_deref().and_then(super::revisions::as_proven);
         replace(&mut self.indexes.proven_services, id, proven.map(Arc::new));
+        let both = new.as_deref().and_then(super::revisions::with_former_data);
+        replace(&mut self.indexes.with_former_data, id, both.map(Arc::new));
         if let Some(old) = &old {
             self.indexes.service_names.remove(old.spec.name.as_str());
             self.indexes.services_with_power.remove(&id);

@@ -1,7 +1,9 @@
 //! Queries on records, and the operations that change them.
 
 use super::{Op, State};
-use crate::model::{Meta, Record, RecordContent, RecordKey, Release};
+use crate::model::{
+    KeptPolicy, Meta, MountSource, Record, RecordContent, RecordKey, Release, Service, VolumePolicy,
+};
 
 /// A record whose content has a known type.
 #[derive(Debug)]
@@ -51,6 +53,35 @@ impl State {
         let [first, end] = ['/', '0'].map(|next| key::<Release>(&format!("{stack}{next}")));
         let records = self.records.range(first..end).rev();
         records.filter_map(|(_, record)| stored(record))
+    }
+
+    /// Returns the policies of all stacks and those that were kept, each with its volume's name as the file had it.
+    pub fn all_policies(&self) -> impl Iterator<Item = (&str, &VolumePolicy)> {
+        let of_stacks = self.stacks.values().flat_map(|stack| &stack.policies);
+        let kept = self
+            .records::<KeptPolicy>()
+            .map(|it| (it.name, &it.content.policy));
+        of_stacks
+            .map(|(name, policy)| (name.as_str(), policy))
+            .chain(kept)
+    }
+
+    /// Returns the services that write a volume, by its name in their mounts. Leaves out those of removed stacks.
+    pub fn writers_of<'a>(&'a self, volume: &str) -> impl Iterator<Item = &'a Service> {
+        self.services
+            .values()
+            .map(|service| self.with_data_in_use(service))
+            .filter(move |service| {
+                let mut written = service
+                    .spec
+                    .template
+                    .container
+                    .mounts
+                    .iter()
+                    .filter(|it| !it.read_only);
+                written.any(|it| matches!(&it.source, MountSource::Volume(name) if name == volume))
+                    && self.removed_stack(service).is_none()
+            })
     }
 
     /// Returns the operation that creates or replaces a record. It fails if the record changes before.

@@ -2,8 +2,8 @@
 
 use super::State;
 use crate::model::{
-    DependencyCondition, Mount, MountSource, Release, ReleaseResult, RestartCondition, Service,
-    ServiceSpec, Task, TaskState, TaskTemplate, Timestamp, UpdateState,
+    DependencyCondition, Leaving, Mount, MountSource, Release, ReleaseResult, RestartCondition,
+    Service, ServiceSpec, Task, TaskState, TaskTemplate, Timestamp, UpdateState,
 };
 use std::sync::Arc;
 
@@ -27,7 +27,38 @@ pub(super) fn as_proven(service: &Service) -> Option<Service> {
     })
 }
 
+/// Returns a service with the data that only its last revision that worked writes, if there is any.
+pub(super) fn with_former_data(service: &Service) -> Option<Service> {
+    let (_, previous) = (service.proven.as_ref()?, service.previous.as_deref()?);
+    let own = &service.spec.template.container.mounts;
+    let former = previous.template.container.mounts.iter().filter(|mount| {
+        mount.is_writable_data()
+            && mount.source != MountSource::Anonymous
+            && own.iter().all(|it| it.source != mount.source)
+    });
+    let former = Vec::from_iter(former.cloned());
+    (!former.is_empty()).then(|| {
+        let mut both = service.clone();
+        both.spec.template.container.mounts.extend(former);
+        both
+    })
+}
+
 impl State {
+    /// Returns a service with all data that its tasks write. While a revision doesn't start, the earlier tasks run on.
+    #[must_use]
+    pub fn with_data_in_use<'a>(&'a self, service: &'a Service) -> &'a Service {
+        let both = service
+            .proven
+            .as_ref()
+            .and_then(|_| self.indexes.with_former_data.get(&service.id));
+        let is_earlier = |task: &Arc<Task>| {
+            task.desired <= TaskState::Running && !self.is_current(service, task)
+        };
+        both.filter(|_| self.tasks_of_service(service.id).any(is_earlier))
+            .map_or(service, AsRef::as_ref)
+    }
+
     /// Returns a service as it is with the last revision that worked, if it has a later one that has not worked yet. `None`
     /// also if no task of that revision may start: something that it needs is gone, or its data has passed to another service.
     #[must_use]
@@ -112,12 +143,55 @@ impl State {
         Some(found.content.number)
     }
 
-    /// Returns the last release that worked before the current one. After a rollback, that is a release before the restored
-    /// one: the user has left those in between.
+    /// Returns the entry of a service that runs only until its stack's newest release has worked.
+    #[must_use]
+    pub fn leaving(&self, service: &Service) -> Option<&Leaving> {
+        let newest = self.releases(service.spec.stack.as_deref()?).next()?;
+        let mut leaving = newest.content.leaving.iter();
+        leaving.find(|it| it.service == service.id)
+    }
+
+    /// Returns false for a one-off command, and for a service that a release or the removal of its stack is ending.
+    #[must_use]
+    pub fn stays(&self, service: &Service) -> bool {
+        service.spec.template.one_off.is_none()
+            && self.removed_stack(service).is_none()
+            && self.leaving(service).is_none()
+    }
+
+    /// Returns true if other commands have changed, added or removed services of a release. Scaling doesn't count.
+    #[must_use]
+    pub fn has_left(&self, release: &Release) -> bool {
+        let services = Vec::from_iter(
+            self.services_of_stack(&release.stack)
+                .filter(|it| self.stays(it)),
+        );
+        let is_released = |spec: &ServiceSpec| {
+            let own = release.service(&spec.name);
+            release.has(&spec.name, &spec.template)
+                && own.is_some_and(|own| {
+                    (&own.ports, &own.ingress_ports, &own.routes)
+                        == (&spec.ports, &spec.ingress_ports, &spec.routes)
+                })
+        };
+        services.len() != release.services.len() || !services.iter().all(|it| is_released(&it.spec))
+    }
+
+    /// Returns the release that ran before the last change of a stack: the current one after a change by other commands, and
+    /// else the last one that worked before it. After a rollback, that is a release before the restored one: the user has left
+    /// those in between.
     #[must_use]
     pub fn rollback_target(&self, stack: &str) -> Option<&Release> {
         let mut releases = self.releases(stack).map(|stored| stored.content);
         let current = releases.next()?;
+        if matches!(
+            current.result,
+            ReleaseResult::Succeeded | ReleaseResult::Replaced
+        ) && self.has_left(current)
+            && !crate::is_sabotaged!(RollbackSkipsRelease)
+        {
+            return Some(current);
+        }
         let restored = current.restores;
         let mut before = restored.filter(|_| current.result != ReleaseResult::Failed);
         releases.find(|release| {

@@ -41,6 +41,26 @@ impl State {
         self.services.get(self.indexes.routes.get(url)?)
     }
 
+    /// Returns the services that the newest release of a service's stack is removing, with each route that they had.
+    pub fn stand_ins<'a>(
+        &'a self,
+        service: &'a Service,
+    ) -> impl Iterator<Item = (&'a Arc<Service>, &'a Route)> {
+        let newest = service
+            .spec
+            .stack
+            .iter()
+            .flat_map(|stack| self.releases(stack).take(1));
+        let leaving = newest.flat_map(|release| &release.content.leaving);
+        leaving.flat_map(|it| {
+            self.services
+                .get(&it.service)
+                .into_iter()
+                .cycle()
+                .zip(&it.routes)
+        })
+    }
+
     /// Returns the TCP ports that the routes need on the nodes that serve them.
     #[must_use]
     pub fn route_ports(&self) -> BTreeSet<u16> {

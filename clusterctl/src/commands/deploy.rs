@@ -293,6 +293,9 @@ pub(super) async fn wait_for_stack(
         undo: &format!("`clusterctl stack rm {name}` removes the stack"),
     };
     wait::services_running(client, &filter, wait).await?;
+    if !done.removed.is_empty() {
+        wait::leaving_removed(client, &filter).await?;
+    }
     let answered = wait::routes::answer(client, &filter, wait).await;
     let report = match &answered {
         Err(error) => done.release.zip(

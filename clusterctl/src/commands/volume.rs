@@ -2,6 +2,7 @@
 
 mod backup;
 mod create;
+mod doubt;
 mod dump;
 mod export;
 mod forget;

@@ -24,6 +24,8 @@ use std::time::{Duration, Instant};
 const RUNNING_TIMEOUT: Duration = Duration::from_secs(300);
 /// Longest time to wait until removed tasks have stopped.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Longest time to wait for the removal of services after their release runs.
+const LEAVING_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest time to wait for the findings after a wait, which may have failed for lack of a leader.
 const FINDINGS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Factor for the time that tasks must run without interruption if some have failed in the meantime.
@@ -102,7 +104,9 @@ async fn until_running(
     // The monitor shows the progress.
     follow::until_with(Progress::quiet(), patience, "the change", async |_| {
         let reply = client.control().list_services(filter.clone()).await?;
-        let mut services: Vec<ServiceRow> = convert_rows(reply.into_inner().services)?;
+        let mut rows = reply.into_inner().services;
+        rows.retain(|row| !row.is_leaving || filter.stack.is_none());
+        let mut services: Vec<ServiceRow> = convert_rows(rows)?;
         services.retain(|row| row.service.spec.schedule.is_none());
         let poll = monitor.poll(&services).await?;
         if poll.waiting.is_empty() {
@@ -158,6 +162,28 @@ async fn running_tasks(client: &Client, services: &[ServiceRow]) -> Result<BTree
         );
     }
     Ok(running)
+}
+
+/// Waits until the services that a release removes are gone, but not for long: the release may be watched for longer.
+///
+/// # Errors
+/// After Ctrl-C, or if no manager answers.
+pub async fn leaving_removed(client: &Client, filter: &ListServicesRequest) -> Result<()> {
+    let end = Instant::now() + LEAVING_TIMEOUT;
+    follow::until("the release", async |progress| {
+        let rows = client
+            .control()
+            .list_services(filter.clone())
+            .await?
+            .into_inner()
+            .services;
+        let is_done = !rows.iter().any(|row| row.is_leaving) || Instant::now() >= end;
+        if !is_done {
+            progress.show("watching the new tasks before the removed services stop");
+        }
+        Ok(is_done.then_some(()))
+    })
+    .await
 }
 
 /// Waits until the services of a volume run again after its move or restore. `undo` is advice for the error.

@@ -12,6 +12,7 @@ mod payloads;
 mod policies;
 mod ports;
 mod release;
+mod removals;
 mod rollback;
 mod route_ports;
 mod routes;
@@ -24,16 +25,17 @@ pub use rollback::{Rollback, rollback};
 pub(super) use route_ports::{check_ports_free, check_route_ports, unchecked as unchecked_ports};
 pub(super) use routes::{host_port_conflict, notes as route_notes};
 
-use super::{lookup, networks, scheduled_jobs, size_limit, validate, volumes};
+use super::{guard, lookup, networks, scheduled_jobs, size_limit, validate, volumes};
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::model::{
-    EndpointMode, LEVEL_0_2, Network, NetworkAttachment, NetworkId, Payload, PayloadId, PayloadKey,
-    PayloadRef, Protocol, Service, ServiceId, ServiceSpec, Stack, StackService, StackSpec,
-    TaskAddress, Timestamp, UpdateStatus,
+    DataChange, DataChangeKind, EndpointMode, LEVEL_0_2, Leaving, Network, NetworkAttachment,
+    NetworkId, Payload, PayloadId, PayloadKey, PayloadRef, Protocol, Service, ServiceId,
+    ServiceSpec, Stack, StackService, StackSpec, TaskAddress, Timestamp, UpdateStatus,
 };
 use api::proto::DeployStackReply;
 use api::state::{Op, State, Transaction};
+use scheduler::volumes::failing_over;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Deploy in progress. Each operation is tried on a copy of the state, so that the next one sees its effect.
@@ -49,6 +51,10 @@ struct Plan {
     released: BTreeSet<ServiceId>,
     /// A paused update is tried again even if other settings of its service change.
     resumes: bool,
+    /// Names of the services that fail over with a standby.
+    failing_over: BTreeSet<String>,
+    /// Services that run on until the release has worked.
+    leaving: Vec<Leaving>,
 }
 
 /// Returns the transaction that makes the stack match the file. It is empty if nothing has changed.
@@ -102,8 +108,9 @@ pub fn single(
             ..StackSpec::default()
         };
         plan.stack(&empty);
-        plan.removals(&empty);
+        plan.removals(&empty, false);
     }
+    plan.failing_over = failing_over(&plan.state, &[&service.spec], |_| false);
     let there = plan.state.service_by_name(name);
     let revision = there.map(|there| there.meta.revision);
     if revision != at_revision {
@@ -136,7 +143,7 @@ pub fn single(
     plan.result().map(|plan| plan.ops)
 }
 
-/// Returns the reply to a deploy, with the details of each change, and deploys nothing.
+/// Returns the transaction of a deploy that is only shown, and its reply with the details of each change.
 ///
 /// # Errors
 /// The same as [`plan`].
@@ -146,18 +153,23 @@ pub fn dry_run(
     show_values: bool,
     at: Timestamp,
     new_id: impl FnMut() -> u128,
-) -> Result<DeployStackReply, Refusal> {
+) -> Result<(Vec<Op>, DeployStackReply), Refusal> {
     let mut plan = build(state, spec, at, new_id)?;
+    plan.record(state, &spec.name, &Author::default());
     size_limit::check(state, &plan.ops)?;
     plan.reply
         .notes
         .extend(warnings::of(&plan.state, &plan.ops, true));
     let changes = changes::changes(state, &plan.state, spec, &plan.reply, show_values);
-    Ok(DeployStackReply {
-        changes,
-        honours_show_values: true,
-        ..plan.reply
-    })
+    Ok((
+        plan.ops,
+        DeployStackReply {
+            changes,
+            honours_show_values: true,
+            release: None,
+            ..plan.reply
+        },
+    ))
 }
 
 fn build(
@@ -179,7 +191,8 @@ fn build(
     let mut plan = Plan::new(state, at, is_new);
     plan.resumes = true;
     plan.stack(spec);
-    plan.removals(spec);
+    plan.removals(spec, !is_new);
+    plan.find_failing_over(spec);
     let ids = Ids {
         networks: plan.networks(spec, &mut new_id),
         payloads: plan.payloads(spec, &mut new_id),
@@ -217,6 +230,8 @@ impl Plan {
             is_new,
             released: BTreeSet::new(),
             resumes: false,
+            failing_over: BTreeSet::new(),
+            leaving: Vec::new(),
         }
     }
 
@@ -258,6 +273,7 @@ impl Plan {
     }
 
     fn stack(&mut self, spec: &StackSpec) {
+        let kept = guard::keep_policies(&self.state, &spec.name, Some(spec));
         let volumes: Vec<String> = spec.volumes.keys().cloned().collect();
         let old = self.state.stacks().get(spec.name.as_str());
         if old.is_none_or(|old| old.volumes != volumes || old.policies != spec.policies) {
@@ -269,20 +285,17 @@ impl Plan {
                 policies: spec.policies.clone(),
             }));
         }
+        for op in kept {
+            self.push(op);
+        }
     }
 
-    fn removals(&mut self, spec: &StackSpec) {
-        let gone: Vec<(ServiceId, String)> = self
-            .state
-            .services_of_stack(&spec.name)
-            .filter(|service| !spec.services.contains_key(&service.spec.name))
-            .map(|service| (service.id, service.spec.name.clone()))
-            .collect();
-        for (id, name) in gone {
-            if self.push(Op::RemoveService(id)) {
-                self.reply.removed.push(format!("service {name}"));
-            }
-        }
+    /// Finds the services that have to be exclusive once the stack has these services.
+    fn find_failing_over(&mut self, stack: &StackSpec) {
+        let wanted = Vec::from_iter(stack.services.values().map(|it| &it.spec));
+        self.failing_over = failing_over(&self.state, &wanted, |spec| {
+            spec.stack.as_ref() == Some(&stack.name)
+        });
     }
 
     fn service(
@@ -294,6 +307,9 @@ impl Plan {
     ) {
         let mut spec = wanted.spec.clone();
         spec.fit_to_schedule();
+        if self.failing_over.contains(name) {
+            spec.prepare_failover();
+        }
         for (network, aliases) in &wanted.networks {
             // A missing network has been reported already.
             let Some(id) = ids.networks.get(network) else {
@@ -378,6 +394,13 @@ impl Plan {
 
     fn new_service(&mut self, mut spec: ServiceSpec, id: ServiceId, update: Option<UpdateStatus>) {
         let name = spec.name.clone();
+        // With its former id, a service that returns finds the volumes without a name that nodes haven't set aside yet.
+        let mut changes = self.state.records::<DataChange>().map(|it| it.content);
+        let former = changes.find(|it| {
+            it.kind == DataChangeKind::SetAside && it.service_name == name && it.stack == spec.stack
+        });
+        let id = former.map_or(id, |it| it.service);
+        drop(changes);
         if let Err(problem) = ports::choose(&self.state, &mut spec, None) {
             self.problems.push(problem);
             return;
@@ -456,12 +479,13 @@ impl Plan {
             self.problems.push(problem);
             return;
         }
-        // A service that is left of the removed stack is updated in any case, so that the scheduler doesn't remove it.
+        // A service that is left of the removed stack or of a release is updated in any case, so that the scheduler doesn't
+        // remove it.
         let is_paused = there.paused().is_some();
         let docker_form = std::mem::replace(&mut spec.docker_form, there.spec.docker_form.clone());
         let is_same = spec == there.spec;
         spec.docker_form = docker_form.or(spec.docker_form);
-        if spec == there.spec && !self.is_new && !is_paused {
+        if spec == there.spec && !self.is_new && !is_paused && self.state.leaving(there).is_none() {
             let list = match self.released.contains(&there.id) {
                 true => &mut self.reply.updated,
                 false => &mut self.reply.unchanged,

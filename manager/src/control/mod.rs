@@ -20,6 +20,7 @@ mod doctor;
 mod events;
 mod exec;
 mod findings;
+mod guard;
 mod history;
 mod images;
 mod log_order;
@@ -60,22 +61,27 @@ mod validate;
 mod volumes;
 mod worker_view;
 
-pub use deploy::{Author, Rollback, plan, rollback};
+pub use deploy::{Author, Rollback, plan, rollback, single};
+pub use guard::{Verdict, judge as guard};
+pub use one_off::job::create as one_off_job;
 pub use repositories::restore_plan::begin as begin_restore;
 pub use services::scaling;
 pub use stacks::removal;
+pub use volumes::files::needed;
 pub use volumes::moves::begin as begin_move;
 
 use crate::leader::{Change, Leader, actor};
 use crate::lookup::{self, are_workers_strict};
 use crate::refusal::Refusal;
 use api::model::{NodeId, Timestamp};
-use api::state::State;
+use api::proto::Candidates;
+use api::state::{Op, State};
 use rpc::auth::Principal;
 use rpc::proxy::STALE_HEADER;
+use rpc::remarks::{self, InDoubt};
 use stack_locks::Turns;
-use std::sync::Arc;
-use tonic::{Request, Status};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tonic::{Request, Response, Status};
 
 /// Implementation of the service, and the context of one request.
 #[derive(Clone)]
@@ -92,6 +98,12 @@ pub(crate) struct Control {
     images: Arc<images::ImageLookups>,
     logins: Arc<logins::Throttle>,
     one_offs: Arc<one_off::Calls>,
+    /// Lines for the user, which the reply carries.
+    remarks: Arc<Mutex<Vec<String>>>,
+    /// Treatment of a doubt about the right copy of a volume.
+    in_doubt: InDoubt,
+    /// Stack whose source deploys a commit with this request.
+    commit_of: Option<String>,
 }
 
 impl std::ops::Deref for Control {
@@ -113,6 +125,9 @@ impl Control {
             images: Arc::default(),
             logins: Arc::default(),
             one_offs: Arc::default(),
+            remarks: Arc::default(),
+            in_doubt: InDoubt::Warn,
+            commit_of: None,
         }
     }
 
@@ -120,6 +135,8 @@ impl Control {
     fn as_asked<T>(&self, request: &Request<T>) -> Self {
         Self {
             stale: request.metadata().contains_key(STALE_HEADER),
+            remarks: Arc::default(),
+            in_doubt: InDoubt::of(request),
             ..self.clone()
         }
     }
@@ -137,13 +154,64 @@ impl Control {
         &self,
         mut build: impl FnMut(&State, Timestamp) -> Result<Change<T>, Refusal>,
     ) -> Result<T, Status> {
+        let earlier = self.remarks().len();
         let checked = |state: &State, now| {
-            let change = build(state, now)?;
+            self.remarks().truncate(earlier);
+            let mut change = build(state, now)?;
+            self.judge(state, &mut change.ops, now)?;
             size_limit::check(state, &change.ops)?;
             one_off::check_exclusive(state, &change.ops)?;
             Ok(change)
         };
         self.change_by(Some(&self.principal), checked).await
+    }
+
+    /// Completes a transaction with the [`guard`], and tells the user its effects. Nobody reads what a commit is told, so that
+    /// is refused instead.
+    fn judge(&self, state: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<(), Refusal> {
+        let verdict = guard::judge(state, ops, at)?;
+        if let Some(stack) = &self.commit_of {
+            sources::admit_effects(state, stack, &verdict)?;
+        }
+        self.remarks()
+            .extend(verdict.lines(|stack| self.sees(stack)));
+        Ok(())
+    }
+
+    /// Continues if the choice among the copies of a volume is beyond doubt, or the user has agreed. Warns if nobody can be
+    /// asked.
+    fn settle(&self, name: &str, candidates: &Candidates) -> Result<(), Status> {
+        match self.in_doubt {
+            _ if candidates.doubt.is_empty() => {}
+            InDoubt::Continue => {}
+            InDoubt::Ask => return Err(remarks::question(candidates)),
+            InDoubt::Warn => {
+                let mut remarks = self.remarks();
+                remarks.push(format!(
+                    "Warning: {}. Its copies, the best first:",
+                    candidates.doubt
+                ));
+                let copies = candidates
+                    .copies
+                    .iter()
+                    .filter_map(|it| api::model::DataCopy::try_from(it.clone()).ok());
+                remarks.extend(
+                    copies.map(|it| format!("  {}: {}", it.describe(rpc::now()), it.command(name))),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn remarks(&self) -> MutexGuard<'_, Vec<String>> {
+        self.remarks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns a reply with the remarks of its request.
+    fn respond<T>(&self, reply: T) -> Response<T> {
+        let mut response = Response::new(reply);
+        remarks::attach(response.metadata_mut(), &self.remarks());
+        response
     }
 
     /// Like [`Self::change`], but changes of the same stack wait for each other.

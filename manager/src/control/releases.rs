@@ -145,6 +145,7 @@ pub async fn rollback(
         let planned = deploy::rollback(state, &rollback, &author, at, rand::random);
         let (mut ops, mut answer) = planned.map_err(masked)?;
         if request.dry_run {
+            control.judge(state, &mut ops, at)?;
             (ops, answer.release) = (Vec::new(), None);
         }
         Ok(Change { ops, answer })

@@ -36,7 +36,7 @@ macro_rules! delegate {
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
                 let control = self.admit(&request).await?;
                 let reply = $to(&control, request.into_inner()).await?;
-                Ok(Response::new(reply)$(.map(|reply| $limit(&control, reply)))?)
+                Ok(control.respond(reply)$(.map(|reply| $limit(&control, reply)))?)
             })+
 
             async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {

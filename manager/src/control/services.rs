@@ -66,6 +66,7 @@ fn row(state: &State, service: &api::model::Service) -> ServiceRow {
         release: state.release_of(service, &service.spec.template),
         running_releases: BTreeSet::from_iter(releases).into_iter().collect(),
         completed: shortage::completed(state, service, now()),
+        is_leaving: state.leaving(service).is_some(),
     }
 }
 

@@ -47,6 +47,60 @@ pub(super) fn admit<'a>(
         .map_or(Ok(run), |text| Err(super::permission::denied(text)))
 }
 
+/// Refuses a commit whose effects on data would need a warning, unless an administrator has allowed that commit.
+pub(super) fn admit_effects(
+    state: &State,
+    stack: &str,
+    verdict: &super::Verdict,
+) -> Result<(), Refusal> {
+    let source = find(state, stack)?;
+    let commit = source.running().map_or("", |run| &run.commit);
+    let allowed = &source.settings.allowed;
+    let is_allowed = |id: &str| id.len() >= 7 && commit.starts_with(id);
+    if allowed
+        .iter()
+        .filter_map(|it| it.strip_prefix("commit:"))
+        .any(is_allowed)
+    {
+        return Ok(());
+    }
+    let surprising = verdict
+        .changes
+        .iter()
+        .filter(|it| verdict.is_surprising(it));
+    let foreign = "it affects a service of another stack";
+    let mut effects = Vec::from_iter(surprising.map(|it| {
+        if it.stack.as_deref() == Some(stack) {
+            &it.text
+        } else {
+            foreign
+        }
+    }));
+    effects.extend(
+        verdict
+            .exclusive
+            .iter()
+            .filter(|it| it.spec.stack.as_deref() != Some(stack))
+            .map(|_| foreign),
+    );
+    let Some(first) = effects.first() else {
+        return Ok(());
+    };
+    let more = match effects.len() {
+        1 => String::new(),
+        count => format!(
+            " (and {} more, which `clusterctl deploy --plan` shows)",
+            count - 1
+        ),
+    };
+    let this = format!("commit:{commit:.12}");
+    let others = allowed.iter().filter(|it| !it.starts_with("commit:"));
+    let command = limits::allow_command(stack, others.chain([&this]));
+    Err(super::permission::denied(format!(
+        "a commit may not take data or its protection away: {first}{more}. Change the commit, or if that is intended run `{command}`"
+    )))
+}
+
 pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkStackReply, Status> {
     let stack = &request.stack;
     let invalid = |text: String| Refusal::invalid(format!("stack {stack}: {text}"));

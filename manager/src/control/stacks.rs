@@ -4,7 +4,7 @@ use super::deploy_images::Resolved;
 use super::services::task_ids;
 use super::{Change, Control, actor, deploy, lookup, sources};
 use crate::refusal::Refusal;
-use api::model::{LEVEL_0_2, ServiceMode, StackSource, StackSpec};
+use api::model::{LEVEL_0_2, LEVEL_0_4, ServiceMode, StackSource, StackSpec};
 use api::proto::{
     DeployStackReply, DeployStackRequest, ListStacksReply, ListStacksRequest, RemoveStackReply,
     RemoveStackRequest, StackRow,
@@ -43,8 +43,9 @@ pub async fn deploy(
         let plan = |state: &State| {
             check_client_level(state, &spec, request.level)?;
             let pinned = images.pinned(state);
-            let mut reply =
+            let (mut ops, mut reply) =
                 deploy::dry_run(state, &pinned, request.show_values, now(), rand::random)?;
+            control.judge(state, &mut ops, now())?;
             images.annotate(state, &pinned, &mut reply);
             Ok::<_, Refusal>(reply)
         };
@@ -52,7 +53,11 @@ pub async fn deploy(
             ..=SMALL => plan(state),
             _ => blocking(|| plan(state)),
         };
-        return Ok(control.read(look).await??);
+        return Ok(for_level(
+            control,
+            request.level,
+            control.read(look).await??,
+        ));
     }
     let spec = request
         .spec
@@ -66,30 +71,43 @@ pub async fn deploy(
     control.read_own(run)?;
     check_ports(control, &spec).await?;
     let images = Resolved::new(control, &spec, &request.pull).await;
-    control
-        .change_stack(&spec.name, |state, at| {
-            check_client_level(state, &spec, request.level)?;
-            let pinned = images.pinned(state);
-            let mut author = deploy::Author {
-                commit: String::new(),
-                user: actor::text(state, &control.principal).unwrap_or_default(),
-                message: request.message.clone(),
-                notices: request.notices.clone(),
-            };
-            if let Some(run) = run(state)? {
-                author.user = format!("{} (Git)", run.author);
-                author.message = format!("{:.8} {}", run.commit, run.subject);
-                author.commit = run.commit;
-            }
-            let plan = || deploy::plan(state, &pinned, &author, at, rand::random);
-            let (ops, mut answer) = match spec.services.len() {
-                ..=SMALL => plan(),
-                _ => blocking(plan),
-            }?;
-            images.annotate(state, &pinned, &mut answer);
-            Ok(Change { ops, answer })
-        })
-        .await
+    let commit_of = (request.source_run != 0).then(|| spec.name.clone());
+    Control {
+        commit_of,
+        ..control.clone()
+    }
+    .change_stack(&spec.name, |state, at| {
+        check_client_level(state, &spec, request.level)?;
+        let pinned = images.pinned(state);
+        let mut author = deploy::Author {
+            commit: String::new(),
+            user: actor::text(state, &control.principal).unwrap_or_default(),
+            message: request.message.clone(),
+            notices: request.notices.clone(),
+        };
+        if let Some(run) = run(state)? {
+            author.user = format!("{} (Git)", run.author);
+            author.message = format!("{:.8} {}", run.commit, run.subject);
+            author.commit = run.commit;
+        }
+        let plan = || deploy::plan(state, &pinned, &author, at, rand::random);
+        let (ops, mut answer) = match spec.services.len() {
+            ..=SMALL => plan(),
+            _ => blocking(plan),
+        }?;
+        images.annotate(state, &pinned, &mut answer);
+        Ok(Change { ops, answer })
+    })
+    .await
+    .map(|reply| for_level(control, request.level, reply))
+}
+
+/// Moves the remarks of a deploy into its reply for a client that doesn't read them elsewhere.
+fn for_level(control: &Control, level: u32, mut reply: DeployStackReply) -> DeployStackReply {
+    if level < LEVEL_0_4 {
+        reply.notes.splice(..0, control.remarks().drain(..));
+    }
+    reply
 }
 
 /// Refuses the deploy of a client that has ignored `x-routes`, if that would remove routes.
@@ -187,6 +205,7 @@ pub fn removal(state: &State, name: &str) -> Result<(Vec<Op>, RemoveStackReply),
     let payloads = deploy::payloads_of_stack(state, &stack.name);
     let keys: BTreeSet<_> = payloads.map(|payload| payload.spec.key()).collect();
     answer.removed.extend(keys.iter().map(ToString::to_string));
+    ops.extend(super::guard::keep_policies(state, &stack.name, None));
     ops.push(Op::RemoveStack(stack.name.clone()));
     Ok((ops, answer))
 }

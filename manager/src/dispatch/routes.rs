@@ -63,7 +63,9 @@ impl RouteTables {
     /// Returns true if an event may change the routes of a node.
     pub fn concerns(event: &Event, state: &State) -> bool {
         let has_routes = |service: &Arc<Service>| {
-            !service.spec.routes.is_empty() || state.checkers().any(|it| it.id == service.id)
+            !service.spec.routes.is_empty()
+                || state.leaving(service).is_some()
+                || state.checkers().any(|it| it.id == service.id)
         };
         let is_used = || state.routes().next().is_some();
         match event {
@@ -168,6 +170,9 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
                     .collect(),
                 ..ServedRoute::default()
             };
+            if served.backends.is_empty() && route.redirect.is_none() {
+                served.backends = stand_ins(state, service, route);
+            }
             let sent = served.route.insert(route.into());
             if route.error_page.is_some() && service.spec.mode.replicas() == Some(0) {
                 sent.wait_ms = Some(0);
@@ -199,6 +204,24 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
         dashboard: dashboard.map(Into::into),
         ..RouteTable::default()
     })
+}
+
+/// Returns the tasks of the service that had a route until the newest release, while that has not worked.
+fn stand_ins(state: &State, service: &Service, route: &Route) -> Vec<RouteBackend> {
+    let is_same = |old: &Route| {
+        old.redirect.is_none() && (&old.host, &old.path) == (&route.host, &route.path)
+    };
+    let former = state
+        .stand_ins(service)
+        .find(|(_, old)| is_same(old))
+        .into_iter();
+    let tasks = former.flat_map(|(former, old)| {
+        let ready = state
+            .tasks_of_service(former.id)
+            .filter(|task| receives_traffic(state, task));
+        ready.filter_map(move |task| backend(state, former, old, task))
+    });
+    tasks.collect()
 }
 
 fn checkers(state: &State, owner: &Service, auth: &ForwardAuth) -> Vec<RouteBackend> {

@@ -30,7 +30,7 @@ pub(super) fn describe(
         }),
         RecordKind::DnsZone => zone(content(old), content(new)),
         RecordKind::StackSource => source(content(old), content(new)),
-        RecordKind::Issuer => None,
+        RecordKind::Issuer | RecordKind::KeptPolicy | RecordKind::DataChange => None,
         RecordKind::Release => return release(content(old), content(new)?),
     };
     change.map(|(action, message)| ClusterEvent {

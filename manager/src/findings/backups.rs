@@ -5,7 +5,7 @@ use crate::findings::volumes::Volumes;
 use crate::lookup;
 use api::convert;
 use api::model::{
-    BackupPolicy, ClusterVolume, CopyState, Finding, FindingKind, LEVEL_0_2, LEVEL_0_3, NodeState,
+    BackupPolicy, ClusterVolume, CopyKind, Finding, FindingKind, LEVEL_0_2, LEVEL_0_3, NodeState,
     PAUSE_MAX_MS, Repository, RestoreStep, STOPPED_MAX_MS, Severity, StackSpec, Subject,
     SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
 };
@@ -13,7 +13,8 @@ use api::proto::{BackupState, VolumeRow};
 use api::state::State;
 use scheduler::volumes::backups::{self, Parts, Scheduled, current_copies};
 use scheduler::volumes::{
-    Observed, observe, plugin_refusal, policies, policies_of_stack, restores, source_of_move,
+    Observed, copies, observe, plugin_refusal, policies, policies_of_stack, restores,
+    source_of_move,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -270,19 +271,25 @@ fn of_nodes(
     let (name, title) = (&volume.name, data_title(&volume.name));
     let problem = |(copy, on): (String, &VolumeCopy)| {
         let last = volume.backups_of(&copy).and_then(|it| it.last.as_ref());
-        let node = state.nodes().get(&on.node);
-        let is_down = node.is_none_or(|node| node.status.state == NodeState::Down);
-        if let Some(last) = last.filter(|_| is_down || on.state == CopyState::Missing) {
-            let at = jiff::Timestamp::from_millisecond(last.at.0).unwrap_or_default();
+        let ranked =
+            copies::is_lost(state, on).then(|| copies::ranked(state, volume, on, |_| None).copies);
+        let ranked = ranked.unwrap_or_default();
+        if let Some(best) = ranked
+            .iter()
+            .find(|it| matches!(it.kind, CopyKind::Snapshot | CopyKind::Dump))
+        {
+            let at = jiff::Timestamp::from_millisecond(best.at.0).unwrap_or_default();
             let cause = format!("{title} is out of reach on node {}", on.hostname);
-            let restore = match policy.is_some_and(|it| !it.options.dump.is_empty()) {
+            let restore = match best.kind == CopyKind::Dump
+                || policy.is_some_and(|it| !it.options.dump.is_empty())
+            {
                 false => format!(
                     "`clusterctl volume restore {name}` continues with the backup of {at:.0}"
                 ),
                 // The last backup has files if the service had no task then, so the cure names no snapshot.
                 true => format!(
                     "start empty with `clusterctl volume forget {name}`, and pipe `clusterctl volume dump {name}` into the \
-                    database's client; the last backup is of {at:.0}"
+                     database's client; the last backup is of {at:.0}"
                 ),
             };
             let restore = match source_of_move(volume, on.node) {
@@ -292,7 +299,10 @@ fn of_nodes(
                 ),
                 None => restore,
             };
-            let cure = match volume.standbys.iter().any(|it| it.has_data_of(on.id)) {
+            let cure = match ranked
+                .first()
+                .is_some_and(|it| it.kind == CopyKind::Standby)
+            {
                 true => format!(
                     "`clusterctl volume promote {name}` continues with its standby copy, which is usually newer; otherwise {restore}"
                 ),

@@ -1,12 +1,13 @@
 //! What the loss of each machine would cost, for `doctor` and for the first deploy of a stack. Pure.
 
 use api::model::{
-    CopyState, Failover, Finding, FindingKind, Node, NodeState, PathKind, Role, Severity,
-    StandbyState, Subject, Timestamp, data_title, is_folder, seconds_text,
+    CopyState, Failover, Finding, FindingKind, Node, NodeState, PathKind, Role, Severity, Subject,
+    Timestamp, data_title, is_folder, seconds_text,
 };
 use api::state::State;
 use api::text::{ago, few, plural};
-use scheduler::volumes::backups::{current_copies, writers};
+use scheduler::volumes::backups::current_copies;
+use scheduler::volumes::protection::{Fate, Protection, fate, protection};
 use scheduler::volumes::standby::{Set, sets};
 use scheduler::volumes::{Observed, SlotRef, observe, plugin_of, policies};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,17 +18,16 @@ const ADD_BACKUP: &str =
     "add `x-backup` to the volume in its Compose file, with a repository elsewhere";
 
 /// Returns a note for each node whose loss would stop a service or lose data.
-pub(crate) fn of_nodes(state: &State, now: Timestamp) -> Vec<Finding> {
+#[must_use]
+pub fn of_nodes(state: &State, now: Timestamp) -> Vec<Finding> {
     let observed = observe(state);
     let sets = sets(state, &observed);
-    let policies = policies(state).into_iter();
-    // `x-backup: false`
-    let waived = policies.filter(|(_, it)| it.backup.is_none() && it.standby.is_none());
+    let services = state.services().values().map(AsRef::as_ref);
     let cluster = Cluster {
         state,
         observed: &observed,
         sets: &sets,
-        waived: waived.map(|(name, _)| name).collect(),
+        data: protection(state, &observed, services),
         now: jiff::Timestamp::from_millisecond(now.0).unwrap_or_default(),
     };
     let nodes = state.nodes().values();
@@ -39,7 +39,7 @@ struct Cluster<'a> {
     state: &'a State,
     observed: &'a Observed<'a>,
     sets: &'a [Set<'a>],
-    waived: BTreeSet<String>,
+    data: BTreeMap<String, Protection<'a>>,
     now: jiff::Timestamp,
 }
 
@@ -47,7 +47,7 @@ struct Cluster<'a> {
 #[derive(Default)]
 struct Losses<'a> {
     data: BTreeMap<String, Vec<String>>,
-    cures: BTreeSet<&'static str>,
+    cures: BTreeSet<String>,
     /// Services that fail over by themselves.
     continuing: BTreeSet<&'a str>,
 }
@@ -73,7 +73,7 @@ impl<'a> Cluster<'a> {
             );
             clauses.push(format!("{noun} {} {verb}", few(stops.iter().copied())));
             if losses.data.is_empty() && state.nodes().len() > 1 {
-                losses.cures.insert("let a second node suit the service: `clusterctl node drain --plan` gives the reason");
+                losses.cures.insert("let a second node suit the service: `clusterctl node drain --plan` gives the reason".into());
             }
         }
         for (fate, names) in &losses.data {
@@ -94,7 +94,7 @@ impl<'a> Cluster<'a> {
             clauses.push("the managers lose their majority".into());
             losses
                 .cures
-                .insert("grow to three managers with `clusterctl machine add`");
+                .insert("grow to three managers with `clusterctl machine add`".into());
         }
         Some(Subject::node(node.id, &node.description.hostname).finding(
             Severity::Note,
@@ -106,9 +106,35 @@ impl<'a> Cluster<'a> {
 
     fn data(&self, node: &Node) -> Losses<'a> {
         let (state, observed, mut losses) = (self.state, self.observed, Losses::default());
-        for (name, volume) in &observed.volumes {
-            let mut copies = current_copies(observed, volume).into_iter();
-            let Some((copy, on)) = copies.find(|(_, copy)| copy.node == node.id) else {
+        for (name, data) in self.data.iter().filter(|(_, it)| !it.is_waived) {
+            let Some(writer) = data
+                .uses
+                .iter()
+                .find(|it| it.writes && !it.service.spec.template.placement.ignore_volumes)
+            else {
+                continue;
+            };
+            let mut tasks = state.tasks_of_service(writer.service.id);
+            if data.is_unnamed
+                && !writer.service.spec.job
+                && tasks.any(|it| it.is_running() && it.node == Some(node.id))
+            {
+                let title = format!("{} of service {}", writer.path, writer.service.spec.name);
+                losses
+                    .data
+                    .entry("all data".into())
+                    .or_default()
+                    .push(title);
+                losses
+                    .cures
+                    .insert("give a path with data a named volume".into());
+            }
+            let volume = observed.volumes.get(name);
+            let mut copies = volume
+                .into_iter()
+                .flat_map(|it| current_copies(observed, it));
+            let Some((volume, (_, on))) = volume.zip(copies.find(|(_, copy)| copy.node == node.id))
+            else {
                 continue;
             };
             let is_elsewhere = match is_folder(name) {
@@ -118,57 +144,72 @@ impl<'a> Cluster<'a> {
                 }
                 false => plugin_of(state, name).is_some(),
             };
-            let is_written = writers(observed, name)
-                .iter()
-                .any(|it| !it.spec.template.placement.ignore_volumes);
-            if is_elsewhere || !is_written || self.waived.contains(name) {
+            if is_elsewhere {
                 continue;
             }
-            let has_standby = (volume.standbys.iter())
-                .any(|it| it.state == StandbyState::Active && it.has_data_of(on.id));
             let set = self
                 .sets
                 .iter()
                 .find(|set| set.home == node.id && set.group.volumes.contains(name));
-            let standby = set.and_then(|set| Some((set, set.policy?)));
-            let backup = volume
-                .backups_of(&copy)
-                .and_then(|it| it.last.as_ref())
-                .filter(|last| {
-                    let repository = state.repositories().get(last.repository.as_str());
-                    repository.is_some_and(|it| it.node != Some(node.id))
-                });
-            let fate = match (standby.filter(|_| has_standby), backup) {
-                (Some((set, policy)), _) => {
-                    if policy.failover == Failover::Automatic {
-                        losses.continuing.extend(set.group.services.keys());
-                    }
-                    losses.cures.insert(match policy.failover {
-                        Failover::Automatic => "a shorter `every` in x-standby loses less",
-                        Failover::Manual => "`failover: automatic` in x-standby spares you `clusterctl volume promote`",
-                    });
-                    let fate = format!("about {} of changes", seconds_text(policy.every_ms));
-                    losses.data.entry(fate).or_default().push(data_title(name));
-                    continue;
+            let fate = fate(state, observed, (volume, on), set);
+            let cure = match &fate {
+                Fate::Standby {
+                    failover: Err(problem),
+                    ..
+                } => &format!("{} can't fail over: {problem}", data_title(name)),
+                Fate::Standby {
+                    failover: Ok(Failover::Manual),
+                    ..
+                } => "`failover: automatic` in x-standby spares you `clusterctl volume promote`",
+                Fate::Standby { .. } => {
+                    losses
+                        .continuing
+                        .extend(set.iter().flat_map(|set| set.group.services.keys()));
+                    "a shorter `every` in x-standby loses less"
                 }
-                (_, Some(last)) => format!(
-                    "the changes since the backup of {}",
-                    ago(last.at.0, self.now)
-                ),
-                _ => "all data".into(),
-            };
-            losses.cures.insert(match standby {
                 _ if is_folder(name) => {
                     "use a named volume with `x-standby` in place of the folder"
                 }
-                Some(_) => "wait for the first standby copy, which `clusterctl volume ls` shows",
-                None if state.nodes().len() > 1 => ADD_STANDBY,
-                None if backup.is_some() => "a more frequent schedule in x-backup loses less",
-                None => ADD_BACKUP,
-            });
-            losses.data.entry(fate).or_default().push(data_title(name));
+                _ if data.standby.is_some() => data
+                    .failover_problems
+                    .first()
+                    .map(String::as_str)
+                    .unwrap_or(
+                        "wait for the first standby copy, which `clusterctl volume ls` shows",
+                    ),
+                _ if state.nodes().len() > 1 => ADD_STANDBY,
+                Fate::Backup(_) if data.backup.is_some() => {
+                    "a more frequent schedule in x-backup loses less"
+                }
+                Fate::Lost
+                    if data
+                        .backup
+                        .is_some_and(|it| !self.is_on(&it.repository, node)) =>
+                {
+                    "wait for the first backup, which `clusterctl volume ls` shows"
+                }
+                _ => ADD_BACKUP,
+            };
+            losses.cures.insert(cure.to_owned());
+            let loss = match fate {
+                Fate::Standby { every_ms, .. } => {
+                    format!("about {} of changes", seconds_text(every_ms))
+                }
+                Fate::Backup(at) => {
+                    format!("the changes since the backup of {}", ago(at.0, self.now))
+                }
+                Fate::Lost => "all data".into(),
+            };
+            losses.data.entry(loss).or_default().push(data_title(name));
         }
         losses
+    }
+
+    fn is_on(&self, repository: &str, node: &Node) -> bool {
+        self.state
+            .repositories()
+            .get(repository)
+            .is_some_and(|it| it.node == Some(node.id))
     }
 }
 

@@ -8,11 +8,14 @@ use api::findings::{event_severity, of_text};
 use api::model::{
     Availability, ClusterVolume, CopyState, Failover, Finding, FindingKind as Kind, MountSource,
     MoveStep, NodeState, PAUSE_MAX_MS, Role, Severity, StackSpec, StandbyPolicy, StandbyState,
-    Timestamp, aside_origin, instant_text, is_folder, seconds_text,
+    Task, Timestamp, aside_origin, instant_text, is_folder, seconds_text, split_slot, unnamed_slot,
 };
 use api::state::State;
+use scheduler::volumes::protection::{Obstacle, obstacles};
 use scheduler::volumes::standby::{Set, is_used, promote, sets};
-use scheduler::volumes::{Observed, SlotRef, observe, plugin_refusal, policies, replicas_share};
+use scheduler::volumes::{
+    Observed, SlotRef, loss_cure, observe, plugin_refusal, policies, replicas_share,
+};
 use std::collections::BTreeMap;
 
 /// A standby is overdue after this number of intervals and [`OVERDUE_MS`].
@@ -194,6 +197,17 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
             1 => String::new(),
             _ => format!("--node {node} "),
         };
+        if let Some(slot) = unnamed_slot(origin) {
+            return Some(volumes.subject(origin).finding(
+                Severity::Warning,
+                Kind::UnusedCopy,
+                format!("files that service {} had in a volume without a name are set aside as {name} on node {node}", split_slot(slot).0),
+                format!(
+                    "a rollback brings them back, and `clusterctl volume restore --as VOLUME {option}{name}` makes them a named \
+                     volume; if you don't need them, run `clusterctl volume rm {option}{name}`"
+                ),
+            ));
+        }
         let subject = match copies.len() {
             1 => format!("a copy of volume {origin} is set aside as"),
             count => format!(
@@ -276,8 +290,21 @@ impl SetNotes<'_, '_> {
         }
         let mut warnings = self.held(volume);
         if let Some(policy) = set.policy.filter(|_| set.is_intact(state, observed)) {
-            let blocker = promote::blocker(state, observed, set);
-            let name = &volume.name;
+            // An update that is under way replaces the tasks that aren't exclusive.
+            let is_updating = |task: &Task| {
+                let service = state.services().get(&task.service);
+                service.is_none_or(|it| {
+                    it.spec.template.disconnect.exclusive && it.paused().is_none()
+                        || !state.stays(it)
+                })
+            };
+            let blocker = obstacles(state, observed, set)
+                .into_iter()
+                .find(|it| match it {
+                    Obstacle::NotExclusive(task) => !is_updating(task),
+                    other => matches!(other, Obstacle::Folder(_) | Obstacle::Hidden(..)),
+                });
+            let (name, blocker) = (&volume.name, blocker.map(|it| it.text(state, set)));
             warnings
                 .extend(blocker.map(|reason| format!("volume {name} can't fail over: {reason}")));
             warnings.extend(self.too_few(volume, policy));
@@ -314,6 +341,15 @@ impl SetNotes<'_, '_> {
             return format!("volume {name}: {loss}, and no standby copy is complete");
         };
         let title = self.title(volume, best);
+        let home = volume.copy_on(self.set.home);
+        if home.is_some_and(|home| volume.line(home).start.is_continued)
+            && !best.has_data_of(self.set.id(volume))
+        {
+            return format!(
+                "volume {name}: {loss}, and {title} is from before the volume was restored or replaced; bring the node back, or {}",
+                loss_cure(self.state, name)
+            );
+        }
         let waits = self.progress.results().failovers.get(name).cloned();
         let is_automatic = self.set.policy.map(|it| it.failover) == Some(Failover::Automatic)
             && self.set.is_wanted();

@@ -4,7 +4,7 @@ use super::Leader;
 use crate::findings::troubles::troubles;
 use crate::findings::volumes::{self, Volumes};
 use crate::findings::{
-    backups, causes, data_path, dns, jobs, proxies, services, sources, standbys,
+    backups, causes, data_changes, data_path, dns, jobs, proxies, services, sources, standbys,
 };
 use crate::{backup, lookup};
 use api::convert;
@@ -103,6 +103,7 @@ pub fn of_workloads(leader: &Leader, state: &State, now: Timestamp) -> Vec<Findi
     found.extend(standbys::findings(&leader.standbys, &data, now));
     found.extend(backups::findings(&data, now));
     found.extend(volumes::findings(&data));
+    found.extend(data_changes::findings(state, now));
     found.extend(proxies::findings(state));
     found.extend(dns::findings(state));
     found.extend(sources::findings(state));

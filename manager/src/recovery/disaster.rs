@@ -119,6 +119,7 @@ impl Restored {
             RecordKind::Alert,
             RecordKind::DnsZone,
             RecordKind::StackSource,
+            RecordKind::KeptPolicy,
         ];
         (tables.records).retain(|record| !outward.contains(&record.body.kind()));
         Ok(names)

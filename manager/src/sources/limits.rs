@@ -188,34 +188,6 @@ impl Check<'_> {
         })
     }
 
-    /// Refuses a new folder in place of one with data, as after `docker stack deploy`.
-    fn new_folder(&mut self, service: &str, mount: &Mount, path: &str) {
-        let is_new = mount.project_kind().is_data()
-            && is_source_place(&self.stack.name, path)
-            && self
-                .earlier_mounts()
-                .all(|(_, it)| it.source != mount.source)
-            && !self.source.settings.allows("volume", path);
-        let old = self
-            .earlier_mounts()
-            .find_map(|(name, it)| match &it.source {
-                MountSource::Bind(old)
-                    if name == service
-                        && it.target == mount.target
-                        && !is_source_place(&self.stack.name, old) =>
-                {
-                    Some(old.clone())
-                }
-                _ => None,
-            });
-        if let Some(old) = old.filter(|_| is_new) {
-            let text = format!(
-                "not an empty folder in place of {old} (to keep that data, run `clusterctl deploy` once from the folder that has it)"
-            );
-            self.problems.insert((text, format!("volume:{path}")));
-        }
-    }
-
     fn volume(&mut self, name: &str) {
         // A template may become any text.
         let (start, is_template) = name
@@ -345,10 +317,8 @@ impl Check<'_> {
         }
         let container = &spec.template.container;
         for mount in &container.mounts {
-            match &mount.source {
-                MountSource::Volume(name) => self.volume(name),
-                MountSource::Bind(path) => self.new_folder(&spec.name, mount, path),
-                _ => {}
+            if let MountSource::Volume(name) = &mount.source {
+                self.volume(name);
             }
         }
         let image = repository(&container.image);

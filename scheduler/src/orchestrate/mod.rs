@@ -25,7 +25,7 @@ pub(crate) use plan::{Outgoing, Plan, TaskRequest, shut_down};
 pub use rollback::rollback;
 pub use runs::run_now;
 pub(crate) use slot::has_completed;
-pub(crate) use teardown::finished_stacks;
+pub(crate) use teardown::{finished_stacks, removal};
 pub(crate) use update::{Placed, reason, starts_first, waits_for_failure};
 
 /// Plans all services.

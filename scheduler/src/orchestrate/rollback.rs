@@ -83,9 +83,13 @@ pub fn rollback(state: &State, service: &Service, update: UpdateStatus) -> Resul
     }
     let vips =
         allocate::vips(state, previous, &service.vips).map_err(|refusal| refusal.to_string())?;
+    let mut spec = previous.clone();
+    if crate::volumes::failing_over(state, &[previous], |_| false).contains(name) {
+        spec.prepare_failover();
+    }
     Ok(Op::UpdateService {
         id: service.id,
-        spec: previous.clone(),
+        spec,
         vips,
         at_revision: service.meta.revision,
         update: Some(update),

@@ -25,7 +25,8 @@ pub(crate) fn finished_stacks(view: &ClusterView<'_>) -> Vec<[Op; 2]> {
         .collect()
 }
 
-fn removal(service: &Service) -> [Op; 2] {
+/// Returns the removal of a service, which fails if the service has changed since.
+pub(crate) fn removal(service: &Service) -> [Op; 2] {
     let unchanged = Op::UpdateService {
         id: service.id,
         spec: Box::new(service.spec.clone()),

@@ -5,7 +5,7 @@ use crate::view::ClusterView;
 use crate::volumes::{Data, Demand, Observed, SlotRef, has_data, last_users, note_use};
 use api::model::{
     ClusterVolume, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState, Timestamp,
-    VolumeUser, data_title, split_slot,
+    VolumeUser, aside_origin, data_title, split_slot, unnamed_slot,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,21 +49,24 @@ impl<'a> Volumes<'a> {
                         .push(index);
                 }
             }
+            // A slot takes back the volumes without a name that were set aside.
+            let names = on.node.description.volumes.iter();
+            for (name, slot) in names
+                .filter_map(|name| unnamed_slot(aside_origin(name)?))
+                .map(split_slot)
+            {
+                if let Some(service) = state.service_by_name(name) {
+                    volumes
+                        .slots
+                        .entry((service.id, slot))
+                        .or_default()
+                        .push(index);
+                }
+            }
         }
-        // A silent node may have started an exclusive task, which writes until it is given up.
-        let may_write = |task: &Task| {
-            let is_exclusive = || {
-                state
-                    .template(task)
-                    .is_some_and(|it| it.disconnect.exclusive)
-            };
-            task.desired <= TaskState::Running && is_exclusive()
-        };
         let node_of = |task: &Task| {
-            state
-                .nodes()
-                .get(&task.node?)
-                .filter(|node| node.status.state != NodeState::Down || may_write(task))
+            let node = state.nodes().get(&task.node?);
+            node.filter(|node| node.status.state != NodeState::Down)
         };
         for service in state.services().values() {
             for task in last_users(state, service, |task| {

@@ -61,12 +61,16 @@ fn run_at(cluster: &mut TestCluster, ms: u64, succeeds: bool) -> u64 {
         at: now,
         repository: "offsite".into(),
         snapshot: "0a".into(),
-        pause_ms: 0,
-        warning: String::new(),
+        ..VolumeBackup::default()
     };
-    let saved = (["data", "logs"].into_iter(), node);
+    let saved = (
+        ["data", "logs"]
+            .map(|name| (name, backup.clone()))
+            .into_iter(),
+        node,
+    );
     let noted = match succeeds {
-        true => backups::note_success(&observe(&state), saved, &backup, (&run.serves, run.due)),
+        true => backups::note_success(&observe(&state), saved, Some(&run)),
         false => backups::note_failure(&state, &observe(&state), (&run, node), "full", now),
     };
     cluster.apply(noted.into_iter().map(put).collect());
@@ -76,6 +80,7 @@ fn run_at(cluster: &mut TestCluster, ms: u64, succeeds: bool) -> u64 {
 #[test]
 fn each_due_time_runs_once_and_missed_ones_count_as_one() {
     let (mut cluster, db) = shop();
+    run_at(&mut cluster, HOUR / 2, true);
     let early = due_at(&mut cluster, HOUR - 1);
     assert!(early.runs.is_empty() && early.next == Some(Timestamp(0).plus_ms(HOUR)));
     assert_eq!(run_at(&mut cluster, HOUR, true), HOUR);
@@ -99,6 +104,7 @@ fn each_due_time_runs_once_and_missed_ones_count_as_one() {
 #[test]
 fn a_failure_is_repeated_later_and_later_or_at_once_after_a_deploy() {
     let (mut cluster, _) = shop();
+    run_at(&mut cluster, HOUR / 2, true);
     let mut now = HOUR;
     for delay in [10_000, 30_000, 90_000] {
         assert_eq!(run_at(&mut cluster, now, false), HOUR);
@@ -109,6 +115,22 @@ fn a_failure_is_repeated_later_and_later_or_at_once_after_a_deploy() {
     deploy(&mut cluster, &[("data", hourly())]);
     assert_eq!(run_at(&mut cluster, now - 1, true), HOUR);
     assert_eq!(cluster.state.volumes()["data"].backups[0].failure, None);
+}
+
+#[test]
+fn a_new_or_changed_policy_runs_once_when_its_service_works() {
+    let (mut cluster, _) = shop();
+    let first = due_at(&mut cluster, 1).next.unwrap().since_ms(Timestamp(0));
+    assert!(first < HOUR / 60);
+    run_at(&mut cluster, first, true);
+    deploy(&mut cluster, &[("data", hourly())]);
+    assert!(due_at(&mut cluster, HOUR / 4).runs.is_empty());
+
+    let mut changed = hourly();
+    changed.backup.as_mut().unwrap().schedule = Schedule::new("@daily", "").unwrap();
+    deploy(&mut cluster, &[("data", changed)]);
+    run_at(&mut cluster, HOUR / 2, true);
+    assert!(due_at(&mut cluster, HOUR / 2 + 1).runs.is_empty());
 }
 
 #[test]

@@ -378,7 +378,7 @@ fn a_vanished_volume_with_a_backup_is_waited_for_after_its_service_was_removed()
                 repository: "offsite".into(),
                 snapshot: "1a".into(),
                 pause_ms: 0,
-                warning: String::new(),
+                ..Default::default()
             }),
             ..BackupRecord::default()
         });

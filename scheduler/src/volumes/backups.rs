@@ -1,10 +1,10 @@
 //! Backups of volumes: the data that belongs to one instant, and the scheduled runs that are due.
 //!
 //! A due time stays open until a backup succeeds. So a new leader repeats the run that its predecessor has begun, and the
-//! times that an outage missed count as one.
+//! times that an outage missed count as one. A new or changed policy is due once its services work, so that a mistake shows.
 
 use super::mounts::SlotRef;
-use super::{Observed, hidden_data, plugin_of, policies, policies_of_stack};
+use super::{Observed, hidden_data, plugin_of, policies};
 use crate::place::ConstraintFilter;
 use api::model::{
     BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup, LEVEL_0_2,
@@ -79,7 +79,9 @@ pub fn command_service<'a>(
             )
         });
     }
-    match writers(observed, name)[..] {
+    let mut writers = writers(observed, name);
+    writers.retain(|service| state.stays(service) || api::is_sabotaged!(CommandCountsAsWriter));
+    match writers[..] {
         [only] => Ok(Some(only)),
         ref all => Err(format!(
             "{} services write to it; add service: to x-backup, with the one that runs the commands",
@@ -273,6 +275,8 @@ pub struct Scheduled<'o> {
     handled: Timestamp,
     /// Last change of the policy or of its repository, which may have ended a failure.
     changed_at: Timestamp,
+    /// Due time of the first backup with this policy, unless that has succeeded or the services don't work yet.
+    first_at: Option<Timestamp>,
 }
 
 impl Scheduled<'_> {
@@ -282,17 +286,28 @@ impl Scheduled<'_> {
         self.volume.backups_of(&self.copy)?.failure.as_ref()
     }
 
+    /// Returns true if no backup has shown yet that the policy works, or the last one has failed.
+    #[must_use]
+    pub fn is_unproven(&self) -> bool {
+        self.first_at.is_some() || self.failure().is_some()
+    }
+
     /// Returns the first due time without a backup.
     #[must_use]
     pub fn open_since(&self) -> Option<Timestamp> {
-        self.policy.schedule.next_after(self.handled)
+        self.policy
+            .schedule
+            .next_after(self.handled)
+            .into_iter()
+            .chain(self.first_at)
+            .min()
     }
 
     /// Returns true if a due time has been open for long.
     #[must_use]
     pub fn is_overdue(&self, now: Timestamp) -> bool {
-        self.open_since()
-            .is_some_and(|due| now.since_ms(due) > HOUR_MS)
+        let due = self.policy.schedule.next_after(self.handled);
+        due.is_some_and(|due| now.since_ms(due) > HOUR_MS)
     }
 
     /// Returns the time of the next attempt, which may have passed.
@@ -327,6 +342,24 @@ fn is_stray(state: &State, observed: &Observed<'_>, volume: &ClusterVolume, on: 
     volume.slots_on(on).next().is_none() && !services.is_empty() && services.iter().all(excludes)
 }
 
+/// Returns the time from which the services that write a volume on a node count as working, as for a release. `None` while
+/// one of their tasks there starts or is replaced.
+fn works_at(state: &State, observed: &Observed<'_>, name: &str, on: NodeId) -> Option<Timestamp> {
+    let mut at = Timestamp::default();
+    for service in writers(observed, name) {
+        if service.spec.job || service.spec.mode.replicas() == Some(0) {
+            continue;
+        }
+        let tasks = state.tasks_of_service(service.id);
+        let ready = tasks.filter(|task| {
+            task.node == Some(on) && task.is_ready() && state.is_current(service, task)
+        });
+        let since = ready.map(|task| task.meta.updated_at).min()?;
+        at = at.max(since.plus_ms(service.spec.update.monitor_ms));
+    }
+    Some(at)
+}
+
 /// Returns all copies that have a schedule.
 #[must_use]
 pub fn scheduled<'o>(
@@ -335,35 +368,38 @@ pub fn scheduled<'o>(
     now: Timestamp,
 ) -> Vec<Scheduled<'o>> {
     let mut found = BTreeMap::new();
-    for stack in state.stacks().values() {
-        for (name, policy) in policies_of_stack(state, stack) {
-            let (Some(policy), Some(volume)) = (&policy.backup, observed.volumes.get(&name)) else {
+    for (name, (policy, deployed_at)) in policies::with_times(state) {
+        let (Some(policy), Some(volume)) = (&policy.backup, observed.volumes.get(&name)) else {
+            continue;
+        };
+        if plugin_of(state, &name).is_some() {
+            continue;
+        }
+        let repository = state.repositories().get(policy.repository.as_str());
+        let changed_at = repository.map_or(deployed_at, |it| it.meta.updated_at);
+        for (copy, VolumeCopy { node, .. }) in current_copies(observed, volume) {
+            if is_stray(state, observed, volume, *node) {
                 continue;
+            }
+            let record = volume.backups_of(&copy);
+            // A leader whose clock was far ahead must not suspend the backups.
+            let handled = Some(record.and_then(|record| record.due).unwrap_or(deployed_at));
+            let handled = handled.filter(|at| at.since_ms(now) < HOUR_MS);
+            let is_new = observed.place.is_some()
+                && record.is_none_or(|it| it.tried.as_ref() != Some(policy));
+            let works_at = is_new
+                .then(|| works_at(state, observed, &name, *node))
+                .flatten();
+            let scheduled = Scheduled {
+                volume,
+                copy,
+                node: *node,
+                policy,
+                handled: handled.unwrap_or_default(),
+                changed_at: changed_at.max(deployed_at),
+                first_at: works_at.map(|at| at.max(deployed_at)),
             };
-            if plugin_of(state, &name).is_some() {
-                continue;
-            }
-            let deployed_at = stack.meta.updated_at;
-            let repository = state.repositories().get(policy.repository.as_str());
-            let changed_at = repository.map_or(deployed_at, |it| it.meta.updated_at);
-            for (copy, VolumeCopy { node, .. }) in current_copies(observed, volume) {
-                if is_stray(state, observed, volume, *node) {
-                    continue;
-                }
-                let handled = volume.backups_of(&copy).and_then(|record| record.due);
-                // A leader whose clock was far ahead must not suspend the backups.
-                let handled = Some(handled.unwrap_or(deployed_at));
-                let handled = handled.filter(|at| at.since_ms(now) < HOUR_MS);
-                let scheduled = Scheduled {
-                    volume,
-                    copy,
-                    node: *node,
-                    policy,
-                    handled: handled.unwrap_or_default(),
-                    changed_at: changed_at.max(deployed_at),
-                };
-                found.insert((name.clone(), *node), scheduled);
-            }
+            found.insert((name.clone(), *node), scheduled);
         }
     }
     found.into_values().collect()
@@ -425,7 +461,11 @@ pub fn due(state: &State, observed: &Observed<'_>, now: Timestamp) -> Due {
         if serves.first().is_some_and(lacks) {
             serves = BTreeSet::from([name.clone()]);
         }
-        let due = copy.policy.schedule.due(copy.handled, now);
+        let due = copy
+            .policy
+            .schedule
+            .due(copy.handled, now)
+            .max(copy.first_at.filter(|at| *at <= now));
         if let (Some(first), Some(due)) = (serves.first().cloned(), due) {
             let policy = copy.policy.clone();
             let run = Run {
@@ -459,23 +499,23 @@ fn with_record(
     Some(volume)
 }
 
-/// Returns the volumes of a backup with its result. It closes the due times up to `due` of those that it `serves`.
+/// Returns the volumes of a backup, each with its result. The backup closes the due times of those that `run` serves.
 #[must_use]
 pub fn note_success<'n>(
     observed: &Observed<'_>,
-    (names, on): (impl Iterator<Item = &'n str>, NodeId),
-    backup: &VolumeBackup,
-    (serves, due): (&BTreeSet<String>, Timestamp),
+    (results, on): (impl Iterator<Item = (&'n str, VolumeBackup)>, NodeId),
+    run: Option<&Run>,
 ) -> Vec<ClusterVolume> {
-    let note = |name| {
+    let note = |(name, backup)| {
         with_record(observed, name, on, |record| {
-            record.last = Some(backup.clone());
-            if serves.contains(name) {
-                (record.due, record.failure) = (Some(due), None);
+            record.last = Some(backup);
+            if let Some(run) = run.filter(|run| run.serves.contains(name)) {
+                (record.due, record.failure) = (Some(run.due), None);
+                record.tried = observed.place.map(|_| run.policy.clone());
             }
         })
     };
-    names.filter_map(note).collect()
+    results.filter_map(note).collect()
 }
 
 /// Returns the volumes that a run serves with its failure.

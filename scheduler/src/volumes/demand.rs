@@ -1,6 +1,6 @@
 //! The rule for "in use": the services that need a copy of a volume, with or without a running task.
 
-use super::mounts::{SlotRef, has_data};
+use super::mounts::{Data, SlotRef, has_data};
 use api::model::{
     ClusterVolume, CopyState, MountSource, Service, ServiceId, TaskState, VolumeCopy, is_folder,
     split_slot,
@@ -9,7 +9,7 @@ use api::state::State;
 use api::template::is_template;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Volumes and paths that the current configurations of services mount.
+/// Volumes and paths that the current configurations of services mount, and that their earlier tasks still write.
 #[derive(Default)]
 pub struct Demand<'a> {
     pub(super) services: BTreeMap<String, Vec<&'a Service>>,
@@ -20,17 +20,27 @@ pub struct Demand<'a> {
 }
 
 impl<'a> Demand<'a> {
-    /// Reads all services, except those of removed stacks.
-    #[must_use]
-    pub fn of(state: &'a State) -> Self {
+    /// Reads some services, except those of removed stacks. Leaves [`Self::for_rollback`] empty.
+    pub(super) fn of_services(
+        state: &'a State,
+        services: impl Iterator<Item = &'a Service>,
+    ) -> Self {
         let mut demand = Self::default();
-        for service in state.services().values() {
+        for service in services {
             if has_data(&service.spec.template) && state.removed_stack(service).is_none() {
                 for number in slot_numbers(state, service) {
                     demand.add(state, service, SlotRef::new(service, number));
                 }
             }
         }
+        demand
+    }
+
+    /// Reads all services, except those of removed stacks.
+    #[must_use]
+    pub fn of(state: &'a State) -> Self {
+        let services = state.services().values();
+        let mut demand = Self::of_services(state, services.map(|it| state.with_data_in_use(it)));
         let services = state.services().values();
         let services = services.filter(|service| state.removed_stack(service).is_none());
         let previous = services.filter_map(|service| service.previous.as_deref());
@@ -126,8 +136,25 @@ impl<'a> Demand<'a> {
     }
 }
 
+/// Returns the volumes and paths of all slots of a service, on all nodes.
+pub(super) fn all_sources<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = Data<'a>> {
+    slot_numbers(state, service)
+        .into_iter()
+        .flat_map(move |number| {
+            let slot = SlotRef::new(service, number);
+            let by_node = state
+                .nodes()
+                .values()
+                .flat_map(move |node| slot.expanded(Some(node)));
+            slot.sources().chain(by_node)
+        })
+}
+
 /// Returns the slots whose data a service needs. Without placeholders, one stands for all.
-pub(super) fn slot_numbers(state: &State, service: &Service) -> BTreeSet<u32> {
+fn slot_numbers(state: &State, service: &Service) -> BTreeSet<u32> {
     let has_placeholders = service.spec.template.container.mounts.iter().any(|mount| {
         matches!(&mount.source, MountSource::Volume(name) | MountSource::Bind(name) if is_template(name))
             || mount.options.driver_opts.values().any(|value| is_template(value))

@@ -5,11 +5,13 @@
 //! - `hidden` finds files of earlier releases that are outside their named volume.
 //! - `plugins` decides which volumes of plugins hold a task.
 //! - `retained` lists what each node must keep, and `policies` the protection that stacks ask for.
+//! - `protection` says what protects each piece of data, and `copies` from which copy it would continue.
 //! - `backups` finds the data of one instant, and the backups that are due.
 //! - `moves`, `restores` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
 //! - `standby` keeps copies on other nodes, and promotes them.
 
 pub mod backups;
+pub mod copies;
 mod demand;
 mod forget;
 mod hidden;
@@ -18,8 +20,10 @@ pub mod moves;
 mod observe;
 mod plugins;
 mod policies;
+pub mod protection;
 pub mod restores;
 mod retained;
+mod scope;
 pub mod standby;
 
 pub use demand::Demand;
@@ -28,16 +32,17 @@ pub use hidden::hidden_data;
 pub use mounts::writes_remotely;
 pub use mounts::{Data, SlotRef, replicas_share};
 pub(crate) use mounts::{has_data, is_data_on, is_held};
-pub use observe::{Observed, observe};
+pub use observe::{Observed, observe, observe_within};
 pub(crate) use observe::{changes, last_users, note_use};
 pub use plugins::{
     is_shared_by_plugin, plugin_of, plugin_refusal, plugin_refusal_on, reported_plugin,
     waits_for_plugin,
 };
-pub use policies::{of_stack as policies_of_stack, policies};
+pub use policies::{failing_over, of_stack as policies_of_stack, policies};
 pub use retained::{image_key, retained};
+pub use scope::Scope;
 
-use api::model::{ClusterVolume, data_title, is_folder};
+use api::model::{ClusterVolume, CopyKind, data_title, is_folder};
 use api::state::{Op, State};
 
 /// Advice for data that is awaited after the restore of a whole cluster.
@@ -80,7 +85,27 @@ pub fn loss_cure(state: &State, name: &str) -> String {
     if volume.is_some_and(|volume| volume.awaited_copies().next().is_some()) {
         return RESUME_CURE.into();
     }
-    standby::cure(state, name).unwrap_or_else(|| forget_cure(name))
+    let best = volume.and_then(|volume| {
+        let lost = volume.copies.iter().filter(|copy| copy.state.holds_data());
+        let lost =
+            lost.max_by_key(|copy| (copies::is_lost(state, copy), !volume.is_stale(copy.node)))?;
+        copies::ranked(state, volume, lost, |_| None)
+            .copies
+            .into_iter()
+            .next()
+    });
+    match best.map(|copy| copy.kind) {
+        Some(CopyKind::Standby) => {
+            format!("run `clusterctl volume promote {name}` to continue with its standby copy")
+        }
+        Some(CopyKind::Snapshot) => {
+            format!("run `clusterctl volume restore {name}` to continue with its backup")
+        }
+        Some(CopyKind::Dump) => format!(
+            "start empty with `clusterctl volume forget {name}`, and pipe `clusterctl volume dump {name}` into the database's client"
+        ),
+        Some(CopyKind::Aside) | None => forget_cure(name),
+    }
 }
 
 /// Returns the advice for starting without the data of a volume.

@@ -81,6 +81,18 @@ pub(crate) fn has_data(template: &TaskTemplate) -> bool {
         .any(|mount| source(mount).is_some())
 }
 
+/// Returns the names, with placeholders, by which a template can share data with other services or have a policy.
+pub(super) fn shared_sources(template: &TaskTemplate) -> impl Iterator<Item = &str> {
+    template.container.mounts.iter().flat_map(|mount| {
+        let data = source(mount).filter(|name| holds_task(name, mount));
+        let written = match &mount.source {
+            MountSource::Volume(name) if data.is_some_and(is_folder) => Some(name.as_str()),
+            _ => None,
+        };
+        data.into_iter().chain(written)
+    })
+}
+
 /// Returns true if a service's tasks wait for the nodes of their volumes or folders.
 pub(crate) fn is_held(service: &Service) -> bool {
     !service.spec.template.placement.ignore_volumes
@@ -110,7 +122,8 @@ impl<'a> SlotRef<'a> {
     }
 
     /// Returns a slot with any configuration of a service.
-    pub(super) fn of_spec(id: ServiceId, spec: &'a ServiceSpec, number: u32) -> Self {
+    #[must_use]
+    pub fn of_spec(id: ServiceId, spec: &'a ServiceSpec, number: u32) -> Self {
         Self {
             id,
             service: &spec.name,

@@ -12,8 +12,8 @@ use super::mounts::{SlotRef, is_data_on};
 use super::{Observed, put, standby};
 use crate::companions;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, LEVEL_0_2_PRE, MoveStep, Node, NodeId, NodeState, Service,
-    Standby, StandbyState, Task, TaskId, VolumeCopy, VolumeMove, is_folder, split_slot,
+    ClusterVolume, CopyId, CopyState, LEVEL_0_2_PRE, Line, MoveStep, Node, NodeId, NodeState,
+    Service, Standby, StandbyState, Task, TaskId, VolumeCopy, VolumeMove, is_folder, split_slot,
 };
 use api::state::{Op, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -299,6 +299,7 @@ pub fn enter(
         let mut volume = volume.clone();
         match step {
             MoveStep::Done => {
+                continue_line(&mut volume, moving, observed.place);
                 standby::note_switch(&mut volume, moving);
                 match moving.promotion {
                     Some(_) => volume.supersede(moving.from),
@@ -318,6 +319,18 @@ pub fn enter(
         Some(volume)
     });
     changed.collect()
+}
+
+/// Gives the target of a move the line of the source, and that of a promotion a new one.
+fn continue_line(volume: &mut ClusterVolume, moving: &VolumeMove, place: Option<u64>) {
+    let line = match moving.promotion {
+        Some(_) => (volume.copy_on(moving.to))
+            .and_then(|copy| Some(Line::continued(copy.id?, place?, None))),
+        None => volume.copy_on(moving.from).map(|copy| volume.line(copy)),
+    };
+    if let Some(line) = line.filter(|_| place.is_some()) {
+        volume.set_line(moving.to, line);
+    }
 }
 
 /// Returns the volumes of each move that takes its next step. Those of one move have to be committed together.

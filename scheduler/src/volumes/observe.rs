@@ -5,10 +5,10 @@
 
 use super::demand::Demand;
 use super::mounts::{SlotRef, has_data, is_data_on};
-use super::standby;
+use super::{Scope, standby};
 use crate::view::{is_live, newest_first};
 use api::model::{
-    ClusterVolume, CopyState, LEVEL_0_2, LEVEL_0_2_PRE, Node, NodeState, PathKind,
+    ClusterVolume, CopyState, LEVEL_0_2, LEVEL_0_2_PRE, LEVEL_0_4, Node, NodeState, PathKind,
     REPORTED_VOLUMES_MAX, Service, Standby, StandbyState, Task, TaskState, Timestamp, VolumeCopy,
     VolumeUser, is_folder, split_slot,
 };
@@ -26,6 +26,8 @@ pub struct Observed<'a> {
     pub volumes: Volumes,
     /// Their services.
     pub demand: Demand<'a>,
+    /// Revision of the state, if all managers know lines of descent.
+    pub place: Option<u64>,
 }
 
 impl<'a> Observed<'a> {
@@ -42,14 +44,39 @@ impl<'a> Observed<'a> {
 /// Returns the current volumes.
 #[must_use]
 pub fn observe(state: &State) -> Observed<'_> {
-    let demand = Demand::of(state);
-    let stored = state.volumes().values();
+    let services = state.services().values().map(AsRef::as_ref);
+    observe_part(state, Demand::of(state), services, |_| true)
+}
+
+/// Returns the current volumes of a scope. The work doesn't grow with the other services.
+#[must_use]
+pub fn observe_within<'a>(state: &'a State, scope: &Scope) -> Observed<'a> {
+    let services = || {
+        scope
+            .services
+            .iter()
+            .filter_map(|name| Some(&**state.service_by_name(name)?))
+    };
+    observe_part(
+        state,
+        Demand::of_services(state, services()),
+        services(),
+        |name| scope.has_data(name),
+    )
+}
+
+fn observe_part<'a>(
+    state: &'a State,
+    demand: Demand<'a>,
+    services: impl Iterator<Item = &'a Service>,
+    has_data: impl Fn(&str) -> bool,
+) -> Observed<'a> {
+    let stored = state.volumes().iter().filter(|(name, _)| has_data(name));
     let mut volumes: Volumes = stored
-        .map(|volume| (volume.name.clone(), (**volume).clone()))
+        .map(|(_, volume)| (volume.name.clone(), (**volume).clone()))
         .collect();
     let mut complete = BTreeMap::new();
     // A one-off command uses the copy of its service, and has no slot that returns to it.
-    let services = state.services().values();
     for service in services.filter(|service| service.spec.template.one_off.is_none()) {
         let tasks = last_users(state, service, has_run);
         let replicas = service.spec.mode.replicas().unwrap_or(0) as usize;
@@ -62,7 +89,11 @@ pub fn observe(state: &State) -> Observed<'_> {
                 .collect();
             complete.insert(service.spec.name.as_str(), slots);
         }
-        for task in tasks {
+        // A task may start and write before its node reports that, or without a report at all.
+        let assigned = last_users(state, service, |task| {
+            task.status.state < TaskState::Starting
+        });
+        for task in tasks.into_iter().chain(assigned) {
             note_task(state, &mut volumes, task);
         }
     }
@@ -71,7 +102,7 @@ pub fn observe(state: &State) -> Observed<'_> {
             .description
             .volumes
             .iter()
-            .filter(|name| !is_folder(name))
+            .filter(|name| !is_folder(name) && has_data(name))
         {
             note_report(state, entry(&mut volumes, name), node);
         }
@@ -79,7 +110,7 @@ pub fn observe(state: &State) -> Observed<'_> {
             .description
             .standbys
             .keys()
-            .filter(|name| !is_folder(name))
+            .filter(|name| !is_folder(name) && has_data(name))
         {
             let volume = entry(&mut volumes, name);
             if volume.standby_on(node.id).is_none() && state.level() >= LEVEL_0_2 {
@@ -95,11 +126,16 @@ pub fn observe(state: &State) -> Observed<'_> {
                 .get(service)
                 .is_some_and(|slots| !slots.contains(&number));
         }
+        drop_rejected_users(state, volume);
         standby::note_reports(state, volume);
         check_copies(state, &demand, volume);
         drop_former_users(state, &demand, volume);
     }
-    Observed { volumes, demand }
+    Observed {
+        volumes,
+        demand,
+        place: (state.level() >= LEVEL_0_4).then(|| state.revision()),
+    }
 }
 
 /// Returns the volumes that have to be stored.
@@ -172,7 +208,7 @@ fn note_task(state: &State, volumes: &mut Volumes, task: &Task) {
     let (Some(node), Some(slot)) = (node, SlotRef::of_task(state, task)) else {
         return;
     };
-    let runs = is_live(task) && node.status.state == NodeState::Ready;
+    let runs = has_run(task) && is_live(task) && node.status.state == NodeState::Ready;
     for data in slot.data() {
         let volume = volumes.get(&data.name);
         // A lost node may report the start of a task long after its copy was superseded and set aside.
@@ -182,6 +218,9 @@ fn note_task(state: &State, volumes: &mut Volumes, task: &Task) {
             continue;
         }
         let last = volume.and_then(|volume| volume.users.get(&slot.name()));
+        if !has_run(task) && last.is_some_and(|last| last.home().is_some()) {
+            continue;
+        }
         // A task that runs counts in any case: the clock of an earlier leader may have been ahead.
         if runs || last.is_none_or(|last| task.meta.created_at > last.task_created_at) {
             let user = VolumeUser {
@@ -191,6 +230,22 @@ fn note_task(state: &State, volumes: &mut Volumes, task: &Task) {
                 is_retired: false,
             };
             note_use(volumes, &data.name, slot.name(), node, user);
+        }
+    }
+}
+
+/// Frees the slots whose first task was rejected, and so has written nothing.
+fn drop_rejected_users(state: &State, volume: &mut ClusterVolume) {
+    let is_rejected = |user: &VolumeUser| {
+        let task = state.tasks().get(&user.task);
+        task.is_some_and(|task| task.status.state == TaskState::Rejected && task.node == user.node)
+    };
+    let users = volume.users.extract_if(.., |_, user| is_rejected(user));
+    for node in Vec::from_iter(users.filter_map(|(_, user)| user.node)) {
+        if volume.slots_on(node).next().is_none() {
+            volume
+                .copies
+                .retain(|copy| copy.node != node || copy.state != CopyState::Expected);
         }
     }
 }

@@ -12,8 +12,8 @@ use super::{Observed, put};
 use crate::view::is_live;
 use api::model::Reason;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, Node, NodeId, NodeState, RestoreStep, Service, Task,
-    TaskState, Timestamp, VolumeCopy, VolumeRestore, is_folder,
+    ClusterVolume, CopyId, CopyState, Line, Node, NodeId, NodeState, RestoreStep, Service, Task,
+    TaskState, Timestamp, VolumeBackup, VolumeCopy, VolumeRestore, is_folder,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -141,6 +141,15 @@ pub fn finish(
             state: CopyState::Present,
             used_at: now,
         });
+        if let Some(place) = observed.place {
+            let origin = (!restore.snapshot.is_empty()).then(|| VolumeBackup {
+                at: restore.taken_at,
+                repository: restore.repository.clone(),
+                snapshot: restore.snapshot.clone(),
+                ..VolumeBackup::default()
+            });
+            volume.set_line(node.id, Line::continued(restore.copy, place, origin));
+        }
         volume.last_restore = Some(VolumeRestore {
             step: RestoreStep::Done,
             message: kept(old, restore),

@@ -61,7 +61,7 @@ fn volume(name: &str, target: &str) -> Mount {
 #[test]
 fn an_image_volume_below_a_named_one_is_in_it_and_takes_its_former_files_along() {
     let mut node = node();
-    let slot = SlotDir::at(node.dir.path().join("slot"));
+    let slot = SlotDir::at(node.dir.path().join("slot"), "db.1");
     let (mounts, inner) = ([volume("db", "/lib")], ["/lib/data".to_owned()]);
     let image = node.dir.path().join("rootfs/lib/data");
     fs::create_dir_all(&image).unwrap();

@@ -141,7 +141,7 @@ pub struct Folder {
     pub index: Option<PathBuf>,
 }
 
-/// The output of a program, saved as one file.
+/// The output of a program, saved as one file. Without any output, the backup fails.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Stream {
     /// A FIFO. The caller keeps it open for writing from before the run until a report of
@@ -181,6 +181,16 @@ pub struct Snapshot {
     pub bytes_added: u64,
     /// By path. Empty in a snapshot with several paths from restic or an earlier release.
     pub sizes: BTreeMap<String, Size>,
+}
+
+/// Key in the metadata of a number that grows with each backup of a series. It orders them, whatever their times are.
+pub const PLACE: &str = "place";
+
+impl Snapshot {
+    /// Returns the value of [`PLACE`]. Snapshots without one precede the others.
+    pub fn place(&self) -> Option<u64> {
+        self.metadata.get(PLACE)?.parse().ok()
+    }
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

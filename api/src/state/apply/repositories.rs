@@ -1,7 +1,7 @@
 //! Operations on repositories.
 
 use super::{Outcome, Run, missing, refuse, same_revision};
-use crate::model::{Repository, Stack, data_title};
+use crate::model::{KeptPolicy, Repository, Stack, data_title};
 use crate::state::{ErrorKind, State};
 use std::sync::Arc;
 
@@ -9,7 +9,10 @@ impl State {
     /// Returns the schedules and restores that need a repository.
     #[must_use]
     pub fn repository_users(&self, name: &str) -> Vec<String> {
-        let policies = self.stacks.values().flat_map(|stack| &stack.policies);
+        let is_idle = |volume: &str| {
+            self.record::<KeptPolicy>(volume).is_some() && self.writers_of(volume).next().is_none()
+        };
+        let policies = self.all_policies().filter(|(volume, _)| !is_idle(volume));
         let scheduled = policies
             .filter(|(_, policy)| {
                 policy

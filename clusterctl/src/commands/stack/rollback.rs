@@ -18,7 +18,7 @@ Examples:
   clusterctl stack rollback --plan shop
   clusterctl stack rollback --to 7 shop")]
 pub struct Args {
-    /// Number of the release [default: the last one that worked before the current one]
+    /// Number of the release [default: the one that ran before the last change]
     #[arg(long, value_name = "N")]
     to: Option<u32>,
     /// Show what would change and how many tasks would restart, without rolling back

@@ -22,7 +22,7 @@ pub struct Args {
     /// Repository [default: that of x-backup or of the last backup, or the only one]
     #[arg(long, value_name = "NAME")]
     from: Option<String>,
-    /// Id of the snapshot, or its beginning [default: the latest]
+    /// Id of the snapshot, or its beginning [default: the latest; asks if that may be the wrong one]
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
     /// Name
@@ -42,7 +42,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         snapshot: args.snapshot.unwrap_or_default(),
         ..RestoreVolumeRequest::default()
     };
-    let mut dump = client.uploads().read_dump(request).await?.into_inner();
+    let mut dump =
+        super::doubt::choose(request, async |it| client.uploads().read_dump(it).await).await?;
     let header = dump.message().await?.and_then(|first| first.place);
     output::note(format_args!(
         "reading {}",

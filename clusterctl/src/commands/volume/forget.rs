@@ -8,8 +8,8 @@ use api::model::data_title;
 /// Let the tasks that wait for a volume's data start without it
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-The tasks take another copy if a node has one, and start empty otherwise. No file is deleted. To continue from a backup \
-instead, use `clusterctl volume import` first.
+The tasks take another copy if a node has one, and start empty otherwise. No file is deleted. If the volume has a \
+backup or a standby copy, the command names it and asks.
 
 Examples:
   clusterctl volume forget shop_data
@@ -18,6 +18,10 @@ pub struct Args {
     /// Node of the copy, if several are in use
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
+    /// Don't ask, although the volume has a backup or a standby copy
+    #[arg(short, long)]
+    yes: bool,
+
     /// Name of a volume, or full path of a folder that a service writes
     #[arg(value_name = "VOLUME")]
     volume: String,
@@ -30,7 +34,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         args.node,
     )
     .await?;
-    let done = client.control().forget_volume(place).await?.into_inner();
+    let (name, question) = (place.name.clone(), ("Start without that data?", args.yes));
+    let forget = async |it| client.control().forget_volume(it).await;
+    let done = super::doubt::confirm((&name, place), question, forget).await?;
     output::line(format!(
         "Tasks no longer wait for {} on node {}. No file was deleted: a task that returns to that node uses what is still there.",
         data_title(&done.name),

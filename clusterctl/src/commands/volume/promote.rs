@@ -28,6 +28,10 @@ pub struct Args {
     /// Continue with the standby copy although the volume's node works, and set that node's data aside
     #[arg(long)]
     force: bool,
+
+    /// Don't ask, although the standby copy is from before the volume was restored or replaced
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     timeout: wait::TimeoutArg,
     #[command(flatten)]
@@ -53,7 +57,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         node: place.node.clone(),
         force: args.force,
     };
-    let first = client.control().promote_volume(request).await?.into_inner();
+    let promote = async |it| client.control().promote_volume(it).await;
+    let question = ("Continue with the standby copy?", args.yes);
+    let first = super::doubt::confirm((&place.name, request), question, promote).await?;
     let status = relocate::follow(client, &place, first, args.timeout).await?;
     let promotion = relocate::promotion(&status).context("clusterd sent no promotion")?;
     match args.format.format {

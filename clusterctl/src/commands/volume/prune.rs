@@ -12,7 +12,7 @@ use std::io::{self, Write};
 /// Remove unused volumes from all nodes, with their files
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Volumes without a name need no pruning: they are removed with their service. Named volumes are removed only with --all, \
+Volumes without a name need no pruning: they are removed with their service, or set aside if a deploy leaves them behind. Named volumes are removed only with --all, \
 unless a service uses them, even one without running tasks.
 
 Examples:

@@ -28,7 +28,7 @@ pub struct Args {
     /// Repository [default: that of x-backup or of the last backup, or the only one]
     #[arg(long, value_name = "NAME")]
     from: Option<String>,
-    /// Id of the snapshot, or its beginning [default: the latest]
+    /// Id of the snapshot, or its beginning [default: the latest; asks if that may be the wrong one]
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
     /// Node that gets the files [default: the volume's, or else one that suits its services]
@@ -84,11 +84,19 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         only: args.only,
         copy: args.copy.unwrap_or_default(),
     };
-    let answer = match args.cancel {
-        true => client.control().cancel_restore(place.clone()).await,
-        false => client.uploads().restore_volume(request).await,
+    let mut status = match args.cancel {
+        true => client
+            .control()
+            .cancel_restore(place.clone())
+            .await?
+            .into_inner(),
+        false => {
+            super::doubt::choose(request, async |it| {
+                client.uploads().restore_volume(it).await
+            })
+            .await?
+        }
     };
-    let mut status = answer?.into_inner();
     if !args.cancel && !args.detach {
         let origin = aside_origin(&place.name).filter(|_| !status.volumes.contains(&place.name));
         status = follow(client, origin.unwrap_or(&place.name), status, args.timeout).await?;

@@ -49,6 +49,9 @@ pub struct OnNode {
     pub standbys: Vec<StandbyRow>,
     /// Present if this copy has come from a standby.
     pub promotion: Option<PromotionRow>,
+    /// Copies from which it would continue after a loss; `None` from a leader of 0.3.0 or earlier.
+    #[serde(skip)]
+    pub candidates: Option<proto::Candidates>,
 }
 
 impl OnNode {
@@ -81,6 +84,7 @@ pub fn group(rows: Vec<proto::VolumeRow>) -> Result<Vec<VolumeRow>> {
             options: volume.options,
             size: volume.size,
             users: row.users,
+            candidates: row.candidates,
             backup: row.backup.map(Into::into),
             condition: Some(row.condition).filter(|text| !text.is_empty()),
             trouble: Some(row.trouble).filter(|text| !text.is_empty()),

@@ -78,7 +78,7 @@ async fn plan_or_deploy(
         level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };
-    let mut planned = session.write().deploy_stack(request).await?.into_inner();
+    let mut planned = with_remarks(session.write().deploy_stack(request).await?);
     planned.hide_unchecked_values();
     let digest = digest(&spec.name, form.get("file"), &planned.changes);
     let command = parts::command(&text::command(&["deploy", "-c", "compose.yml", &spec.name]));
@@ -96,8 +96,15 @@ async fn plan_or_deploy(
         level: api::model::LEVEL,
         ..DeployStackRequest::default()
     };
-    let done = session.write().deploy_stack(request).await?.into_inner();
+    let done = with_remarks(session.write().deploy_stack(request).await?);
     Ok(deployed(&spec.name, &done, &command))
+}
+
+/// Returns a reply whose notes begin with its remarks about data.
+fn with_remarks(response: tonic::Response<DeployStackReply>) -> DeployStackReply {
+    let (headers, mut reply, _) = response.into_parts();
+    reply.notes.splice(..0, rpc::remarks::read(&headers));
+    reply
 }
 
 /// Refuses settings that a leader of an earlier release would drop without an error.

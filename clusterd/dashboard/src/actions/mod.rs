@@ -34,13 +34,19 @@ pub(crate) async fn ask(session: &Session, query: &Fields) -> Result<Response, S
 /// Runs an action, and returns a message with its command.
 pub(crate) async fn run(session: &Session, form: &Fields) -> Result<Response, Status> {
     let action = Action::parse(form)?;
-    let outcome = within(CALL_BOUND, call(session, &action)).await?;
-    let message =
-        html! { (parts::notice(Tone::Good, &outcome)) (parts::command(&action.command())) };
+    let mut remarks = Vec::new();
+    let outcome = within(CALL_BOUND, call(session, &action, &mut remarks)).await?;
+    let message = html! {
+    @for remark in &remarks { (parts::notice(Tone::Warn, remark)) } (parts::notice(Tone::Good, &outcome)) (parts::command(&action.command())) };
     Ok(response::html(StatusCode::OK, message))
 }
 
-async fn call(session: &Session, action: &Action) -> Result<String, Status> {
+/// Returns the outcome, and adds the remarks of the reply.
+async fn call(
+    session: &Session,
+    action: &Action,
+    remarks: &mut Vec<String>,
+) -> Result<String, Status> {
     let (mut client, name) = (session.write(), &action.name);
     let availability = |availability: Availability| UpdateNodeRequest {
         node: name.clone(),
@@ -50,28 +56,31 @@ async fn call(session: &Session, action: &Action) -> Result<String, Status> {
     Ok(match action.verb {
         Verb::Scale => {
             let replicas = action.replicas()?;
-            client
+            let reply = client
                 .scale_service(ScaleServiceRequest {
                     service: name.clone(),
                     replicas,
                 })
                 .await?;
+            *remarks = rpc::remarks::read(reply.metadata());
             format!("Scaling {name} to {}.", text::count(replicas, "task"))
         }
         Verb::Restart => {
-            client
+            let reply = client
                 .restart_service(RestartServiceRequest {
                     service: name.clone(),
                 })
                 .await?;
+            *remarks = rpc::remarks::read(reply.metadata());
             format!("Restarting {name}.")
         }
         Verb::Rollback => {
-            client
+            let reply = client
                 .rollback_service(RollbackServiceRequest {
                     service: name.clone(),
                 })
                 .await?;
+            *remarks = rpc::remarks::read(reply.metadata());
             format!("Rolling {name} back.")
         }
         Verb::Release => {
@@ -81,7 +90,8 @@ async fn call(session: &Session, action: &Action) -> Result<String, Status> {
                 to: Some(number),
                 ..RollbackStackRequest::default()
             };
-            client.rollback_stack(request).await?;
+            let reply = client.rollback_stack(request).await?;
+            *remarks = rpc::remarks::read(reply.metadata());
             format!("Rolling {name} back to release {number}.")
         }
         Verb::Drain => {

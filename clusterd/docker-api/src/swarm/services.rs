@@ -16,6 +16,7 @@ use docker_types::models::{
     ServiceUpdateStatus, ServiceUpdateStatusStateEnum as ShownState,
 };
 use docker_types::swarm::{self as docker, Versioned};
+use rpc::remarks;
 use std::net::Ipv4Addr;
 use tonic::Code;
 
@@ -200,10 +201,10 @@ pub(super) async fn create(api: &Api, mut request: Request) -> Result<Response> 
     if body.name.is_empty() {
         body.name = format!("service-{:.8}", ServiceId::random());
     }
-    let (networks, warnings) = (networks_for(api, &mut body).await?, spec::warnings(&body));
+    let (networks, mut warnings) = (networks_for(api, &mut body).await?, spec::warnings(&body));
     let mut spec = spec::created(body, &networks)?;
     spec.registry_auth = credentials::of_request(&request);
-    let service = put(api, spec, &networks, None).await?;
+    let service = put(api, spec, &networks, None, &mut warnings).await?;
     Ok(response::created(&ServiceCreateResponse {
         id: Some(service.id.to_string()),
         warnings: nonzero(warnings),
@@ -214,7 +215,7 @@ pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Resul
     let mut body = request.json().await?;
     let old = find(api, name).await?;
     check_version(&request, old.meta)?;
-    let mut warnings = Vec::new();
+    let mut warnings;
     match request.param("rollback").map(str::to_owned).as_deref() {
         Some("previous") if old.previous.is_none() => {
             let words = format!("service {} does not have a previous spec", old.id);
@@ -225,9 +226,11 @@ pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Resul
         }
         Some("previous") => {
             let service = old.id.to_string();
-            api.control()
+            let reply = api
+                .control()
                 .rollback_service(RollbackServiceRequest { service })
                 .await?;
+            warnings = remarks::read(reply.metadata());
         }
         None | Some("none") => {
             let networks = networks_for(api, &mut body).await?;
@@ -235,7 +238,7 @@ pub(super) async fn update(api: &Api, name: &str, mut request: Request) -> Resul
             let revision = old.meta.revision;
             let mut spec = spec::updated(&old.spec, revision, body, &networks, request.version)?;
             spec.registry_auth = credentials::of_request(&request);
-            put(api, spec, &networks, Some(revision)).await?;
+            put(api, spec, &networks, Some(revision), &mut warnings).await?;
         }
         Some(other) => {
             return Err(ApiError::invalid(format!(
@@ -253,6 +256,7 @@ async fn put(
     spec: ServiceSpec,
     networks: &Networks,
     at_revision: Option<u64>,
+    warnings: &mut Vec<String>,
 ) -> Result<Service> {
     if let Err(problems) = api::log_options::parse(&spec.template.container.logging) {
         return Err(ApiError::invalid(format!(
@@ -281,7 +285,10 @@ async fn put(
             let words = refusals::of_manager(Code::AlreadyExists, taken);
             Err(refusals::reworded(status, Code::AlreadyExists, words))
         }
-        Ok(reply) => decode(Some(reply.into_inner())),
+        Ok(reply) => {
+            warnings.splice(..0, remarks::read(reply.metadata()));
+            decode(Some(reply.into_inner()))
+        }
     }
 }
 

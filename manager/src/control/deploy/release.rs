@@ -2,7 +2,8 @@
 
 use super::Plan;
 use api::model::{
-    LEVEL_0_3, RELEASES_KEPT, Release, ReleaseResult, ServiceSpec, notice_digest, release_text,
+    LEVEL_0_3, Leaving, RELEASES_KEPT, Release, ReleaseResult, ServiceSpec, notice_digest,
+    release_text,
 };
 use api::state::{Op, State};
 use scheduler::releases::{closed, works};
@@ -23,8 +24,10 @@ pub struct Author {
     pub commit: String,
 }
 
-fn specs(state: &State, stack: &str) -> Vec<ServiceSpec> {
-    let services = state.services_of_stack(stack);
+fn specs(state: &State, stack: &str, leaving: &[Leaving]) -> Vec<ServiceSpec> {
+    let services = state
+        .services_of_stack(stack)
+        .filter(|it| leaving.iter().all(|gone| gone.service != it.id));
     let mut specs: Vec<_> = services.map(|service| service.spec.clone()).collect();
     specs.sort_by(|a, b| a.name.cmp(&b.name));
     specs
@@ -54,7 +57,7 @@ impl Plan {
             stack: stack.to_owned(),
             number: last.map_or(0, |last| last.number) + 1,
             message: "the stack as other commands had left it".into(),
-            services: specs(before, stack),
+            services: specs(before, stack, last.map_or(&[], |last| &last.leaving)),
             ..Release::default()
         };
         // Such as Docker's client, `service update`, or an earlier version of clusterd.
@@ -79,13 +82,27 @@ impl Plan {
             message: release_text(&author.message),
             restores: self.reply.restores,
             commit: author.commit.clone(),
-            services: specs(&self.state, stack),
+            services: specs(&self.state, stack, &self.leaving),
+            leaving: std::mem::take(&mut self.leaving),
             notices,
             ..Release::default()
         };
         if works(&self.state, &release, self.at) {
             release.result = ReleaseResult::Succeeded;
+            for gone in std::mem::take(&mut release.leaving) {
+                self.push(Op::RemoveService(gone.service));
+            }
         }
+        let leaving = release
+            .leaving
+            .iter()
+            .filter_map(|it| before.services().get(&it.service));
+        self.reply.notes.extend(leaving.map(|it| {
+            format!(
+                "service {} runs until this release has worked",
+                it.spec.name
+            )
+        }));
         self.push(put(before, release));
         self.reply.release = Some(number);
         self.ops.extend(surplus(&self.state, stack));

@@ -1,14 +1,14 @@
 //! Plans the return of a stack to one of its releases, as one transaction. Pure.
 //!
-//! Volumes and their policies stay as they are. Jobs get their earlier configuration without running.
+//! Volumes keep their data and their policies. Jobs get their earlier configuration without running.
 
 use super::{Author, Plan, changes, keep_proven_tasks, ports, vips, volumes, warnings};
 use crate::control::{images, lookup};
 use crate::refusal::Refusal;
 use api::model::Reason;
 use api::model::{
-    MountSource, PayloadId, PayloadKey, Release, ReleaseResult, Route, Service, ServiceId,
-    ServiceMode, ServiceSpec, StackService, StackSpec, Timestamp, UpdateState, UpdateStatus,
+    PayloadId, PayloadKey, Release, ReleaseResult, Route, ServiceId, ServiceSpec, StackService,
+    StackSpec, Timestamp, UpdateState, UpdateStatus,
 };
 use api::proto::DeployStackReply;
 use api::state::{Op, State};
@@ -43,7 +43,8 @@ pub fn rollback(
         plan.reply.notes.push(note);
     }
     let stack = plan.restored(release);
-    plan.removals(&stack);
+    plan.removals(&stack, true);
+    plan.find_failing_over(&stack);
     plan.release_routes(&stack);
     for service in stack.services.values() {
         plan.restore(service.spec.clone(), ServiceId(new_id()));
@@ -79,14 +80,6 @@ pub fn rollback(
     Ok((plan.ops, plan.reply))
 }
 
-/// Returns true if the removal of a service would delete files: those of volumes without a name.
-fn has_unnamed_data(state: &State, service: &Service) -> bool {
-    let mut mounts = service.spec.template.container.mounts.iter();
-    let mut tasks = state.tasks_of_service(service.id);
-    mounts.any(|mount| mount.source == MountSource::Anonymous)
-        || tasks.any(|task| !task.status.slot_data.is_empty())
-}
-
 impl Plan {
     /// Returns the stack as the rollback leaves it.
     fn restored(&mut self, release: &Release) -> StackSpec {
@@ -116,17 +109,6 @@ impl Plan {
                 let note = format!("job {name} is running, and stays until the next deploy");
                 self.reply.notes.push(note);
                 specs.push(service.spec.clone());
-            } else if has_unnamed_data(&state, service) {
-                self.reply.notes.push(format!(
-                    "service {name} is scaled to 0 and not removed, since it has volumes without a name; `clusterctl service \
-                     rm {name}` deletes them"
-                ));
-                specs.push(ServiceSpec {
-                    mode: ServiceMode::Replicated { replicas: 0 },
-                    ingress_ports: Vec::new(),
-                    routes: Vec::new(),
-                    ..service.spec.clone()
-                });
             }
         }
         let services = specs.into_iter().map(|spec| {
@@ -167,6 +149,9 @@ impl Plan {
 
     fn restore(&mut self, mut spec: ServiceSpec, new_id: ServiceId) {
         let name = spec.name.clone();
+        if self.failing_over.contains(&name) {
+            spec.prepare_failover();
+        }
         let is_skipped = spec.job && spec.schedule.is_none();
         let update = UpdateStatus {
             state: match is_skipped {
@@ -204,7 +189,11 @@ impl Plan {
         };
         let is_paused = there.paused().is_some();
         let has_new_tasks = spec.template != there.spec.template || spec.ports != there.spec.ports;
-        if spec == there.spec && !is_paused && !self.released.contains(&there.id) {
+        if spec == there.spec
+            && !is_paused
+            && !self.released.contains(&there.id)
+            && self.state.leaving(&there).is_none()
+        {
             return self.reply.unchanged.push(format!("service {name}"));
         }
         let op = Op::UpdateService {

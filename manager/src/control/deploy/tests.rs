@@ -299,7 +299,9 @@ fn dry(state: &State, spec: &StackSpec) -> Vec<String> {
 }
 
 fn dry_with(state: &State, spec: &StackSpec, show_values: bool) -> Vec<String> {
-    let reply = dry_run(state, spec, show_values, Timestamp(9), ids()).unwrap();
+    let reply = dry_run(state, spec, show_values, Timestamp(9), ids())
+        .unwrap()
+        .1;
     let show = |change: &api::proto::StackChange| {
         let settings = change.settings.iter().map(|setting| {
             let value = |value: &Option<String>| value.clone().unwrap_or_else(|| "none".into());
@@ -453,7 +455,7 @@ fn a_dry_run_shows_versions_of_secrets_but_no_content() {
         next
     })
     .unwrap();
-    let text = format!("{:?}", reply.changes);
+    let text = format!("{:?}", reply.1.changes);
     assert!(!text.contains("hunter"), "{text}");
     assert!(
         text.contains("version 1") && text.contains("version 2"),

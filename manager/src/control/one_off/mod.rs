@@ -9,7 +9,7 @@
 //!
 //! The leader removes each such job that has no call on this manager, which covers lost clients and a change of leader.
 
-mod job;
+pub(super) mod job;
 
 pub(super) use job::check_exclusive;
 

@@ -47,14 +47,19 @@ pub(super) fn asked(
     let mut backup = Backup::new(state, &observed, (&place.name, node), repository, options)?;
     backup.request.series.insert_str(0, "manual:");
     backup.request.series += &series_suffix(state);
-    // It takes the place of a scheduled backup that keeps failing.
+    // It takes the place of a scheduled backup that keeps failing, or of the first one.
     let scheduled = backups::scheduled(state, &observed, now);
     let failing = scheduled.iter().filter(|it| {
         (it.node, Some(it.policy)) == (node, policy)
             && it.policy.repository == backup.repository.name
-            && it.failure().is_some()
+            && it.is_unproven()
     });
-    backup.serves = (failing.map(|it| it.volume.name.clone()).collect(), now);
+    let serves = failing.map(|it| it.volume.name.clone()).collect();
+    backup.serves = policy.cloned().map(|policy| backups::Run {
+        due: now,
+        serves,
+        policy,
+    });
     Ok(backup)
 }
 

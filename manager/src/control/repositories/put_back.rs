@@ -4,7 +4,7 @@ use super::restore_plan::{self, Planner};
 use crate::control::volumes;
 use crate::leader::repositories::check_release;
 use crate::refusal::Refusal;
-use api::model::{NodeId, aside_origin, aside_time};
+use api::model::{NodeId, aside_origin, aside_time, unnamed_slot};
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
 use scheduler::volumes::{Observed, observe};
@@ -15,8 +15,13 @@ const SAME_SWITCH_MS: u64 = 10_000;
 
 /// Returns the volume that a request fills, if it names a copy that was set aside and no snapshot.
 pub(super) fn origin(request: &RestoreVolumeRequest) -> Option<&str> {
-    let options = [&request.repository, &request.snapshot, &request.new_name];
-    aside_origin(&request.name).filter(|_| options.iter().all(|it| it.is_empty()))
+    let origin = aside_origin(&request.name)
+        .filter(|_| request.repository.is_empty() && request.snapshot.is_empty())?;
+    Some(if request.new_name.is_empty() {
+        origin
+    } else {
+        &request.new_name
+    })
 }
 
 /// Returns the node of the copy. A standby that was set aside in the same second has the same name, and older data.
@@ -48,6 +53,13 @@ pub(super) fn begin(
         ..request.clone()
     };
     let planner = Planner::new(state, &observed, &of_origin)?;
+    planner.check_new_name()?;
+    if unnamed_slot(origin).is_some() {
+        return Err(Refusal::first(format!(
+            "{aside} has the files of a volume without a name; make them a named one with --as VOLUME, or roll the stack back"
+        )));
+    }
+    let is_alone = request.only || !request.new_name.is_empty();
     let at = aside_time(aside).unwrap_or_default();
     let group = scheduler::volumes::moves::group;
     let (_, from) = planner.replaced(None)?;
@@ -61,7 +73,7 @@ pub(super) fn begin(
             aside_time(&other.name)?.0.abs_diff(at.0),
         );
         let belongs = needed.contains(name) || planner.are_tied(origin, name);
-        (belongs && !request.only && distance <= SAME_SWITCH_MS && other.copy_on(node).is_some())
+        (belongs && !is_alone && distance <= SAME_SWITCH_MS && other.copy_on(node).is_some())
             .then(|| (distance, name.to_owned(), other.name.clone()))
     }));
     others.sort();

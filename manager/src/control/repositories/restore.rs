@@ -37,6 +37,12 @@ pub async fn start(
             |state: &State| repository_for(state, &request.repository, &request.name, "--from");
         let repository = control.local.handle.read(chosen)?;
         let snapshots = snapshots::read(control, &repository, &request.name).await?;
+        let chosen = restore_plan::settled(control, &request, &snapshots)?;
+        // The user has seen this choice, whatever changes meanwhile.
+        let request = RestoreVolumeRequest {
+            snapshot: chosen.id.clone(),
+            ..request.clone()
+        };
         let begin = |state: &State, _| {
             find(state, &repository.name)?;
             let (ops, answer) =

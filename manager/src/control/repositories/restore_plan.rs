@@ -1,20 +1,22 @@
-//! Chooses the snapshot of a restore, the copies that it replaces, and its node. Pure.
+//! Chooses the snapshot of a restore, the copies that it replaces, and its node. Pure, except [`settled`].
 
 use super::snapshots;
-use crate::control::{lookup, validate, volumes};
-use crate::leader::repositories::{able_node, cluster_of, generation};
+use crate::control::{Control, lookup, validate, volumes};
+use crate::leader::repositories::able_node;
 use crate::refusal::Refusal;
 use api::model::{
-    Availability, ClusterVolume, CopyId, CopyState, Node, NodeId, NodeState, RestoreStep, Role,
-    Service, Timestamp, VolumeCopy, VolumeRestore, data_title, is_folder, short_snapshot,
-    split_slot,
+    Availability, ClusterVolume, CopyId, CopyState, Doubt, Node, NodeId, NodeState, Ranking,
+    RestoreStep, Role, Service, Timestamp, VolumeCopy, VolumeRestore, data_title, is_folder,
+    short_snapshot, split_slot,
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
+use rpc::remarks::InDoubt;
 use scheduler::volumes::backups::{Parts, current_copies, writers};
 use scheduler::volumes::{Data, Observed, SlotRef, observe, put, restores};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tonic::Status;
 
 type Copies<'v> = Vec<(String, &'v VolumeCopy)>;
 
@@ -61,15 +63,36 @@ pub fn begin(
     start(&planner, (snapshot, from), &sources, notes, ids)
 }
 
-/// Returns the snapshot that a request names, or its default.
+/// Returns the snapshot that a request names, or else the best one. In doubt, the user is asked or warned.
+pub(super) fn settled<'s>(
+    control: &Control,
+    request: &RestoreVolumeRequest,
+    snapshots: &'s [VolumeSnapshot],
+) -> Result<&'s VolumeSnapshot, Status> {
+    let (name, title) = (&request.name, data_title(&request.name));
+    let (chosen, ranking) = control.read_own(|state| choose(state, request, snapshots))?;
+    if ranking.doubt == Some(Doubt::SeveralClusters) && control.in_doubt == InDoubt::Warn {
+        return Err(Status::failed_precondition(format!(
+            "{}; see `clusterctl volume snapshots`, and choose one with --snapshot",
+            Doubt::SeveralClusters.text(&title)
+        )));
+    }
+    control.settle(name, &ranking.to_message(&title))?;
+    Ok(chosen)
+}
+
+/// Returns the snapshot that a request names, or else the best one with its ranking.
 pub(super) fn choose<'s>(
     state: &State,
     request: &RestoreVolumeRequest,
     snapshots: &'s [VolumeSnapshot],
-) -> Result<&'s VolumeSnapshot, Refusal> {
+) -> Result<(&'s VolumeSnapshot, Ranking), Refusal> {
     let observed = observe(state);
-    let chosen = Planner::new(state, &observed, request)?.snapshot(snapshots, &mut Vec::new())?;
-    Ok(chosen.0)
+    let planner = Planner::new(state, &observed, request)?;
+    match planner.named_snapshot(snapshots)? {
+        Some(named) => Ok((named, Ranking::default())),
+        None => planner.best(snapshots),
+    }
 }
 
 /// Returns the transaction that replaces the copy on the node `from`. `sources` has each volume's name in the snapshot.
@@ -155,30 +178,15 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Returns the snapshot, and the node of the copy that it replaces. Names the later data that it passes over.
+    /// Returns the snapshot, and the node of the copy that it replaces. Names a standby that the restore passes over.
     fn snapshot<'s>(
         &self,
         all: &'s [VolumeSnapshot],
         notes: &mut Vec<String>,
     ) -> Result<(&'s VolumeSnapshot, Option<NodeId>), Refusal> {
-        let (name, named) = (&self.request.name, self.named_snapshot(all)?);
-        let (copy, from) = self.replaced(named)?;
-        let chosen = named.map_or_else(|| self.latest(all, &copy), Ok)?;
-        let is_later = |it: &&VolumeSnapshot| {
-            it.at > chosen.at
-                && it.cluster == chosen.cluster
-                && copy_in(it, name) == copy_in(chosen, name)
-        };
-        if let Some(later) = all.iter().rfind(is_later).filter(|_| named.is_none()) {
-            let reason = match snapshots::part(later, name).is_some_and(|part| part.is_empty) {
-                true => "has no data",
-                false => "is not of this cluster",
-            };
-            notes.push(format!(
-                "the later {} {reason}; --snapshot chooses it",
-                snapshots::title(later)
-            ));
-        }
+        let named = self.named_snapshot(all)?;
+        let chosen = named.map_or_else(|| self.best(all).map(|(best, _)| best), Ok)?;
+        let (_, from) = self.replaced(named)?;
         let volume = self.observed.volumes.get(target(self.request));
         let lost = volume.zip(from).and_then(|(volume, from)| {
             let copy = volume.copy_on(from)?;
@@ -221,7 +229,7 @@ impl<'a> Planner<'a> {
         node.is_none_or(|node| node.status.state == NodeState::Down)
     }
 
-    fn check_new_name(&self) -> Result<(), Refusal> {
+    pub fn check_new_name(&self) -> Result<(), Refusal> {
         let (name, mut problems) = (target(self.request), Vec::new());
         if !is_folder(name) || !self.request.new_name.is_empty() {
             validate::object("volume", name, &mut problems);
@@ -304,35 +312,45 @@ impl<'a> Planner<'a> {
         Ok((series.clone(), Some(found.node)))
     }
 
-    /// Returns the latest snapshot of a copy, unless that is a guess among several clusters or copies.
-    fn latest<'s>(
+    /// Returns the best snapshot of the copy that is replaced, unless that is a guess among several copies.
+    fn best<'s>(
         &self,
         snapshots: &'s [VolumeSnapshot],
-        copy: &str,
-    ) -> Result<&'s VolumeSnapshot, Refusal> {
-        let (name, own) = (&self.request.name, cluster_of(self.state));
-        let has_own = snapshots.iter().any(|it| it.cluster == own);
-        let is_candidate = |it: &&VolumeSnapshot| {
-            (!has_own || it.cluster == own) && (copy.is_empty() || copy_in(it, name) == copy)
+    ) -> Result<(&'s VolumeSnapshot, Ranking), Refusal> {
+        let (name, (copy, _)) = (&self.request.name, self.replaced(None)?);
+        let candidates = || {
+            snapshots
+                .iter()
+                .filter(|it| copy.is_empty() || copy_in(it, name) == copy)
         };
-        let candidates: Vec<&VolumeSnapshot> = snapshots.iter().filter(is_candidate).collect();
-        let is_rival = |it: &VolumeSnapshot, best: &VolumeSnapshot| {
-            (&it.cluster, it.restored_at) != (&best.cluster, best.restored_at)
-                && generation(self.state, best).is_none()
-        };
-        let problem = match snapshots::preferred(self.state, name, candidates.iter().copied()) {
+        let volume = self.observed.volumes.get(name);
+        let current = self
+            .copies(name)
+            .into_iter()
+            .find(|(own, _)| copy.is_empty() || *own == copy);
+        let ranking = snapshots::ranked(
+            self.state,
+            name,
+            volume.zip(current.map(|(_, it)| it)),
+            candidates(),
+        );
+        let problem = match ranking
+            .copies
+            .first()
+            .and_then(|best| candidates().find(|it| it.id == best.id))
+        {
             None if copy.is_empty() => {
                 "has no snapshot in that repository under this name, which begins with its stack's"
                     .to_owned()
             }
             None => format!("has no snapshot of the copy of {copy} in that repository"),
-            Some(last) if candidates.iter().any(|it| is_rival(it, last)) => {
-                "has snapshots of several other clusters".into()
-            }
-            Some(last) => {
-                let of = copy_in(last, name);
-                if of.is_empty() || candidates.iter().all(|it| copy_in(it, name) == of) {
-                    return Ok(last);
+            Some(best) => {
+                let (of, mut others) = (
+                    copy_in(best, name),
+                    candidates().filter(|it| it.cluster == best.cluster),
+                );
+                if of.is_empty() || others.all(|it| copy_in(it, name) == of) {
+                    return Ok((best, ranking));
                 }
                 "has snapshots of several copies".into()
             }

@@ -3,11 +3,11 @@
 use super::restore_plan::standby_choice;
 use super::snapshots;
 use crate::control::{Change, Control, lookup};
-use crate::leader::repositories::{able_node, cluster_of, generation};
+use crate::leader::repositories::{able_node, cluster_of};
 use crate::refusal::Refusal;
 use api::model::{
-    Availability, AwaitedCopy, ClusterVolume, CopyId, CopyState, NodeId, RestoreStep, Service,
-    Timestamp, VolumeRestore, data_title,
+    Availability, AwaitedCopy, ClusterVolume, CopyId, CopyState, DataCopy, NodeId, RestoreStep,
+    Service, Timestamp, VolumeRestore, data_title,
 };
 use api::proto::{RemainingRestores, ResumeRestoreRequest, VolumeSnapshot};
 use api::state::{Op, State};
@@ -164,7 +164,7 @@ fn start(
     Ok(())
 }
 
-/// Returns the newest snapshot of a copy in all repositories, unless the one that should have it can't be read.
+/// Returns the best snapshot of a copy in all repositories, unless that is in doubt, or the one that should have it can't be read.
 fn snapshot_of<'l>(
     state: &State,
     (name, awaited): (&str, &AwaitedCopy),
@@ -186,19 +186,33 @@ fn snapshot_of<'l>(
                 .any(|it| it.name == name && (awaited.copy.is_empty() || it.copy == awaited.copy))
     };
     let all = || listings.values().flatten().flatten().filter(is_wanted);
-    let own = all().filter(|it| generation(state, it).is_some());
-    let best = snapshots::preferred(state, name, own);
-    // A later snapshot of this cluster is empty, which may be right or a loss.
-    let of_best = best.and_then(|best| generation(state, best));
-    let rivals = all().filter(|it| generation(state, it).is_none_or(|it| Some(it) >= of_best));
-    let rival = rivals.max_by_key(|it| it.at);
-    if let Some(rival) = rival.filter(|rival| best.is_none_or(|best| rival.at > best.at)) {
-        let titles = Vec::from_iter(best.into_iter().chain([rival]).map(snapshots::title));
+    let volume = state.volumes().get(name).map(AsRef::as_ref);
+    let lost = volume.and_then(|it| Some((it, it.copy_on(awaited.from?)?)));
+    let ranking = snapshots::ranked(state, name, lost, all());
+    let listed = |copy: &DataCopy| all().find(|it| it.id == copy.id);
+    // Only a user may choose the snapshot of a cluster that was restored beside this one.
+    let is_foreign = ranking
+        .copies
+        .first()
+        .is_some_and(|it| it.generation.is_none());
+    if ranking.rivals > 0 || is_foreign {
+        let reason = ranking
+            .doubt
+            .map(|it| it.text("it") + "; ")
+            .unwrap_or_default();
+        let titles = Vec::from_iter(
+            ranking
+                .candidates()
+                .iter()
+                .filter_map(listed)
+                .map(snapshots::title),
+        );
         return Err(format!(
-            "it has {}; choose with `clusterctl volume restore --snapshot ID {name}`",
-            titles.join(", and the later ")
+            "{reason}it has {}; choose with `clusterctl volume restore --snapshot ID {name}`",
+            titles.join(", and ")
         ));
     }
+    let best = ranking.copies.first().and_then(listed);
     let best =
         best.ok_or_else(|| format!("repository {} lacks its snapshot", awaited.repository))?;
     match snapshots::part(best, name).is_some_and(|part| part.is_dump) {

@@ -6,7 +6,9 @@ use crate::control::Control;
 use crate::leader::failed_on;
 use crate::leader::repositories::{Session, check_release, generation};
 use crate::refusal::Refusal;
-use api::model::{Repository, data_title, short_snapshot};
+use api::model::{
+    ClusterVolume, DataCopy, Ranking, Repository, VolumeCopy, data_title, rank, short_snapshot,
+};
 use api::proto::{
     DataChunk, ListSnapshotsRequest, ReadDumpRequest, RestoreVolumeRequest, SnapshotPart,
     Snapshots, VolumeSnapshot,
@@ -21,14 +23,19 @@ pub(super) fn part<'s>(snapshot: &'s VolumeSnapshot, name: &str) -> Option<&'s S
     snapshot.parts.iter().find(|part| part.name == name)
 }
 
-/// Returns the snapshot from which a volume continues by default: the latest of this cluster that has data.
-pub(super) fn preferred<'s>(
+/// Ranks snapshots of a volume. `of` is the copy whose data they would replace.
+pub(super) fn ranked<'s>(
     state: &State,
     name: &str,
+    of: Option<(&ClusterVolume, &VolumeCopy)>,
     snapshots: impl Iterator<Item = &'s VolumeSnapshot>,
-) -> Option<&'s VolumeSnapshot> {
-    let has_data = |it| part(it, name).is_some_and(|part| !part.is_empty);
-    snapshots.max_by_key(|it| (has_data(it), generation(state, it), it.at))
+) -> Ranking {
+    let generation = |it| generation(state, it).and_then(|number| u32::try_from(number).ok());
+    let copies = snapshots.filter_map(|it| DataCopy::of_snapshot(it, name, generation(it)));
+    rank(
+        copies.collect(),
+        of.map(|(volume, copy)| volume.line(copy)).as_ref(),
+    )
 }
 
 /// Returns a text such as `snapshot 4f1c9a2e of 2026-01-02T03:04:05Z from node node1`.
@@ -74,8 +81,7 @@ pub async fn read_dump(
             repository.name
         )));
     }
-    let snapshot =
-        (control.local.handle).read(|state| restore_plan::choose(state, &request, &dumps))?;
+    let snapshot = restore_plan::settled(control, &request, &dumps)?;
     let mut session = Session::nearest(control, &repository).await?;
     let wanted = ReadDumpRequest {
         access: session.access.take(),

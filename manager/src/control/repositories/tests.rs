@@ -119,6 +119,17 @@ fn restore(
     Ok(lines.chain(notes).collect())
 }
 
+fn doubt_of(state: &State, snapshots: &[VolumeSnapshot]) -> Option<Doubt> {
+    let request = RestoreVolumeRequest {
+        name: "data".into(),
+        ..RestoreVolumeRequest::default()
+    };
+    restore_plan::choose(state, &request, snapshots)
+        .unwrap()
+        .1
+        .doubt
+}
+
 #[test]
 fn a_restore_takes_the_services_other_volumes_along_or_names_them() {
     let (mut state, snapshots) = (
@@ -203,15 +214,13 @@ fn the_default_snapshot_has_data_and_is_of_this_cluster() {
         rehearsed.restored_at,
         dump.parts[0].is_dump,
     ) = (true, Some(1), true);
-    for (later, remark) in [
-        (empty, "has no data"),
-        (rehearsed, "is not of this cluster"),
-    ] {
-        let lines = restore(&state, &[at("good", 1), later], |_| {}).unwrap();
-        assert!(
-            lines[0] == "data good 2>2" && lines[2].contains(remark),
-            "{lines:?}"
+    for (later, doubt) in [(empty, Doubt::Empty), (rehearsed, Doubt::LaterElsewhere)] {
+        let snapshots = [at("good", 1), later];
+        assert_eq!(
+            restore(&state, &snapshots, |_| {}).unwrap()[0],
+            "data good 2>2"
         );
+        assert_eq!(doubt_of(&state, &snapshots), Some(doubt));
     }
     let refused = restore(&state, &[at("good", 1), dump], |_| {}).unwrap_err();
     assert!(
@@ -297,8 +306,10 @@ fn copies_and_clusters_are_never_mixed_unasked() {
     assert!(taken.contains("has the copy of s_db.1"), "{taken}");
 
     let foreign = [snapshot("c", 8, ""), snapshot("d", 9, "")];
-    let refused = restore(&cluster(&[1]), &foreign, |_| {}).unwrap_err();
-    assert!(refused.text.contains("several other clusters"));
+    assert_eq!(
+        doubt_of(&cluster(&[1]), &foreign),
+        Some(Doubt::SeveralClusters)
+    );
 }
 
 #[test]
@@ -364,6 +375,7 @@ fn doctor_and_the_first_deploy_say_what_is_lost_with_a_machine() {
                 snapshot: "1a".into(),
                 pause_ms: 0,
                 warning: String::new(),
+                ..VolumeBackup::default()
             }),
             ..Default::default()
         });

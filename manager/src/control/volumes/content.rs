@@ -5,23 +5,20 @@ use crate::ReplyStream;
 use crate::control::{Change, Control, lookup, validate};
 use crate::leader::{data_node, failed_on};
 use crate::refusal::Refusal;
-use api::model::{CopyState, LEVEL_0_2, Node, NodeId, NodeState, VolumeCopy, VolumeReport};
-use api::proto::{CreateVolumeRequest, DataChunk, VolumePlace};
+use api::model::{
+    ClusterVolume, CopyState, LEVEL_0_2, LEVEL_0_4, Line, Node, NodeId, VolumeCopy, VolumeReport,
+    data_title,
+};
+use api::proto::{Candidates, CreateVolumeRequest, DataChunk, VolumePlace};
 use api::state::State;
 use futures_util::TryStreamExt;
 use rpc::chunks;
-use scheduler::volumes::{self, observe, put};
+use scheduler::volumes::{self, Observed, copies, observe, put};
 use std::sync::Arc;
 use tonic::{Request, Status, Streaming};
 
-/// Returns true if no task can reach a copy.
-fn is_lost(state: &State, copy: &VolumeCopy) -> bool {
-    let is_down = state
-        .nodes()
-        .get(&copy.node)
-        .is_none_or(|node| node.status.state == NodeState::Down);
-    copy.state.holds_data() && (is_down || copy.state == CopyState::Missing)
-}
+/// Number of copies that `volume forget` names.
+const COPIES_SHOWN: usize = 8;
 
 /// Returns the node for a new volume: the named one, or the one that has the volume, or the caller's.
 fn destination(state: &State, place: &VolumePlace, caller: NodeId) -> Result<Arc<Node>, Refusal> {
@@ -149,6 +146,9 @@ pub async fn import(
             // An import fills only an absent or empty volume, so the standbys may be all that is left of its data.
             volume.supersede_standbys();
             volume.replace_data(report.id);
+            if state.level() >= LEVEL_0_4 {
+                volume.set_line(node.id, Line::continued(report.id, state.revision(), None));
+            }
         }
         let ops = Vec::from_iter((volume != before).then(|| put(volume)));
         Ok(Change { ops, answer: () })
@@ -160,21 +160,53 @@ pub async fn import(
     })
 }
 
+/// Returns the copy that a user gives up: the named one, or the only one that is lost.
+fn given_up<'o>(
+    state: &State,
+    observed: &'o Observed<'_>,
+    place: &VolumePlace,
+) -> Result<(&'o ClusterVolume, &'o VolumeCopy), Refusal> {
+    check_level(state)?;
+    let volume = find(observed, &place.name)?;
+    let lost = volume
+        .copies
+        .iter()
+        .filter(|copy| copies::is_lost(state, copy) && !volume.is_stale(copy.node));
+    match Vec::from_iter(lost)[..] {
+        [only] if place.node.is_empty() => Ok((volume, only)),
+        _ => Ok((volume, choose(volume, &place.node, "--node")?)),
+    }
+}
+
 pub async fn forget(control: &Control, place: VolumePlace) -> Result<VolumePlace, Status> {
-    control
-        .change(|state, _| {
-            check_level(state)?;
-            let observed = observe(state);
-            let volume = find(&observed, &place.name)?;
-            let lost: Vec<_> = volume
+    let passed_over = |state: &State| {
+        let observed = observe(state);
+        let (volume, copy) = given_up(state, &observed, &place)?;
+        volumes::forget(state, volume, copy.node).map_err(Refusal::first)?;
+        let ranking = control.standbys.ranked(state, volume, copy);
+        let doubt = format!(
+            "the tasks would start without the data of {}, although copies of it exist",
+            data_title(&place.name)
+        );
+        Ok::<_, Refusal>(Candidates {
+            doubt: if ranking.copies.is_empty() {
+                String::new()
+            } else {
+                doubt
+            },
+            copies: ranking
                 .copies
                 .iter()
-                .filter(|copy| is_lost(state, copy) && !volume.is_stale(copy.node))
-                .collect();
-            let copy = match lost.as_slice() {
-                [only] if place.node.is_empty() => only,
-                _ => choose(volume, &place.node, "--node")?,
-            };
+                .take(COPIES_SHOWN)
+                .map(Into::into)
+                .collect(),
+        })
+    };
+    control.settle(&place.name, &control.read(passed_over).await??)?;
+    control
+        .change(|state, _| {
+            let observed = observe(state);
+            let (volume, copy) = given_up(state, &observed, &place)?;
             let op = volumes::forget(state, volume, copy.node).map_err(Refusal::first)?;
             Ok(Change {
                 ops: vec![op],

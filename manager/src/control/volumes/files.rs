@@ -6,6 +6,7 @@ use crate::ReplyStream;
 use crate::control::Control;
 use crate::jobs::spares;
 use crate::leader::{data_node, failed_on};
+use api::model::{DataChange, DataChangeKind};
 use api::model::{NodeId, Role};
 use api::proto::{DataChunk, Digests, Done, FilesRequest, ListNeededRequest, Needed};
 use api::state::State;
@@ -84,18 +85,28 @@ pub async fn read(
 }
 
 /// Returns the services and project files of all configurations that run or may return in a rollback.
-fn needed(state: &State) -> Needed {
+pub fn needed(state: &State) -> Needed {
     let tasks = || {
         state
             .tasks()
             .values()
             .filter(|task| !task.status.state.is_ended())
     };
+    let changes = state.records::<DataChange>().map(|it| it.content);
+    let left = Vec::from_iter(changes.filter(|it| it.kind == DataChangeKind::SetAside));
+    let has_ended = |id| {
+        !state.services().contains_key(&id)
+            && state
+                .tasks_of_service(id)
+                .all(|it| it.status.state.is_ended())
+    };
+    let set_aside = left.iter().filter(|it| has_ended(it.service));
     let ids: BTreeSet<_> = state
         .services()
         .keys()
         .copied()
         .chain(tasks().map(|task| task.service))
+        .chain(left.iter().map(|it| it.service))
         .collect();
     let of_services = state.kept_specs().map(|spec| &spec.template);
     let templates =
@@ -105,6 +116,9 @@ fn needed(state: &State) -> Needed {
         .collect();
     Needed {
         service_ids: ids.iter().map(ToString::to_string).collect(),
+        set_aside: set_aside
+            .map(|it| (it.service.to_string(), it.service_name.clone()))
+            .collect(),
         digests: digests.into_iter().map(str::to_owned).collect(),
     }
 }

@@ -31,7 +31,7 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
             {
                 notes.extend(missing_external(&observed, &data.name));
             }
-            notes.extend(replaced(before, service, &data));
+
             notes.extend(held(&observed, service, &data).filter(|_| !data.mount.has_plugin()));
             notes.extend(writers(&observed, service, &data));
         }
@@ -119,22 +119,6 @@ fn missing_external(observed: &Observed<'_>, name: &str) -> Option<String> {
     Some(format!(
         "Warning: no node has files of the external volume {name}, so it starts empty; {cure}"
     ))
-}
-
-/// Warns if a path in the container gets other data than before.
-fn replaced(before: &State, service: &Service, data: &Data<'_>) -> Option<String> {
-    let old = SlotRef::new(before.services().get(&service.id)?, 1)
-        .data()
-        .find(|old| old.mount.target == data.mount.target)?;
-    (old.name != data.name).then(|| {
-        format!(
-            "Warning: service {} gets {} at {}; its data stays in {}",
-            service.spec.name,
-            data_title(&data.name),
-            data.mount.target,
-            data_title(&old.name)
-        )
-    })
 }
 
 fn held(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<String> {

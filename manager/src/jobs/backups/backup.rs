@@ -6,14 +6,17 @@ use crate::leader::repositories::{
 use crate::leader::{Change, Leader};
 use crate::refusal::Refusal;
 use api::convert::id_bytes;
-use api::model::{BackupOptions, NodeId, Repository, Timestamp, VolumeBackup, data_title};
+use api::model::{
+    BackupOptions, CopyKind, DataCopy, Descent, NodeId, Repository, Timestamp, VolumeBackup,
+    data_title,
+};
 use api::proto::{RepositoryReport, SaveRequest, SnapshotPart};
 use api::state::State;
 use api::text::printable;
 use rpc::auth::Principal;
 use scheduler::volumes::backups::{self, Parts, Run};
 use scheduler::volumes::{Observed, observe, put};
-use std::collections::BTreeSet;
+
 use std::sync::Arc;
 use tonic::Status;
 
@@ -22,8 +25,8 @@ pub(crate) struct Backup {
     pub repository: Arc<Repository>,
     node: NodeId,
     pub request: SaveRequest,
-    /// Volumes whose due times up to this one it closes.
-    pub serves: (BTreeSet<String>, Timestamp),
+    /// Scheduled run whose due times it closes.
+    pub serves: Option<Run>,
     notes: Vec<String>,
 }
 
@@ -40,7 +43,7 @@ impl Backup {
         backup.request.due = Some(run.due.0);
         backup.request.keep = policy.keep.as_ref().map(Into::into);
         backup.request.time_zone = policy.schedule.time_zone.clone();
-        backup.serves = (run.serves.clone(), run.due);
+        backup.serves = Some(run.clone());
         Ok(backup)
     }
 
@@ -76,6 +79,17 @@ impl Backup {
             copy => format!("{name}@{copy}"),
         };
         let copies = [(name.to_owned(), copy)].into_iter().chain(parts.copies);
+        let descent = |name: &str| {
+            let volume = observed.volumes.get(name)?;
+            let start = volume.line(volume.copy_on(node)?).start;
+            Some(
+                (&Descent {
+                    place: Some(observed.place?),
+                    ..start
+                })
+                    .into(),
+            )
+        };
         let left_out = parts.left_out.iter();
         Ok(Self {
             repository,
@@ -84,6 +98,7 @@ impl Backup {
                 cluster: cluster_of(state),
                 series,
                 parts: Vec::from_iter(copies.map(|(name, copy)| SnapshotPart {
+                    descent: descent(&name),
                     name,
                     copy,
                     ..SnapshotPart::default()
@@ -123,13 +138,24 @@ impl Backup {
             snapshot: printable(&snapshot.id),
             pause_ms: snapshot.pause_ms,
             warning: printable(&saved.warnings.join("; ")),
+            ..VolumeBackup::default()
         };
         // The node may have left a part out, and can't add one.
-        let is_saved = |name: &&str| snapshot.parts.iter().any(|part| part.name == *name);
         let note = |state: &State, _| {
-            let names = self.request.parts.iter().map(|part| part.name.as_str());
-            let (place, (serves, due)) = ((names.filter(is_saved), self.node), &self.serves);
-            let noted = backups::note_success(&observe(state), place, &result, (serves, *due));
+            let observed = observe(state);
+            let results = self.request.parts.iter().filter_map(|part| {
+                let (saved, mut own) = (
+                    DataCopy::of_snapshot(snapshot, &part.name, None)?,
+                    result.clone(),
+                );
+                if let Some(descent) = part.descent.clone().and_then(|it| it.try_into().ok()) {
+                    (own.descent, own.bytes, own.is_dump) =
+                        (descent, saved.bytes, saved.kind == CopyKind::Dump);
+                }
+                Some((part.name.as_str(), own))
+            });
+            let noted =
+                backups::note_success(&observed, (results, self.node), self.serves.as_ref());
             Ok(Change::of(noted.into_iter().map(put).collect()))
         };
         leader.change_by(user, note).await.map_err(|status| {

@@ -17,8 +17,9 @@ pub struct Job(pub String, pub NodeId);
 
 impl Rules for Job {
     fn due(state: &State, now: Timestamp) -> Due<Self> {
-        let mut policies = state.stacks().values().flat_map(|it| it.policies.values());
-        let is_used = policies.any(|policy| policy.backup.is_some());
+        let is_used = state
+            .all_policies()
+            .any(|(_, policy)| policy.backup.is_some());
         let due = is_used.then(|| backups::due(state, &observe(state), now));
         let backups::Due { runs, next } = due.unwrap_or_default();
         Due {
@@ -41,7 +42,11 @@ impl Work for Job {
         match event {
             Event::Stack(..) => is_used || brings_policies(event),
             Event::Volume(..) | Event::Node(..) | Event::Service(..) => is_used,
-            Event::Repository(..) => is_used,
+            Event::Repository(..) | Event::Level(..) => is_used,
+            // The first backup waits for its services.
+            Event::Task(_, old, Some(new)) => {
+                is_used && new.is_ready() && !old.as_ref().is_some_and(|it| it.is_ready())
+            }
             _ => false,
         }
     }

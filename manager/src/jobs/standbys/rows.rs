@@ -2,11 +2,15 @@
 
 use super::StandbyProgress;
 use api::convert;
-use api::model::{ClusterVolume, MoveStep, NodeId, Standby, StandbyState, Timestamp};
+use api::model::{
+    ClusterVolume, MoveStep, NodeId, Ranking, Standby, StandbyState, Timestamp, VolumeCopy,
+    data_title,
+};
 use api::proto::{StandbyRow, VolumeRow};
 use api::state::State;
+use scheduler::volumes::copies;
 
-/// Adds the standbys to the row of each copy that is in use.
+/// Adds the standbys and the best copies to the row of each copy that is in use.
 pub fn add_to_rows(progress: &StandbyProgress, state: &State, rows: &mut [VolumeRow]) {
     let now = rpc::now();
     for row in rows {
@@ -15,10 +19,17 @@ pub fn add_to_rows(progress: &StandbyProgress, state: &State, rows: &mut [Volume
         else {
             continue;
         };
-        let copy = volume.copy_on(node);
-        if !copy.is_some_and(|copy| copy.state.holds_data()) || volume.is_stale(node) {
+        let Some(copy) = volume
+            .copy_on(node)
+            .filter(|copy| copy.state.holds_data() && !volume.is_stale(node))
+        else {
             continue;
-        }
+        };
+        row.candidates = Some(
+            progress
+                .ranked(state, volume, copy)
+                .to_message(&data_title(name)),
+        );
         let standbys = volume.standbys.iter();
         let standbys =
             standbys.filter(|own| own.source.is_some() || own.state == StandbyState::Active);
@@ -28,6 +39,15 @@ pub fn add_to_rows(progress: &StandbyProgress, state: &State, rows: &mut [Volume
         let last = volume.last_move.as_ref();
         let last = last.filter(|last| last.step == MoveStep::Done && last.to == node);
         row.promotion = last.and_then(|last| Some(last.promotion.as_ref()?.into()));
+    }
+}
+
+impl StandbyProgress {
+    /// Ranks the copies of a volume, with the times of this leader's rounds.
+    pub(crate) fn ranked(&self, state: &State, volume: &ClusterVolume, of: &VolumeCopy) -> Ranking {
+        copies::ranked(state, volume, of, |standby| {
+            self.rounds(&volume.name, standby.node)?.taken_at
+        })
     }
 }
 

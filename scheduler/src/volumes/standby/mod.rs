@@ -38,22 +38,13 @@ pub struct Set<'a> {
 /// Returns false if no volume has or needs a standby. Cheap.
 #[must_use]
 pub fn is_used(state: &State) -> bool {
-    let stacks = state.stacks().values();
-    let mut policies = stacks.flat_map(|stack| stack.policies.values());
-    policies.any(|policy| policy.standby.is_some())
+    state
+        .all_policies()
+        .any(|(_, policy)| policy.standby.is_some())
         || state
             .volumes()
             .values()
             .any(|volume| !volume.standbys.is_empty())
-}
-
-/// Returns the advice for a task that waits for a lost volume, if a standby has a whole instant.
-#[must_use]
-pub fn cure(state: &State, name: &str) -> Option<String> {
-    let mut standbys = state.volumes().get(name)?.standbys.iter();
-    standbys.any(|standby| standby.source.is_some()).then(|| {
-        format!("run `clusterctl volume promote {name}` to continue with its standby copy")
-    })
 }
 
 fn standby_policies(state: &State) -> BTreeMap<String, StandbyPolicy> {

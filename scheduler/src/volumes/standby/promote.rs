@@ -9,7 +9,8 @@
 
 use super::{Set, is_intact};
 use crate::volumes::moves::tasks_with;
-use crate::volumes::{Observed, SlotRef, hidden_data, put};
+use crate::volumes::protection::{Obstacle, obstacles};
+use crate::volumes::{Observed, SlotRef, copies, put};
 use api::model::{
     ClusterVolume, CopyId, CopyState, Disconnect, Failover, MoveStep, Node, NodeId, NodeState,
     Promotion, StandbyState, Task, Timestamp, VolumeCopy, VolumeMove, instant_text, seconds_text,
@@ -87,7 +88,7 @@ fn undone(volume: &ClusterVolume) -> Option<(&VolumeMove, &Promotion)> {
 }
 
 /// Returns the silence of its node after which a task writes to a volume no more; `None` if it may go on for ever.
-fn stops_after_ms(state: &State, task: &Task, name: &str) -> Option<u64> {
+pub(in crate::volumes) fn stops_after_ms(state: &State, task: &Task, name: &str) -> Option<u64> {
     let mut mounts = SlotRef::of_task(state, task)?.data();
     let writes = mounts.any(|data| data.name == name && !data.mount.read_only);
     let disconnect = state.template(task)?.disconnect;
@@ -109,36 +110,18 @@ fn has_stopped(state: &State, node: NodeId, name: &str) -> bool {
     })
 }
 
-/// Returns the reason why no standby of a set can be promoted, whatever its instant.
+/// Returns the reason why no standby of a set can be promoted now, whatever its instant.
 #[must_use]
 pub fn blocker(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> Option<String> {
-    if let Some(path) = set.written_folder(state, observed) {
-        return Some(format!(
-            "its services also write the folder {path}, which no standby has; use a named volume, or give the folder up \
-             with `clusterctl volume forget {path}`"
-        ));
-    }
-    if let Some((cause, cure)) = hidden_data(state, set.group.services.values().copied(), set.home)
-    {
-        return Some(
-            match down_node(state, set.home).map(|it| &it.description.hostname) {
-                Some(home) => format!(
-                    "{cause}; bring node {home} back, or give those files up with `clusterctl node rm --force {home}`"
-                ),
-                None => format!("{cause}; {cure}"),
-            },
-        );
-    }
-    let home = &down_node(state, set.home)?.description.hostname;
-    set.group.volumes.iter().find_map(|name| {
-        let mut tasks = tasks_with(state, set.home, name);
-        let task = tasks.find(|task| stops_after_ms(state, task, name).is_none())?;
-        Some(format!(
-            "task {} isn't exclusive, so it may still write on node {home}; turn that machine off, and run `clusterctl \
-             node rm --force {home}`",
-            task.name()
-        ))
-    })
+    // A node that works stops its tasks when it is asked to.
+    let is_down = down_node(state, set.home).is_some();
+    let applies = |it: &Obstacle<'_>| match it {
+        Obstacle::Folder(_) | Obstacle::Hidden(..) => true,
+        Obstacle::NotExclusive(_) => is_down,
+        Obstacle::Replicas(_) | Obstacle::NoNode => false,
+    };
+    let found = obstacles(state, observed, set).into_iter().find(applies);
+    found.map(|it| it.text(state, set))
 }
 
 /// Returns the transaction that starts a promotion. `offers` has the answers of the standbys' nodes.
@@ -331,8 +314,13 @@ impl<'c> Candidate<'c> {
             if *taken_at.get_or_insert(*at) != *at {
                 return Err(format!("has volume {name} from another instant"));
             }
-            is_same_data &= Some(*source) == set.id(volume)
-                || (standby.source == Some(*source) && standby.has_data_of(set.id(volume)));
+            // The node's answer may be later than its last report.
+            let is_reported = standby.source == Some(*source);
+            let is_known = volume.copy_on(set.home).is_some_and(|of| {
+                let mut known = copies::standbys(state, volume, of, |_| None).into_iter();
+                known.any(|it| it.hostname == standby.hostname && !it.is_replaced(&volume.line(of)))
+            });
+            is_same_data &= Some(*source) == set.id(volume) || (is_reported && is_known);
         }
         Ok(Self {
             node,

@@ -9,7 +9,7 @@ use manager::decisions::{Cause, Failure, backups, restores};
 use scheduler::volumes::backups::{Parts, due, note_failure, note_success};
 use scheduler::volumes::restores::volumes_of;
 use scheduler::volumes::{observe, put};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Name of the repository.
 pub const REPOSITORY: &str = "offsite";
@@ -53,7 +53,7 @@ impl Step<'_> {
         let (state, observed, now) = (self.state, observe(self.state), self.now());
         let mut runs = due(state, &observed, now).runs;
         let run = (runs.remove(&(job.0.clone(), job.1))).ok_or_else(|| refused("not due"))?;
-        match self.back_up((&job.0, job.1), (&run.serves, run.due)) {
+        match self.back_up((&job.0, job.1), Some(&run)) {
             Ok(()) => self.world.checker.count("scheduled backups"),
             Err(failure) => {
                 let noted = note_failure(state, &observed, (&run, job.1), &failure.text, now);
@@ -63,11 +63,11 @@ impl Step<'_> {
         Ok(true)
     }
 
-    /// Saves a volume with the others of its services. `serves` are the due times that this closes.
+    /// Saves a volume with the others of its services. It closes the due times of the run `serves`.
     pub(super) fn back_up(
         &mut self,
         (name, node): (&str, NodeId),
-        serves: (&BTreeSet<String>, Timestamp),
+        serves: Option<&scheduler::volumes::backups::Run>,
     ) -> Result<(), Failure> {
         let (state, observed) = (self.state, observe(self.state));
         let parts = Parts::of(state, &observed, name, node, false);
@@ -90,11 +90,13 @@ impl Step<'_> {
             snapshot: self
                 .world
                 .save(written.ok_or_else(|| refused("no files"))?, at),
-            pause_ms: 0,
-            warning: String::new(),
+            ..VolumeBackup::default()
         };
-        let names = parts.copies.keys().map(String::as_str);
-        let noted = note_success(&observed, (names, node), &backup, serves);
+        let results = parts
+            .copies
+            .keys()
+            .map(|name| (name.as_str(), backup.clone()));
+        let noted = note_success(&observed, (results, node), serves);
         self.changes.push(noted.into_iter().map(put).collect());
         Ok(())
     }

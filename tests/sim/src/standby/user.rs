@@ -4,6 +4,7 @@ use super::backups::REPOSITORY;
 use super::leader::Step;
 use super::{Restores, VOLUMES};
 use crate::bug::{Bug, is_active};
+use crate::control::guarded;
 use api::model::{CopyState, Failover, MoveStep, Repository};
 use api::proto::{RestoreVolumeRequest, VolumePlace};
 use api::state::Op;
@@ -53,7 +54,8 @@ impl Step<'_> {
         if number % DEPLOY_STEPS == 5 {
             let (stack, author) = (database.stack(world.now), Default::default());
             let planned = plan(state, &stack, &author, now, || world.random.id());
-            self.changes.extend(planned.ok().map(|(ops, _)| ops));
+            self.changes
+                .extend(planned.ok().and_then(|(ops, _)| guarded(state, ops, now)));
         } else if database.is_moved && number.is_multiple_of(MOVE_STEPS) {
             let place = VolumePlace {
                 name: VOLUMES[0].into(),
@@ -107,7 +109,7 @@ impl Step<'_> {
                 self.world.hosts[host].machine.database.lose_volumes();
                 self.world.send_description(host);
             } else if number.is_multiple_of(BACKUP_STEPS) {
-                drop(self.back_up((VOLUMES[0], home), (&Default::default(), self.now())));
+                drop(self.back_up((VOLUMES[0], home), None));
             }
         }
         !is_awaited

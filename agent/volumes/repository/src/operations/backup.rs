@@ -62,6 +62,11 @@ pub(super) fn backup(session: &Session, mut request: Backup) -> Result<Saved> {
     let mut sizes = source.sizes();
     if let Some(stream) = request.stream {
         let bytes = summary.total_bytes_processed;
+        if bytes == 0 {
+            return Err(ErrorKind::Invalid.error(
+                "the dump is empty, so nothing was saved; let its command write to standard output, and not to a file",
+            ));
+        }
         file.tree = with_size(session, file.tree, bytes)?;
         sizes.insert(stream.path, Size { files: 1, bytes });
     }

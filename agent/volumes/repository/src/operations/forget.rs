@@ -20,16 +20,19 @@ pub(super) fn forget(session: &Session, request: &Forget) -> Result<Forgotten> {
         name => TimeZone::get(name).map_err(|error| ErrorKind::Invalid.error(error.to_string()))?,
     };
     // A shared lock is enough: the data of a forgotten snapshot stays until a prune.
-    session.lock()?;
+    match session.lock() {
+        // Only an exclusive lock fits on a full disk.
+        Err(error) if error.kind == ErrorKind::Storage => prune::lock(session),
+        result => result,
+    }?;
     progress::begin(Phase::Pruning);
     let series = Series::read(session, &request.cluster, &request.group)?;
     let mut removed: Vec<_> = (keep::expired(&series.snapshots, request.keep, &zone).into_iter())
         .map(|snapshot| snapshot.id.clone())
-        .filter(|id| !request.protect.contains(id))
         .collect();
     let mut held: Vec<_> = series.held.into_iter().collect();
     held.retain(|(_, id)| removed.contains(id));
-    removed.retain(|id| !held.iter().any(|(_, held)| held == id));
+    removed.retain(|id| !request.protect.contains(id) && !held.iter().any(|(_, held)| held == id));
     if !removed.is_empty() {
         // The newest snapshot that can be restored stays.
         let index = Index::load(session, Verify::Doubles)?;

@@ -97,7 +97,7 @@ impl Series {
         let readable = read_all(session)?.into_iter().filter_map(|(_, file)| file);
         let mut all: Vec<_> = readable.map(|file| (describe(&file), file)).collect();
         all.retain(|(one, _)| one.cluster == cluster && one.group == group);
-        all.sort_by_key(|(one, file)| (one.time, file.id));
+        all.sort_by_key(|(one, file)| (one.place(), one.time, file.id));
         let mut held = BTreeSet::new();
         for record in all.iter().filter_map(|(_, file)| metadata(file).1) {
             held.retain(|(path, _): &(String, String)| !record.sizes.contains_key(path));

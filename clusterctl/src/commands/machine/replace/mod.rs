@@ -253,6 +253,10 @@ async fn confirm(
     } else if sources.is_empty() {
         return Ok(());
     }
+    others.extend(sources::doubts(
+        &volume::fetch(client, Vec::new()).await?.0,
+        &former.id,
+    ));
     board::print(format_args!(
         "Node {name} is down. Make sure that its machine is off: its tasks start elsewhere."
     ));

@@ -2,6 +2,8 @@
 
 use crate::commands::volume::rows::{OnNode, VolumeRow};
 use crate::time;
+use api::model::DataCopy;
+use api::proto::CopyKind;
 use std::fmt;
 
 /// In the order in which they are used: a promotion or a restore takes the other volumes of its services along.
@@ -61,7 +63,61 @@ pub fn of(volumes: &[VolumeRow], node: &str, lost: &[String]) -> Vec<(Source, St
     sources
 }
 
+/// Returns a warning for each volume on a node whose best copy may be the wrong one.
+pub fn doubts(volumes: &[VolumeRow], node: &str) -> Vec<String> {
+    let mut lines = Vec::new();
+    for volume in volumes {
+        let on = volume
+            .nodes
+            .iter()
+            .find(|on| on.id == node && !on.users.is_empty());
+        let Some(candidates) = on
+            .and_then(|on| on.candidates.as_ref())
+            .filter(|it| !it.doubt.is_empty())
+        else {
+            continue;
+        };
+        lines.push(format!(
+            "Warning: {}. To choose another copy afterwards:",
+            candidates.doubt
+        ));
+        let copies = candidates
+            .copies
+            .iter()
+            .filter_map(|it| DataCopy::try_from(it.clone()).ok());
+        lines.extend(copies.map(|it| {
+            format!(
+                "  {}: {}",
+                it.describe(rpc::now()),
+                it.command(&volume.name)
+            )
+        }));
+    }
+    lines
+}
+
 fn source(on: &OnNode, lost: &[String]) -> Source {
+    let Some(candidates) = on.candidates.as_ref().filter(|_| !on.users.is_empty()) else {
+        return by_time(on, lost);
+    };
+    let Some(best) = candidates.copies.first() else {
+        return Source::Nothing;
+    };
+    match best.kind() {
+        CopyKind::Standby => Source::Standby {
+            node: best.hostname.clone(),
+            taken_at: best.at,
+        },
+        CopyKind::Snapshot | CopyKind::Dump => Source::Backup {
+            repository: best.repository.clone(),
+            taken_at: best.at,
+        },
+        CopyKind::Aside | CopyKind::Unspecified => Source::Nothing,
+    }
+}
+
+/// Chooses for a leader of 0.3.0 or earlier, which ranks no copies.
+fn by_time(on: &OnNode, lost: &[String]) -> Source {
     let standbys = on.standbys.iter().filter(|it| it.state != "obsolete");
     let standby = standbys
         .filter_map(|it| Some((it.taken_at_ms?, it)))

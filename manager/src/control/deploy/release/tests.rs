@@ -109,21 +109,32 @@ fn each_further_rollback_goes_further_back() {
 }
 
 #[test]
-fn a_rollback_restores_services_and_runs_no_job_and_deletes_no_file() {
+fn a_rollback_after_a_change_by_hand_returns_to_the_newest_release() {
+    let mut state = cluster();
+    deploy(&mut state, &file(1, 0, &["web"]));
+    deploy(&mut state, &file(2, 0, &["web"]));
+    let changed = &file(3, 0, &["web"]).services["shop_web"];
+    let revision = service(&state, "shop_web").meta.revision;
+    let ops = crate::control::single(&state, changed, Some(revision), NOW, rand::random);
+    apply(&mut state, ops.unwrap());
+    for version in [2, 1] {
+        assert_eq!(roll_back(&mut state, None).unwrap().restores, Some(version));
+    }
+}
+
+#[test]
+fn a_rollback_restores_services_and_runs_no_job() {
     let mut state = cluster();
     deploy(&mut state, &file(1, 1, &["web", "migrate", "old"]));
-    let mut next = file(2, 1, &["web", "migrate", "new", "cache"]);
-    let cache = &mut next.services.get_mut("shop_cache").unwrap().spec;
-    cache.template.container.mounts = vec![testing::mount(MountSource::Anonymous)];
-    deploy(&mut state, &next);
+    deploy(&mut state, &file(2, 1, &["web", "migrate", "new"]));
     let (scaling, _) = crate::control::scaling(&state, "shop_web", 7).unwrap();
     apply(&mut state, scaling);
     let reply = roll_back(&mut state, Some(1)).unwrap();
     assert_eq!(reply.created, ["service shop_old"]);
     assert_eq!(reply.removed, ["service shop_new"]);
-    let wanted = ["web", "migrate", "old", "cache"];
+    let wanted = ["web", "migrate", "old"];
     let wanted = wanted.map(|name| state.desired_tasks(service(&state, &format!("shop_{name}"))));
-    assert_eq!(wanted, [7, 0, 1, 0]);
+    assert_eq!(wanted, [7, 0, 1]);
     let job = service(&state, "shop_migrate");
     assert_eq!(job.spec.template.container.image, "app:1");
 }

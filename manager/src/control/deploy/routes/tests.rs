@@ -187,7 +187,9 @@ fn a_changed_secret_updates_the_route_and_no_task() {
     deploy_file(&mut state, &with(&format!("ann:{HASH}"))).unwrap();
     let template = state.service_by_name("s_web").unwrap().template_revision;
     let changed = with(&format!("bob:{HASH}"));
-    let planned = dry_run(&state, &changed, true, Timestamp(5), rand::random).unwrap();
+    let planned = dry_run(&state, &changed, true, Timestamp(5), rand::random)
+        .unwrap()
+        .1;
     let web = planned
         .changes
         .iter()

@@ -110,7 +110,9 @@ fn a_standby_or_a_later_snapshot_of_another_origin_leaves_the_choice_to_the_user
     await_data(&mut state, &snapshots);
     let lines = round(&mut state, &snapshots, &[]);
     assert!(
-        lines[0].contains("snapshot own of") && lines[0].contains("the later snapshot other"),
+        ["saved it later", "snapshot own of", "and snapshot other"]
+            .iter()
+            .all(|it| lines[0].contains(it)),
         "{lines:?}"
     );
 

@@ -8,9 +8,9 @@ use crate::findings::standbys::why_no_rounds;
 use crate::jobs::standbys::promotion::{self, set_of};
 use crate::jobs::standbys::rows;
 use crate::refusal::Refusal;
-use api::model::Failover;
+use api::model::{CopyKind, Doubt, Failover, NodeId, data_title};
 use api::proto::{
-    MoveStatus, PromoteVolumeRequest, SyncVolumeReply, SyncVolumeRequest, VolumePlace,
+    Candidates, MoveStatus, PromoteVolumeRequest, SyncVolumeReply, SyncVolumeRequest, VolumePlace,
 };
 use api::state::State;
 use scheduler::volumes::standby::{promote::Request, work};
@@ -36,6 +36,10 @@ pub async fn promote(
     };
     let (node, has_begun) = control.read(read).await??;
     if !has_begun {
+        let candidates = control
+            .read(|state| candidates(control, state, &name, node))
+            .await??;
+        control.settle(&name, &candidates)?;
         let request = Request {
             failover: Failover::Manual,
             node,
@@ -48,6 +52,34 @@ pub async fn promote(
         ..VolumePlace::default()
     };
     moves::get(control, place).await
+}
+
+/// Returns the copies of a volume, with a doubt if the standby that a promotion would take isn't of its present data.
+fn candidates(
+    control: &Control,
+    state: &State,
+    name: &str,
+    node: Option<NodeId>,
+) -> Result<Candidates, Refusal> {
+    let observed = observe(state);
+    let (set, volume) = (set_of(state, &observed, name)?, find(&observed, name)?);
+    let Some(home) = volume.copy_on(set.home) else {
+        return Ok(Candidates::default());
+    };
+    let copies = control.standbys.ranked(state, volume, home).copies;
+    let named = node
+        .and_then(|id| volume.standby_on(id))
+        .map(|it| &it.hostname);
+    let taken = copies
+        .iter()
+        .find(|it| it.kind == CopyKind::Standby && named.is_none_or(|name| it.hostname == *name));
+    let doubt = taken
+        .filter(|it| it.is_replaced(&volume.line(home)))
+        .map(|_| Doubt::Replaced.text(&data_title(name)));
+    Ok(Candidates {
+        doubt: doubt.unwrap_or_default(),
+        copies: copies.iter().map(Into::into).collect(),
+    })
 }
 
 pub async fn sync(

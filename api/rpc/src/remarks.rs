@@ -1,0 +1,115 @@
+//! Remarks about data that the reply to any call may carry, and questions to its user. Both travel in headers, so a new call
+//! needs no field for them.
+
+use api::proto::Candidates;
+use prost::Message;
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::{Code, Request, Status};
+
+const REMARK_HEADER: &str = "x-cluster-remark-bin";
+const ANSWER_HEADER: &str = "x-cluster-answer";
+/// Limit for all remarks of a reply in bytes. HTTP/2 limits the size of headers.
+const BYTES_MAX: usize = 6_000;
+
+/// Adds lines for the user to a reply.
+pub fn attach(headers: &mut MetadataMap, remarks: &[String]) {
+    let mut bytes = 0;
+    for (at, remark) in remarks.iter().enumerate() {
+        // Each header has an overhead of 32 bytes and its name.
+        bytes += remark.len() + 64;
+        if bytes > BYTES_MAX {
+            let more = format!(
+                "... and {} more; see `clusterctl status`",
+                remarks.len() - at
+            );
+            headers.append_bin(REMARK_HEADER, MetadataValue::from_bytes(more.as_bytes()));
+            return;
+        }
+        headers.append_bin(REMARK_HEADER, MetadataValue::from_bytes(remark.as_bytes()));
+    }
+}
+
+/// Returns the lines that a reply has for the user.
+#[must_use]
+pub fn read(headers: &MetadataMap) -> Vec<String> {
+    let values = headers
+        .get_all_bin(REMARK_HEADER)
+        .into_iter()
+        .filter_map(|it| it.to_bytes().ok());
+    values
+        .map(|it| api::text::printable(&String::from_utf8_lossy(&it)))
+        .collect()
+}
+
+/// Treatment of a call that may continue with the wrong copy of a volume.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum InDoubt {
+    /// Nobody can answer. The call continues, and its reply has a warning.
+    #[default]
+    Warn,
+    /// The call fails with a [`question`].
+    Ask,
+    /// The user has agreed.
+    Continue,
+}
+
+impl InDoubt {
+    /// Returns the treatment that a request asks for.
+    pub fn of<T>(request: &Request<T>) -> Self {
+        match request
+            .metadata()
+            .get(ANSWER_HEADER)
+            .map(MetadataValue::as_bytes)
+        {
+            Some(b"ask") => Self::Ask,
+            Some(b"yes") => Self::Continue,
+            _ => Self::Warn,
+        }
+    }
+
+    /// Returns a request with this treatment.
+    pub fn request<T>(self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        let value = match self {
+            Self::Warn => return request,
+            Self::Ask => "ask",
+            Self::Continue => "yes",
+        };
+        request
+            .metadata_mut()
+            .insert(ANSWER_HEADER, MetadataValue::from_static(value));
+        request
+    }
+}
+
+/// Returns the refusal of a call whose user has to choose first.
+#[must_use]
+pub fn question(candidates: &Candidates) -> Status {
+    Status::with_details(
+        Code::FailedPrecondition,
+        &candidates.doubt,
+        candidates.encode_to_vec().into(),
+    )
+}
+
+/// Returns the candidates of a [`question`], or `None` for other refusals.
+#[must_use]
+pub fn candidates(status: &Status) -> Option<Candidates> {
+    Candidates::decode(status.details())
+        .ok()
+        .filter(|it| !it.copies.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remarks_beyond_the_limit_are_counted() {
+        let (mut headers, remarks) = (MetadataMap::new(), vec!["ü".repeat(468); 10]);
+        attach(&mut headers, &remarks);
+        let read = read(&headers);
+        assert_eq!(read[..6], remarks[..6]);
+        assert_eq!(read[6..], ["... and 4 more; see `clusterctl status`"]);
+    }
+}

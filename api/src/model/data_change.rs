@@ -1,0 +1,52 @@
+//! Effects of a change on the data of services, or on its protection.
+
+use super::ServiceId;
+use crate::wire::Proto;
+
+/// An effect that the change's user is told. As a record, it is a finding while it lasts, and needs
+/// [`LEVEL_0_4`](super::LEVEL_0_4).
+#[derive(Debug, Clone, PartialEq, Eq, Proto)]
+pub struct DataChange {
+    /// Type of the effect.
+    pub kind: DataChangeKind,
+    /// Name of the volume, path of the folder, or [`unnamed_name`](super::unnamed_name).
+    pub data: String,
+    /// A service that has mounted the data.
+    pub service: ServiceId,
+    /// Name of that service.
+    pub service_name: String,
+    /// Stack of that service.
+    pub stack: Option<String>,
+    /// Path of the data in its containers; empty if it is unknown.
+    pub path: String,
+    /// Description for users.
+    pub text: String,
+}
+
+/// Type of a [`DataChange`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Proto)]
+pub enum DataChangeKind {
+    /// A service that continues has other data at the same path, or none.
+    Replaced,
+    /// No service mounts the data any more.
+    Unmounted,
+    /// A volume without a name is set aside.
+    SetAside,
+    /// A volume without a name is deleted with its service.
+    Deleted,
+    /// Data that is still written gets no more backups.
+    NoBackup,
+    /// The same for standby copies.
+    NoStandby,
+    /// The services of the data can no longer continue on a standby, or not by themselves.
+    NoFailover,
+}
+
+impl DataChange {
+    /// Returns the name of its record.
+    #[must_use]
+    pub fn record_name(&self) -> String {
+        let kind = crate::proto::DataChangeKind::from(self.kind) as i32;
+        format!("{kind} {} {}", self.service, self.data)
+    }
+}

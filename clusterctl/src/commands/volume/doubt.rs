@@ -1,0 +1,76 @@
+//! Asks the user when the leader doubts that a command takes the right copy of a volume. Without a terminal, the command
+//! continues, and the leader's reply has a warning.
+
+use crate::terminal;
+use anyhow::{Context, Result, ensure};
+use api::model::DataCopy;
+use api::proto::{Candidates, RestoreVolumeRequest};
+use rpc::remarks::{InDoubt, candidates};
+use std::io::{IsTerminal, stderr, stdin};
+use tonic::{Request, Response, Status};
+
+fn treatment() -> InDoubt {
+    match stdin().is_terminal() && stderr().is_terminal() {
+        true => InDoubt::Ask,
+        false => InDoubt::Warn,
+    }
+}
+
+/// Prints the doubt, and returns the copies.
+fn explain(candidates: Candidates) -> Result<Vec<DataCopy>> {
+    eprintln!("Warning: {}.", api::text::printable(&candidates.doubt));
+    let copies = candidates.copies.into_iter().map(DataCopy::try_from);
+    Ok(copies.collect::<Result<_, _>>()?)
+}
+
+/// Makes a call that reads a snapshot. In doubt, the user chooses that.
+pub async fn choose<T>(
+    mut request: RestoreVolumeRequest,
+    call: impl AsyncFn(Request<RestoreVolumeRequest>) -> Result<Response<T>, Status>,
+) -> Result<T> {
+    let copies = match call(treatment().request(request.clone())).await {
+        Ok(reply) => return Ok(reply.into_inner()),
+        Err(status) => explain(candidates(&status).ok_or(status)?)?,
+    };
+    for (copy, number) in copies.iter().zip(1..) {
+        eprintln!("  {number}  {}", copy.describe(rpc::now()));
+    }
+    eprint!("Enter the number of the copy to use, or nothing to cancel: ");
+    let answer = tokio::task::spawn_blocking(terminal::read_answer).await??;
+    let chosen = answer
+        .parse()
+        .ok()
+        .and_then(|number: usize| copies.get(number.checked_sub(1)?));
+    request.snapshot.clone_from(
+        &chosen
+            .context("no copy was chosen, and nothing was changed")?
+            .id,
+    );
+    Ok(call(Request::new(request)).await?.into_inner())
+}
+
+/// Makes a call that passes over copies of a volume. In doubt, the user answers `question` first, unless it `is_given`.
+pub async fn confirm<R: Clone, T>(
+    (name, request): (&str, R),
+    (question, is_given): (&str, bool),
+    call: impl AsyncFn(Request<R>) -> Result<Response<T>, Status>,
+) -> Result<T> {
+    let first = if is_given {
+        InDoubt::Continue
+    } else {
+        treatment()
+    };
+    let copies = match call(first.request(request.clone())).await {
+        Ok(reply) => return Ok(reply.into_inner()),
+        Err(status) => explain(candidates(&status).ok_or(status)?)?,
+    };
+    for copy in copies {
+        eprintln!("  {}: {}", copy.describe(rpc::now()), copy.command(name));
+    }
+    eprint!("{question} [y/N] ");
+    ensure!(
+        tokio::task::spawn_blocking(terminal::read_yes).await??,
+        "nothing was changed"
+    );
+    Ok(call(InDoubt::Continue.request(request)).await?.into_inner())
+}

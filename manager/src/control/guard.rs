@@ -1,0 +1,321 @@
+//! The guard of all changes by users and commits: judges a transaction by its effect on the data of services. Pure.
+//!
+//! It makes a change harmless where it can: services that fail over become exclusive, and a policy stays with its volume.
+//! Other effects are returned for the user, and recorded, so that each is a finding while it lasts.
+
+use super::validate;
+use crate::refusal::{OLD_MANAGER, Refusal};
+use api::model::{
+    DataChange, DataChangeKind as Kind, KeptPolicy, LEVEL_0_4, MountSource, RecordContent,
+    RecordKind, Release, Service, ServiceId, StackSpec, Timestamp,
+};
+use api::state::{Op, State, Transaction};
+use scheduler::volumes::protection::{Side, anticipate, difference, may_have_data, protection};
+use scheduler::volumes::{Scope, failing_over, observe_within};
+use std::collections::BTreeSet;
+
+/// Effects of a change.
+#[derive(Debug, Default)]
+pub struct Verdict {
+    /// Data that services no longer get, and protection that ends.
+    pub changes: Vec<DataChange>,
+    /// Services that have become exclusive although their own stack has no `x-standby`.
+    pub exclusive: Vec<Service>,
+    /// The change is a deploy or a rollback.
+    is_release: bool,
+    /// Volumes that have `x-backup: false`.
+    waived: BTreeSet<String>,
+}
+
+impl Verdict {
+    /// Returns true for an effect that is neither harmless nor exactly what the user has asked for.
+    #[must_use]
+    pub fn is_surprising(&self, change: &DataChange) -> bool {
+        match change.kind {
+            Kind::SetAside => false,
+            Kind::Unmounted => self.is_release,
+            Kind::NoBackup => !self.waived.contains(&change.data),
+            Kind::Replaced | Kind::Deleted | Kind::NoStandby | Kind::NoFailover => true,
+        }
+    }
+
+    /// Returns the lines for a user who `sees` some stacks, the warnings first.
+    pub fn lines(&self, sees: impl Fn(Option<&str>) -> bool) -> Vec<String> {
+        let mut changes =
+            Vec::from_iter(self.changes.iter().filter(|it| sees(it.stack.as_deref())));
+        changes.sort_by_key(|it| !self.is_surprising(it));
+        let changes = changes.into_iter().map(|it| match self.is_surprising(it) {
+            true => format!("Warning: {}", it.text),
+            false => it.text.clone(),
+        });
+        let exclusive = self.exclusive.iter().filter(|it| sees(it.spec.stack.as_deref())).map(|it| {
+            format!(
+                "service {} fails over with a volume that has x-standby, so it becomes exclusive: it stops while its node reaches no \
+                 majority of the managers",
+                it.spec.name
+            )
+        });
+        let (mut lines, mut seen) = (Vec::from_iter(changes.chain(exclusive)), BTreeSet::new());
+        lines.retain(|line| seen.insert(line.clone()));
+        lines
+    }
+}
+
+/// Completes a transaction, and returns its effects.
+///
+/// # Errors
+/// If the state refuses the transaction, or the cluster can't make it harmless yet.
+pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict, Refusal> {
+    let Some(scope) = scope(before, ops) else {
+        return Ok(Verdict::default());
+    };
+    let mut after = before.clone();
+    after.apply(
+        before.revision() + 1,
+        Transaction {
+            at,
+            ops: ops.clone(),
+        },
+    )?;
+    let is_release =
+        |op: &Op| matches!(op, Op::PutRecord(record) if record.body.kind() == RecordKind::Release);
+    let mut verdict = Verdict {
+        is_release: ops.iter().any(is_release),
+        exclusive: make_exclusive(before, &after, &scope, ops)?,
+        ..Verdict::default()
+    };
+
+    let [old_volumes, mut new_volumes] =
+        [before, &after].map(|state| observe_within(state, &scope));
+    let old = protection(before, &old_volumes, services(before, &scope));
+    if !old.values().any(|it| it.exists) {
+        return Ok(verdict);
+    }
+    anticipate(&after, &mut new_volumes, services(&after, &scope));
+    let new = protection(&after, &new_volumes, services(&after, &scope));
+    verdict.waived.extend(
+        new.iter()
+            .filter(|(_, it)| it.is_waived)
+            .map(|(name, _)| name.clone()),
+    );
+    verdict.changes = difference(
+        Side {
+            state: before,
+            observed: &old_volumes,
+            data: &old,
+        },
+        Side {
+            state: &after,
+            observed: &new_volumes,
+            data: &new,
+        },
+        verdict.is_release,
+    );
+
+    let mut names = BTreeSet::new();
+    for change in &verdict.changes {
+        let is_removed = after
+            .services()
+            .get(&change.service)
+            .is_none_or(|it| !after.stays(it));
+        let is_needed = change.kind == Kind::SetAside && is_removed;
+        if before.level() < LEVEL_0_4 && is_needed {
+            let name = &change.service_name;
+            return Err(Refusal::first(format!(
+                "service {name} has volumes without a name, which can't be set aside yet: {OLD_MANAGER}, or delete them with \
+                 `clusterctl service rm {name}`"
+            )));
+        }
+        let is_finding = verdict.is_surprising(change) && change.kind != Kind::Deleted;
+        if before.level() >= LEVEL_0_4
+            && (is_needed || is_finding)
+            && names.insert(change.record_name())
+        {
+            ops.push(before.put_record(&change.record_name(), change.clone()));
+        }
+    }
+    Ok(verdict)
+}
+
+fn services<'a>(state: &'a State, scope: &'a Scope) -> impl Iterator<Item = &'a Service> {
+    scope
+        .services
+        .iter()
+        .filter_map(|name| Some(&**state.service_by_name(name)?))
+}
+
+/// Returns the services and the data that a transaction can affect, or `None` if it concerns no data.
+fn scope(state: &State, ops: &[Op]) -> Option<Scope> {
+    let (mut scope, mut is_needed) = (Scope::default(), false);
+    let mut touched = BTreeSet::<ServiceId>::new();
+    let of_stack = |stack: &str| Vec::from_iter(state.services_of_stack(stack).map(|it| it.id));
+    for op in ops {
+        let (spec, stacks) = match op {
+            Op::CreateService(service) => (Some(&service.spec), [None, None]),
+            Op::UpdateService { id, spec, .. } => {
+                touched.insert(*id);
+                (Some(&**spec), [None, None])
+            }
+            Op::RemoveService(id) => {
+                touched.insert(*id);
+                continue;
+            }
+            Op::PutRecord(record) => {
+                let release = Release::of(&record.body);
+                touched.extend(
+                    release
+                        .into_iter()
+                        .flat_map(|it| &it.leaving)
+                        .map(|it| it.service),
+                );
+                continue;
+            }
+            Op::RemoveRecord(key) if key.kind == RecordKind::KeptPolicy => {
+                is_needed = true;
+                scope.add_data(&key.name);
+                continue;
+            }
+            Op::PutStack(stack) => (
+                None,
+                [
+                    Some(stack),
+                    state.stacks().get(stack.name.as_str()).map(AsRef::as_ref),
+                ],
+            ),
+            Op::RemoveStack(name) => (
+                None,
+                [None, state.stacks().get(name.as_str()).map(AsRef::as_ref)],
+            ),
+            _ => continue,
+        };
+        if let Some(spec) = spec.filter(|it| {
+            !it.template.container.mounts.is_empty() || it.template.host_service().is_some()
+        }) {
+            is_needed = true;
+            scope.add_service(spec);
+        }
+        for stack in stacks
+            .into_iter()
+            .flatten()
+            .filter(|it| !it.policies.is_empty())
+        {
+            is_needed = true;
+            touched.extend(of_stack(&stack.name));
+            stack.policies.keys().for_each(|name| scope.add_data(name));
+        }
+    }
+    for service in touched
+        .iter()
+        .filter_map(|id| state.services().get(id))
+        .filter(|it| may_have_data(state, it))
+    {
+        is_needed = true;
+        scope.add_service(&service.spec);
+    }
+    is_needed.then(|| {
+        scope.complete(state);
+        scope
+    })
+}
+
+/// Makes the services of a scope exclusive that fail over with a standby. Returns those that become so for another stack.
+fn make_exclusive(
+    before: &State,
+    after: &State,
+    scope: &Scope,
+    ops: &mut Vec<Op>,
+) -> Result<Vec<Service>, Refusal> {
+    let mut changed = Vec::new();
+    for name in failing_over(after, &[], |spec| !scope.services.contains(&spec.name)) {
+        let Some(service) = after.service_by_name(&name) else {
+            continue;
+        };
+        let mut spec = service.spec.clone();
+        spec.prepare_failover();
+        let old = before.services().get(&service.id);
+        if !spec.template.disconnect.exclusive
+            || old.is_some_and(|it| {
+                it.spec.template.disconnect == spec.template.disconnect && spec == service.spec
+            })
+        {
+            continue;
+        }
+        let own = ops.iter_mut().rev().find_map(|op| match op {
+            Op::CreateService(new) if new.id == service.id => Some(&mut new.spec),
+            Op::UpdateService { id, spec, .. } if *id == service.id => Some(&mut **spec),
+            _ => None,
+        });
+        match (own, old) {
+            (Some(own), _) => own.prepare_failover(),
+            // A change would run the job again. Its next run gets the setting.
+            _ if spec.job && spec.schedule.is_none() => continue,
+            (None, old) => ops.push(Op::UpdateService {
+                id: service.id,
+                spec: Box::new(spec.clone()),
+                vips: service.vips.clone(),
+                at_revision: old.map_or(0, |it| it.meta.revision),
+                update: None,
+            }),
+        }
+        let problems = after
+            .cluster()
+            .map(|it| validate::leases([&spec].into_iter(), &it.spec));
+        if let Some(problem) = problems.into_iter().flatten().next() {
+            return Err(Refusal::first(problem));
+        }
+        let stack = spec
+            .stack
+            .as_deref()
+            .and_then(|name| after.stacks().get(name));
+        if !stack.is_some_and(|it| it.policies.values().any(|policy| policy.standby.is_some())) {
+            changed.push(Service::clone(service));
+        }
+    }
+    Ok(changed)
+}
+
+/// Returns the changes that keep the policies of the volumes that leave a stack's file, and that drop those which the file
+/// now decides on. `file` is absent for the removal of the stack.
+pub(super) fn keep_policies(state: &State, stack: &str, file: Option<&StackSpec>) -> Vec<Op> {
+    if state.level() < LEVEL_0_4 || api::is_sabotaged!(PolicyLeavesWithFile) {
+        return Vec::new();
+    }
+    let declares = |name: &str| {
+        file.is_some_and(|it| it.volumes.contains_key(name) || it.policies.contains_key(name))
+    };
+    let mounts = |name: &str| {
+        let services = file.into_iter().flat_map(|it| it.services.values());
+        let mut mounts = services.flat_map(|it| &it.spec.template.container.mounts);
+        mounts.any(|it| matches!(&it.source, MountSource::Volume(own) if own == name))
+    };
+    let is_elsewhere = |name: &str| {
+        state
+            .stacks()
+            .values()
+            .any(|it| it.name != stack && it.policies.contains_key(name))
+    };
+    let old = state
+        .stacks()
+        .get(stack)
+        .into_iter()
+        .flat_map(|it| &it.policies);
+    let kept = old
+        .filter(|(name, _)| !declares(name) && !mounts(name) && !is_elsewhere(name))
+        .map(|(name, policy)| {
+            state.put_record(
+                name,
+                KeptPolicy {
+                    stack: stack.to_owned(),
+                    policy: policy.clone(),
+                },
+            )
+        });
+    let decided = state
+        .records::<KeptPolicy>()
+        .filter(|it| declares(it.name) || (it.content.stack == stack && mounts(it.name)));
+    kept.chain(decided.map(|it| Op::remove_record::<KeptPolicy>(it.name)))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests;

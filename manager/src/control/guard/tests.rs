@@ -1,0 +1,429 @@
+//! The guard with the real planner and scheduler, on three nodes whose tasks start at once.
+
+use super::judge;
+use crate::control::{Author, Rollback, needed, plan, removal, rollback, scaling};
+use crate::findings::data_changes;
+use crate::garbage_collection;
+use crate::testing::{self, apply};
+use api::model::*;
+use api::state::{Op, State, Transaction};
+use scheduler::volumes::policies;
+
+struct Cluster {
+    state: State,
+    now: Timestamp,
+}
+
+impl Cluster {
+    fn new() -> Self {
+        let node = |id: u128| {
+            let mut node = testing::node(id, &format!("node{id}"));
+            node.description.level = LEVEL;
+            Op::CreateNode(Box::new(node))
+        };
+        let repository = Repository {
+            name: "offsite".into(),
+            ..Repository::default()
+        };
+        let mut ops = Vec::from([1, 2, 3].map(node));
+        ops.extend([
+            Op::RaiseLevel(LEVEL),
+            Op::PutRepository(Box::new(repository)),
+        ]);
+        Self {
+            state: testing::state_of(ops),
+            now: Timestamp(1_000),
+        }
+    }
+
+    fn commit(&mut self, ops: Vec<Op>) {
+        let transaction = Transaction { at: self.now, ops };
+        self.state
+            .apply(self.state.revision() + 1, transaction)
+            .unwrap();
+    }
+
+    /// Makes a change, lets the cluster work for a minute, and returns the lines for the user.
+    fn change(&mut self, mut ops: Vec<Op>) -> Vec<String> {
+        let verdict = judge(&self.state, &mut ops, self.now).unwrap();
+        self.commit(ops);
+        for _ in 0..20 {
+            self.now = self.now.plus_ms(3_000);
+            for transaction in
+                scheduler::schedule(&self.state, self.now, &mut rand::random).transactions
+            {
+                self.commit(transaction.ops);
+            }
+            self.commit(garbage_collection::all(&self.state, self.now));
+            self.commit(
+                self.state
+                    .tasks()
+                    .values()
+                    .filter_map(|task| self.report(task))
+                    .collect(),
+            );
+        }
+        verdict.lines(|_| true)
+    }
+
+    fn report(&self, task: &Task) -> Option<Op> {
+        let state = match task.desired {
+            _ if task.node.is_none() || task.status.state.is_ended() => return None,
+            _ if self.state.template(task)?.container.image == "missing" => TaskState::Rejected,
+            desired => desired.min(TaskState::Shutdown),
+        };
+        let status = TaskStatus {
+            state,
+            at: self.now,
+            ..TaskStatus::default()
+        };
+        (state != task.status.state).then_some(Op::SetTaskStatus {
+            id: task.id,
+            status,
+        })
+    }
+
+    fn deploy(&mut self, file: &StackSpec) -> Vec<String> {
+        let planned = plan(
+            &self.state,
+            file,
+            &Author::default(),
+            self.now,
+            rand::random,
+        );
+        self.change(planned.unwrap().0)
+    }
+
+    fn roll_back(&mut self) -> Vec<String> {
+        let request = Rollback {
+            stack: "shop",
+            ..Rollback::default()
+        };
+        let planned = rollback(
+            &self.state,
+            &request,
+            &Author::default(),
+            self.now,
+            rand::random,
+        );
+        self.change(planned.unwrap().0)
+    }
+
+    fn findings(&self) -> Vec<String> {
+        let found = data_changes::findings(&self.state, self.now).into_iter();
+        found.map(|it| it.cause).collect()
+    }
+
+    fn service(&self, name: &str) -> &Service {
+        self.state.service_by_name(name).unwrap()
+    }
+
+    fn has_backup(&self, volume: &str) -> bool {
+        policies(&self.state)
+            .get(volume)
+            .is_some_and(|it| it.backup.is_some())
+    }
+}
+
+/// Returns a stack with one service. An empty `volume` has no name, and one of another stack is external.
+fn file(service: &str, volume: &str, policy: Option<VolumePolicy>) -> StackSpec {
+    let (name, _) = service.split_once('_').unwrap();
+    let mut spec = testing::service(1, service).spec;
+    spec.stack = Some(name.into());
+    spec.template
+        .container
+        .mounts
+        .push(testing::mount(match volume {
+            "" => MountSource::Anonymous,
+            name => MountSource::Volume(name.into()),
+        }));
+    StackSpec {
+        name: name.into(),
+        services: [(
+            service.into(),
+            StackService {
+                spec,
+                ..StackService::default()
+            },
+        )]
+        .into(),
+        volumes: volume
+            .starts_with(name)
+            .then(|| (volume.into(), Labels::new()))
+            .into_iter()
+            .collect(),
+        policies: policy.map(|it| (volume.into(), it)).into_iter().collect(),
+        ..StackSpec::default()
+    }
+}
+
+fn edited(mut file: StackSpec, edit: impl Fn(&mut ServiceSpec)) -> StackSpec {
+    file.services.values_mut().for_each(|it| edit(&mut it.spec));
+    file
+}
+
+fn backup() -> Option<VolumePolicy> {
+    let schedule = Schedule::new("@daily", "").unwrap();
+    let backup = BackupPolicy {
+        repository: "offsite".into(),
+        schedule,
+        ..BackupPolicy::default()
+    };
+    Some(VolumePolicy {
+        backup: Some(backup),
+        ..VolumePolicy::default()
+    })
+}
+
+fn standby() -> Option<VolumePolicy> {
+    Some(VolumePolicy {
+        standby: Some(StandbyPolicy::default()),
+        ..VolumePolicy::default()
+    })
+}
+
+#[test]
+fn a_renamed_volume_is_a_finding_until_the_rollback_which_brings_its_policy_back() {
+    let mut cluster = Cluster::new();
+    assert!(
+        cluster
+            .deploy(&file("shop_db", "shop_orders", backup()))
+            .is_empty()
+    );
+    let said = cluster.deploy(&file("shop_db", "shop_typo", backup()));
+    let text =
+        "service shop_db gets volume shop_typo at /mnt; its data stays in volume shop_orders";
+    assert_eq!(said, [format!("Warning: {text}")]);
+    assert!(!cluster.has_backup("shop_orders"));
+    cluster.roll_back();
+    assert!(cluster.has_backup("shop_orders"));
+    assert!(!cluster.findings().contains(&text.to_owned()));
+}
+
+#[test]
+fn a_policy_lasts_while_another_stack_writes_its_volume_and_ends_with_a_warning() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("shop_db", "shop_db", backup()));
+    cluster.deploy(&file("blog_db", "shop_db", None));
+    assert!(
+        cluster
+            .change(removal(&cluster.state, "shop").unwrap().0)
+            .is_empty()
+    );
+    assert!(cluster.has_backup("shop_db"));
+    assert_eq!(
+        cluster.state.repository_users("offsite"),
+        ["volume shop_db"]
+    );
+
+    let text = "volume shop_db gets no more backups";
+    assert_eq!(
+        cluster.deploy(&file("shop_db", "shop_db", None)),
+        [format!("Warning: {text}")]
+    );
+    assert_eq!(cluster.findings(), [text]);
+    cluster.deploy(&file("shop_db", "shop_db", backup()));
+    assert_eq!(
+        cluster.state.records::<DataChange>().count()
+            + cluster.state.records::<KeptPolicy>().count(),
+        0
+    );
+}
+
+#[test]
+fn all_services_of_a_standby_are_exclusive_also_after_a_rollback() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("shop_db", "shop_db", None));
+    cluster.deploy(&file("blog_db", "shop_db", None));
+    let said = cluster.deploy(&edited(file("shop_db", "shop_db", standby()), |it| {
+        it.template.container.image = "next".into()
+    }));
+    assert!(
+        matches!(&said[..], [only] if only.starts_with("service blog_db fails over")),
+        "{said:?}"
+    );
+    assert!(cluster.roll_back().is_empty());
+    for name in ["shop_db", "blog_db"] {
+        assert!(
+            cluster.service(name).spec.template.disconnect.exclusive,
+            "{name}"
+        );
+    }
+    let again = plan(
+        &cluster.state,
+        &file("blog_db", "shop_db", None),
+        &Author::default(),
+        cluster.now,
+        rand::random,
+    );
+    assert_eq!(again.unwrap().1.unchanged, ["service blog_db"]);
+}
+
+#[test]
+fn each_end_of_a_failover_is_said() {
+    let protected = || {
+        let mut cluster = Cluster::new();
+        cluster.deploy(&file("shop_db", "shop_db", standby()));
+        cluster
+    };
+    let says = |edit: &dyn Fn(&mut ServiceSpec)| {
+        protected()
+            .deploy(&edited(file("shop_db", "shop_db", standby()), edit))
+            .concat()
+    };
+    let folder = Mount {
+        target: "/logs".into(),
+        ..testing::mount(MountSource::Bind("/srv/logs".into()))
+    };
+    assert!(
+        says(&|it| it.template.container.mounts.push(folder.clone())).contains("folder /srv/logs")
+    );
+    assert!(
+        says(&|it| it
+            .template
+            .placement
+            .constraints
+            .push("node.labels.a==b".parse().unwrap()))
+        .contains("constraints")
+    );
+    let mut cluster = protected();
+    assert!(
+        cluster
+            .change(scaling(&cluster.state, "shop_db", 2).unwrap().0)
+            .concat()
+            .contains("each replica")
+    );
+    let mut cluster = protected();
+    assert!(
+        cluster
+            .change(scaling(&cluster.state, "shop_db", 0).unwrap().0)
+            .is_empty()
+    );
+    assert!(
+        cluster
+            .deploy(&file("shop_db", "shop_db", None))
+            .concat()
+            .contains("loses its standby")
+    );
+}
+
+#[test]
+fn a_renamed_service_runs_until_its_release_works_and_its_unnamed_data_is_set_aside() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("shop_queue", "", None));
+    let id = cluster.service("shop_queue").id;
+    let task = cluster.state.tasks_of_service(id).next().unwrap().clone();
+    let node = cluster.state.nodes()[&task.node.unwrap()].clone();
+    let description = NodeDescription {
+        slots: vec![format!("{id}.1")],
+        ..node.description.clone()
+    };
+    let status = node.status.clone();
+    apply(
+        &mut cluster.state,
+        vec![Op::SetNodeStatus {
+            id: node.id,
+            status,
+            description: Some(Box::new(description)),
+            addr: None,
+        }],
+    );
+
+    let said = cluster.deploy(&edited(file("shop_broker", "", None), |it| {
+        it.template.container.image = "missing".into()
+    }));
+    assert!(
+        said.concat()
+            .contains("shop_queue at /mnt, in a volume without a name, are set aside"),
+        "{said:?}"
+    );
+    assert!(cluster.state.tasks()[&task.id].is_ready());
+    assert!(needed(&cluster.state).set_aside.is_empty());
+
+    cluster.deploy(&file("shop_broker", "", None));
+    assert!(cluster.state.service_by_name("shop_queue").is_none());
+    let kept = needed(&cluster.state);
+    assert_eq!(kept.set_aside[&id.to_string()], "shop_queue");
+    assert!(kept.service_ids.contains(&id.to_string()));
+
+    cluster.roll_back();
+    assert_eq!(cluster.service("shop_queue").id, id);
+    let said = cluster.change(removal(&cluster.state, "shop").unwrap().0);
+    assert!(
+        said.concat().contains("are deleted with the service"),
+        "{said:?}"
+    );
+    assert!(!needed(&cluster.state).service_ids.contains(&id.to_string()));
+}
+
+#[test]
+fn a_service_goes_at_once_if_its_successor_needs_its_volume() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("shop_db", "shop_db", None));
+    let renamed = edited(file("shop_postgres", "shop_db", None), |it| {
+        it.template.container.image = "missing".into()
+    });
+    assert!(cluster.deploy(&renamed).is_empty());
+    assert!(cluster.state.service_by_name("shop_db").is_none());
+}
+
+#[test]
+fn a_change_looks_only_at_the_services_that_share_its_data() {
+    let mut cluster = Cluster::new();
+    for (service, volume) in [
+        ("shop_db", "shop_db{{.Task.Slot}}"),
+        ("blog_db", "shop_db1"),
+        ("wiki_db", "wiki_db"),
+    ] {
+        cluster.deploy(&file(service, volume, None));
+    }
+    let scope = super::scope(
+        &cluster.state,
+        &scaling(&cluster.state, "blog_db", 0).unwrap().0,
+    );
+    assert_eq!(
+        Vec::from_iter(scope.unwrap().services),
+        ["blog_db", "shop_db"]
+    );
+    assert!(
+        super::scope(
+            &cluster.state,
+            &[Op::CreateService(Box::new(testing::service(9, "web")))]
+        )
+        .is_none()
+    );
+}
+
+#[test]
+fn a_volume_keeps_its_policy_while_the_task_before_a_bad_release_writes_it() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("shop_db", "shop_orders", backup()));
+    cluster.deploy(&edited(file("shop_db", "shop_new", None), |it| {
+        it.template.container.image = "missing".into();
+    }));
+    assert!(cluster.has_backup("shop_orders"));
+    let observed = scheduler::volumes::observe(&cluster.state);
+    assert_eq!(
+        scheduler::volumes::backups::writers(&observed, "shop_orders").len(),
+        1
+    );
+    cluster.deploy(&file("shop_db", "shop_new", None));
+    assert!(!cluster.has_backup("shop_orders"));
+}
+
+#[test]
+fn a_constraint_that_leads_away_from_unnamed_data_is_said() {
+    let on = |node: &str| {
+        edited(file("shop_queue", "", None), |it| {
+            it.template.placement.constraints =
+                vec![format!("node.hostname=={node}").parse().unwrap()];
+        })
+    };
+    let mut cluster = Cluster::new();
+    cluster.deploy(&on("node1"));
+    let said = cluster.deploy(&on("node2")).concat();
+    assert!(
+        said.starts_with("Warning: service shop_queue may no longer run on node node1"),
+        "{said}"
+    );
+}

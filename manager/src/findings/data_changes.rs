@@ -1,0 +1,61 @@
+//! Effects of earlier changes on data, while they last. Pure.
+
+use api::findings::EVENT_WARNS_MS;
+use api::model::{
+    DataChange, DataChangeKind as Kind, Finding, FindingKind, Severity, Subject, SubjectKind,
+    Timestamp, is_folder,
+};
+use api::state::{State, Stored};
+use scheduler::volumes::protection::{Side, lasts, protection};
+use scheduler::volumes::{Scope, observe_within};
+
+/// Returns the recorded effects, each with `true` if it lasts.
+pub(crate) fn all(state: &State) -> Vec<(Stored<'_, DataChange>, bool)> {
+    let (records, mut scope) = (
+        Vec::from_iter(state.records::<DataChange>()),
+        Scope::default(),
+    );
+    if records.is_empty() {
+        return Vec::new();
+    }
+    records
+        .iter()
+        .for_each(|it| scope.add_data(&it.content.data));
+    scope.complete(state);
+    let observed = observe_within(state, &scope);
+    let services = scope
+        .services
+        .iter()
+        .filter_map(|name| Some(&**state.service_by_name(name)?));
+    let now = Side {
+        state,
+        observed: &observed,
+        data: &protection(state, &observed, services),
+    };
+    let judged = records.into_iter().map(|it| (lasts(it.content, now), it));
+    judged.map(|(lasts, it)| (it, lasts)).collect()
+}
+
+/// Returns a finding for each effect that lasts. The user may have intended it, so it becomes a note after an hour.
+#[must_use]
+pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
+    let lasting = all(state).into_iter().filter(|(_, lasts)| *lasts);
+    let findings = lasting.filter_map(|(stored, _)| {
+        let DataChange { kind, data, stack, text, .. } = stored.content;
+        let cure = match kind {
+            Kind::SetAside | Kind::Deleted => return None,
+            Kind::Replaced | Kind::Unmounted if is_folder(data) => "if that is a mistake, mount the folder again".into(),
+            Kind::Replaced | Kind::Unmounted => {
+                format!("if that is a mistake, mount the volume again; `clusterctl volume inspect {data}` shows it")
+            }
+            Kind::NoBackup => "give it x-backup in its Compose file, or `x-backup: false` if it needs no backup".into(),
+            Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),
+            Kind::NoFailover => "if that is a mistake, undo the change".into(),
+        };
+        let is_recent = now.since_ms(stored.meta.updated_at) < EVENT_WARNS_MS;
+        let severity = if is_recent { Severity::Warning } else { Severity::Note };
+        let object = Subject::named(SubjectKind::Volume, data, stack.as_deref());
+        Some(object.finding(severity, FindingKind::DataChange, text, cure))
+    });
+    findings.collect()
+}

@@ -1,0 +1,387 @@
+//! Compares the protection of data before and after a change.
+
+use super::{Protection, Use, has_slot_files};
+use crate::place::ConstraintFilter;
+use crate::volumes::{Observed, SlotRef, note_use};
+use api::model::{
+    DataChange, DataChangeKind as Kind, Failover, KeptPolicy, Node, NodeId, Service, TaskId,
+    TaskState, Timestamp, VolumeUser, covering_volume, data_title, is_folder,
+};
+use api::state::State;
+use api::text::few;
+use std::collections::BTreeMap;
+
+type All<'a> = BTreeMap<String, Protection<'a>>;
+
+/// A state, and the protection of its data.
+#[derive(Clone, Copy)]
+pub struct Side<'s, 'a> {
+    /// The state.
+    pub state: &'a State,
+    /// Its volumes.
+    pub observed: &'s Observed<'a>,
+    /// Result of [`super::protection`].
+    pub data: &'s All<'a>,
+}
+
+/// Adds the copies that the next tasks of `services` will create beside their other data. Backups and standbys then have
+/// the extent that they will have after the update.
+pub fn anticipate<'a>(
+    state: &State,
+    observed: &mut Observed<'_>,
+    services: impl Iterator<Item = &'a Service>,
+) {
+    for service in services.filter(|it| it.spec.mode.replicas().is_some() && state.stays(it)) {
+        let slot = SlotRef::new(service, 1);
+        let node_of = |name: &str| -> Option<NodeId> {
+            let volume = observed.volumes.get(name)?;
+            let copies = volume
+                .copies
+                .iter()
+                .filter(|it| it.state.holds_data() && !volume.is_stale(it.node));
+            copies.map(|copy| copy.node).next()
+        };
+        let (known, new): (Vec<_>, Vec<_>) = slot
+            .data()
+            .partition(|data| observed.volumes.contains_key(&data.name));
+        let Some(node) = known
+            .iter()
+            .find_map(|data| state.nodes().get(&node_of(&data.name)?))
+        else {
+            continue;
+        };
+        let user = VolumeUser {
+            node: Some(node.id),
+            task: TaskId(0),
+            task_created_at: Timestamp::default(),
+            is_retired: false,
+        };
+        for data in new {
+            note_use(&mut observed.volumes, &data.name, slot.name(), node, user);
+        }
+    }
+}
+
+/// Returns what a change takes from the data that exists. `is_release` is true for a deploy or a rollback, which sets the
+/// volumes without a name of removed services aside.
+#[must_use]
+pub fn difference(before: Side<'_, '_>, after: Side<'_, '_>, is_release: bool) -> Vec<DataChange> {
+    let mut places: BTreeMap<(&str, &str), Vec<(&str, &Use<'_>)>> = BTreeMap::new();
+    for (name, data) in after.data {
+        for used in &data.uses {
+            places
+                .entry((&used.service.spec.name, used.path))
+                .or_default()
+                .push((name, used));
+        }
+    }
+    let mut found = Vec::new();
+    for (name, old) in before
+        .data
+        .iter()
+        .filter(|(_, old)| old.exists && old.is_written())
+    {
+        let new = after.data.get(name);
+        let mut own = Vec::new();
+        for used in old.uses.iter().filter(|it| it.writes) {
+            let there = places
+                .get(&(used.service.spec.name.as_str(), used.path))
+                .map_or(&[][..], Vec::as_slice);
+            let effect = match old.is_unnamed {
+                true if new.is_some() => None,
+                true => of_unnamed(before, after, (used, there), is_release),
+                false => of_mount(after, (name, new), (used, there)),
+            };
+            own.extend(effect.map(|(kind, text)| (kind, text, used)));
+        }
+        let writer = old.uses.iter().find(|it| it.writes).into_iter();
+        let effects = match new {
+            None if own.is_empty() && !old.is_unnamed => {
+                vec![unmounted(before, after, (name, old))]
+            }
+            Some(new) if new.is_written() => {
+                let left = of_placement(before, after, name, (old, new));
+                left.into_iter()
+                    .chain(of_protection(name, old, new))
+                    .collect()
+            }
+            _ => Vec::new(),
+        };
+        own.extend(
+            effects
+                .into_iter()
+                .zip(writer.cycle())
+                .map(|((kind, text), used)| (kind, text, used)),
+        );
+        found.extend(own.into_iter().map(|(kind, text, used)| DataChange {
+            kind,
+            data: name.clone(),
+            service: used.service.id,
+            service_name: used.service.spec.name.clone(),
+            stack: used.service.spec.stack.clone(),
+            path: used.path.to_owned(),
+            text,
+        }));
+    }
+    if api::is_sabotaged!(OnlyNewMountsAreJudged) {
+        found.retain(|it| {
+            matches!(it.kind, Kind::SetAside | Kind::Deleted) || it.text.contains(" gets volume ")
+        });
+    }
+    found
+}
+
+/// Returns a service in the later state, unless it goes.
+fn continued<'a>(after: Side<'_, 'a>, used: &Use<'_>) -> Option<&'a Service> {
+    let service = after.state.services().get(&used.service.id)?;
+    after.state.stays(service).then_some(service)
+}
+
+/// Judges one mount of a volume or folder. `there` is the data at the same path afterwards.
+fn of_mount(
+    after: Side<'_, '_>,
+    (name, new): (&str, Option<&Protection<'_>>),
+    (used, there): (&Use<'_>, &[(&str, &Use<'_>)]),
+) -> Option<(Kind, String)> {
+    let service = continued(after, used)?;
+    let is_same = |other: &Use<'_>| other.service.id == service.id && other.subpath == used.subpath;
+    let mut mounts = new.into_iter().flat_map(|it| &it.uses);
+    let title = |name, subpath: Option<&str>| match subpath {
+        Some(subpath) => format!("{subpath} of {}", data_title(name)),
+        None => data_title(name),
+    };
+    let (service, path, old) = (&service.spec.name, used.path, title(name, used.subpath));
+    let text = match there
+        .iter()
+        .find(|(other, _)| !after.data[*other].is_unnamed)
+    {
+        _ if there
+            .iter()
+            .any(|(other, now)| *other == name && is_same(now)) =>
+        {
+            return None;
+        }
+        Some((other, now)) => format!(
+            "service {service} gets {} at {path}; its data stays in {old}",
+            title(other, now.subpath)
+        ),
+        // The data has only moved to another path.
+        None if mounts.any(is_same) => return None,
+        None => format!("service {service} no longer has its data at {path}; that stays in {old}"),
+    };
+    Some((Kind::Replaced, text))
+}
+
+/// Judges a volume without a name that its service no longer has.
+fn of_unnamed(
+    before: Side<'_, '_>,
+    after: Side<'_, '_>,
+    (used, there): (&Use<'_>, &[(&str, &Use<'_>)]),
+    is_release: bool,
+) -> Option<(Kind, String)> {
+    let (name, path) = (&used.service.spec.name, used.path);
+    let files = match path {
+        "" => format!("the files of service {name} in volumes without a name"),
+        _ => format!("the files of service {name} at {path}, in a volume without a name,"),
+    };
+    let Some(service) = continued(after, used) else {
+        return match is_release {
+            true if api::is_sabotaged!(UnnamedDataDeleted) => None,
+            true => Some((
+                Kind::SetAside,
+                format!("{files} are set aside; a rollback brings them back"),
+            )),
+            false => Some((
+                Kind::Deleted,
+                format!("{files} are deleted with the service"),
+            )),
+        };
+    };
+    let has_files = |name: &str| {
+        before
+            .observed
+            .volumes
+            .get(name)
+            .is_some_and(|it| !it.copies.is_empty())
+    };
+    let is_copied = there
+        .iter()
+        .any(|(other, now)| now.is_seeded && !has_files(other))
+        || covering_volume(&service.spec.template.container.mounts, path).is_some();
+    (!is_copied && !path.is_empty()).then(|| {
+        let instead = there
+            .first()
+            .map(|(other, _)| format!(", and it gets {} there", data_title(other)));
+        (
+            Kind::SetAside,
+            format!("{files} are set aside{}", instead.unwrap_or_default()),
+        )
+    })
+}
+
+fn unmounted(
+    before: Side<'_, '_>,
+    after: Side<'_, '_>,
+    (name, old): (&str, &Protection<'_>),
+) -> (Kind, String) {
+    let copies = before
+        .observed
+        .volumes
+        .get(name)
+        .into_iter()
+        .flat_map(|it| &it.copies);
+    let nodes = few(copies
+        .filter(|it| it.state.holds_data())
+        .map(|it| it.hostname.as_str()));
+    let nodes = if nodes.is_empty() {
+        "its nodes"
+    } else {
+        &nodes
+    };
+    // A kept policy ends with the last task that writes the volume.
+    let policy = || {
+        let is_kept = after.state.record::<KeptPolicy>(name).is_some();
+        crate::volumes::policies(after.state)
+            .remove(name)
+            .filter(|_| !is_kept)
+    };
+    let ended = match (old.backup.is_some(), old.standby.is_some()) {
+        (false, false) => "",
+        _ if policy().is_some() => "",
+        (true, _) => ", without further backups",
+        (false, true) => ", without further standby copies",
+    };
+    (
+        Kind::Unmounted,
+        format!(
+            "no service mounts {} any more; its data stays on {nodes}{ended}",
+            data_title(name)
+        ),
+    )
+}
+
+/// Judges the constraints of services that would start without the data on another node. A task waits for its own folders and
+/// for all named volumes, but not for a volume without a name, or for the folder of a service that has gone.
+fn of_placement(
+    before: Side<'_, '_>,
+    after: Side<'_, '_>,
+    name: &str,
+    (old, new): (&Protection<'_>, &Protection<'_>),
+) -> Option<(Kind, String)> {
+    let has_successor = is_folder(name) && old.uses.iter().all(|it| continued(after, it).is_none());
+    let (was, now) = (
+        old.uses.iter().find(|it| it.writes)?,
+        new.uses.iter().find(|it| it.writes)?,
+    );
+    if !(old.is_unnamed || has_successor) || now.service.spec.mode.replicas().is_none() {
+        return None;
+    }
+    let suits = |service, node: &Node| {
+        ConstraintFilter::of(service)
+            .iter()
+            .all(|it| it.matches(node))
+    };
+    let copies = before
+        .observed
+        .volumes
+        .get(name)
+        .into_iter()
+        .flat_map(|it| &it.copies);
+    let of_copies = copies.filter(|it| it.state.holds_data()).map(|it| it.node);
+    let tasks = before.state.tasks_of_service(was.service.id);
+    let of_tasks = tasks
+        .filter(|it| old.is_unnamed && it.desired <= TaskState::Running)
+        .filter_map(|it| it.node);
+    let left = of_copies
+        .chain(of_tasks)
+        .filter_map(|id| before.state.nodes().get(&id))
+        .find(|node| !suits(now.service, node) && (has_successor || suits(was.service, node)))?;
+    let (service, node) = (&now.service.spec.name, &left.description.hostname);
+    let files = match (old.is_unnamed, now.path) {
+        (true, "") => "its volumes without a name".to_owned(),
+        (true, path) => format!("its files at {path}, in a volume without a name"),
+        (false, _) => format!("the files of {}", data_title(name)),
+    };
+    Some((
+        Kind::Replaced,
+        format!(
+            "service {service} may no longer run on node {node}, which has {files}; it starts without them on another node"
+        ),
+    ))
+}
+
+/// Judges the backups and standbys of data that is still written.
+fn of_protection(name: &str, old: &Protection<'_>, new: &Protection<'_>) -> Vec<(Kind, String)> {
+    let (title, mut found) = (data_title(name), Vec::new());
+    if old.backup.is_some() && new.backup.is_none() {
+        let reason = new.backup_problem.as_ref().map(|it| format!(": {it}"));
+        found.push((
+            Kind::NoBackup,
+            format!("{title} gets no more backups{}", reason.unwrap_or_default()),
+        ));
+    }
+    let is_automatic = |it: &Protection<'_>| {
+        it.standby
+            .is_some_and(|it| it.failover == Failover::Automatic)
+    };
+    let problem = new
+        .failover_problems
+        .iter()
+        .find(|it| !old.failover_problems.contains(it));
+    match (old.standby, new.standby, problem) {
+        (None, ..) => {}
+        (_, None, _) => found.push((Kind::NoStandby, format!("{title} loses its standby copies"))),
+
+        (.., Some(problem)) => found.push((
+            Kind::NoFailover,
+            format!("{title} can no longer fail over: {problem}"),
+        )),
+        _ if is_automatic(old) && !is_automatic(new) => {
+            found.push((
+                Kind::NoFailover,
+                format!("{title} no longer fails over by itself"),
+            ));
+        }
+        _ => {}
+    }
+    found
+}
+
+/// Returns true while the effect of a change lasts.
+#[must_use]
+pub fn lasts(change: &DataChange, now: Side<'_, '_>) -> bool {
+    let (state, data) = (now.state, now.data.get(&change.data));
+    let mut copies = now
+        .observed
+        .volumes
+        .get(&change.data)
+        .into_iter()
+        .flat_map(|it| &it.copies);
+    let exists = copies.any(|copy| copy.state.holds_data());
+    let written = data.filter(|it| it.is_written());
+    let service = state.services().get(&change.service);
+    match change.kind {
+        Kind::Replaced => {
+            let is_back = |it: &Use<'_>| it.service.id == change.service && it.path == change.path;
+            let is_used = data.is_some_and(|it| it.uses.iter().any(is_back));
+            exists && !is_used && (service.is_some() || data.is_none())
+        }
+        Kind::Unmounted => exists && data.is_none(),
+        // Once the nodes have set the files aside, those volumes have their own findings.
+        Kind::SetAside => match service {
+            Some(service) => state.leaving(service).is_some(),
+            None => {
+                has_slot_files(state, change.service)
+                    || state.tasks_of_service(change.service).next().is_some()
+            }
+        },
+        Kind::Deleted => false,
+        Kind::NoBackup => written.is_some_and(|it| it.backup.is_none() && !it.is_waived),
+        Kind::NoStandby => written.is_some_and(|it| it.standby.is_none()),
+        Kind::NoFailover => written.is_some_and(|it| {
+            it.standby.is_some_and(|policy| {
+                policy.failover == Failover::Manual || !it.failover_problems.is_empty()
+            })
+        }),
+    }
+}

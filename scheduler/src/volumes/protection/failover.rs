@@ -1,0 +1,209 @@
+//! Obstacles of a failover, and the fate of data whose node is lost.
+
+use crate::place::ConstraintFilter;
+use crate::volumes::moves::tasks_with;
+use crate::volumes::standby::{Set, promote};
+use crate::volumes::{Observed, SlotRef, copies, hidden_data, replicas_share};
+use api::model::{
+    ClusterVolume, Failover, Node, NodeState, Role, Service, StandbyState, Task, Timestamp,
+    VolumeCopy, rank, split_slot,
+};
+use api::state::State;
+
+/// Reason why the services of a set can't continue on a standby.
+#[derive(Debug)]
+pub enum Obstacle<'a> {
+    /// The services also write this folder.
+    Folder(String),
+    /// Files of an earlier release are outside their volume. Has cause and cure.
+    Hidden(String, String),
+    /// A task has no lease, so it goes on writing on a node that is cut off.
+    NotExclusive(&'a Task),
+    /// The next replica of this service gets its own copy.
+    Replicas(&'a Service),
+    /// The constraints of the services exclude all other nodes.
+    NoNode,
+}
+
+impl Obstacle<'_> {
+    /// Returns true if it follows from the services' configuration, and not from their present tasks.
+    #[must_use]
+    pub fn is_configured(&self) -> bool {
+        matches!(self, Self::Folder(_) | Self::Replicas(_) | Self::NoNode)
+    }
+
+    /// Returns cause and cure.
+    #[must_use]
+    pub fn text(&self, state: &State, set: &Set<'_>) -> String {
+        let down = state
+            .nodes()
+            .get(&set.home)
+            .filter(|it| it.status.state == NodeState::Down);
+        match (self, down.map(|it| &it.description.hostname)) {
+            (Self::Folder(path), _) => format!(
+                "its services also write the folder {path}, which no standby has; use a named volume, or give the folder up \
+                 with `clusterctl volume forget {path}`"
+            ),
+            (Self::Hidden(cause, _), Some(home)) => format!(
+                "{cause}; bring node {home} back, or give those files up with `clusterctl node rm --force {home}`"
+            ),
+            (Self::Hidden(cause, cure), None) => format!("{cause}; {cure}"),
+            (Self::NotExclusive(task), Some(home)) => format!(
+                "task {} isn't exclusive, so it may still write on node {home}; turn that machine off, and run `clusterctl \
+                 node rm --force {home}`",
+                task.name()
+            ),
+            (Self::NotExclusive(task), None) => format!(
+                "task {} isn't exclusive, so it would go on writing on a node that is cut off; deploy a version of service {} \
+                 that works, which makes it exclusive",
+                task.name(),
+                task.service_name
+            ),
+            (Self::Replicas(service), _) => format!(
+                "each replica of service {} gets its own copy; run one replica, or add {{{{.Task.Slot}}}} to the volume's name",
+                service.spec.name
+            ),
+            (Self::NoNode, _) => {
+                "no other node meets the constraints of its services; let a second node meet them"
+                    .into()
+            }
+        }
+    }
+}
+
+/// Returns all obstacles of a set.
+#[must_use]
+pub fn obstacles<'a>(
+    state: &'a State,
+    observed: &Observed<'_>,
+    set: &'a Set<'_>,
+) -> Vec<Obstacle<'a>> {
+    let services = || set.group.services.values().copied();
+    let mut found = Vec::from_iter(
+        set.written_folder(state, observed)
+            .map(|path| Obstacle::Folder(path.to_owned())),
+    );
+    found.extend(
+        hidden_data(state, services(), set.home).map(|(cause, cure)| Obstacle::Hidden(cause, cure)),
+    );
+    for name in &set.group.volumes {
+        let endless = tasks_with(state, set.home, name)
+            .filter(|task| promote::stops_after_ms(state, task, name).is_none());
+        found.extend(endless.map(Obstacle::NotExclusive));
+    }
+    let spreads = |service: &&Service| {
+        SlotRef::new(service, 1)
+            .data()
+            .filter(|data| set.group.volumes.contains(&data.name))
+            .any(|data| {
+                let homes = observed.volumes[&data.name].homes();
+                let placed = homes
+                    .filter(|(slot, _)| split_slot(slot).0 == service.spec.name)
+                    .count();
+                service
+                    .spec
+                    .mode
+                    .replicas()
+                    .is_some_and(|count| count as usize > placed.max(1))
+                    && !data.is_template
+                    && !replicas_share(service, &data, observed.demand.services(&data.name))
+            })
+    };
+    found.extend(services().filter(spreads).map(Obstacle::Replicas));
+    let suits = |node: &Node| {
+        services()
+            .flat_map(ConstraintFilter::of)
+            .all(|filter| filter.matches(node))
+    };
+    let mut others = state
+        .nodes()
+        .values()
+        .filter(|node| node.id != set.home)
+        .peekable();
+    if others.peek().is_some() && !others.any(|node| suits(node)) {
+        found.push(Obstacle::NoNode);
+    }
+    found
+}
+
+/// Consequence of a node's loss for its copy of a volume.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Fate {
+    /// A standby has all but the last interval.
+    Standby {
+        /// The interval in milliseconds.
+        every_ms: u64,
+        /// Way in which the services continue there, or the reason why they can't.
+        failover: Result<Failover, String>,
+    },
+    /// A backup has the data of this time.
+    Backup(Timestamp),
+    /// No other machine has the data.
+    Lost,
+}
+
+/// Returns what would happen to a copy if its node were lost now. `set` has the volume, if that has standbys.
+#[must_use]
+pub fn fate(
+    state: &State,
+    observed: &Observed<'_>,
+    (volume, copy): (&ClusterVolume, &VolumeCopy),
+    set: Option<&Set<'_>>,
+) -> Fate {
+    let standby = set.and_then(|set| {
+        let policy = set.policy?;
+        let is_whole = |node: &&Node| {
+            let standbys = set.standbys_on(observed, node.id);
+            let current =
+                standbys.filter(|(it, id)| it.state == StandbyState::Active && it.has_data_of(*id));
+            current.count() == set.group.volumes.len()
+        };
+        let nodes = set
+            .nodes(observed)
+            .into_iter()
+            .filter_map(|id| Some(&**state.nodes().get(&id)?));
+        let unfit = nodes.filter(is_whole).map(|node| {
+            let clause = set.obstacle(state, observed, node)?;
+            Some(format!(
+                "node {}, which has the standby copy, {clause}; correct that",
+                node.description.hostname
+            ))
+        });
+        let unfit = unfit.min()?;
+        let obstacles = obstacles(state, observed, set);
+        let blocker = obstacles
+            .iter()
+            .find(|it| !matches!(it, Obstacle::Replicas(_)));
+        let problem = blocker
+            .map(|it| it.text(state, set))
+            .or(unfit)
+            .or_else(|| no_majority(state, copy));
+        let problem = problem.filter(|_| !api::is_sabotaged!(DoctorIgnoresObstacles));
+        Some(Fate::Standby {
+            every_ms: policy.every_ms,
+            failover: problem.map_or(Ok(policy.failover), Err),
+        })
+    });
+    standby.unwrap_or_else(|| {
+        let backups = rank(
+            copies::backups(state, volume, copy),
+            Some(&volume.line(copy)),
+        )
+        .copies;
+        backups
+            .first()
+            .map_or(Fate::Lost, |best| Fate::Backup(best.at))
+    })
+}
+
+fn no_majority(state: &State, copy: &VolumeCopy) -> Option<String> {
+    let managers = || {
+        state
+            .nodes()
+            .values()
+            .filter(|it| it.spec.role == Role::Manager)
+    };
+    let left = managers().filter(|it| it.id != copy.node && it.status.state != NodeState::Down);
+    (managers().any(|it| it.id == copy.node) && left.count() * 2 <= managers().count())
+        .then(|| "a failover needs a majority of the managers; keep three managers running".into())
+}

@@ -1,0 +1,71 @@
+//! The part of a cluster that a change of some services or policies can affect.
+
+use super::mounts::shared_sources;
+use api::model::ServiceSpec;
+use api::state::State;
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+/// Services, and all volumes and folders that they mount. No service outside it mounts one of these.
+#[derive(Debug, Default)]
+pub struct Scope {
+    /// Names of the services.
+    pub services: BTreeSet<String>,
+    names: BTreeSet<String>,
+    /// Beginnings of the names that have placeholders. Such a name may become any text after that.
+    beginnings: BTreeSet<String>,
+}
+
+impl Scope {
+    /// Adds a configuration of a service.
+    pub fn add_service(&mut self, spec: &ServiceSpec) {
+        self.services.insert(spec.name.clone());
+        self.services
+            .extend(spec.template.host_service().map(str::to_owned));
+        shared_sources(&spec.template).for_each(|name| self.add_data(name));
+    }
+
+    /// Adds a volume or folder, whose name may have placeholders.
+    pub fn add_data(&mut self, name: &str) {
+        match name.split_once("{{") {
+            Some((beginning, _)) => self.beginnings.insert(beginning.to_owned()),
+            None => self.names.insert(name.to_owned()),
+        };
+    }
+
+    /// Adds all services that share data or namespaces with the scope, directly or through others.
+    pub fn complete(&mut self, state: &State) {
+        let mut others = Vec::from_iter(state.services().values().map(|service| &service.spec));
+        loop {
+            let is_linked = |spec: &mut &ServiceSpec| {
+                self.services.contains(&spec.name)
+                    || spec
+                        .template
+                        .host_service()
+                        .is_some_and(|host| self.services.contains(host))
+                    || shared_sources(&spec.template).any(|name| self.has_data(name))
+            };
+            let found = Vec::from_iter(others.extract_if(.., is_linked));
+            if found.is_empty() {
+                return;
+            }
+            found.into_iter().for_each(|spec| self.add_service(spec));
+        }
+    }
+
+    /// Returns true if a name, which may have placeholders, can be that of data in the scope.
+    #[must_use]
+    pub fn has_data(&self, name: &str) -> bool {
+        let begins = |set: &BTreeSet<String>, beginning: &str| {
+            let mut later = set.range::<str, _>((Bound::Included(beginning), Bound::Unbounded));
+            later.next().is_some_and(|it| it.starts_with(beginning))
+        };
+        self.beginnings.iter().any(|it| name.starts_with(it))
+            || match name.split_once("{{") {
+                Some((beginning, _)) => {
+                    begins(&self.names, beginning) || begins(&self.beginnings, beginning)
+                }
+                None => self.names.contains(name),
+            }
+    }
+}

@@ -45,6 +45,7 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
         .chain(routes::ROWS)
         .chain(super::releases::ROWS)
         .chain(super::sources::ROWS)
+        .chain(super::guard::ROWS)
         .chain(volumes::ROWS)
         .chain(backups::ROWS)
         .chain(super::databases::ROWS)
@@ -337,6 +338,7 @@ mod tests {
                 &routes::ROWS[..],
                 &crate::bench::releases::ROWS[..],
                 &crate::bench::sources::ROWS[..],
+                &crate::bench::guard::ROWS[..],
                 &volumes::ROWS[..],
                 &backups::ROWS[..],
                 &crate::bench::databases::ROWS[..],

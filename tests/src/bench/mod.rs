@@ -12,6 +12,7 @@ pub mod docker;
 pub mod failover;
 pub mod figure;
 pub mod floor;
+pub mod guard;
 pub mod history;
 pub mod http;
 pub mod images;

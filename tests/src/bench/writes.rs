@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Path of the gRPC method that deploys a stack.
-const DEPLOY: &str = "/clusterd.v1.Control/DeployStack";
+pub(super) const DEPLOY: &str = "/clusterd.v1.Control/DeployStack";
 
 /// Durations of a series of writes.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,14 +63,20 @@ pub fn to_clusterd(socket: &Path, prefix: &str, clients: usize, count: usize) ->
 }
 
 fn request(stack: &str) -> Result<DeployStackRequest> {
-    // JSON is valid YAML.
-    let text = serde_json::json!({"services": {"t": {
+    let file = serde_json::json!({"services": {"t": {
         "image": IMAGE, "command": COMMAND, "deploy": {"replicas": 0},
-    }}})
-    .to_string();
+    }}});
+    Ok(DeployStackRequest {
+        spec: Some((&read(stack, &file)?).into()),
+        ..DeployStackRequest::default()
+    })
+}
+
+/// Reads a Compose file in the form of JSON, which is valid YAML. The stack has no networks.
+pub(super) fn read(stack: &str, file: &serde_json::Value) -> Result<api::model::StackSpec> {
     let input = Input {
         stack,
-        files: vec![("writes".into(), text.into_bytes())],
+        files: vec![("writes".into(), file.to_string().into_bytes())],
         env_files: vec![],
         profiles: vec![],
         env: &|_| None,
@@ -83,10 +89,7 @@ fn request(stack: &str) -> Result<DeployStackRequest> {
     for service in spec.services.values_mut() {
         service.networks.clear();
     }
-    Ok(DeployStackRequest {
-        spec: Some((&spec).into()),
-        ..DeployStackRequest::default()
-    })
+    Ok(spec)
 }
 
 #[cfg(test)]

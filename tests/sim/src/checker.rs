@@ -1,6 +1,6 @@
 //! Passes observations to the invariants, and keeps the first violation.
 
-use crate::invariants::{self, Invariant};
+use crate::invariants::{self, Excused, Invariant};
 use crate::observation::Observation;
 use crate::world::World;
 use api::model::ServiceSpec;
@@ -33,6 +33,10 @@ pub struct Checker {
     pub acknowledged: u64,
     /// Number of occurrences of notable events, by name.
     pub counts: BTreeMap<&'static str, u64>,
+    /// Violations that were excused.
+    pub excused: Excused,
+    /// Violations that the last check of convergence has excused.
+    pub excused_at_end: Excused,
     /// Prints each observation.
     pub verbose: bool,
     invariants: Vec<Box<dyn Invariant>>,
@@ -52,6 +56,8 @@ impl Checker {
             violation: None,
             acknowledged: 0,
             counts: BTreeMap::new(),
+            excused: Excused::default(),
+            excused_at_end: Excused::default(),
             verbose: false,
             invariants: invariants::all(managers),
             applied: 0,
@@ -99,7 +105,7 @@ impl Checker {
             }
         }
         for invariant in &mut self.invariants {
-            if let Err(what) = invariant.observe(observation, self.now, first) {
+            if let Err(what) = invariant.observe(observation, self.now, first, &mut self.excused) {
                 self.violation = Some(Violation {
                     invariant: invariant.name().into(),
                     what,

@@ -15,7 +15,7 @@ use api::model::{
     NodeDescription, NodeId, NodeSpec, NodeStatus, Role,
 };
 use api::state::{ErrorKind, Op, State, Transaction};
-use manager::decisions::{removal, scaling};
+use manager::decisions::{guard, removal, scaling};
 use std::net::Ipv4Addr;
 
 /// Most attempts of a user to reach the leader.
@@ -262,7 +262,7 @@ impl World {
             return;
         }
         let node = call.host.map(|host| self.node(host));
-        match build(state, &call, node, at) {
+        match build(state, &call, node, at).and_then(|ops| guarded(state, ops, at)) {
             Some(ops) if !ops.is_empty() => {
                 let change = Transaction { at, ops };
                 self.propose(host, Origin::User, change, Waiter::Call(call));
@@ -310,6 +310,15 @@ impl World {
             self.start(host);
         }
     }
+}
+
+/// Returns a user's changes as the manager's guard completes them. None if it refuses them.
+pub(crate) fn guarded(
+    state: &State,
+    mut ops: Vec<Op>,
+    at: api::model::Timestamp,
+) -> Option<Vec<Op>> {
+    guard(state, &mut ops, at).ok().map(|_| ops)
 }
 
 /// Returns the changes that a call asks for. None if the call is refused.

@@ -1,7 +1,7 @@
 //! Checks that the cluster converges after all faults are repaired.
 
 use crate::event::Event;
-use crate::invariants::converges;
+use crate::invariants::{Exception, Excused, converges};
 use crate::world::World;
 use api::model::Reason;
 use api::model::START_ORDER_MS;
@@ -16,8 +16,15 @@ const STABLE_MS: u64 = 1_500;
 
 impl World {
     pub(crate) fn check_converged(&mut self) {
-        let open = converges::open(self);
+        let mut excused = Excused::default();
+        let open = converges::open(self, &mut excused);
         let (now, repaired_at) = (self.now, self.script.repaired_at);
+        if open.is_none() {
+            if self.settled.unwrap_or(now) >= repaired_at + TIME_LIMIT_MS + CHECK_INTERVAL_MS {
+                excused.note(Exception::StartOrderTakesLonger);
+            }
+            self.checker.excused_at_end = excused;
+        }
         match (open, self.settled) {
             (None, Some(since)) if now >= since + STABLE_MS => {
                 self.checker.count("converged worlds");

@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use clap::Parser;
 use sim::bug::Bug;
-use sim::run::{self, Outcome};
+use sim::run::{self, Exception, Outcome};
 use sim::script::{Script, Without};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -55,6 +55,7 @@ fn main() -> ExitCode {
 fn one(seed: u64, args: &Args) -> Result<()> {
     let outcome = run::seed(seed, &args.without, !args.quiet);
     show(seed, &args.without);
+    show_exceptions(std::slice::from_ref(&outcome));
     println!("{} steps", outcome.steps);
     match outcome.violation {
         Some(violation) => bail!(
@@ -111,6 +112,18 @@ fn show(seed: u64, without: &Without) {
     }
 }
 
+/// Prints how often each exception has applied, in how many seeds, and the first of these.
+fn show_exceptions(outcomes: &[Outcome]) {
+    println!("{:>10}  {:>6}  {:>6}  EXCEPTION", "TIMES", "SEEDS", "FIRST");
+    for exception in Exception::ALL {
+        let count = |outcome: &Outcome| outcome.excused.count(*exception);
+        let seeds = Vec::from_iter(outcomes.iter().filter(|it| count(it) > 0));
+        let times: u64 = outcomes.iter().map(count).sum();
+        let first = seeds.first().map_or("-".into(), |it| it.seed.to_string());
+        println!("{times:>10}  {:>6}  {first:>6}  {exception:?}", seeds.len());
+    }
+}
+
 fn many(args: &Args) -> Result<()> {
     let began = Instant::now();
     let outcomes = run::seeds(args.from..args.from + args.seeds, None);
@@ -125,6 +138,7 @@ fn many(args: &Args) -> Result<()> {
     for (what, count) in &counts {
         println!("{count:>10}  {what}");
     }
+    show_exceptions(&outcomes);
     println!(
         "{} seeds, {steps} steps in {took:.1} s: {:.0} seeds a minute",
         outcomes.len(),

@@ -11,6 +11,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::available_parallelism;
 
+pub use crate::invariants::{Exception, Excused};
+
 /// Number of events after which a world counts as never settling.
 const STEPS_MAX: u64 = 600_000;
 
@@ -25,6 +27,8 @@ pub struct Outcome {
     pub steps: u64,
     /// Number of occurrences of notable events, by name.
     pub counts: BTreeMap<&'static str, u64>,
+    /// Violations that were excused.
+    pub excused: Excused,
 }
 
 /// Runs a seed's world until it has settled or violated an invariant.
@@ -33,11 +37,14 @@ pub fn seed(seed: u64, without: &Without, verbose: bool) -> Outcome {
     let mut world = World::new(Script::new(seed), without.clone());
     world.checker.verbose = verbose;
     guard(&mut world, live);
+    let mut excused = world.checker.excused.clone();
+    excused.add(&world.checker.excused_at_end);
     Outcome {
         seed,
         violation: world.checker.violation.clone(),
         steps: world.checker.steps,
         counts: std::mem::take(&mut world.checker.counts),
+        excused,
     }
 }
 

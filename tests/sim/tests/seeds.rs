@@ -1,7 +1,7 @@
 //! Runs the first seeds. `make sim SEEDS=n` runs more.
 
 use sim::bug::{self, Bug};
-use sim::run;
+use sim::run::{self, Exception};
 use sim::script::{DATABASE_SEEDS, Script, Without};
 
 const SEEDS: u64 = 100;
@@ -9,9 +9,18 @@ const SEEDS: u64 = 100;
 #[test]
 fn all_invariants_hold_for_the_first_seeds() {
     let mut failed = run::seeds(1..SEEDS + 1, None);
-    for event in ["promoted volumes", "moved volumes", "restored volumes"] {
+    for event in [
+        "promoted volumes",
+        "moved volumes",
+        "restored volumes",
+        "scheduled backups",
+    ] {
         let worlds = failed.iter().filter(|own| own.counts.contains_key(event));
         assert!(worlds.count() >= 3, "too few worlds have {event}");
+    }
+    for exception in [Exception::ReplacedOnLostNode, Exception::NoSuitableNode] {
+        let is_counted = failed.iter().any(|own| own.excused.count(exception) > 0);
+        assert!(is_counted, "no world counts {exception:?}");
     }
     failed.retain(|outcome| outcome.violation.is_some());
     for outcome in &failed {

@@ -1,7 +1,7 @@
 //! An acknowledged write is never lost: no manager applies another entry in its place, every leader of a later term has
 //! it, and every later read sees it. A leader of an earlier term that learns late of its election may lack the write.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use std::collections::BTreeMap;
 
@@ -18,7 +18,13 @@ impl Invariant for State {
         "acknowledged writes survive"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        _: &mut Excused,
+    ) -> Result<(), String> {
         match observation {
             Observation::Applied { host, entry, .. } => {
                 let this = *self.applied.entry(entry.index).or_insert(entry.id);

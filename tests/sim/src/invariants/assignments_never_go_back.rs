@@ -1,7 +1,7 @@
 //! An agent never applies assignments that are older than those it has. So a stale leader can't change what a node
 //! runs.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use api::model::NodeId;
 use std::collections::BTreeMap;
@@ -16,7 +16,13 @@ impl Invariant for State {
         "assignments never go back"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        _: &mut Excused,
+    ) -> Result<(), String> {
         if let Observation::AssignmentsApplied {
             node,
             desired,

@@ -1,7 +1,7 @@
 //! A running container is stopped only for a reason: a change by a user, a node that is lost or drained, a promotion, a restore, a failed update, or
 //! an expired lease. Restarts of daemons and managers stop none.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use api::model::{Availability, MoveStep, NodeState, ServiceMode, Task, TaskState};
 use api::state::{Op, State as Cluster};
@@ -15,7 +15,13 @@ impl Invariant for State {
         "containers keep running"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        _: &mut Excused,
+    ) -> Result<(), String> {
         match observation {
             Observation::ContainerStopped {
                 node,

@@ -2,7 +2,8 @@
 //! all services with the desired number of tasks on suitable nodes, every agent running exactly its assignments, and no
 //! records left of removed objects.
 
-use super::nodes_receive_only_their_own::comparable;
+use super::nodes_receive_only_their_own::agrees;
+use super::{Exception, Excused};
 use crate::world::World;
 use agent::decisions::Desired;
 use api::model::{
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the first condition that doesn't hold yet.
 #[must_use]
-pub fn open(world: &World) -> Option<String> {
+pub fn open(world: &World, excused: &mut Excused) -> Option<String> {
     let managers = || {
         world
             .hosts
@@ -41,11 +42,11 @@ pub fn open(world: &World) -> Option<String> {
     nodes(world, state)
         .or_else(|| {
             let mut services = state.services().values();
-            services.find_map(|s| service(world, state, s))
+            services.find_map(|s| service(world, state, s, excused))
         })
-        .or_else(|| restores(world, state))
-        .or_else(|| leftovers(state))
-        .or_else(|| (0..world.hosts.len()).find_map(|host| agent(world, state, host)))
+        .or_else(|| restores(world, state, excused))
+        .or_else(|| leftovers(state, excused))
+        .or_else(|| (0..world.hosts.len()).find_map(|host| agent(world, state, host, excused)))
 }
 
 fn difference(a: &State, b: &State) -> Option<&'static str> {
@@ -159,7 +160,20 @@ fn is_on_active_node(state: &State, tasks: &[&Task]) -> bool {
     }
 }
 
-fn service(world: &World, state: &State, service: &Service) -> Option<String> {
+/// Returns true if one of the two tasks of a slot is ready, and no node suits the other.
+fn is_stuck(state: &State, tasks: [&Task; 2]) -> bool {
+    tasks.iter().any(|task| task.is_ready())
+        && tasks
+            .iter()
+            .any(|task| scheduler::explain(state, task).is_some())
+}
+
+fn service(
+    world: &World,
+    state: &State,
+    service: &Service,
+    excused: &mut Excused,
+) -> Option<String> {
     let replicas = state.desired_tasks(service);
     let name = &service.spec.name;
     // A job that a rollback doesn't run keeps the history of its slots.
@@ -174,7 +188,7 @@ fn service(world: &World, state: &State, service: &Service) -> Option<String> {
         |task: &Task| task.desired == TaskState::Remove && is_node_down(state, task);
     for task in state
         .tasks_of_service(service.id)
-        .filter(|task| !is_unreachable(task))
+        .filter(|task| !excused.by(Exception::RemovedTaskOnLostNode, is_unreachable(task)))
     {
         slots.entry(task.slot).or_default().push(task);
     }
@@ -183,6 +197,9 @@ fn service(world: &World, state: &State, service: &Service) -> Option<String> {
     }
     let waiting = waiting(world, state, service);
     slots.retain(|slot, _| !waiting.contains(slot));
+    for _ in &waiting {
+        excused.note(Exception::ExclusiveSlotAwaitsRemoval);
+    }
     let count = u32::try_from(slots.len()).unwrap_or(u32::MAX);
     // A waiting slot is one of the service's current slots, or one from before it was scaled down.
     let most = u32::try_from(slots.len() + waiting.len()).unwrap_or(u32::MAX);
@@ -198,48 +215,51 @@ fn service(world: &World, state: &State, service: &Service) -> Option<String> {
             .collect();
         match live.as_slice() {
             [] if is_finished(state, service, &tasks)
-                || stays_on_lost_node(state, service, &tasks) => {}
+                || excused.by(
+                    Exception::TaskStaysOnLostNode,
+                    stays_on_lost_node(state, service, &tasks),
+                ) => {}
             [] => return Some(format!("slot {name}.{slot} has no task")),
             [task] if task.node.is_none() => {
-                if scheduler::explain(state, task).is_none() {
+                if !excused.by(
+                    Exception::NoSuitableNode,
+                    scheduler::explain(state, task).is_some(),
+                ) {
                     return Some(format!(
                         "task {name}.{slot} has no node, but a suitable one exists"
                     ));
                 }
             }
-            // An outdated task may keep running, since the update can be blocked for good.
             [task] => {
-                let is_current = task.status.state == TaskState::Running
-                    && task.desired == TaskState::Running
-                    && state.is_current(service, task);
-                let stuck = tasks.iter().any(|task| !state.is_current(service, task));
-                let waits = stuck && task.status.state == TaskState::Running;
-                if !is_current && !waits {
+                let runs =
+                    task.status.state == TaskState::Running && task.desired == TaskState::Running;
+                let is_open = (service.update.as_ref()).is_some_and(|it| !it.state.has_ended());
+                let is_settled = runs
+                    && (state.is_current(service, task)
+                        || excused.by(Exception::UpdateHasNotEnded, is_open));
+                if !is_settled {
                     return Some(format!(
                         "task {name}.{slot} is {:?}, its desired state is {:?}",
                         task.status.state, task.desired
                     ));
                 }
             }
-            // The old task of an update runs on, because its successor gets no node.
-            [a, b]
-                if [a, b].iter().any(|task| task.is_ready())
-                    && [a, b]
-                        .iter()
-                        .any(|task| scheduler::explain(state, task).is_some()) => {}
+            [a, b] if excused.by(Exception::SuccessorHasNoNode, is_stuck(state, [a, b])) => {}
             more => return Some(format!("slot {name}.{slot} has {} tasks", more.len())),
         }
     }
     None
 }
 
-/// A restore ends, or a finding says why it waits. A download on a lost host is given up only after minutes.
-fn restores(world: &World, state: &State) -> Option<String> {
+/// A restore ends, or a finding says why it waits.
+fn restores(world: &World, state: &State, excused: &mut Excused) -> Option<String> {
     state.volumes().values().find_map(|volume| {
         let restore = volume.restoring()?;
         let is_lost = (world.hosts.iter()).any(|host| host.lost && host.node == restore.to);
         let may_wait = is_lost && restore.step == RestoreStep::Filling;
-        (!may_wait && restore_wait(state, volume).is_none()).then(|| {
+        (restore_wait(state, volume).is_none()
+            && !excused.by(Exception::DownloadOnLostHost, may_wait))
+        .then(|| {
             format!(
                 "the restore of volume {} waits without a finding",
                 volume.name
@@ -248,30 +268,32 @@ fn restores(world: &World, state: &State) -> Option<String> {
     })
 }
 
-fn leftovers(state: &State) -> Option<String> {
-    let orphan = state
-        .tasks()
-        .values()
-        .find(|task| !state.services().contains_key(&task.service) && !is_node_down(state, task));
+fn leftovers(state: &State, excused: &mut Excused) -> Option<String> {
+    let orphan = state.tasks().values().find(|task| {
+        !state.services().contains_key(&task.service)
+            && !excused.by(Exception::RemovedTaskOnLostNode, is_node_down(state, task))
+    });
     if let Some(task) = orphan {
         return Some(format!(
             "the service of task {} does not exist",
             task.name()
         ));
     }
-    // A lost host may run tasks of a stack until its node is removed.
     let may_run = |stack: &str| {
         let services = state.services_of_stack(stack);
         let mut tasks = services.flat_map(|service| state.tasks_of_service(service.id));
         tasks.any(|task| state.may_still_run(task))
     };
     let mut services = state.services().values();
-    let ending = services.find(|s| state.removed_stack(s).is_some_and(|stack| !may_run(stack)));
+    let ending = services.find(|s| {
+        state
+            .removed_stack(s)
+            .is_some_and(|stack| !excused.by(Exception::RemovedStackOnLostNode, may_run(stack)))
+    });
     if let Some(service) = ending {
         let name = &service.spec.name;
         return Some(format!("service {name} of a removed stack still exists"));
     }
-    // A first copy, during which the services run, is given up only after minutes.
     let may_wait = |it: &VolumeMove| {
         it.step == MoveStep::Copying
             && [it.from, it.to].iter().any(|id| {
@@ -282,7 +304,8 @@ fn leftovers(state: &State) -> Option<String> {
             })
     };
     let mut volumes = state.volumes().values();
-    if let Some(volume) = volumes.find(|own| own.moving().is_some_and(|it| !may_wait(it))) {
+    let mut is_late = |it: &VolumeMove| !excused.by(Exception::CopyWithLostNode, may_wait(it));
+    if let Some(volume) = volumes.find(|own| own.moving().is_some_and(&mut is_late)) {
         return Some(format!("the move of volume {} has not ended", volume.name));
     }
     // No object in the simulator expires with time.
@@ -308,7 +331,7 @@ fn leftovers(state: &State) -> Option<String> {
     None
 }
 
-fn agent(world: &World, state: &State, number: usize) -> Option<String> {
+fn agent(world: &World, state: &State, number: usize, excused: &mut Excused) -> Option<String> {
     let host = &world.hosts[number];
     if !host.member || host.lost {
         return None;
@@ -318,7 +341,7 @@ fn agent(world: &World, state: &State, number: usize) -> Option<String> {
     };
     let mut full = Desired::default();
     full.apply(Core::default().open(state, host.node));
-    if comparable(&agent.desired) != comparable(&full) {
+    if !agrees(&agent.desired, &full, excused) {
         return Some(format!(
             "the assignments of node {number} differ from the state"
         ));

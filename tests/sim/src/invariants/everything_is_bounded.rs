@@ -1,6 +1,6 @@
 //! The number of ended tasks in a slot and the length of a manager's log are limited.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::manager::SNAPSHOT_EVERY;
 use crate::observation::Observation;
 use crate::raft::ENTRIES_KEPT;
@@ -33,6 +33,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
+        _: &mut Excused,
     ) -> Result<(), String> {
         match observation {
             Observation::Logged { host, entries } if *entries as u64 > LOG_MAX => {

@@ -1,8 +1,7 @@
 //! A slot of an exclusive service never has two running containers, even if a node is marked as down: one ends before
-//! the next starts. Two exceptions: the service was not exclusive at some time since the later task was created; or one
-//! of the tasks is of a version that is not exclusive, and its node restarted it without a manager.
+//! the next starts.
 
-use super::Invariant;
+use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
 use api::model::{NodeId, ServiceId, TaskId};
 use api::state::Event;
@@ -49,6 +48,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         now: u64,
         first: bool,
+        excused: &mut Excused,
     ) -> Result<(), String> {
         match observation {
             Observation::ContainerStarted {
@@ -59,19 +59,21 @@ impl Invariant for State {
                 exclusive,
             } => {
                 let slot = (*service, *slot);
-                let beside = self.running.iter().find(|(other, running)| {
-                    *other != task
-                        && running.slot == slot
-                        && (*exclusive || running.exclusive)
-                        && (*exclusive || !self.restarted.contains(task))
-                        && (running.exclusive || !running.restarted)
-                        && !self.may_overlap(slot, *task, **other)
+                let beside = self.running.iter().filter(|(other, running)| {
+                    *other != task && running.slot == slot && (*exclusive || running.exclusive)
                 });
-                if let Some((other, running)) = beside {
-                    return Err(format!(
-                        "slot {} of service {service} runs twice: as task {task} on node {node}, and as task {other} on node {}",
-                        slot.1, running.node
-                    ));
+                for (other, running) in beside {
+                    let is_restarted = (!*exclusive && self.restarted.contains(task))
+                        || (!running.exclusive && running.restarted);
+                    let may_overlap = self.may_overlap(slot, *task, *other);
+                    if !excused.by(Exception::CreatedBeforeExclusive, may_overlap)
+                        && !excused.by(Exception::RestartedBeforeExclusive, is_restarted)
+                    {
+                        return Err(format!(
+                            "slot {} of service {service} runs twice: as task {task} on node {node}, and as task {other} on node {}",
+                            slot.1, running.node
+                        ));
+                    }
                 }
                 let running = Running {
                     node: *node,

@@ -1,18 +1,22 @@
 //! A failed release costs no capacity for good: a slot without data returns to the last revision that worked, and doesn't get
 //! the failed one again. [`super::converges`] checks that its task then runs.
 
-use super::Invariant;
+use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
 use api::model::{FailureAction, Service, ServiceId, Task, TaskState, Timestamp};
 use api::state::{Event, State as Cluster};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// Failures in one slot and one update. A second task may have been on its way when the first one failed.
-const FAILURES_MAX: u32 = 2;
+/// A service, the start of its update, and a slot.
+type Slot = (ServiceId, Timestamp, u32);
 
-/// Number of early failures by service, start of the update and slot.
 #[derive(Debug, Default)]
-pub struct State(BTreeMap<(ServiceId, Timestamp, u32), u32>);
+pub struct State {
+    /// Number of early failures in slots that may return.
+    failures: BTreeMap<Slot, u32>,
+    /// Other slots that have had an early failure.
+    with_data: BTreeSet<Slot>,
+}
 
 /// Returns the start of an update that no task may fail again and again.
 fn strict_update(state: &Cluster, service: &Service) -> Option<Timestamp> {
@@ -43,6 +47,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
+        excused: &mut Excused,
     ) -> Result<(), String> {
         let Observation::Applied {
             outcome: Ok(events),
@@ -60,16 +65,22 @@ impl Invariant for State {
                 continue;
             };
             let since = strict_update(state, service).filter(|at| task.meta.created_at >= *at);
-            // An earlier revision of the same series may have had data in the slot.
-            let is_new = !old.status.state.is_ended()
-                && has_failed_early(service, task)
-                && service.may_return(task.slot);
+            let is_new = !old.status.state.is_ended() && has_failed_early(service, task);
             let Some(since) = since.filter(|_| is_new) else {
                 continue;
             };
-            let count = self.0.entry((service.id, since, task.slot)).or_default();
+            let count = self
+                .failures
+                .entry((service.id, since, task.slot))
+                .or_default();
+            if !service.may_return(task.slot) {
+                if !self.with_data.insert((service.id, since, task.slot)) {
+                    excused.note(Exception::SlotHasWrittenData);
+                }
+                continue;
+            }
             *count += 1;
-            if *count > FAILURES_MAX {
+            if *count > 1 && !excused.by(Exception::SecondTaskWasOnItsWay, *count == 2) {
                 return Err(format!(
                     "{} has failed {count} times with a new revision, although an earlier one worked",
                     task.name()

@@ -1,7 +1,7 @@
 //! No node is marked as down without a recent fault of the node, the managers or the network between them. And a leader
 //! marks no node as down until it has led, or reached a majority again, for as long as a node may be silent.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use api::model::NodeState;
 use api::state::Event;
@@ -28,6 +28,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         now: u64,
         first: bool,
+        _: &mut Excused,
     ) -> Result<(), String> {
         match observation {
             Observation::NodeDown { node, healthy_ms } if *healthy_ms > HEALTHY_MS => Err(format!(

@@ -1,6 +1,6 @@
 //! Once the cluster knows that a volume's files have vanished, no round overwrites a standby of them, unless one was promoted.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use crate::standby::switched;
 use api::model::{CopyId, CopyState};
@@ -23,6 +23,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
+        _: &mut Excused,
     ) -> Result<(), String> {
         match observation {
             Observation::StandbyOverwritten { volume, source }

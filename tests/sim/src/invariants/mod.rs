@@ -1,10 +1,12 @@
 //! Invariants that hold at every step, one per file, and [`converges`], which holds once all faults are repaired.
+//! [`Exception`] lists the violations that they excuse.
 
 mod acknowledged_writes_survive;
 mod assignments_never_go_back;
 mod containers_keep_running;
 pub mod converges;
 mod everything_is_bounded;
+mod exceptions;
 mod exclusive_slots_run_once;
 mod failed_releases_cost_no_capacity;
 mod healthy_nodes_stay_up;
@@ -26,6 +28,8 @@ mod used_templates_are_kept;
 mod watches_miss_nothing;
 mod writes_are_found;
 
+pub use exceptions::{Exception, Excused};
+
 use crate::observation::Observation;
 use std::fmt::Debug;
 
@@ -43,6 +47,7 @@ pub trait Invariant: Debug {
         observation: &Observation<'_>,
         now: u64,
         first: bool,
+        excused: &mut Excused,
     ) -> Result<(), String>;
 }
 

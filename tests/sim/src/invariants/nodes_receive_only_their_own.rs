@@ -1,7 +1,7 @@
 //! A node receives only the tasks assigned to it, their networks, the current endpoints on these, and the secrets and
 //! configs that the tasks use. The sum of all changes sent equals a full message.
 
-use super::Invariant;
+use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
 use agent::decisions::Desired;
 use api::convert;
@@ -13,22 +13,31 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub struct State;
 
-/// Returns assignments without the parts that the node itself reports: changes of these are not sent.
-pub fn comparable(desired: &Desired) -> Desired {
-    let mut desired = desired.clone();
-    desired.revision = 0;
-    for assigned in desired.tasks.values_mut() {
-        // A full message has no stack for tasks of a removed service, which only have to end.
-        assigned.stack = None;
-        // These matter only at a task's start, so their changes are not sent.
-        (assigned.is_awaited, assigned.has_dependencies) = (false, false);
-        // This one is sent with the change that ends the task.
-        assigned.keeps_logs = false;
-        if let Some(task) = &mut assigned.task {
+/// Returns true if the sum of some changes equals a full message. The parts that the node itself reports don't count.
+pub fn agrees(sum: &Desired, full: &Desired, excused: &mut Excused) -> bool {
+    let [mut sum, full] = [sum, full].map(|desired| {
+        let mut desired = desired.clone();
+        desired.revision = 0;
+        for task in desired.tasks.values_mut().filter_map(|it| it.task.as_mut()) {
             (task.status, task.meta) = (None, None);
         }
+        desired
+    });
+    if sum == full {
+        return true;
     }
-    desired
+    for (id, own) in &mut sum.tasks {
+        let Some(due) = full.tasks.get(id) else {
+            return false;
+        };
+        // A full message has no stack for tasks of a removed service, which only have to end.
+        own.stack.take_if(|_| due.stack.is_none());
+        // These matter only at a task's start, so their changes are not sent.
+        (own.is_awaited, own.has_dependencies) = (due.is_awaited, due.has_dependencies);
+        // This one is sent with the change that ends the task.
+        own.keeps_logs = due.keeps_logs;
+    }
+    excused.by(Exception::DetailsAreSentLater, sum == full)
 }
 
 impl Invariant for State {
@@ -36,7 +45,13 @@ impl Invariant for State {
         "nodes receive only their own"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        excused: &mut Excused,
+    ) -> Result<(), String> {
         let Observation::Sent {
             node,
             sent,
@@ -55,7 +70,7 @@ impl Invariant for State {
         }
         let mut full = Desired::default();
         full.apply(Core::default().open(state, *node));
-        if comparable(sent) != comparable(&full) {
+        if !agrees(sent, &full, excused) {
             return Err(format!(
                 "the assignments sent to node {node} up to revision {applied} differ from a full message in {}",
                 difference(sent, &full)

@@ -1,6 +1,6 @@
 //! At most one manager leads in a term.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use std::collections::BTreeMap;
 
@@ -14,7 +14,13 @@ impl Invariant for State {
         "one leader per term"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        _: &mut Excused,
+    ) -> Result<(), String> {
         if let Observation::Leads { host, term, .. } = observation {
             let leader = *self.leaders.entry(*term).or_insert(*host);
             if leader != *host {

@@ -1,6 +1,6 @@
 //! Only users change the specs of services, nodes, networks, secrets and configs, except that a failed update is rolled back.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use crate::raft::Origin;
 use api::model::{FailureAction, Service, UpdateState, UpdateStatus};
@@ -25,7 +25,13 @@ impl Invariant for State {
         "only users change specs"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        _: &mut Excused,
+    ) -> Result<(), String> {
         let Observation::Applied {
             entry,
             outcome: Ok(events),

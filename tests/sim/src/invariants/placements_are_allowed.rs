@@ -2,7 +2,7 @@
 //! published ports and the reserved memory free. A node gets one task of a global service. The first task of a service
 //! is placed only once the services that it depends on have started.
 
-use super::Invariant;
+use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
 use api::model::{
     Availability, DependencyCondition, NodeId, NodeState, Protocol, PublishedPort, Service,
@@ -19,7 +19,13 @@ impl Invariant for State {
         "placements are allowed"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        excused: &mut Excused,
+    ) -> Result<(), String> {
         let Observation::Decided { state, decision } = observation else {
             return Ok(());
         };
@@ -41,6 +47,7 @@ impl Invariant for State {
             };
             if let Some(node) = node {
                 check_placement(state, task, node, ports, &mut pass)?;
+                check_dependencies(state, task, excused)?;
                 check_demands(state, task, node, &mut pass)?;
             }
         }
@@ -123,14 +130,6 @@ fn check_placement(
             "a task of {name} is placed on node {id}, whose disk is {disk:?}"
         ));
     }
-    let mut tasks = state.tasks_of_service(service.id);
-    let is_proven = state.services()[&service.id].template_revision != task.template_revision;
-    if !is_proven
-        && !tasks.any(|task| task.node.is_some())
-        && let Some(other) = missing_dependency(state, service)
-    {
-        return Err(format!("{name} starts before {other}, which it depends on"));
-    }
     for port in ports {
         let held = state.port_holder(id, port.protocol, port.published);
         if held.is_some() || !pass.ports.insert((id, port.protocol, port.published)) {
@@ -139,6 +138,23 @@ fn check_placement(
                 port.published
             ));
         }
+    }
+    Ok(())
+}
+
+/// Checks that the first task of a service waits for its dependencies.
+fn check_dependencies(state: &Cluster, task: &Task, excused: &mut Excused) -> Result<(), String> {
+    let Some(service) = service_of(state, task) else {
+        return Ok(());
+    };
+    let mut tasks = state.tasks_of_service(service.id);
+    let returns = state.services()[&service.id].template_revision != task.template_revision;
+    if !tasks.any(|task| task.node.is_some())
+        && let Some(other) = missing_dependency(state, service)
+        && !excused.by(Exception::ReturnSkipsDependencies, returns)
+    {
+        let name = &service.spec.name;
+        return Err(format!("{name} starts before {other}, which it depends on"));
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! All managers apply the same entries in order and without gaps, with the same result. A snapshot has the state that
 //! its entries led to.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use std::collections::BTreeMap;
 
@@ -42,7 +42,13 @@ impl Invariant for State {
         "replicas agree"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        _: &mut Excused,
+    ) -> Result<(), String> {
         match observation {
             Observation::Started { host, applied } => self.applied[*host] = *applied,
             Observation::Installed { host, index, state } => {

@@ -1,7 +1,7 @@
 //! An address, a VNI and a published port of a node have at most one holder, and are free once it has ended. The
 //! indexes of the state agree with that.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use api::model::{NetworkId, NodeId, Protocol, Service, Task};
 use api::state::{Event, Holder};
@@ -95,6 +95,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
+        _: &mut Excused,
     ) -> Result<(), String> {
         let Observation::Applied {
             outcome: Ok(events),

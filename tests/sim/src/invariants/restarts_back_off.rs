@@ -1,6 +1,6 @@
 //! A task that keeps failing is restarted with growing delays: a slot gets a limited number of tasks within a window.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use api::model::ServiceId;
 use api::state::Event;
@@ -26,6 +26,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         now: u64,
         first: bool,
+        _: &mut Excused,
     ) -> Result<(), String> {
         let Observation::Applied {
             outcome: Ok(events),

@@ -1,6 +1,6 @@
 //! A container that starts with promoted standbys finds one instant in all parts of all volumes.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 
 #[derive(Debug)]
@@ -11,7 +11,13 @@ impl Invariant for State {
         "never a partial copy"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        _: &mut Excused,
+    ) -> Result<(), String> {
         match observation {
             Observation::DatabaseOpened { node, task, parts }
                 if parts.iter().any(|part| *part == 0 || *part != parts[0]) =>

@@ -1,6 +1,6 @@
 //! A volume with a standby never has writers on two nodes, whatever their services and leases.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use api::model::{NodeId, TaskId};
 use std::collections::BTreeMap;
@@ -15,7 +15,13 @@ impl Invariant for State {
         "never two writers"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        _: &mut Excused,
+    ) -> Result<(), String> {
         match observation {
             Observation::DatabaseOpened { node, task, .. } => {
                 if let Some((other, on)) = self.writers.iter().find(|(_, on)| *on != node) {

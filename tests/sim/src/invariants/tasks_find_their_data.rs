@@ -1,23 +1,40 @@
-//! A task never starts without the data that its predecessor had: once a slot's task has run with a volume, the slot's next
-//! tasks with that volume get the same node. That holds after a drain, a loss or the removal of the node, and at 0 replicas.
+//! A task never starts without the data that its predecessor had: once a slot's task was assigned with a volume, the slot's
+//! next tasks with that volume get the same node. That holds after a drain, a loss or the removal of the node, at 0 replicas, and
+//! although the node has never reported the task. Only a first task that ends without a container frees its slot: one that is
+//! rejected, or that is removed with its stack.
 //!
 //! The simulated users never forget a volume. They give one up by removing its slot or its mount. A move, a promotion or a restore
 //! gives the slots the new node.
 //! Volumes are stored, and so this holds, once all managers have reported a level that has them.
 
-use super::Invariant;
+use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
 use crate::stacks;
-use api::model::{LEVEL_0_2_PRE, NodeId, Service, ServiceId, Task, TaskState};
-use api::state::{Event, State as Cluster};
+use api::model::{
+    ClusterVolume, LEVEL_0_2_PRE, NodeId, Service, ServiceId, Task, TaskId, TaskState,
+};
+use api::state::{Event, Op, State as Cluster};
+use scheduler::Decision;
 use std::collections::BTreeMap;
+
+/// Node on which a slot has a volume.
+#[derive(Debug)]
+struct Home {
+    node: NodeId,
+    /// Revision of the state from which it counts.
+    since: u64,
+    /// The slot's first task with the volume, until a container starts.
+    first: Option<TaskId>,
+    /// True once a pass has found it stored, or has failed to propose that.
+    is_due: bool,
+    /// True if the node was removed before it was due.
+    is_excused: bool,
+}
 
 #[derive(Debug, Default)]
 pub struct State {
-    /// Node on which each slot has last run with each volume.
-    homes: BTreeMap<(ServiceId, u32, String), NodeId>,
-    /// Node on which the database has last arrived. Tasks on its former node may report their start later.
-    switched_to: Option<NodeId>,
+    /// Homes by service, slot and volume.
+    homes: BTreeMap<(ServiceId, u32, String), Home>,
 }
 
 impl Invariant for State {
@@ -30,7 +47,16 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
+        excused: &mut Excused,
     ) -> Result<(), String> {
+        if let Observation::Decided { state, decision } = observation {
+            self.pass(state, decision);
+        }
+        if let Observation::ContainerStarted { task, .. } = observation {
+            for home in self.homes.values_mut() {
+                home.first.take_if(|first| first == task);
+            }
+        }
         let Observation::Applied {
             outcome: Ok(events),
             state,
@@ -47,31 +73,22 @@ impl Invariant for State {
                             .as_ref()
                             .is_some_and(|new| is_wanted(new, *slot, volume))
                 }),
-                // The node may be removed between its first task's report and the pass that stores the volume.
-                Event::Node(id, _, None) => self.homes.retain(|(_, _, name), home| {
-                    let volume = state.volumes().get(name.as_str());
-                    home != id || volume.is_some_and(|it| it.slots_on(*id).next().is_some())
-                }),
-                Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new)?,
+                Event::Node(id, _, None) => {
+                    for ((.., name), home) in self.homes.iter_mut().filter(|(_, it)| it.node == *id)
+                    {
+                        let stored = state.volumes().get(name.as_str());
+                        home.is_excused =
+                            !home.is_due && !stored.is_some_and(|it| has_slot(it, *id));
+                    }
+                }
+                Event::Task(_, old, Some(new)) => self.task(state, old.as_deref(), new, excused)?,
                 Event::Volume(_, old, Some(new)) => {
                     let moved = crate::standby::switched(old.as_deref(), new).map(|it| it.to);
                     let restored = crate::standby::restored(old.as_deref(), new).map(|it| it.to);
                     if let Some(to) = moved.or(restored) {
-                        self.switched_to = Some(to);
                         let homes = self.homes.iter_mut();
-                        // A volume that no node has reported yet begins there.
-                        let is_new = |name: &str| {
-                            let mut copies = state
-                                .volumes()
-                                .get(name)
-                                .into_iter()
-                                .flat_map(|it| &it.copies);
-                            crate::standby::is_database(name) && copies.all(|it| it.id.is_none())
-                        };
-                        for (_, home) in
-                            homes.filter(|((_, _, name), _)| *name == new.name || is_new(name))
-                        {
-                            *home = to;
+                        for (_, home) in homes.filter(|((.., name), _)| *name == new.name) {
+                            (home.node, home.is_excused) = (to, false);
                         }
                     }
                 }
@@ -83,7 +100,26 @@ impl Invariant for State {
 }
 
 impl State {
-    fn task(&mut self, state: &Cluster, old: Option<&Task>, new: &Task) -> Result<(), String> {
+    /// Ends the time in which the removal of a node excuses the loss of a home.
+    fn pass(&mut self, state: &Cluster, decision: &Decision) {
+        for ((.., name), home) in &mut self.homes {
+            if home.is_due || state.revision() < home.since {
+                continue;
+            }
+            let stored = state.volumes().get(name.as_str());
+            let mut ops = decision.transactions.iter().flat_map(|it| &it.ops);
+            home.is_due = stored.is_some_and(|it| has_slot(it, home.node))
+                || !ops.any(|op| matches!(op, Op::PutVolume(it) if it.name == *name && has_slot(it, home.node)));
+        }
+    }
+
+    fn task(
+        &mut self,
+        state: &Cluster,
+        old: Option<&Task>,
+        new: &Task,
+        excused: &mut Excused,
+    ) -> Result<(), String> {
         let (Some(node), Some(template), Some(service)) = (
             new.node,
             state.template(new),
@@ -91,42 +127,59 @@ impl State {
         ) else {
             return Ok(());
         };
-        let is_placed = old.is_none_or(|old| old.node.is_none()) && !new.is_prefetch();
+        let is_removed =
+            new.desired == TaskState::Remove && new.status.state == TaskState::Shutdown;
+        if is_removed || new.status.state == TaskState::Rejected {
+            self.homes.retain(|_, home| home.first != Some(new.id));
+        }
+        if new.is_prefetch() || state.level() < LEVEL_0_2_PRE {
+            return Ok(());
+        }
+        let has_started = matches!(new.status.state, TaskState::Starting | TaskState::Running)
+            && new.desired < TaskState::Remove;
+        let is_placed = old.is_none_or(|old| old.node.is_none());
         for volume in stacks::volumes(template, new.slot) {
             if !is_wanted(service, new.slot, &volume) {
                 continue;
             }
             let key = (new.service, new.slot, volume);
-            match self.homes.get(&key) {
-                Some(home) if is_placed && *home != node => {
-                    return Err(format!(
-                        "task {} gets node {node}, but its predecessor had volume {} on node {home}",
-                        new.name(),
-                        key.2
-                    ));
+            let is_home = match self.homes.get_mut(&key) {
+                Some(home) if home.node == node => {
+                    home.first.take_if(|_| has_started);
+                    false
                 }
-                // A node that was down may report a start long after the slot has begun elsewhere.
-                Some(home) if *home != node && new.desired > TaskState::Running => {}
-                // The scheduler may be removing the task of a service without replicas already.
-                None if service.spec.mode.replicas() == Some(0) => {}
-                _ if may_write(new) && state.level() >= LEVEL_0_2_PRE => {
-                    let home = self
-                        .switched_to
-                        .filter(|_| crate::standby::is_database(&key.2));
-                    self.homes.insert(key, home.unwrap_or(node));
+                Some(home) if is_placed => {
+                    if !excused.by(Exception::NodeRemovedBeforeNextPass, home.is_excused) {
+                        return Err(format!(
+                            "task {} gets node {node}, but its predecessor had volume {} on node {}",
+                            new.name(),
+                            key.2,
+                            home.node
+                        ));
+                    }
+                    true
                 }
-                _ => {}
+                // A replaced task may report its start after the volume has continued elsewhere.
+                Some(_) => has_started && new.desired == TaskState::Running,
+                None => is_placed || has_started,
+            };
+            if is_home {
+                let home = Home {
+                    node,
+                    since: state.revision(),
+                    first: (!has_started).then_some(new.id),
+                    is_due: false,
+                    is_excused: false,
+                };
+                self.homes.insert(key, home);
             }
         }
         Ok(())
     }
 }
 
-/// Returns true if a task's container may be writing to its volumes.
-fn may_write(task: &Task) -> bool {
-    matches!(task.status.state, TaskState::Starting | TaskState::Running)
-        && task.desired < TaskState::Remove
-        && !task.is_prefetch()
+fn has_slot(volume: &ClusterVolume, node: NodeId) -> bool {
+    volume.slots_on(node).next().is_some()
 }
 
 /// Returns true if a replicated service has the slot, now or after it is scaled up from 0, and mounts the volume there.

@@ -1,7 +1,7 @@
 //! The state and the desired state of a task only move forward. An ended task never changes its status, a placed one
 //! never moves, and a removed one never returns.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use api::model::{Task, TaskId};
 use api::state::Event;
@@ -22,6 +22,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
+        _: &mut Excused,
     ) -> Result<(), String> {
         let Observation::Applied {
             entry,

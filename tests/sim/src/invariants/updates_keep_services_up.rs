@@ -1,12 +1,20 @@
 //! An update stops no more ready tasks than its settings allow. If the new tasks start first, an old one is stopped only
-//! once another task of its slot is ready, unless no node may have room for both.
+//! once another task of its slot is ready.
 
-use super::Invariant;
+use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
-use api::model::{NodeState, Service, Task, TaskState, UpdateOrder, UpdatePolicy};
-use api::state::{Op, State as Cluster};
+use crate::stacks::volumes;
+use api::model::{
+    Availability, LEVEL, Node, NodeState, Service, Task, TaskState, UpdateOrder, UpdatePolicy,
+};
+use api::state::{Holder, Op, State as Cluster};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// Number of addresses that tasks and services can get in the small network of a stack.
+const SMALL_NETWORK: usize = 13;
+/// Number of tasks from which that network may have been full a moment ago.
+const CROWDED: usize = 8;
 
 #[derive(Debug, Default)]
 pub struct State;
@@ -16,12 +24,19 @@ impl Invariant for State {
         "updates keep services up"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        excused: &mut Excused,
+    ) -> Result<(), String> {
         let Observation::Decided { state, decision } = observation else {
             return Ok(());
         };
         let mut stopped: BTreeMap<_, Vec<&Arc<Task>>> = BTreeMap::new();
-        for op in decision.transactions.iter().flat_map(|t| &t.ops) {
+        let ops = Vec::from_iter(decision.transactions.iter().flat_map(|t| &t.ops));
+        for op in &ops {
             if let Op::SetTaskDesired {
                 id,
                 desired: TaskState::Shutdown,
@@ -33,7 +48,7 @@ impl Invariant for State {
         }
         for (service, tasks) in stopped {
             if let Some(service) = state.services().get(&service) {
-                check(state, service, &tasks)?;
+                check(state, &ops, service, &tasks, excused)?;
             }
         }
         Ok(())
@@ -45,8 +60,7 @@ fn is_up(state: &Cluster, task: &Task) -> bool {
     let node = task.node.and_then(|id| state.nodes().get(&id));
     task.is_ready()
         && node.is_some_and(|node| {
-            node.status.state == NodeState::Ready
-                && node.spec.availability == api::model::Availability::Active
+            node.status.state == NodeState::Ready && node.spec.availability == Availability::Active
         })
 }
 
@@ -58,7 +72,13 @@ fn policy(service: &Service) -> &UpdatePolicy {
     }
 }
 
-fn check(state: &Cluster, service: &Service, stopped: &[&Arc<Task>]) -> Result<(), String> {
+fn check(
+    state: &Cluster,
+    ops: &[&Op],
+    service: &Service,
+    stopped: &[&Arc<Task>],
+    excused: &mut Excused,
+) -> Result<(), String> {
     if service.spec.job || service.spec.mode.replicas().is_none() {
         return Ok(());
     }
@@ -74,62 +94,16 @@ fn check(state: &Cluster, service: &Service, stopped: &[&Arc<Task>]) -> Result<(
         .map(|task| task.slot)
         .filter(|slot| !is_served(*slot))
         .collect();
-    let is_exclusive = service.spec.template.disconnect.exclusive;
-    let template = &service.spec.template;
-    // The successor waits for the end of another service's task that has its new volume.
-    let takes_over = stopped.iter().any(|task| {
-        let wanted = crate::stacks::volumes(template, task.slot);
-        // A slot that began to update stop-first continues so, also after the other service's task has ended.
-        let has = state
-            .template(task)
-            .map(|it| crate::stacks::volumes(it, task.slot));
-        let mut own = state.tasks_of_service(service.id);
-        if has.is_some_and(|has| has != wanted)
-            && own.any(|it| it.slot == task.slot && it.is_prefetch())
-        {
-            return true;
+    if policy.order == UpdateOrder::StartFirst && !service.spec.template.disconnect.exclusive {
+        for task in stopped.iter().filter(|it| unserved.contains(&it.slot)) {
+            let Some(exception) = exception(state, ops, service, task) else {
+                return Err(format!(
+                    "{} is stopped before its successor is ready",
+                    task.name()
+                ));
+            };
+            excused.note(exception);
         }
-        let mut others = state
-            .tasks()
-            .values()
-            .filter(|it| it.service != service.id && !it.status.state.is_ended());
-        others.any(|other| {
-            // The template of a removed service may be gone.
-            let has = state
-                .template(other)
-                .map(|it| crate::stacks::volumes(it, other.slot));
-            has.map_or(!wanted.is_empty(), |has| {
-                has.iter().any(|name| wanted.contains(name))
-            }) && state
-                .services()
-                .get(&other.service)
-                .is_none_or(|it| !state.is_current(it, other) || other.desired > TaskState::Running)
-        })
-    });
-    // Virtual addresses take the rest of a small network.
-    let lacks_addresses = template.networks.iter().any(|own| {
-        let tasks = state
-            .tasks()
-            .values()
-            .filter(|it| !it.status.state.is_ended());
-        let held = tasks
-            .flat_map(|it| &it.addresses)
-            .filter(|it| it.network == own.network);
-        let network = state.networks().get(&own.network);
-        network.is_some_and(|it| it.subnet.prefix_len() == 28) && held.count() >= 8
-    });
-    let needs_room = takes_over
-        || lacks_addresses
-        || !service.spec.ports.is_empty()
-        || template.placement.max_replicas_per_node.is_some()
-        || template.container.resources.memory_bytes_reserved.is_some();
-    if policy.order == UpdateOrder::StartFirst && !is_exclusive && !needs_room {
-        return match unserved.first() {
-            None => Ok(()),
-            Some(slot) => Err(format!(
-                "{name}.{slot} is stopped before its successor is ready"
-            )),
-        };
     }
     let most = match policy.parallelism {
         0 => usize::MAX,
@@ -142,4 +116,86 @@ fn check(state: &Cluster, service: &Service, stopped: &[&Arc<Task>]) -> Result<(
         )),
         false => Ok(()),
     }
+}
+
+/// Returns the reason why a pass with these `ops` can't start the successor of a task first.
+fn exception(state: &Cluster, ops: &[&Op], service: &Service, task: &Task) -> Option<Exception> {
+    let template = &service.spec.template;
+    let wanted = volumes(template, task.slot);
+    if is_volume_busy(state, service, &wanted) {
+        return Some(Exception::SuccessorAwaitsVolume);
+    }
+
+    let small = template.networks.iter().map(|it| it.network).find(|id| {
+        let network = state.networks().get(id);
+        network.is_some_and(|it| it.subnet.prefix_len() == 28)
+    });
+    let held = small
+        .and_then(|id| state.addresses(id))
+        .map_or(0, |it| it.len());
+    let holders = small
+        .and_then(|id| state.addresses(id))
+        .into_iter()
+        .flat_map(|it| it.values());
+    let is_crowded = holders.filter(|it| matches!(it, Holder::Task(_))).count() >= CROWDED;
+    let given = ops.iter().flat_map(|op| match op {
+        Op::CreateTask(task) => &task.addresses[..],
+        Op::AssignTask { addresses, .. } => &addresses[..],
+        _ => &[],
+    });
+    if is_crowded && held + given.filter(|it| Some(it.network) == small).count() >= SMALL_NETWORK {
+        return Some(Exception::NoAddressForSuccessor);
+    }
+
+    let needs_room = !service.spec.ports.is_empty()
+        || template.placement.max_replicas_per_node.is_some()
+        || template.container.resources.memory_bytes_reserved.is_some();
+    let mut nodes = state.nodes().values();
+    // A volume holds the successor to its node.
+    if needs_room && !(wanted.is_empty() && nodes.any(|node| has_room(state, ops, service, node))) {
+        return Some(Exception::NoRoomForSuccessor);
+    }
+
+    let mut own = state.tasks_of_service(service.id);
+    let has_begun = own.any(|it| it.slot == task.slot && it.is_prefetch());
+    let gets_volume = (state.template(task)).is_some_and(|it| volumes(it, task.slot) != wanted);
+    (has_begun && (gets_volume || needs_room || is_crowded))
+        .then_some(Exception::UpdateBegunStopFirst)
+}
+
+/// Returns true if an outgoing task of another service has one of the `wanted` volumes.
+fn is_volume_busy(state: &Cluster, service: &Service, wanted: &[String]) -> bool {
+    let tasks = state.tasks().values();
+    let mut others = tasks.filter(|it| it.service != service.id && !it.status.state.is_ended());
+    others.any(|other| {
+        // The template of a removed service may be gone.
+        let has = state.template(other).map(|it| volumes(it, other.slot));
+        let owner = state.services().get(&other.service);
+        has.map_or(!wanted.is_empty(), |has| {
+            has.iter().any(|name| wanted.contains(name))
+        }) && owner
+            .is_none_or(|it| !state.is_current(it, other) || other.desired > TaskState::Running)
+    })
+}
+
+/// Returns true if a node surely takes another task of a service: it suits, and nothing on it has a port or reserved memory.
+fn has_room(state: &Cluster, ops: &[&Op], service: &Service, node: &Node) -> bool {
+    let takes_room = |task: &Task| {
+        let reserved =
+            (state.template(task)).map(|it| it.container.resources.memory_bytes_reserved);
+        task.service == service.id
+            || (!task.status.state.is_ended() && (!task.ports.is_empty() || reserved != Some(None)))
+    };
+    let gets_task = |op: &&Op| match op {
+        Op::CreateTask(task) => task.node == Some(node.id),
+        Op::AssignTask { node: id, .. } => *id == node.id,
+        _ => false,
+    };
+    let has_ssd = (node.description.engine_labels.get("disk")).is_some_and(|it| it == "ssd");
+    node.status.state == NodeState::Ready
+        && node.spec.availability == Availability::Active
+        && node.description.level == LEVEL
+        && (has_ssd || service.spec.template.placement.constraints.is_empty())
+        && !state.tasks_of_node(node.id).any(|task| takes_room(task))
+        && !ops.iter().any(gets_task)
 }

@@ -1,7 +1,7 @@
 //! The state keeps each version of a service's template while a task uses it: a waiting task can still be placed, and a
 //! running one be inspected.
 
-use super::Invariant;
+use super::{Excused, Invariant};
 use crate::observation::Observation;
 use api::state::Event;
 
@@ -18,6 +18,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
+        _: &mut Excused,
     ) -> Result<(), String> {
         let Observation::Applied {
             outcome: Ok(events),

@@ -1,6 +1,6 @@
 //! A watch of a manager's state returns each change once, in order and without gaps, or asks to read the state again.
 
-use super::Invariant;
+use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
 use raft_store::WatchEvent;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +12,8 @@ pub struct State {
     /// Last revision that the watch of each manager has returned.
     seen: BTreeMap<usize, u64>,
     applied: BTreeMap<usize, u64>,
+    /// Revision at which each manager has last read its whole state.
+    read: BTreeMap<usize, u64>,
 }
 
 impl Invariant for State {
@@ -19,10 +21,17 @@ impl Invariant for State {
         "watches miss nothing"
     }
 
-    fn observe(&mut self, observation: &Observation<'_>, _: u64, _: bool) -> Result<(), String> {
+    fn observe(
+        &mut self,
+        observation: &Observation<'_>,
+        _: u64,
+        _: bool,
+        excused: &mut Excused,
+    ) -> Result<(), String> {
         match observation {
             Observation::Started { host, applied } => {
                 self.seen.insert(*host, *applied);
+                self.read.insert(*host, *applied);
             }
             Observation::Applied {
                 host,
@@ -41,6 +50,7 @@ impl Invariant for State {
                 revision,
             } => {
                 self.seen.insert(*host, *revision);
+                self.read.insert(*host, *revision);
             }
             Observation::Watched {
                 host,
@@ -48,8 +58,9 @@ impl Invariant for State {
                 ..
             } => {
                 let seen = self.seen.get(host).copied().unwrap_or(0);
-                // Changes up to the state that was read again may be returned once more.
-                if *revision <= seen && self.applied.get(host) != Some(&seen) {
+                let was_read =
+                    self.applied.get(host) == Some(&seen) && self.read.get(host) >= Some(revision);
+                if *revision <= seen && !excused.by(Exception::ChangeRepeatedAfterRead, was_read) {
                     return Err(format!(
                         "the watch of manager {host} returns revision {revision} after {seen}"
                     ));

@@ -1,11 +1,11 @@
 //! A container finds the last write to each volume of the database, also after a move. After a restore, it finds that of
 //! the snapshot, and no container starts empty while the only restore hasn't succeeded. A promotion may set a volume back.
 
-use super::Invariant;
+use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
 use crate::standby::{restored, switched};
 use api::model::{ClusterVolume, NodeId};
-use api::state::{Event, State as Cluster};
+use api::state::Event;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Default)]
@@ -14,8 +14,10 @@ pub struct State {
     written: BTreeMap<String, u64>,
     /// Node of the last write to each volume that has had one.
     used: BTreeMap<String, NodeId>,
-    /// Copies of which the cluster has heard.
-    reported: BTreeSet<(String, NodeId)>,
+    /// Copies that the state has had.
+    stored: BTreeSet<(String, NodeId)>,
+    /// Nodes that were removed.
+    removed: BTreeSet<NodeId>,
     /// The same numbers in each snapshot.
     saved: BTreeMap<String, BTreeMap<String, u64>>,
 }
@@ -30,6 +32,7 @@ impl Invariant for State {
         observation: &Observation<'_>,
         _: u64,
         first: bool,
+        excused: &mut Excused,
     ) -> Result<(), String> {
         match observation {
             Observation::DatabaseWritten {
@@ -38,13 +41,14 @@ impl Invariant for State {
                 found,
                 number,
             } => {
-                // A node may be given up before it has reported that its first task has started.
                 let before = self.used.insert((*volume).to_owned(), *node);
-                let is_unheard = before.is_some_and(|it| {
-                    it != *node && !self.reported.contains(&((*volume).to_owned(), it))
+                let was_never_stored = before.is_some_and(|it| {
+                    self.removed.contains(&it) && !self.stored.contains(&((*volume).to_owned(), it))
                 });
                 let last = self.written.insert((*volume).to_owned(), *number);
-                if let Some(last) = last.filter(|last| last != found && !is_unheard) {
+                if let Some(last) = last.filter(|last| last != found)
+                    && !excused.by(Exception::NodeRemovedBeforeNextPass, was_never_stored)
+                {
                     return Err(format!(
                         "node {node} has write {found} of volume {volume}, and the last one is {last}"
                     ));
@@ -56,12 +60,13 @@ impl Invariant for State {
             }
             Observation::Applied {
                 outcome: Ok(events),
-                state,
                 ..
             } if first => {
                 for event in events.iter() {
-                    if let Event::Volume(_, old, Some(new)) = event {
-                        self.change(state, old.as_deref(), new);
+                    match event {
+                        Event::Volume(_, old, Some(new)) => self.change(old.as_deref(), new),
+                        Event::Node(id, _, None) => drop(self.removed.insert(*id)),
+                        _ => {}
                     }
                 }
             }
@@ -72,20 +77,12 @@ impl Invariant for State {
 }
 
 impl State {
-    fn change(&mut self, state: &Cluster, old: Option<&ClusterVolume>, new: &ClusterVolume) {
+    fn change(&mut self, old: Option<&ClusterVolume>, new: &ClusterVolume) {
         let copies = new.copies.iter();
-        self.reported
+        self.stored
             .extend(copies.map(|copy| (new.name.clone(), copy.node)));
         if switched(old, new).is_some_and(|last| last.promotion.is_some()) {
-            // A volume that its node has never reported is younger than the standby's instant.
-            let is_known = |name: &str| {
-                state
-                    .volumes()
-                    .get(name)
-                    .is_some_and(|it| it.copies.iter().any(|copy| copy.id.is_some()))
-            };
-            self.written
-                .retain(|name, _| *name != new.name && is_known(name));
+            self.written.remove(&new.name);
         }
         let first = new
             .restoring()

@@ -1,4 +1,5 @@
 //! Only users change the specs of services, nodes, networks, secrets and configs, except that a failed update is rolled back.
+//! The scheduler removes the services that the removal of their stack or a release has left running.
 
 use super::{Excused, Invariant};
 use crate::observation::Observation;
@@ -46,8 +47,9 @@ impl Invariant for State {
         }
         for event in events {
             let changed = match event {
-                // The services of a removed stack go after its last task.
-                Event::Service(_, Some(old), None) => state.removed_stack(old).is_none(),
+                Event::Service(_, Some(old), None) => {
+                    state.removed_stack(old).is_none() && state.leaving(old).is_none()
+                }
                 Event::Service(_, old, new) => {
                     old.as_ref().map(|s| &s.spec) != new.as_ref().map(|s| &s.spec)
                         && !is_rollback(old.as_deref(), new.as_deref())

@@ -6,9 +6,10 @@ use anyhow::{Context, Result, anyhow};
 use api::model::aside_time;
 
 use super::{
-    checks::cures,
+    checks::{cures, warnings},
+    clients::now_ms,
     cluster::{Cluster, Snapshot, clusterctl},
-    faults, machines,
+    edits, faults, machines,
     stack::{self, Release, Store, WEB},
     step::{Action, Fault, Place, Step},
     storage,
@@ -41,12 +42,17 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         Action::Rollback => {
             let has_releases = clusterctl(cluster.entry(), "stack rollback --help")?.success();
             // It is refused if there is nothing to return to.
-            match has_releases {
+            let output = match has_releases {
                 true => cluster.attempt("stack rollback shop"),
                 false => cluster.attempt(&format!("service rollback --timeout 20 {WEB}")),
+            }?;
+            // An earlier release may lack a policy. Without the warning, the check of the protection fails.
+            match warnings::has(&output, &[&Store::Db.name()]) {
+                true => edits::deploy_usual(cluster),
+                false => Ok(()),
             }
-            .map(drop)
         }
+        Action::Edit(edit) => edits::apply(cluster, edit),
         Action::Scale(count) => complete(cluster, &format!("service scale -d {WEB}={count}"), None),
         Action::Drain(place) => {
             let name = cluster.node(place)?.name();
@@ -66,11 +72,14 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         Action::Restore(store) => {
             let oldest = oldest_snapshot(cluster, store)?;
             cluster.allow_loss(store, oldest.taken_at);
-            complete(cluster, &restore(store, &oldest), fault)
+            complete(cluster, &restore(store, &oldest), fault)?;
+            cluster.restored.insert(store, (oldest.taken_at, now_ms()));
+            Ok(())
         }
         Action::PutBack(store) => {
             let oldest = oldest_snapshot(cluster, store)?;
             cluster.insist(&restore(store, &oldest))?;
+            cluster.restored.remove(&store);
             let names = cluster.insist(&format!("volume ls -q -f name={}.aside", store.name()))?;
             let aside = names
                 .stdout

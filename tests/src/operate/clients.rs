@@ -31,8 +31,9 @@ pub struct Record {
     pub acknowledged: BTreeMap<u64, i64>,
     /// Beginning of the last request that has succeeded.
     pub served_at_ms: i64,
+    /// Number of requests that have failed in the current step.
+    pub failed: u64,
     sent: u64,
-    failed: u64,
 }
 
 /// The clients by the name of their service. Their threads end after the drop.

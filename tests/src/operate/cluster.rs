@@ -54,6 +54,8 @@ pub struct Cluster<'a> {
     pub releases: u32,
     /// Instants to which the current step may have set stores back, as the cluster has stated them.
     pub stated_ms: BTreeMap<Store, i64>,
+    /// Instant of the snapshot that each store was last restored from, and the end of that restore.
+    pub restored: BTreeMap<Store, (i64, i64)>,
     /// True if a failover may lose writes in the current step.
     pub may_fail_over: bool,
     /// Instant of the last promotion that a check has seen.
@@ -81,6 +83,7 @@ impl<'a> Cluster<'a> {
             away: None,
             releases: 0,
             stated_ms: BTreeMap::new(),
+            restored: BTreeMap::new(),
             may_fail_over: false,
             promoted_ms: None,
             verified: BTreeSet::new(),

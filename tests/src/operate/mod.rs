@@ -8,6 +8,7 @@ mod actions;
 mod checks;
 mod clients;
 mod cluster;
+mod edits;
 mod faults;
 mod machines;
 mod postgres;
@@ -88,6 +89,7 @@ fn run_in_lab(
             }
             actions::apply(&mut cluster, *step)?;
             checks::after_step(&mut cluster)?;
+            checks::protection::check(&cluster)?;
             let counts = cluster.clients.take_counts();
             print(&format!("   {} s; {counts}", start.elapsed().as_secs()));
         }

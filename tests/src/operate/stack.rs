@@ -103,9 +103,14 @@ impl Release {
 /// Pushes the next release, and returns the command that links the stack and follows the deploy. Polls may begin it earlier.
 pub fn push(cluster: &mut Cluster<'_>, release: Release) -> Result<String> {
     next_release(cluster, release)?;
+    push_file(cluster, release.key())
+}
+
+/// Does the same as [`push`] with the Compose file that was written last.
+pub fn push_file(cluster: &Cluster<'_>, subject: &str) -> Result<String> {
     cluster
         .source
-        .push(release.key(), "cp ../../shop.yml compose.yml")?;
+        .push(subject, "cp ../../shop.yml compose.yml")?;
     let url = &cluster.source.url;
     Ok(format!(
         "stack link shop {url} --interval 2s --allow power --allow host:{WEB_HOST}"
@@ -114,6 +119,15 @@ pub fn push(cluster: &mut Cluster<'_>, release: Release) -> Result<String> {
 
 /// Writes the Compose file of the next release, and returns the command that deploys it.
 pub fn next_release(cluster: &mut Cluster<'_>, release: Release) -> Result<String> {
+    edited_release(cluster, release, |_| ())
+}
+
+/// Does the same as [`next_release`] with an edit of the file.
+pub fn edited_release(
+    cluster: &mut Cluster<'_>,
+    release: Release,
+    edit: impl FnOnce(&mut Value),
+) -> Result<String> {
     cluster.releases += 1;
     let environment = json!({"RELEASE": cluster.releases.to_string()});
     let serve = "mkdir /www; echo $$RELEASE >/www/index.html; exec httpd -f -h /www";
@@ -155,6 +169,7 @@ pub fn next_release(cluster: &mut Cluster<'_>, release: Release) -> Result<Strin
         stack["volumes"]["db"]["x-backup"] =
             json!({"to": "offsite", "schedule": "*/5 * * * *", "keep": {"last": 2}});
     }
+    edit(&mut stack);
     let file = write(cluster, "shop.yml", &stack.to_string())?;
     let timeout = if release == Release::Good { 90 } else { 20 };
     Ok(format!(

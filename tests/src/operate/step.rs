@@ -4,7 +4,10 @@ use std::{fmt, str::FromStr};
 
 use anyhow::{Context, Error, Result};
 
-use super::stack::{Release, Store};
+use super::{
+    edits::Edit,
+    stack::{Release, Store},
+};
 use crate::blackbox::rng::Rng;
 
 /// A step, with a text such as `move db` or `backup db & kill leader briefly`.
@@ -23,6 +26,7 @@ pub enum Action {
     /// Pushes a release to the stack's source.
     Push(Release),
     Rollback,
+    Edit(Edit),
     /// Sets the replicas of the web service.
     Scale(u8),
     /// Drains a node with its volumes, and activates it again.
@@ -125,6 +129,7 @@ fn actions() -> Vec<Vec<Action>> {
         vec![Action::LosePack, Action::EmptyVolume],
         Store::ALL.map(Action::Thin).into(),
     ]);
+    groups.extend(Edit::groups().map(|group| group.into_iter().map(Action::Edit).collect()));
     groups
 }
 
@@ -197,6 +202,7 @@ impl fmt::Display for Action {
             Self::Release(release) => write!(f, "release {}", release.key()),
             Self::Push(release) => write!(f, "push {}", release.key()),
             Self::Rollback => write!(f, "rollback"),
+            Self::Edit(edit) => write!(f, "{}", edit.text()),
             Self::Scale(replicas) => write!(f, "scale {replicas}"),
             Self::Drain(place) => write!(f, "drain {place}"),
             Self::Move(store) => write!(f, "move {}", store.key()),

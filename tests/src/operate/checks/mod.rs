@@ -2,8 +2,10 @@
 
 pub mod cures;
 mod leftovers;
+pub mod protection;
 pub mod serving;
 pub mod snapshots;
+pub mod warnings;
 pub mod writes;
 
 use std::fmt;
@@ -23,6 +25,12 @@ pub enum Check {
     Cures,
     /// Each listed snapshot can be restored, opens, and has the writes before its instant.
     Snapshots,
+    /// The database's volume has its standby copy and its scheduled backups.
+    Protection,
+    /// A change that takes data or its protection away prints a warning, and such a commit is refused.
+    Warnings,
+    /// An edit has its effect, and its reversal brings back the earlier services and their data.
+    Edits,
     /// Nothing is left on a node after the removal of the stack and its volumes.
     Leftovers,
 }

@@ -79,7 +79,15 @@ pub fn follow(cluster: &mut Cluster<'_>, text: &str) -> Result<Option<crate::Out
         if line == format!("volume restore {}", store.name())
             && let Some(latest) = cluster.snapshots(store)?.pop()
         {
-            cluster.allow_loss(store, latest.taken_at);
+            // Until a restored volume has a snapshot of its own, the command takes the restored one again.
+            let restored = cluster
+                .restored
+                .get(&store)
+                .filter(|(_, at_ms)| latest.taken_at < *at_ms);
+            cluster.allow_loss(
+                store,
+                restored.map_or(latest.taken_at, |(taken_at, _)| *taken_at),
+            );
         }
     }
     cluster.attempt(line).map(Some)

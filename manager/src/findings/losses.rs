@@ -22,7 +22,10 @@ const ADD_BACKUP: &str =
 pub fn of_nodes(state: &State, now: Timestamp) -> Vec<Finding> {
     let observed = observe(state);
     let sets = sets(state, &observed);
-    let services = state.services().values().map(AsRef::as_ref);
+    let services = state
+        .services()
+        .values()
+        .map(|it| state.with_data_in_use(it));
     let cluster = Cluster {
         state,
         observed: &observed,
@@ -48,6 +51,8 @@ struct Cluster<'a> {
 struct Losses<'a> {
     data: BTreeMap<String, Vec<String>>,
     cures: BTreeSet<String>,
+    /// Services whose tasks would wait for the data.
+    waiting: BTreeSet<&'a str>,
     /// Services that fail over by themselves.
     continuing: BTreeSet<&'a str>,
 }
@@ -56,7 +61,8 @@ impl<'a> Cluster<'a> {
     fn note(&self, node: &Node) -> Option<Finding> {
         let (state, mut losses) = (self.state, self.data(node));
         let stopped = scheduler::stopped_by_drain(state, node);
-        let stops = BTreeSet::from_iter(stopped.iter().map(|it| it.service.as_str()));
+        let mut stops = BTreeSet::from_iter(stopped.iter().map(|it| it.service.as_str()));
+        stops.extend(&losses.waiting);
         let stops = Vec::from_iter(stops.into_iter().filter(|name| {
             let mut tasks = state
                 .service_by_name(name)
@@ -146,6 +152,12 @@ impl<'a> Cluster<'a> {
             };
             if is_elsewhere {
                 continue;
+            }
+            // A drain judges the newest revision, which may lack the data that the earlier tasks run on with.
+            let spec = &writer.service.spec;
+            if state.services()[&writer.service.id].spec != *spec && spec.mode.replicas().is_some()
+            {
+                losses.waiting.insert(&spec.name);
             }
             let set = self
                 .sets

@@ -85,11 +85,21 @@ pub fn backups(state: &State, volume: &ClusterVolume, of: &VolumeCopy) -> Vec<Da
         ["", &of.hostname, &format!("{}-{}", of.hostname, of.node)].contains(&record.copy.as_str())
             || volume.slots_on(of.node).any(|slot| slot == record.copy)
     };
+    // The record of an only copy has no name, and outlasts the start of a second one.
+    let is_of_other = |backup: &VolumeBackup| {
+        let has_line = |copy: &VolumeCopy| volume.line(copy).start.line == backup.descent.line;
+        !has_line(of)
+            && volume
+                .copies
+                .iter()
+                .any(|it| has_line(it) && it.state.holds_data() && !volume.is_stale(it.node))
+    };
     let last = volume
         .backups
         .iter()
-        .find(is_own)
-        .and_then(|record| record.last.as_ref());
+        .filter(is_own)
+        .filter_map(|record| record.last.as_ref())
+        .find(|it| !is_of_other(it));
     let line = volume.line(of);
     let origin = line.origin.as_ref().filter(|origin| {
         last.is_none_or(|last| {

@@ -341,6 +341,16 @@ fn check_copies(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) 
         let is_awaited =
             || !demand.waiting(volume, &copy).is_empty() || standby::can_replace(volume, &copy);
         let has_slots = || volume.slots_on(copy.node).next().is_some();
+        // The task of a removed stack may write until it has ended.
+        let may_start = || {
+            let users = volume
+                .users
+                .values()
+                .filter(|it| it.node == Some(copy.node));
+            users
+                .filter_map(|it| state.tasks().get(&it.task))
+                .any(|it| !it.status.state.is_ended())
+        };
         let next = match state.nodes().get(&copy.node) {
             #[cfg(feature = "sabotage")]
             None if api::sabotage::has(api::sabotage::Bug::RemovedNodeHoldsNothing) => None,
@@ -355,7 +365,7 @@ fn check_copies(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) 
                 node,
                 &volume.name,
                 &copy,
-                || !demand.users(volume, &copy).is_empty(),
+                || !demand.users(volume, &copy).is_empty() || may_start(),
                 // The next deploy of a removed stack must not start empty while a backup has the data.
                 || is_awaited() || (is_saved && copy.state.holds_data() && has_slots()),
             ),

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow};
 use api::model::aside_time;
 
 use super::{
-    checks::{cures, warnings},
+    checks::cures,
     clients::now_ms,
     cluster::{Cluster, Snapshot, clusterctl},
     edits, faults, machines,
@@ -42,15 +42,11 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
         Action::Rollback => {
             let has_releases = clusterctl(cluster.entry(), "stack rollback --help")?.success();
             // It is refused if there is nothing to return to.
-            let output = match has_releases {
+            match has_releases {
                 true => cluster.attempt("stack rollback shop"),
                 false => cluster.attempt(&format!("service rollback --timeout 20 {WEB}")),
-            }?;
-            // An earlier release may lack a policy. Without the warning, the check of the protection fails.
-            match warnings::has(&output, &[&Store::Db.name()]) {
-                true => edits::deploy_usual(cluster),
-                false => Ok(()),
             }
+            .map(drop)
         }
         Action::Edit(edit) => edits::apply(cluster, edit),
         Action::Scale(count) => complete(cluster, &format!("service scale -d {WEB}={count}"), None),

@@ -105,7 +105,7 @@ pub fn apply(cluster: &mut Cluster<'_>, edit: Edit) -> Result<()> {
 }
 
 /// Deploys a good release of the usual shape. Before an edit, that is the release to which a rollback returns.
-pub fn deploy_usual(cluster: &mut Cluster<'_>) -> Result<()> {
+fn deploy_usual(cluster: &mut Cluster<'_>) -> Result<()> {
     let line = stack::next_release(cluster, Release::Good)?;
     cluster.insist(&line).map(drop)
 }

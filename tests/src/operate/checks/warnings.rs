@@ -5,14 +5,10 @@ use anyhow::Result;
 use super::Check;
 use crate::Output;
 
-/// Returns true if a command has printed a warning with all of `words`.
-pub fn has(output: &Output, words: &[&str]) -> bool {
-    lines_with(output, words).any(|line| line.starts_with("Warning:"))
-}
-
 /// Requires a warning with all of `words`.
 pub fn check(output: &Output, words: &[&str]) -> Result<()> {
-    require(has(output, words), "warning", output, words)
+    let is_printed = lines_with(output, words).any(|line| line.starts_with("Warning:"));
+    require(is_printed, "warning", output, words)
 }
 
 /// Requires any line with all of `words`. That suffices for an effect that a rollback undoes.

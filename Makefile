@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages macos demo images test test-long test-vm test-machines test-arm64 soak failovers operate sim blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages macos demo images test test-long test-vm test-machines test-arm64 soak failovers operate sim edits blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -79,6 +79,8 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 soak: ## Run the long tests for about 90 minutes: simulator, black box, crashes, large state, failovers (root)
 	$(MAKE) sim SEEDS=20000
 	$(MAKE) sim BUGS=1
+	$(MAKE) edits HISTORIES=10000
+	$(MAKE) edits BUGS=1
 	PROPTEST_RNG_SEED=$$(date +%s) $(MAKE) test
 	$(MAKE) test-long
 	$(MAKE) crashes
@@ -101,6 +103,9 @@ operate: ## Apply random actions and faults to a cluster with data, and check it
 
 sim: ## Run seeds of the simulator: SEEDS=n of them (FROM=n the first), or one with SEED=n; BUGS=1 brings historic ones back
 	$(CARGO) run --release -p sim $(if $(BUGS),--features sabotage) -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED) --without "$(WITHOUT)",--seeds $(or $(SEEDS),1000) --from $(or $(FROM),1))
+
+edits: ## Run random histories of edits to two stacks: HISTORIES=n of them (FROM=n the first), or one with SEED=n; BUGS=1 brings old guards back
+	$(CARGO) run --release -p sim --bin edits $(if $(BUGS),--features sabotage) -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED),--histories $(or $(HISTORIES),1000) --from $(or $(FROM),1))
 
 blackbox: ## Cut, kill and stop a cluster's daemons and set their clocks while clients use it, and judge what they saw (root): SECONDS=60 SEED=n
 	@tests/deps test

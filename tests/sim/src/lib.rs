@@ -22,6 +22,7 @@ mod control;
 mod convergence;
 mod delivery;
 mod dispatcher;
+pub mod edits;
 mod event;
 mod faults;
 mod invariants;

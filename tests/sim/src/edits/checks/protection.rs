@@ -1,0 +1,142 @@
+//! No backup or standby of written data ends without a word. Both are observed by their effect in one night.
+
+use super::mounts_of;
+use crate::edits::cluster::Cluster;
+use crate::edits::file::{File, Policy};
+use crate::edits::jobs::{Copies, Night};
+use crate::edits::transcript::Transcript;
+use crate::edits::{Checked, Counts, fault};
+use api::model::NodeId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Backups or standbys.
+struct Kind {
+    check: &'static str,
+    /// Phrases that announce the end for data that is still written.
+    ends: &'static [&'static str],
+    /// Phrase that announces the end for data that no service mounts.
+    pauses: &'static str,
+    is_in: fn(&Policy) -> bool,
+    /// Names of the counts for protection that has ended, and that has returned with its volume.
+    counts: [&'static str; 2],
+}
+
+const BACKUP: Kind = Kind {
+    check: "no backup ends without a word",
+    ends: &["no more backups", "leaves out"],
+    pauses: "without further backups",
+    is_in: |it| it.backup.is_some(),
+    counts: [
+        "check: the end of backups was named",
+        "check: backups returned with their volume",
+    ],
+};
+const STANDBY: Kind = Kind {
+    check: "no standby ends without a word",
+    ends: &[
+        "loses its standby",
+        "can no longer fail over",
+        "gets no standby copy",
+    ],
+    pauses: "without further",
+    is_in: |it| it.standby.is_some(),
+    counts: [
+        "check: the end of a standby was named",
+        "check: a standby returned with its volume",
+    ],
+};
+
+/// Protection that a volume had when it was last written.
+struct Had {
+    /// Position in the transcript from which lines count.
+    since: usize,
+    /// No service has written the volume for a while.
+    was_idle: bool,
+}
+
+/// The protection that each volume should have.
+#[derive(Default)]
+pub struct Expected {
+    had: [BTreeMap<String, Had>; 2],
+    /// The keys of each volume in the last deployed file that had the volume.
+    declared: BTreeMap<String, Policy>,
+}
+
+impl Expected {
+    pub fn note_deploy(&mut self, file: &File) {
+        self.declared.extend(file.volumes.clone());
+    }
+
+    /// Gives up the standbys of volumes that have failed over to a service with constraints, which may exclude all other nodes.
+    pub fn lose(&mut self, cluster: &Cluster, node: NodeId) {
+        let is_pinned_to = |to: NodeId| {
+            let mut there = cluster.containers.values().filter(|it| it.node == to);
+            there.any(|it| {
+                let service = cluster.state.services().get(&it.service_id);
+                service.is_some_and(|it| !it.spec.template.placement.constraints.is_empty())
+            })
+        };
+        let [_, standbys] = &mut self.had;
+        standbys.retain(|name, _| {
+            let volume = cluster.state.volumes().get(name.as_str());
+            let last = volume.and_then(|it| it.last_move.as_ref());
+            !last.is_some_and(|it| it.from == node && is_pinned_to(it.to))
+        });
+    }
+
+    pub fn check(
+        &mut self,
+        (cluster, night): (&Cluster, &Night),
+        told: &Transcript,
+        counts: &mut Counts,
+    ) -> Checked {
+        let (written, is_steady) = (written(cluster), cluster.is_steady());
+        let kinds = [(BACKUP, &night.backups), (STANDBY, &night.standbys)];
+        for ((kind, copies), all) in kinds.into_iter().zip(&mut self.had) {
+            for (name, had) in all
+                .iter_mut()
+                .filter(|(it, _)| !written.contains_key(it.as_str()))
+            {
+                had.was_idle |= mounts_of(&cluster.state, name).all(|it| it.read_only);
+            }
+            for (name, nodes) in &written {
+                let is_declared = self.declared.get(*name).is_some_and(kind.is_in);
+                // Only its own policy returns with a volume.
+                let had = all.remove(*name).filter(|it| is_declared || !it.was_idle);
+                if covers(copies, name, nodes) {
+                    if had.as_ref().is_some_and(|it| it.was_idle) {
+                        counts.add(kind.counts[1]);
+                    }
+                    let since = had.filter(|_| !is_steady).map_or(told.end(), |it| it.since);
+                    let was_idle = false;
+                    all.insert((*name).to_owned(), Had { since, was_idle });
+                } else if let Some(Had { since, was_idle }) = had {
+                    let is_paused = !was_idle && told.says(since, name, &[kind.pauses]);
+                    if !is_paused && !told.says(since, name, kind.ends) {
+                        return fault(kind.check, format!("volume {name} is written without it"));
+                    }
+                    counts.add(kind.counts[0]);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the volumes and folders that containers write, each with their nodes.
+fn written(cluster: &Cluster) -> BTreeMap<&str, BTreeSet<NodeId>> {
+    let mut written = BTreeMap::<_, BTreeSet<_>>::new();
+    for container in cluster.containers.values() {
+        let mounts = container.mounts.iter().filter(|it| it.writes);
+        for name in mounts.filter_map(|it| it.source.as_deref()) {
+            written.entry(name).or_default().insert(container.node);
+        }
+    }
+    written
+}
+
+fn covers(copies: &Copies, name: &str, nodes: &BTreeSet<NodeId>) -> bool {
+    nodes
+        .iter()
+        .all(|it| copies.contains(&(name.to_owned(), *it)))
+}

@@ -1,0 +1,70 @@
+//! Runs the first histories of edits. `make edits HISTORIES=n` runs more.
+
+use sim::edits::{self, Counts};
+
+const HISTORIES: u64 = 150;
+/// Steps and checks that these histories must have, so that they can't pass without testing anything.
+const KINDS: &[&str] = &[
+    "check: a command blocked no deploy",
+    "check: a command blocked no dump",
+    "check: a promised backup existed",
+    "check: a promised failover happened",
+    "check: a promised promotion by hand worked",
+    "check: a removed service outlasted a bad release",
+    "check: a rollback kept or restored data without a name",
+    "check: a rollback undid a change by hand",
+    "check: a rollback undid a deploy",
+    "check: a service continued",
+    "check: a standby returned with its volume",
+    "check: a standby that can't fail over had the data",
+    "check: backups returned with their volume",
+    "check: data without a name that was left behind was named",
+    "check: deleted data was named",
+    "check: replaced data was named",
+    "check: the end of a standby was named",
+    "check: the end of backups was named",
+    "check: the same file changed nothing",
+    "check: unmounted data was named",
+    "edit: add a service",
+    "edit: change a constraint",
+    "edit: change a policy",
+    "edit: change an image",
+    "edit: change the replicas",
+    "edit: mount a folder",
+    "edit: mount a volume",
+    "edit: mount a volume of the other stack",
+    "edit: mount a volume without a name",
+    "edit: remove a mount",
+    "edit: remove a service",
+    "edit: rename a folder",
+    "edit: rename a service",
+    "edit: rename a volume",
+    "step: bad release",
+    "step: lose a node",
+    "step: remove a service by hand",
+    "step: remove a stack",
+    "step: roll a service back",
+    "step: roll a stack back",
+    "step: run a command",
+    "step: scale",
+    "step: update by hand",
+];
+
+#[test]
+fn the_first_histories_pass_and_have_each_kind_of_step_and_check() {
+    let mut counts = Counts::default();
+    for seed in 1..=HISTORIES {
+        let outcome = edits::run(seed, false);
+        assert!(outcome.fault.is_none(), "{}", edits::report(seed).unwrap());
+        counts.merge(&outcome.counts);
+    }
+    println!("{counts:#?}");
+    for kind in KINDS {
+        assert!(counts.0.contains_key(kind), "no history has {kind:?}");
+    }
+}
+
+#[test]
+fn a_seed_always_gives_the_same_history() {
+    assert_eq!(edits::run(7, true), edits::run(7, true));
+}

@@ -3,7 +3,7 @@
 use super::State;
 use crate::model::{
     DependencyCondition, Leaving, Mount, MountSource, Release, ReleaseResult, RestartCondition,
-    Service, ServiceSpec, Task, TaskState, TaskTemplate, Timestamp, UpdateState,
+    Service, ServiceId, ServiceSpec, Task, TaskState, TaskTemplate, Timestamp, UpdateState,
 };
 use std::sync::Arc;
 
@@ -57,6 +57,11 @@ impl State {
         };
         both.filter(|_| self.tasks_of_service(service.id).any(is_earlier))
             .map_or(service, AsRef::as_ref)
+    }
+
+    /// Lets [`Self::with_data_in_use`] answer as if a service's earlier tasks had ended. For a copy of the state that looks ahead.
+    pub fn assume_updated(&mut self, service: ServiceId) {
+        self.indexes.with_former_data.remove(&service);
     }
 
     /// Returns a service as it is with the last revision that worked, if it has a later one that has not worked yet. `None`

@@ -23,6 +23,8 @@ pub struct Verdict {
     pub exclusive: Vec<Service>,
     /// The change is a deploy or a rollback.
     is_release: bool,
+    /// A service gets a new volume or folder.
+    has_new_data: bool,
     /// Volumes that have `x-backup: false`.
     waived: BTreeSet<String>,
 }
@@ -37,6 +39,13 @@ impl Verdict {
             Kind::NoBackup => !self.waived.contains(&change.data),
             Kind::Replaced | Kind::Deleted | Kind::NoStandby | Kind::NoFailover => true,
         }
+    }
+
+    /// Returns true for an effect that needs a user's consent. Data that no service mounts any more is safe, unless an empty
+    /// volume may have taken its place.
+    #[must_use]
+    pub fn stops_commit(&self, change: &DataChange) -> bool {
+        self.is_surprising(change) && (change.kind != Kind::Unmounted || self.has_new_data)
     }
 
     /// Returns the lines for a user who `sees` some stacks, the warnings first.
@@ -77,6 +86,16 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
             ops: ops.clone(),
         },
     )?;
+    for op in ops.iter() {
+        if let Op::UpdateService { id, spec, .. } = op
+            && before
+                .services()
+                .get(id)
+                .is_some_and(|it| it.spec.template != spec.template)
+        {
+            after.assume_updated(*id);
+        }
+    }
     let is_release =
         |op: &Op| matches!(op, Op::PutRecord(record) if record.body.kind() == RecordKind::Release);
     let mut verdict = Verdict {
@@ -87,17 +106,20 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
 
     let [old_volumes, mut new_volumes] =
         [before, &after].map(|state| observe_within(state, &scope));
-    let old = protection(before, &old_volumes, services(before, &scope));
+    let old = protection(before, &old_volumes, scope.services(before));
     if !old.values().any(|it| it.exists) {
         return Ok(verdict);
     }
-    anticipate(&after, &mut new_volumes, services(&after, &scope));
-    let new = protection(&after, &new_volumes, services(&after, &scope));
+    anticipate(&after, &mut new_volumes, scope.services(&after));
+    let new = protection(&after, &new_volumes, scope.services(&after));
     verdict.waived.extend(
         new.iter()
             .filter(|(_, it)| it.is_waived)
             .map(|(name, _)| name.clone()),
     );
+    verdict.has_new_data = new
+        .iter()
+        .any(|(name, it)| it.is_written() && !old.contains_key(name));
     verdict.changes = difference(
         Side {
             state: before,
@@ -135,13 +157,6 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
         }
     }
     Ok(verdict)
-}
-
-fn services<'a>(state: &'a State, scope: &'a Scope) -> impl Iterator<Item = &'a Service> {
-    scope
-        .services
-        .iter()
-        .filter_map(|name| Some(&**state.service_by_name(name)?))
 }
 
 /// Returns the services and the data that a transaction can affect, or `None` if it concerns no data.
@@ -206,7 +221,7 @@ fn scope(state: &State, ops: &[Op]) -> Option<Scope> {
     }
     for service in touched
         .iter()
-        .filter_map(|id| state.services().get(id))
+        .filter_map(|id| Some(state.with_data_in_use(state.services().get(id)?)))
         .filter(|it| may_have_data(state, it))
     {
         is_needed = true;

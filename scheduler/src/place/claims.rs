@@ -1,7 +1,7 @@
 //! Keeps the tasks of replicated services on the nodes that have their data.
 //!
-//! A slot returns to its copy of each volume, and waits while that node can't run it. A new slot takes the copy that was
-//! used last, of those that no other slot of the service has. Without one it prefers nodes that have the sources of its
+//! A slot returns to its copy of each volume, and waits while that node can't run it. A new slot takes the copy of another
+//! service's slot with its number, or else the one that was used last, of those that no other slot of the service has. Without one it prefers nodes that have the sources of its
 //! binds, and gets a new volume.
 
 use super::filters::ConstraintFilter;
@@ -220,6 +220,9 @@ impl<'a> Claims<'a> {
                 within.is_some_and(|nodes| nodes.contains(&copy.node)),
                 self.eligible.contains(&copy.node),
                 retired_on == Some(copy.node),
+                volume.homes().any(|(slot, node)| {
+                    node == copy.node && split_slot(slot).1 == split_slot(&source.slot).1
+                }),
                 copy.used_at,
             )
         };

@@ -80,7 +80,13 @@ pub fn command_service<'a>(
         });
     }
     let mut writers = writers(observed, name);
-    writers.retain(|service| state.stays(service) || api::is_sabotaged!(CommandCountsAsWriter));
+    writers.retain(|it| {
+        it.spec.template.one_off.is_none() || api::is_sabotaged!(CommandCountsAsWriter)
+    });
+    // A service that a release removes counts only as the last writer.
+    if writers.iter().any(|it| state.leaving(it).is_none()) {
+        writers.retain(|it| state.leaving(it).is_none());
+    }
     match writers[..] {
         [only] => Ok(Some(only)),
         ref all => Err(format!(

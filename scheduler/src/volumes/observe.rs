@@ -51,18 +51,10 @@ pub fn observe(state: &State) -> Observed<'_> {
 /// Returns the current volumes of a scope. The work doesn't grow with the other services.
 #[must_use]
 pub fn observe_within<'a>(state: &'a State, scope: &Scope) -> Observed<'a> {
-    let services = || {
-        scope
-            .services
-            .iter()
-            .filter_map(|name| Some(&**state.service_by_name(name)?))
-    };
-    observe_part(
-        state,
-        Demand::of_services(state, services()),
-        services(),
-        |name| scope.has_data(name),
-    )
+    let demand = Demand::of_services(state, scope.services(state));
+    observe_part(state, demand, scope.services(state), |name| {
+        scope.has_data(name)
+    })
 }
 
 fn observe_part<'a>(

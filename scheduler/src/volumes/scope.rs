@@ -1,7 +1,7 @@
 //! The part of a cluster that a change of some services or policies can affect.
 
 use super::mounts::shared_sources;
-use api::model::ServiceSpec;
+use api::model::{Service, ServiceSpec};
 use api::state::State;
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -35,7 +35,12 @@ impl Scope {
 
     /// Adds all services that share data or namespaces with the scope, directly or through others.
     pub fn complete(&mut self, state: &State) {
-        let mut others = Vec::from_iter(state.services().values().map(|service| &service.spec));
+        let mut others = Vec::from_iter(
+            state
+                .services()
+                .values()
+                .map(|it| &state.with_data_in_use(it).spec),
+        );
         loop {
             let is_linked = |spec: &mut &ServiceSpec| {
                 self.services.contains(&spec.name)
@@ -51,6 +56,15 @@ impl Scope {
             }
             found.into_iter().for_each(|spec| self.add_service(spec));
         }
+    }
+
+    /// Returns the services of the scope that a state has, with all data that their tasks write.
+    pub fn services<'a>(&self, state: &'a State) -> impl Iterator<Item = &'a Service> {
+        let services = self
+            .services
+            .iter()
+            .filter_map(|name| state.service_by_name(name));
+        services.map(|it| state.with_data_in_use(it))
     }
 
     /// Returns true if a name, which may have placeholders, can be that of data in the scope.

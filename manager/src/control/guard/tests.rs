@@ -423,7 +423,7 @@ fn a_constraint_that_leads_away_from_unnamed_data_is_said() {
     cluster.deploy(&on("node1"));
     let said = cluster.deploy(&on("node2")).concat();
     assert!(
-        said.starts_with("Warning: service shop_queue may no longer run on node node1"),
+        said.starts_with("Warning: service shop_queue can't stay on node node1"),
         "{said}"
     );
 }

@@ -1,11 +1,12 @@
 //! Compares the protection of data before and after a change.
 
-use super::{Protection, Use, has_slot_files};
+use super::{Protection, Use, has_slot_files, nodes_with_slots};
 use crate::place::ConstraintFilter;
+use crate::volumes::backups::current_copies;
 use crate::volumes::{Observed, SlotRef, note_use};
 use api::model::{
-    DataChange, DataChangeKind as Kind, Failover, KeptPolicy, Node, NodeId, Service, TaskId,
-    TaskState, Timestamp, VolumeUser, covering_volume, data_title, is_folder,
+    DataChange, DataChangeKind as Kind, Failover, Node, NodeId, Service, TaskId, TaskState,
+    Timestamp, VolumeUser, covering_volume, data_title, is_folder,
 };
 use api::state::State;
 use api::text::few;
@@ -204,9 +205,19 @@ fn of_unnamed(
             .get(name)
             .is_some_and(|it| !it.copies.is_empty())
     };
-    let is_copied = there
+    let seeded = there
         .iter()
-        .any(|(other, now)| now.is_seeded && !has_files(other))
+        .find(|(other, now)| now.is_seeded && !has_files(other));
+    if let Some((other, _)) = seeded
+        && (after.data[*other].uses.len() > 1 || service.spec.mode.replicas() > Some(1))
+    {
+        let text = format!(
+            "{files} are set aside if another task fills {} first, and else copied there",
+            data_title(other)
+        );
+        return Some((Kind::SetAside, text));
+    }
+    let is_copied = seeded.is_some()
         || covering_volume(&service.spec.template.container.mounts, path).is_some();
     (!is_copied && !path.is_empty()).then(|| {
         let instead = there
@@ -238,13 +249,7 @@ fn unmounted(
     } else {
         &nodes
     };
-    // A kept policy ends with the last task that writes the volume.
-    let policy = || {
-        let is_kept = after.state.record::<KeptPolicy>(name).is_some();
-        crate::volumes::policies(after.state)
-            .remove(name)
-            .filter(|_| !is_kept)
-    };
+    let policy = || crate::volumes::policies(after.state).remove(name);
     let ended = match (old.backup.is_some(), old.standby.is_some()) {
         (false, false) => "",
         _ if policy().is_some() => "",
@@ -260,7 +265,7 @@ fn unmounted(
     )
 }
 
-/// Judges the constraints of services that would start without the data on another node. A task waits for its own folders and
+/// Judges constraints and new mounts that lead a service away from the node with its data. A task waits for its own folders and
 /// for all named volumes, but not for a volume without a name, or for the folder of a service that has gone.
 fn of_placement(
     before: Side<'_, '_>,
@@ -281,6 +286,24 @@ fn of_placement(
             .iter()
             .all(|it| it.matches(node))
     };
+    let is_pulled_from = |node: &Node| {
+        let had = |name: &str| {
+            before
+                .data
+                .get(name)
+                .is_some_and(|it| it.uses.iter().any(|it| it.service.id == was.service.id))
+        };
+        let added = SlotRef::new(now.service, 1)
+            .data()
+            .filter(|it| !had(&it.name));
+        let mut copies = added.filter_map(|it| {
+            Some(current_copies(
+                before.observed,
+                before.observed.volumes.get(&it.name)?,
+            ))
+        });
+        copies.any(|all| !all.is_empty() && all.iter().all(|(_, it)| it.node != node.id))
+    };
     let copies = before
         .observed
         .volumes
@@ -295,7 +318,10 @@ fn of_placement(
     let left = of_copies
         .chain(of_tasks)
         .filter_map(|id| before.state.nodes().get(&id))
-        .find(|node| !suits(now.service, node) && (has_successor || suits(was.service, node)))?;
+        .find(|node| {
+            is_pulled_from(node)
+                || !suits(now.service, node) && (has_successor || suits(was.service, node))
+        })?;
     let (service, node) = (&now.service.spec.name, &left.description.hostname);
     let files = match (old.is_unnamed, now.path) {
         (true, "") => "its volumes without a name".to_owned(),
@@ -305,7 +331,7 @@ fn of_placement(
     Some((
         Kind::Replaced,
         format!(
-            "service {service} may no longer run on node {node}, which has {files}; it starts without them on another node"
+            "service {service} can't stay on node {node}, which has {files}; it starts without them, and gets them back only on that node"
         ),
     ))
 }
@@ -361,6 +387,16 @@ pub fn lasts(change: &DataChange, now: Side<'_, '_>) -> bool {
     let written = data.filter(|it| it.is_written());
     let service = state.services().get(&change.service);
     match change.kind {
+        Kind::Replaced if data.is_some_and(|it| it.is_unnamed) => {
+            let tasks = || {
+                state
+                    .tasks_of_service(change.service)
+                    .filter(|it| it.desired <= TaskState::Running)
+            };
+            nodes_with_slots(state, change.service)
+                .any(|node| tasks().all(|it| it.node != Some(node.id)))
+                || tasks().any(|it| service.is_some_and(|service| !state.is_current(service, it)))
+        }
         Kind::Replaced => {
             let is_back = |it: &Use<'_>| it.service.id == change.service && it.path == change.path;
             let is_used = data.is_some_and(|it| it.uses.iter().any(is_back));

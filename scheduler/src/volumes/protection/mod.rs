@@ -15,8 +15,8 @@ use super::demand::all_sources;
 use super::standby::{self, Set};
 use super::{Observed, plugin_of, policies};
 use api::model::{
-    BackupPolicy, MountSource, PathKind, Service, StandbyPolicy, TaskState, covering_volume,
-    is_folder, split_slot, unnamed_name,
+    BackupPolicy, MountSource, Node, PathKind, Service, ServiceId, StandbyPolicy, TaskState,
+    covering_volume, is_folder, split_slot, unnamed_name,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -243,13 +243,15 @@ fn unnamed_paths<'a>(state: &'a State, service: &'a Service) -> BTreeSet<&'a str
     paths
 }
 
-/// Returns true if a node keeps files for a slot of a service.
-fn has_slot_files(state: &State, service: api::model::ServiceId) -> bool {
-    let mut slots = state
-        .nodes()
-        .values()
-        .flat_map(|node| &node.description.slots);
-    slots.any(|slot| split_slot(slot).0.parse().is_ok_and(|id| service == id))
+/// Returns the nodes that keep files for a slot of a service.
+fn nodes_with_slots(state: &State, service: ServiceId) -> impl Iterator<Item = &Node> {
+    let is_own = move |slot: &String| split_slot(slot).0.parse().is_ok_and(|id| service == id);
+    let nodes = state.nodes().values().map(AsRef::as_ref);
+    nodes.filter(move |node: &&Node| node.description.slots.iter().any(is_own))
+}
+
+fn has_slot_files(state: &State, service: ServiceId) -> bool {
+    nodes_with_slots(state, service).next().is_some()
 }
 
 /// Returns true if a service has data, or shares a node with a service that may have some. Cheap.

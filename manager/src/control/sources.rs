@@ -64,10 +64,7 @@ pub(super) fn admit_effects(
     {
         return Ok(());
     }
-    let surprising = verdict
-        .changes
-        .iter()
-        .filter(|it| verdict.is_surprising(it));
+    let surprising = verdict.changes.iter().filter(|it| verdict.stops_commit(it));
     let foreign = "it affects a service of another stack";
     let mut effects = Vec::from_iter(surprising.map(|it| {
         if it.stack.as_deref() == Some(stack) {

@@ -293,7 +293,7 @@ pub(super) async fn wait_for_stack(
         undo: &format!("`clusterctl stack rm {name}` removes the stack"),
     };
     wait::services_running(client, &filter, wait).await?;
-    if !done.removed.is_empty() {
+    if done.release.is_some() {
         wait::leaving_removed(client, &filter).await?;
     }
     let answered = wait::routes::answer(client, &filter, wait).await;

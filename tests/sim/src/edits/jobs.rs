@@ -5,7 +5,7 @@ use super::cluster::{Cluster, is_up};
 use super::disk::{Standby, Volume};
 use super::file::REPOSITORY;
 use api::convert;
-use api::model::{MoveStep, NodeId, VolumeBackup};
+use api::model::{Descent, MoveStep, NodeId, VolumeBackup};
 use api::proto::standby_change::Action;
 use scheduler::volumes::backups::{Parts, command_service, due, note_success};
 use scheduler::volumes::standby::promote::{self, Request};
@@ -57,7 +57,21 @@ impl Cluster {
                 is_dump: !options.dump.is_empty(),
                 ..VolumeBackup::default()
             };
-            let results = parts.keys().map(|it| (it.as_str(), backup.clone()));
+            let results = parts.keys().map(|name| {
+                let volume = observed.volumes.get(name);
+                let line = volume.and_then(|it| Some(it.line(it.copy_on(node)?)));
+                let descent = Descent {
+                    place: observed.place,
+                    ..line.map(|it| it.start).unwrap_or_default()
+                };
+                (
+                    name.as_str(),
+                    VolumeBackup {
+                        descent,
+                        ..backup.clone()
+                    },
+                )
+            });
             let noted = note_success(&observed, (results, node), Some(&run));
             self.commit(noted.into_iter().map(put).collect())?;
         }

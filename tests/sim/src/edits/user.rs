@@ -33,6 +33,8 @@ pub struct User {
     /// Stacks whose last change was a deploy or a rollback that has worked.
     released: BTreeSet<String>,
     undoable: Option<Undoable>,
+    /// Position of the last change in the transcript.
+    change_began: usize,
 }
 
 impl User {
@@ -45,6 +47,7 @@ impl User {
             data: data::Expected::default(),
             protection: protection::Expected::default(),
             released: BTreeSet::new(),
+            change_began: 0,
             undoable: None,
         }
     }
@@ -116,6 +119,7 @@ impl User {
         });
         let is_accepted = judged.is_ok();
         let (ops, lines) = judged.unwrap_or_else(|it| (Vec::new(), vec![format!("Refused: {it}")]));
+        self.change_began = self.told.end();
         self.told.lines.extend(lines);
         self.cluster.commit(ops)?;
         self.cluster.settle()?;
@@ -179,6 +183,9 @@ impl User {
                 stack: stack.into(),
                 before,
                 is_by_hand,
+                has_left_node: self.told.lines[self.change_began..]
+                    .iter()
+                    .any(|it| it.contains("can't stay on node")),
             });
         }
     }

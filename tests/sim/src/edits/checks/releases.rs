@@ -78,6 +78,9 @@ pub struct Undoable {
     pub stack: String,
     pub before: Cluster,
     pub is_by_hand: bool,
+    /// The change has warned that a service leaves the node with its data, and how it returns. A rollback doesn't take it away
+    /// from the data that it has written since.
+    pub has_left_node: bool,
 }
 
 impl Undoable {
@@ -111,6 +114,10 @@ impl Undoable {
                 .service_by_name(service)
                 .is_some_and(|it| is_scaled(it))
             {
+                continue;
+            }
+            if self.has_left_node && now.is_some_and(|it| it.node != container.node) {
+                counts.add("exception: after a warning, a rollback left a service on its new node");
                 continue;
             }
             unnamed.try_for_each(|mount| {

@@ -290,7 +290,18 @@ fn a_commit_reaches_nothing_outside_its_stack() {
             web("volumes: ['/srv/old:/data']", "")
         ))?;
         git.push("Forget the data", &web("volumes: ['./data:/data']", ""))?;
-        manager.fails("c stack sync shop", "in place of /srv/old")?;
+        manager.fails("c stack sync shop", "its data stays in folder /srv/old")?;
+        let cure =
+            manager.ok("c stack source shop | sed -n 's/.* run `\\(.*\\)`.*/\\1/p' | head -1")?;
+        manager.ok(&format!("{cure}; c exec shop_web touch /data/orders"))?;
+        // The permission was for one commit.
+        git.push(
+            "Rename the folder",
+            &web("volumes: ['./storage:/data']", ""),
+        )?;
+        manager.fails("c stack sync shop", "a commit may not take data")?;
+        manager.prints("c exec shop_web ls /data", "orders")?;
+
         manager.prints("c stack unlink shop; c service ls", "shop_web")
     });
 }

@@ -2,6 +2,7 @@
 //! shared files or by another node's sync.
 
 mod binds;
+mod edits;
 mod faults;
 mod keeping;
 mod mapped;

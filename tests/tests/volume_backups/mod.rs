@@ -1,5 +1,6 @@
 //! Backups of volumes, and their restores.
 
+mod choice;
 mod disaster;
 mod dumps;
 mod folders;

@@ -40,7 +40,7 @@ fn a_volume_of_more_than_half_its_disk_is_backed_up_and_no_copy_fills_a_disk() {
         node.ok("c service scale s_db=0")?;
         node.fails(
             "c volume backup s_data",
-            "clusterctl repository prune spare",
+            "clusterctl repository prune --snapshot ID spare",
         )?;
         node.ok("cat /dev/zero >backups/filler || true")?;
         node.prints(

@@ -93,7 +93,7 @@ fn vanished_files_cost_no_snapshot_and_no_task_starts_without_them() {
         node.waits("s_db", "volume forget s_data")?;
         node.prints(
             "c volume restore s_data",
-            "has no data; --snapshot chooses it",
+            "Warning: the last copy of volume s_data is empty",
         )?;
         node.prints("c exec s_db cat /db/data/rows", "rows")
     });

@@ -1,0 +1,110 @@
+//! The first backup of a policy, and the choice among the snapshots of a volume.
+
+use super::create;
+use crate::shell::{Shell, contains, on_own_disks};
+use anyhow::Result;
+
+fn file(settings: &str) -> String {
+    format!(
+        "services: {{db: {{<<: *idle, volumes: ['data:/data'], deploy: {{update_config: {{monitor: 1s}}}}}}}}
+volumes: {{data: {{x-backup: {{to: spare, {settings}}}}}}}"
+    )
+}
+
+/// Runs a command on a terminal, and types an answer.
+fn answer(node: Shell<'_>, command: &str, answer: &str) -> Result<cluster_tests::Output> {
+    node.run(&format!(
+        "echo '{answer}' | script -qec '{command}' /dev/null"
+    ))
+}
+
+#[test]
+fn a_mistake_in_a_dump_shows_after_its_deploy() {
+    on_own_disks(1, |[node]| {
+        node.ok(&format!("{} --shared spare /srv/backups", create(node)?))?;
+        for (dump, problem) in [
+            ("echo rows >/data/dump", "the dump is empty"),
+            ("sleep 900 & echo rows", "still has its output open"),
+        ] {
+            node.deploy(&file(&format!(
+                "schedule: '@yearly', timeout: 1s, dump: '{dump}'"
+            )))?;
+            node.prints_soon("c status", problem)?;
+        }
+        node.ok("clusterctl service run s_db -- sleep 900 </dev/null >/dev/null 2>&1 &")?;
+        node.prints_soon("c service ls", "s_db-run-")?;
+        node.deploy(&file("schedule: '@yearly', dump: echo rows"))?;
+        node.prints_soon("c volume dump s_data >out; cat out", "rows")
+    });
+}
+
+#[test]
+fn after_an_empty_start_the_earlier_data_is_offered() {
+    on_own_disks(1, |[manager, worker]| {
+        manager.ok(&format!(
+            "{} spare /srv/backups; c volume create --node node2 s_data",
+            create(manager)?
+        ))?;
+        let dump = |count| {
+            file(&format!(
+                "schedule: '@yearly', keep: {{last: {count}}}, dump: 'echo header; cat /data/table || true'"
+            ))
+        };
+        manager.deploy(&dump(2))?;
+        manager.ok("c exec s_db sh -c 'echo 1 >/data/table'")?;
+        manager.deploy(&dump(3))?;
+        manager.prints_soon("c volume dump s_data >out; cat out", "header\n1")?;
+        worker.0.power_off()?;
+        manager.prints_soon("c status", "out of reach")?;
+
+        let asked = answer(manager, "clusterctl volume forget s_data", "n")?;
+        contains(
+            &asked.stdout,
+            &[
+                "copies of it exist",
+                "clusterctl volume dump --from spare",
+                "nothing was changed",
+            ],
+        )?;
+        manager.prints(
+            "c volume forget s_data",
+            "Warning: the tasks would start without the data",
+        )?;
+        manager.runs_on("s_db", "node1")?;
+        manager.deploy(&dump(1))?;
+        manager.prints_soon("c volume snapshots s_data", "node1")?;
+
+        let said = manager.ok("c volume dump s_data >out; cat out")?;
+        contains(
+            &said,
+            &["Warning: volume s_data has started anew", "header\n1"],
+        )?;
+        let asked = answer(manager, "clusterctl volume dump s_data >out", "2")?.checked()?;
+        contains(
+            &asked.stdout,
+            &["1  dump ", "9 B, node node2", "2  dump ", "7 B, node node1"],
+        )?;
+        manager.ok("echo header | cmp - out").map(drop)
+    });
+}
+
+#[test]
+fn a_lower_keep_frees_a_full_repository() {
+    on_own_disks(1, |[node]| {
+        node.ok("mkdir /srv/disk; mount -t tmpfs -o size=7m none /srv/disk")?;
+        node.ok(&format!("{} spare /srv/disk/backups", create(node)?))?;
+        let keep = |count| {
+            file(&format!(
+                "schedule: '* * * * * *', keep: {{last: {count}}}, dump: head -c 2000000 /dev/urandom"
+            ))
+        };
+        node.deploy(&keep(100))?;
+        node.prints_soon("c status", "lower keep in x-backup")?;
+        let before = node.ok("c volume snapshots -q | tail -1")?;
+        node.deploy(&keep(1))?;
+        node.prints_soon(
+            &format!("c volume snapshots -q | tail -1 | grep -v {before}"),
+            "",
+        )
+    });
+}

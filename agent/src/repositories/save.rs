@@ -263,8 +263,7 @@ fn retention(
             .filter_map(|it| DataCopy::of_snapshot(it, &part.name, Some(0)));
         protect.extend(
             rank(copies.collect(), None)
-                .candidates()
-                .iter()
+                .needed()
                 .map(|it| it.id.clone()),
         );
     }

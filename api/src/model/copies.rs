@@ -296,6 +296,20 @@ impl Ranking {
         self.copies.get(..=self.rivals).unwrap_or_default()
     }
 
+    /// Returns the copies that `keep` must not remove: the candidates, and after an empty start the first copy of each one's
+    /// line, which tells the time of that start.
+    pub fn needed(&self) -> impl Iterator<Item = &DataCopy> {
+        let started = self
+            .candidates()
+            .iter()
+            .filter(|_| self.doubt == Some(Doubt::MoreData));
+        let first = started.filter_map(|it| {
+            let of_line = self.copies.iter().filter(|other| other.line() == it.line());
+            of_line.min_by_key(|other| (other.descent.place, other.at))
+        });
+        self.candidates().iter().chain(first)
+    }
+
     /// Returns the candidates as clients get them. `title` names the volume.
     #[must_use]
     pub fn to_message(&self, title: &str) -> proto::Candidates {
@@ -369,6 +383,14 @@ fn choose(copies: &[DataCopy], current: Option<&Line>) -> Option<(usize, BTreeSe
     let last = copies.first()?;
     let instead = |best: usize, doubt| Some((best, [0].into(), doubt));
     let beside = |rival: usize, doubt| Some((0, [rival].into(), doubt));
+    // The data before an empty start may be that of another empty start.
+    let earlier = |at: usize, doubt| match (at > 0).then(|| choose(&copies[at..], None)).flatten() {
+        Some((best, rivals, Doubt::MoreData)) => {
+            let rivals = rivals.into_iter().chain([0]).map(|it| at + it);
+            Some((at + best, rivals.chain([0]).collect(), doubt))
+        }
+        _ => instead(at, doubt),
+    };
 
     // Until a restored volume has copies of its own, the snapshot that the user has chosen is its last one.
     if let Some(line) =
@@ -383,7 +405,7 @@ fn choose(copies: &[DataCopy], current: Option<&Line>) -> Option<(usize, BTreeSe
     }
     if last.bytes == Some(0) {
         let with_data = copies.iter().position(|it| it.bytes != Some(0));
-        return instead(with_data.unwrap_or(0), Doubt::Empty);
+        return earlier(with_data.unwrap_or(0), Doubt::Empty);
     }
 
     let mut seen = BTreeSet::from([last.line()]);
@@ -412,7 +434,7 @@ fn choose(copies: &[DataCopy], current: Option<&Line>) -> Option<(usize, BTreeSe
             && is_predecessor
             && last.at.since_ms(began_at) < RECENT_MS
         {
-            true => instead(at, Doubt::MoreData),
+            true => earlier(at, Doubt::MoreData),
             false if began_empty(&copies[at]) => beside(at, Doubt::MoreData),
             false => beside(at, Doubt::Shrunk),
         };

@@ -105,6 +105,12 @@ fn the_best_copy_and_its_rivals() {
             Some(Empty),
         ),
         (
+            "two empty starts",
+            vec![own(1, 1, 90), own(2, 2, 41), own(3, 3, 40)],
+            "1 3 2",
+            Some(MoreData),
+        ),
+        (
             "only empty",
             vec![own(1, 1, 0), own(1, 2, 0)],
             "2",
@@ -235,4 +241,12 @@ fn a_standby_competes_with_snapshots_by_its_time_unless_its_volume_was_emptied()
         best(vec![own(2, 4, 9), standby(1, 3_000)], 2),
         ("standby 4".into(), Some(Doubt::MoreData))
     );
+}
+
+#[test]
+fn the_first_copy_after_an_empty_start_is_needed() {
+    let copies = vec![own(1, 1, 90), own(2, 2, 5), own(2, 3, 6), own(2, 4, 7)];
+    let ranking = rank(copies, None);
+    let needed = BTreeSet::from_iter(ranking.needed().filter_map(|it| it.descent.place));
+    assert_eq!(needed, [1, 2, 4].into());
 }

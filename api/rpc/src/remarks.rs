@@ -44,8 +44,10 @@ pub fn read(headers: &MetadataMap) -> Vec<String> {
 /// Treatment of a call that may continue with the wrong copy of a volume.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum InDoubt {
-    /// Nobody can answer. The call continues, and its reply has a warning.
+    /// The client is of an earlier release, and shows no warning.
     #[default]
+    Unheard,
+    /// Nobody can answer. The call continues, and its reply has a warning.
     Warn,
     /// The call fails with a [`question`].
     Ask,
@@ -63,7 +65,8 @@ impl InDoubt {
         {
             Some(b"ask") => Self::Ask,
             Some(b"yes") => Self::Continue,
-            _ => Self::Warn,
+            Some(b"warn") => Self::Warn,
+            _ => Self::Unheard,
         }
     }
 
@@ -71,7 +74,8 @@ impl InDoubt {
     pub fn request<T>(self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let value = match self {
-            Self::Warn => return request,
+            Self::Unheard => return request,
+            Self::Warn => "warn",
             Self::Ask => "ask",
             Self::Continue => "yes",
         };

@@ -185,12 +185,14 @@ impl Control {
             _ if candidates.doubt.is_empty() => {}
             InDoubt::Continue => {}
             InDoubt::Ask => return Err(remarks::question(candidates)),
-            InDoubt::Warn => {
+            InDoubt::Warn | InDoubt::Unheard => {
                 let mut remarks = self.remarks();
-                remarks.push(format!(
-                    "Warning: {}. Its copies, the best first:",
-                    candidates.doubt
-                ));
+                let list = if candidates.copies.is_empty() {
+                    ""
+                } else {
+                    ". Its copies, the best first:"
+                };
+                remarks.push(format!("Warning: {}{list}", candidates.doubt));
                 let copies = candidates
                     .copies
                     .iter()

@@ -108,3 +108,32 @@ fn a_lower_keep_frees_a_full_repository() {
         )
     });
 }
+
+#[test]
+#[ignore = "long: make test-long"]
+fn a_standby_from_before_a_restore_is_promoted_only_after_a_question() {
+    on_own_disks(1, |[manager, worker]| {
+        manager.ok(&format!(
+            "{} spare /srv/backups; c volume create --node node2 s_data",
+            create(manager)?
+        ))?;
+        manager.deploy(
+            "services: {db: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: {x-standby: {bandwidth: 100k}}}",
+        )?;
+        manager.ok(
+            "c exec s_db sh -c 'head -c 9000000 /dev/urandom >/data/rows'; c volume backup --to spare s_data
+            c exec s_db rm /data/rows; c volume sync s_data; c volume restore s_data",
+        )?;
+        worker.0.power_off()?;
+        manager.prints_soon("c status", "out of reach")?;
+        let asked = answer(manager, "clusterctl volume promote s_data", "n")?;
+        contains(
+            &asked.stdout,
+            &[
+                "is from before the volume was restored",
+                "clusterctl volume restore --from spare",
+                "nothing was changed",
+            ],
+        )
+    });
+}

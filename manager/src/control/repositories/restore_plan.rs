@@ -71,10 +71,19 @@ pub(super) fn settled<'s>(
 ) -> Result<&'s VolumeSnapshot, Status> {
     let (name, title) = (&request.name, data_title(&request.name));
     let (chosen, ranking) = control.read_own(|state| choose(state, request, snapshots))?;
-    if ranking.doubt == Some(Doubt::SeveralClusters) && control.in_doubt == InDoubt::Warn {
+    let needs_user = |doubt: &Doubt| match control.in_doubt {
+        InDoubt::Warn => *doubt == Doubt::SeveralClusters,
+        // Its user expects the last snapshot.
+        InDoubt::Unheard => matches!(
+            doubt,
+            Doubt::SeveralClusters | Doubt::MoreData | Doubt::Restored
+        ),
+        InDoubt::Ask | InDoubt::Continue => false,
+    };
+    if let Some(doubt) = ranking.doubt.filter(needs_user) {
         return Err(Status::failed_precondition(format!(
             "{}; see `clusterctl volume snapshots`, and choose one with --snapshot",
-            Doubt::SeveralClusters.text(&title)
+            doubt.text(&title)
         )));
     }
     control.settle(name, &ranking.to_message(&title))?;
@@ -340,7 +349,7 @@ impl<'a> Planner<'a> {
             .and_then(|best| candidates().find(|it| it.id == best.id))
         {
             None if copy.is_empty() => {
-                "has no snapshot in that repository under this name, which begins with its stack's"
+                "has no snapshot in the repository (the name of a stack's volume begins with the stack's, as in shop_db)"
                     .to_owned()
             }
             None => format!("has no snapshot of the copy of {copy} in that repository"),

@@ -7,7 +7,8 @@ use crate::leader::failed_on;
 use crate::leader::repositories::{Session, check_release, generation};
 use crate::refusal::Refusal;
 use api::model::{
-    ClusterVolume, DataCopy, Ranking, Repository, VolumeCopy, data_title, rank, short_snapshot,
+    ClusterVolume, DataCopy, Line, Ranking, Repository, VolumeCopy, data_title, rank,
+    short_snapshot,
 };
 use api::proto::{
     DataChunk, ListSnapshotsRequest, ReadDumpRequest, RestoreVolumeRequest, SnapshotPart,
@@ -16,7 +17,11 @@ use api::proto::{
 use api::state::State;
 use api::text::printable;
 use futures_util::{StreamExt, TryStreamExt};
+use std::time::Duration;
 use tonic::Status;
+
+/// Time for which a command that only names snapshots waits for their list.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns a volume's part of a snapshot.
 pub(super) fn part<'s>(snapshot: &'s VolumeSnapshot, name: &str) -> Option<&'s SnapshotPart> {
@@ -36,6 +41,50 @@ pub(super) fn ranked<'s>(
         copies.collect(),
         of.map(|(volume, copy)| volume.line(copy)).as_ref(),
     )
+}
+
+/// Ranks the copies of a volume that the state knows together with the other snapshots in the repository of its last backup.
+/// Returns the candidates, the best snapshot and all copies on nodes. A repository that doesn't answer soon adds nothing.
+pub(in crate::control) async fn complete(
+    control: &Control,
+    (name, line): (&str, &Line),
+    known: Vec<DataCopy>,
+) -> Vec<DataCopy> {
+    let is_saved = |it: &DataCopy| !it.repository.is_empty();
+    let Some(last) = known.iter().find(|it| is_saved(it)).cloned() else {
+        return known;
+    };
+    let listed = async {
+        let repository = control
+            .read_own(|state| find(state, &last.repository))
+            .ok()?;
+        read(control, &repository, name).await.ok()
+    };
+    let Ok(Some(listed)) = tokio::time::timeout(LISTING_TIMEOUT, listed).await else {
+        return known;
+    };
+    let copy_in = |snapshot| part(snapshot, name).map(|it| &it.copy);
+    let copy = listed.iter().find(|it| it.id == last.id).and_then(copy_in);
+    let own = listed
+        .iter()
+        .filter(|it| copy.is_none() || copy_in(it) == copy);
+    let mut all = control
+        .local
+        .handle
+        .read(|state| ranked(state, name, None, own).copies);
+    all.extend(
+        known
+            .into_iter()
+            .filter(|it| it.repository != last.repository),
+    );
+    let ranking = rank(all, Some(line));
+    let best_saved = ranking.copies.iter().position(is_saved);
+    let shown = ranking
+        .copies
+        .into_iter()
+        .enumerate()
+        .filter(|(at, it)| *at <= ranking.rivals || Some(*at) == best_saved || !is_saved(it));
+    shown.map(|(_, it)| it).collect()
 }
 
 /// Returns a text such as `snapshot 4f1c9a2e of 2026-01-02T03:04:05Z from node node1`.

@@ -2,12 +2,13 @@
 
 use super::{caller, check_level, choose, find, refuse_plugin};
 use crate::ReplyStream;
+use crate::control::repositories::snapshots;
 use crate::control::{Change, Control, lookup, validate};
 use crate::leader::{data_node, failed_on};
 use crate::refusal::Refusal;
 use api::model::{
     ClusterVolume, CopyState, LEVEL_0_2, LEVEL_0_4, Line, Node, NodeId, VolumeCopy, VolumeReport,
-    data_title,
+    data_title, is_folder,
 };
 use api::proto::{Candidates, CreateVolumeRequest, DataChunk, VolumePlace};
 use api::state::State;
@@ -183,26 +184,32 @@ pub async fn forget(control: &Control, place: VolumePlace) -> Result<VolumePlace
         let observed = observe(state);
         let (volume, copy) = given_up(state, &observed, &place)?;
         volumes::forget(state, volume, copy.node).map_err(Refusal::first)?;
-        let ranking = control.standbys.ranked(state, volume, copy);
-        let doubt = format!(
-            "the tasks would start without the data of {}, although copies of it exist",
-            data_title(&place.name)
-        );
-        Ok::<_, Refusal>(Candidates {
-            doubt: if ranking.copies.is_empty() {
-                String::new()
-            } else {
-                doubt
-            },
-            copies: ranking
-                .copies
-                .iter()
-                .take(COPIES_SHOWN)
-                .map(Into::into)
-                .collect(),
-        })
+        let mut earlier = volume
+            .copies
+            .iter()
+            .filter(|it| it.node != copy.node && it.state == CopyState::Present);
+        let earlier = earlier.find(|it| volume.is_stale(it.node) && !copies::is_lost(state, it));
+        let known = control.standbys.ranked(state, volume, copy).copies;
+        Ok::<_, Refusal>((
+            known,
+            volume.line(copy),
+            earlier.map(|it| it.hostname.clone()),
+        ))
     };
-    control.settle(&place.name, &control.read(passed_over).await??)?;
+    let (name, title) = (&place.name, data_title(&place.name));
+    let (known, line, earlier) = control.read(passed_over).await??;
+    let copies = snapshots::complete(control, (name, &line), known).await;
+    let doubt = match earlier {
+        Some(node) if !is_folder(name) => format!(
+            "the tasks would not start empty, but with an earlier copy of {title} on node {node}, unless you remove that first with `clusterctl volume rm --node {node} {name}`"
+        ),
+        _ if copies.is_empty() => String::new(),
+        _ => format!(
+            "the tasks would start without the data of {title}, although copies of it exist"
+        ),
+    };
+    let copies = copies.iter().take(COPIES_SHOWN).map(Into::into).collect();
+    control.settle(name, &Candidates { doubt, copies })?;
     control
         .change(|state, _| {
             let observed = observe(state);

@@ -138,6 +138,7 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
             let filter = ListServicesRequest {
                 services,
                 stack: None,
+                ..ListServicesRequest::default()
             };
             let rows = fetch(client, filter).await?;
             match pretty {
@@ -166,6 +167,7 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
                 ListServicesRequest {
                     services: names.clone(),
                     stack: None,
+                    ..ListServicesRequest::default()
                 },
             )
             .await?;
@@ -183,6 +185,7 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
                 let filter = ListServicesRequest {
                     services: names,
                     stack: None,
+                    ..ListServicesRequest::default()
                 };
                 let wait = wait::WaitOptions {
                     timeout,

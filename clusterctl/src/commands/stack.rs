@@ -70,7 +70,7 @@ Examples:
         #[arg(value_name = "STACK")]
         stack: String,
     },
-    /// Remove stacks with their services, networks, secrets and configs; volumes are kept
+    /// Remove stacks with their services, networks, secrets and configs; named volumes are kept, and those without a name deleted
     #[command(
         visible_aliases = ["remove", "down"],
         after_help = "\
@@ -151,6 +151,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             check_exists(client, &stack).await?;
             let filter = ListServicesRequest {
                 stack: Some(stack),
+                with_leaving: true,
                 ..ListServicesRequest::default()
             };
             service::ls(client, filter, format.format, false).await

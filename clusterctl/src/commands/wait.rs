@@ -104,9 +104,7 @@ async fn until_running(
     // The monitor shows the progress.
     follow::until_with(Progress::quiet(), patience, "the change", async |_| {
         let reply = client.control().list_services(filter.clone()).await?;
-        let mut rows = reply.into_inner().services;
-        rows.retain(|row| !row.is_leaving || filter.stack.is_none());
-        let mut services: Vec<ServiceRow> = convert_rows(rows)?;
+        let mut services: Vec<ServiceRow> = convert_rows(reply.into_inner().services)?;
         services.retain(|row| row.service.spec.schedule.is_none());
         let poll = monitor.poll(&services).await?;
         if poll.waiting.is_empty() {
@@ -170,6 +168,10 @@ async fn running_tasks(client: &Client, services: &[ServiceRow]) -> Result<BTree
 /// After Ctrl-C, or if no manager answers.
 pub async fn leaving_removed(client: &Client, filter: &ListServicesRequest) -> Result<()> {
     let end = Instant::now() + LEAVING_TIMEOUT;
+    let filter = ListServicesRequest {
+        with_leaving: true,
+        ..filter.clone()
+    };
     follow::until("the release", async |progress| {
         let rows = client
             .control()
@@ -202,6 +204,7 @@ pub async fn users_running(
     let filter = ListServicesRequest {
         services: services.to_vec(),
         stack: None,
+        ..ListServicesRequest::default()
     };
     let wait = WaitOptions {
         timeout,

@@ -35,6 +35,7 @@ pub async fn list(
             if let Some(stack) = &request.stack {
                 lookup::stack(state, stack)?;
                 chosen.retain(|service| service.spec.stack.as_ref() == Some(stack));
+                chosen.retain(|service| request.with_leaving || state.leaving(service).is_none());
             }
             Ok::<_, Refusal>(chosen.iter().map(|service| row(state, service)).collect())
         })

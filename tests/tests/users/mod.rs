@@ -136,6 +136,7 @@ async fn operate(admin: &Caller, operator: &Caller) -> Result<String> {
     let request = ListServicesRequest {
         services: vec!["zebra_web".into()],
         stack: None,
+        ..ListServicesRequest::default()
     };
     let rows = admin
         .client()
@@ -154,6 +155,7 @@ async fn operate(admin: &Caller, operator: &Caller) -> Result<String> {
         let services = ListServicesRequest {
             services: vec![name.into()],
             stack: None,
+            ..ListServicesRequest::default()
         };
         let history = HistoryRequest {
             service: name.into(),

@@ -327,6 +327,7 @@ async fn change(
         let request = ListServicesRequest {
             services: vec![service.into()],
             stack: None,
+            ..ListServicesRequest::default()
         };
         let reply = client.control().list_services(request).await?.into_inner();
         let row = reply.services.into_iter().next();
@@ -373,6 +374,7 @@ impl Common {
         let filter = ListServicesRequest {
             services,
             stack: None,
+            ..ListServicesRequest::default()
         };
         let options = wait::WaitOptions {
             timeout: self.timeout,

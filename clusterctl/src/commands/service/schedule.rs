@@ -85,6 +85,7 @@ pub async fn run(client: &Client, name: &str, detach: bool, format: output::Form
         let filter = ListServicesRequest {
             services: vec![name.to_owned()],
             stack: None,
+            ..ListServicesRequest::default()
         };
         let runs = fetch(client, filter)
             .await?

@@ -172,6 +172,7 @@ impl Session {
         let request = ListServicesRequest {
             services: vec![name.to_owned()],
             stack: None,
+            ..ListServicesRequest::default()
         };
         let found = self.services(request).await?.pop();
         found.ok_or_else(|| Status::not_found(format!("no service {name:?}")))

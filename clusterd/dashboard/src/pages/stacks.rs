@@ -42,6 +42,7 @@ pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, 
     let (members, own, nodes, found) = tokio::try_join!(
         session.services(ListServicesRequest {
             stack: stack.clone(),
+            with_leaving: true,
             ..ListServicesRequest::default()
         }),
         session.tasks(ListTasksRequest {

@@ -26,6 +26,7 @@ pub(super) async fn get(api: &Api, services: Vec<String>) -> Result<Vec<(Service
     let request = ListServicesRequest {
         services,
         stack: None,
+        ..ListServicesRequest::default()
     };
     let reply = api.control().list_services(request).await;
     let reply = reply.map_err(|status| refusals::missing("service", &names, status))?;
@@ -312,6 +313,7 @@ async fn remove_stack_if_empty(api: &Api, stack: String) -> tonic::Result<()> {
     let request = ListServicesRequest {
         services: Vec::new(),
         stack: Some(stack.clone()),
+        with_leaving: true,
     };
     if api
         .control()

@@ -74,16 +74,25 @@ pub(crate) fn removals(state: &State, now: Timestamp) -> (Vec<[Op; 2]>, Option<T
         if leaving.is_empty() {
             continue;
         }
-        let verdicts = release.services.iter().filter_map(|spec| {
-            match verdict(state, spec, now.plus_ms(1), now) {
-                Verdict::Changed => Some(verdict(
-                    state,
-                    &state.service_by_name(&spec.name)?.spec,
-                    now.plus_ms(1),
-                    now,
-                )),
-                verdict => Some(verdict),
-            }
+        // A service that hasn't changed since they were part of the stack takes the place of none, and may have failed before.
+        let mut earlier = state.releases(&release.stack).map(|it| it.content);
+        let earlier = earlier.find(|it| {
+            leaving
+                .iter()
+                .all(|gone| it.service(&gone.spec.name).is_some())
+        });
+        let changed = release
+            .services
+            .iter()
+            .filter(|spec| earlier.is_none_or(|it| !it.has(&spec.name, &spec.template)));
+        let verdicts = changed.filter_map(|spec| match verdict(state, spec, now.plus_ms(1), now) {
+            Verdict::Changed => Some(verdict(
+                state,
+                &state.service_by_name(&spec.name)?.spec,
+                now.plus_ms(1),
+                now,
+            )),
+            verdict => Some(verdict),
         });
         let lacks_node = release
             .services

@@ -254,6 +254,9 @@ impl Plan {
             },
         ) {
             Ok(_) => {
+                if let Op::UpdateService { id, .. } = &op {
+                    self.state.assume_updated(*id);
+                }
                 // The revision of the earlier update only exists in the plan's copy.
                 if let Op::UpdateService {
                     id, at_revision, ..

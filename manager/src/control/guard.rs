@@ -64,7 +64,15 @@ impl Verdict {
                 it.spec.name
             )
         });
-        let (mut lines, mut seen) = (Vec::from_iter(changes.chain(exclusive)), BTreeSet::new());
+        let hidden = self
+            .changes
+            .iter()
+            .find(|it| self.is_surprising(it) && !sees(it.stack.as_deref()));
+        let hidden = hidden.map(|_| {
+            "Warning: this takes data or its protection from a service of another stack; ask an administrator to see `clusterctl status`".into()
+        });
+        let lines = hidden.into_iter().chain(changes).chain(exclusive);
+        let (mut lines, mut seen) = (Vec::from_iter(lines), BTreeSet::new());
         lines.retain(|line| seen.insert(line.clone()));
         lines
     }

@@ -358,8 +358,8 @@ pub(crate) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<String>, Vec<St
                 format!("Warning: the dump of volume {name} leaves out volume {}; give that its own x-backup, or x-backup: false", it.name)
             }));
         }
-        let runner = backups::command_service(state, &observed, &name, &policy.options);
-        let problem = check(policy).and(runner).err();
+        let runner = backups::command_problem(state, &observed, &name, &policy.options);
+        let problem = check(policy).err().or(runner);
         problems.extend(problem.map(|problem| format!("{}: {problem}", data_title(&name))));
         for service in backups::writers(&observed, &name) {
             let data = scheduler::volumes::SlotRef::new(service, 1).data();

@@ -18,9 +18,10 @@ pub(crate) fn all(state: &State) -> Vec<(Stored<'_, DataChange>, bool)> {
     if records.is_empty() {
         return Vec::new();
     }
-    records
-        .iter()
-        .for_each(|it| scope.add_data(&it.content.data));
+    for change in records.iter().map(|it| it.content) {
+        scope.add_data(&change.data);
+        scope.services.insert(change.service_name.clone());
+    }
     scope.complete(state);
     let observed = observe_within(state, &scope);
     let services = scope
@@ -44,9 +45,10 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
         let DataChange { kind, data, stack, text, .. } = stored.content;
         let cure = match kind {
             Kind::SetAside | Kind::Deleted => return None,
-            Kind::Replaced | Kind::Unmounted if is_folder(data) => "if that is a mistake, mount the folder again".into(),
+            Kind::Replaced if !is_folder(data) && !state.volumes().contains_key(data.as_str()) => "if you need them, undo the change".into(),
+            Kind::Replaced | Kind::Unmounted if is_folder(data) => format!("if you need that data, mount {data} as before"),
             Kind::Replaced | Kind::Unmounted => {
-                format!("if that is a mistake, mount the volume again; `clusterctl volume inspect {data}` shows it")
+                format!("if you need that data, mount {data} as before; `clusterctl volume inspect {data}` shows its size")
             }
             Kind::NoBackup => "give it x-backup in its Compose file, or `x-backup: false` if it needs no backup".into(),
             Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),

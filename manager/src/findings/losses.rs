@@ -123,9 +123,18 @@ impl<'a> Cluster<'a> {
             let mut tasks = state.tasks_of_service(writer.service.id);
             if data.is_unnamed
                 && !writer.service.spec.job
-                && tasks.any(|it| it.is_running() && it.node == Some(node.id))
+                && tasks.any(|it| {
+                    it.is_running()
+                        && it.node == Some(node.id)
+                        && !(writer.path.is_empty() && it.status.slot_data.is_empty())
+                })
             {
-                let title = format!("{} of service {}", writer.path, writer.service.spec.name);
+                let path = if writer.path.is_empty() {
+                    "a volume"
+                } else {
+                    writer.path
+                };
+                let title = format!("{path} of service {}", writer.service.spec.name);
                 losses
                     .data
                     .entry("all data".into())

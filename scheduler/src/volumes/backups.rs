@@ -96,6 +96,22 @@ pub fn command_service<'a>(
     }
 }
 
+/// Returns the reason why a policy's commands have no service, now or once the removed services are gone.
+#[must_use]
+pub fn command_problem(
+    state: &State,
+    observed: &Observed<'_>,
+    name: &str,
+    options: &BackupOptions,
+) -> Option<String> {
+    match command_service(state, observed, name, options) {
+        Ok(found) => found.filter(|it| !state.stays(it)).map(|it| {
+            format!("service {}, which runs its commands, is removed; set service: in x-backup to one that stays", it.spec.name)
+        }),
+        Err(problem) => Some(problem),
+    }
+}
+
 /// Data on one node that a backup shows at one instant.
 #[derive(Default)]
 pub struct Parts<'a> {

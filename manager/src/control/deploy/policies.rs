@@ -2,7 +2,7 @@
 
 use super::{OLD_MANAGER, Plan};
 use crate::findings::backups;
-use api::model::{LEVEL_0_2, StackSpec, VolumePolicy};
+use api::model::{KeptPolicy, LEVEL_0_2, StackSpec, VolumePolicy};
 use api::state::State;
 use scheduler::volumes::policies_of_stack;
 use std::collections::BTreeSet;
@@ -17,6 +17,21 @@ impl Plan {
         let old_names = old.into_iter().flat_map(|old| old.policies.keys());
         for name in BTreeSet::from_iter(old_names.chain(spec.policies.keys())) {
             let list = match (policy(before, &spec.name, name), spec.policies.get(name)) {
+                (_, None) if self.state.record::<KeptPolicy>(name).is_some() => {
+                    let note = format!(
+                        "volume {name} keeps its x-backup or x-standby, which applies whenever a service writes to it"
+                    );
+                    self.reply.notes.push(note);
+                    continue;
+                }
+                (None, new)
+                    if before
+                        .record::<KeptPolicy>(name)
+                        .map(|it| &it.content.policy)
+                        == new =>
+                {
+                    &mut self.reply.unchanged
+                }
                 (None, _) => &mut self.reply.created,
                 (_, None) => &mut self.reply.removed,
                 (old, new) if old == new => &mut self.reply.unchanged,

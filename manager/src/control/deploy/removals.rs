@@ -2,11 +2,13 @@
 
 use super::Plan;
 use api::model::{
-    LEVEL_0_4, Leaving, NetworkMode, Protocol, Route, Service, ServiceSpec, StackService, StackSpec,
+    LEVEL_0_4, Leaving, MountSource, NetworkMode, Protocol, Route, Service, ServiceSpec,
+    StackService, StackSpec,
 };
 use api::state::{Op, State};
 use scheduler::volumes::SlotRef;
 use std::collections::BTreeSet;
+use std::path::Path;
 
 impl Plan {
     /// Removes the stack's services that `stack` lacks. If they `may_wait`, those that work run on until the release does.
@@ -87,7 +89,23 @@ fn takes_over(state: &State, old: &Service, new: &StackService) -> bool {
     let mut old_names = old.spec.template.networks.iter().flat_map(|on| &on.aliases);
 
     let data = |spec: &ServiceSpec| {
-        BTreeSet::from_iter(SlotRef::of_spec(old.id, spec, 1).data().map(|it| it.name))
+        // As written too, for shares and for names that depend on the node.
+        let mounts = spec
+            .template
+            .container
+            .mounts
+            .iter()
+            .filter(|it| it.is_writable_data());
+        let written = mounts.filter_map(|it| match &it.source {
+            MountSource::Volume(name) | MountSource::Bind(name) => Some(name.clone()),
+            _ => None,
+        });
+        BTreeSet::from_iter(
+            SlotRef::of_spec(old.id, spec, 1)
+                .data()
+                .map(|it| it.name)
+                .chain(written),
+        )
     };
     let shared = state
         .service_by_name(&new.spec.name)
@@ -96,7 +114,12 @@ fn takes_over(state: &State, old: &Service, new: &StackService) -> bool {
     has_port
         || addresses.any(|addr| old.vips.values().any(|own| own == addr))
         || old_names.any(|name| names.contains(name))
-        || data(&old.spec)
-            .intersection(&data(&new.spec))
-            .any(|name| !shared.contains(name))
+        || data(&new.spec)
+            .difference(&shared)
+            .map(Path::new)
+            .any(|name| {
+                data(&old.spec)
+                    .iter()
+                    .any(|own| name.starts_with(own) || Path::new(own).starts_with(name))
+            })
 }

@@ -427,3 +427,76 @@ fn a_constraint_that_leads_away_from_unnamed_data_is_said() {
         "{said}"
     );
 }
+
+#[test]
+fn a_mount_that_hides_data_is_a_finding_while_it_lasts() {
+    let mut cluster = Cluster::new();
+    let plain = file("shop_db", "shop_db", None);
+    cluster.deploy(&plain);
+    let nested = edited(plain.clone(), |it| {
+        it.template.container.mounts.push(Mount {
+            target: "/mnt/tables".into(),
+            ..testing::mount(MountSource::Volume("shop_tables".into()))
+        });
+    });
+    let text = "service shop_db gets volume shop_tables at /mnt/tables; any data that it has there stays in volume shop_db, out of its sight";
+    assert_eq!(cluster.deploy(&nested), [format!("Warning: {text}")]);
+    assert_eq!(cluster.findings(), [text]);
+    cluster.deploy(&plain);
+    assert!(!cluster.findings().contains(&text.to_owned()));
+}
+
+#[test]
+fn a_renamed_service_is_compared_with_its_predecessor() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("shop_db", "shop_db", None));
+    assert!(
+        cluster
+            .deploy(&file("shop_sql", "shop_db", None))
+            .is_empty()
+    );
+    let part = edited(file("shop_store", "shop_db", None), |it| {
+        it.template.container.mounts[0].options.subpath = Some("x".into());
+    });
+    let said = cluster.deploy(&part).concat();
+    assert!(
+        said.contains("shop_store gets x of volume shop_db"),
+        "{said}"
+    );
+}
+
+#[test]
+fn a_renamed_service_never_runs_beside_its_successor_on_the_same_data() {
+    let mut cluster = Cluster::new();
+    let name = "shop_{{.Node.Hostname}}";
+    cluster.deploy(&file("shop_db", name, None));
+    let bad = edited(file("shop_sql", name, None), |it| {
+        it.template.container.image = "missing".into()
+    });
+    cluster.deploy(&bad);
+    assert!(cluster.state.service_by_name("shop_db").is_none());
+}
+
+#[test]
+fn a_mount_at_another_path_is_said_and_a_finding_if_other_data_takes_its_place() {
+    let moved = || {
+        edited(file("shop_db", "shop_db", None), |it| {
+            it.template.container.mounts[0].target = "/typo".into()
+        })
+    };
+    let covered = edited(moved(), |it| {
+        it.template
+            .container
+            .mounts
+            .push(testing::mount(MountSource::Anonymous))
+    });
+    for (next, findings) in [(moved(), 0), (covered, 1)] {
+        let mut cluster = Cluster::new();
+        cluster.deploy(&file("shop_db", "shop_db", None));
+        let said = cluster.deploy(&next).concat();
+        assert!(said.contains("no longer has its data at /mnt"), "{said}");
+        assert_eq!(cluster.findings().len(), findings);
+        cluster.change(removal(&cluster.state, "shop").unwrap().0);
+        assert!(cluster.findings().is_empty());
+    }
+}

@@ -5,12 +5,13 @@ use crate::place::ConstraintFilter;
 use crate::volumes::backups::current_copies;
 use crate::volumes::{Observed, SlotRef, note_use};
 use api::model::{
-    DataChange, DataChangeKind as Kind, Failover, Node, NodeId, Service, TaskId, TaskState,
-    Timestamp, VolumeUser, covering_volume, data_title, is_folder,
+    DataChange, DataChangeKind as Kind, Failover, Node, NodeId, Service, ServiceId, TaskId,
+    TaskState, Timestamp, VolumeUser, covering_volume, data_title, is_folder, unnamed_name,
 };
 use api::state::State;
 use api::text::few;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 type All<'a> = BTreeMap<String, Protection<'a>>;
 
@@ -66,7 +67,11 @@ pub fn anticipate<'a>(
 /// Returns what a change takes from the data that exists. `is_release` is true for a deploy or a rollback, which sets the
 /// volumes without a name of removed services aside.
 #[must_use]
-pub fn difference(before: Side<'_, '_>, after: Side<'_, '_>, is_release: bool) -> Vec<DataChange> {
+pub fn difference<'a>(
+    before: Side<'_, 'a>,
+    after: Side<'_, 'a>,
+    is_release: bool,
+) -> Vec<DataChange> {
     let mut places: BTreeMap<(&str, &str), Vec<(&str, &Use<'_>)>> = BTreeMap::new();
     for (name, data) in after.data {
         for used in &data.uses {
@@ -84,7 +89,8 @@ pub fn difference(before: Side<'_, '_>, after: Side<'_, '_>, is_release: bool) -
     {
         let new = after.data.get(name);
         let mut own = Vec::new();
-        for used in old.uses.iter().filter(|it| it.writes) {
+        for former in old.uses.iter().filter(|it| it.writes) {
+            let used = &renamed(before, after, former, new).unwrap_or_else(|| former.clone());
             let there = places
                 .get(&(used.service.spec.name.as_str(), used.path))
                 .map_or(&[][..], Vec::as_slice);
@@ -93,26 +99,40 @@ pub fn difference(before: Side<'_, '_>, after: Side<'_, '_>, is_release: bool) -
                 true => of_unnamed(before, after, (used, there), is_release),
                 false => of_mount(after, (name, new), (used, there)),
             };
-            own.extend(effect.map(|(kind, text)| (kind, text, used)));
+            let left = continued(after, used).and_then(|service| {
+                of_placement(
+                    before,
+                    (name, old),
+                    (
+                        former.service,
+                        &Use {
+                            service,
+                            ..used.clone()
+                        },
+                    ),
+                )
+            });
+            own.extend(
+                left.or(effect)
+                    .map(|(kind, text)| (kind, text, used.clone())),
+            );
+            if new.is_some() {
+                own.extend(hidden(before, after, name, (former, used)));
+            }
         }
         let writer = old.uses.iter().find(|it| it.writes).into_iter();
         let effects = match new {
             None if own.is_empty() && !old.is_unnamed => {
                 vec![unmounted(before, after, (name, old))]
             }
-            Some(new) if new.is_written() => {
-                let left = of_placement(before, after, name, (old, new));
-                left.into_iter()
-                    .chain(of_protection(name, old, new))
-                    .collect()
-            }
+            Some(new) if new.is_written() => of_protection(name, old, new),
             _ => Vec::new(),
         };
         own.extend(
             effects
                 .into_iter()
                 .zip(writer.cycle())
-                .map(|((kind, text), used)| (kind, text, used)),
+                .map(|((kind, text), used)| (kind, text, used.clone())),
         );
         found.extend(own.into_iter().map(|(kind, text, used)| DataChange {
             kind,
@@ -136,6 +156,61 @@ pub fn difference(before: Side<'_, '_>, after: Side<'_, '_>, is_release: bool) -
 fn continued<'a>(after: Side<'_, 'a>, used: &Use<'_>) -> Option<&'a Service> {
     let service = after.state.services().get(&used.service.id)?;
     after.state.stays(service).then_some(service)
+}
+
+/// Returns a mount of a service that goes as one of the new service that takes its data over.
+fn renamed<'a>(
+    before: Side<'_, 'a>,
+    after: Side<'_, 'a>,
+    used: &Use<'a>,
+    new: Option<&Protection<'a>>,
+) -> Option<Use<'a>> {
+    let uses = &new.filter(|_| continued(after, used).is_none())?.uses;
+    let new_ones = uses
+        .iter()
+        .filter(|it| it.writes && !before.state.services().contains_key(&it.service.id));
+    let successor = new_ones.max_by_key(|it| (it.subpath == used.subpath, it.path == used.path))?;
+    Some(Use {
+        service: successor.service,
+        ..used.clone()
+    })
+}
+
+/// Judges the new mounts of data below one that stays. `used` is the `former` mount, with its service's successor.
+fn hidden<'a>(
+    before: Side<'_, 'a>,
+    after: Side<'_, 'a>,
+    name: &str,
+    (former, used): (&Use<'a>, &Use<'a>),
+) -> Vec<(Kind, String, Use<'a>)> {
+    let uses = |side: Side<'_, 'a>, service: ServiceId| {
+        let all = side
+            .data
+            .iter()
+            .flat_map(|(name, data)| data.uses.iter().map(move |it| (name, it)));
+        let below = all.filter(|(_, it)| {
+            it.service.id == service
+                && it.path != used.path
+                && Path::new(it.path).starts_with(used.path)
+        });
+        BTreeMap::from_iter(below.map(|(name, it)| (it.path, name.clone())))
+    };
+    let mut added = uses(after, used.service.id);
+    if added.is_empty() || used.path.is_empty() {
+        return Vec::new();
+    }
+    let earlier = uses(before, former.service.id);
+    added.retain(|path, _| !earlier.contains_key(path));
+    let title = |name: &str| match after.data[name].is_unnamed {
+        true => "a volume without a name".into(),
+        false => data_title(name),
+    };
+    let effects = added.into_iter().map(|(path, other)| {
+        let (service, other, own) = (&used.service.spec.name, title(&other), title(name));
+        let text = format!("service {service} gets {other} at {path}; any data that it has there stays in {own}, out of its sight");
+        (Kind::Replaced, text, Use { path, ..used.clone() })
+    });
+    effects.collect()
 }
 
 /// Judges one mount of a volume or folder. `there` is the data at the same path afterwards.
@@ -166,9 +241,15 @@ fn of_mount(
             "service {service} gets {} at {path}; its data stays in {old}",
             title(other, now.subpath)
         ),
-        // The data has only moved to another path.
-        None if mounts.any(is_same) => return None,
-        None => format!("service {service} no longer has its data at {path}; that stays in {old}"),
+        None => {
+            let moved = mounts
+                .find(|it| is_same(it))
+                .map(|it| format!(", which it gets at {}", it.path));
+            format!(
+                "service {service} no longer has its data at {path}; that stays in {old}{}",
+                moved.unwrap_or_default()
+            )
+        }
     };
     Some((Kind::Replaced, text))
 }
@@ -269,15 +350,10 @@ fn unmounted(
 /// for all named volumes, but not for a volume without a name, or for the folder of a service that has gone.
 fn of_placement(
     before: Side<'_, '_>,
-    after: Side<'_, '_>,
-    name: &str,
-    (old, new): (&Protection<'_>, &Protection<'_>),
+    (name, old): (&str, &Protection<'_>),
+    (was, now): (&Service, &Use<'_>),
 ) -> Option<(Kind, String)> {
-    let has_successor = is_folder(name) && old.uses.iter().all(|it| continued(after, it).is_none());
-    let (was, now) = (
-        old.uses.iter().find(|it| it.writes)?,
-        new.uses.iter().find(|it| it.writes)?,
-    );
+    let has_successor = is_folder(name) && was.id != now.service.id;
     if !(old.is_unnamed || has_successor) || now.service.spec.mode.replicas().is_none() {
         return None;
     }
@@ -291,7 +367,7 @@ fn of_placement(
             before
                 .data
                 .get(name)
-                .is_some_and(|it| it.uses.iter().any(|it| it.service.id == was.service.id))
+                .is_some_and(|it| it.uses.iter().any(|it| it.service.id == was.id))
         };
         let added = SlotRef::new(now.service, 1)
             .data()
@@ -311,7 +387,7 @@ fn of_placement(
         .into_iter()
         .flat_map(|it| &it.copies);
     let of_copies = copies.filter(|it| it.state.holds_data()).map(|it| it.node);
-    let tasks = before.state.tasks_of_service(was.service.id);
+    let tasks = before.state.tasks_of_service(was.id);
     let of_tasks = tasks
         .filter(|it| old.is_unnamed && it.desired <= TaskState::Running)
         .filter_map(|it| it.node);
@@ -319,8 +395,7 @@ fn of_placement(
         .chain(of_tasks)
         .filter_map(|id| before.state.nodes().get(&id))
         .find(|node| {
-            is_pulled_from(node)
-                || !suits(now.service, node) && (has_successor || suits(was.service, node))
+            is_pulled_from(node) || !suits(now.service, node) && (has_successor || suits(was, node))
         })?;
     let (service, node) = (&now.service.spec.name, &left.description.hostname);
     let files = match (old.is_unnamed, now.path) {
@@ -386,21 +461,43 @@ pub fn lasts(change: &DataChange, now: Side<'_, '_>) -> bool {
     let exists = copies.any(|copy| copy.state.holds_data());
     let written = data.filter(|it| it.is_written());
     let service = state.services().get(&change.service);
+    let tasks = || {
+        state
+            .tasks_of_service(change.service)
+            .filter(|it| it.desired <= TaskState::Running)
+    };
+    let is_changing = || {
+        tasks().any(|it| {
+            !it.is_running() || service.is_some_and(|service| !state.is_current(service, it))
+        })
+    };
+    let mounts_at = |data: &Protection<'_>, is_at_path: bool| {
+        let mut uses = data
+            .uses
+            .iter()
+            .filter(|it| it.service.id == change.service);
+        uses.any(|it| (it.path == change.path) == is_at_path)
+    };
+    let has_stack = || {
+        change
+            .stack
+            .as_deref()
+            .is_some_and(|it| state.stacks().contains_key(it))
+    };
     match change.kind {
-        Kind::Replaced if data.is_some_and(|it| it.is_unnamed) => {
-            let tasks = || {
-                state
-                    .tasks_of_service(change.service)
-                    .filter(|it| it.desired <= TaskState::Running)
-            };
-            nodes_with_slots(state, change.service)
-                .any(|node| tasks().all(|it| it.node != Some(node.id)))
-                || tasks().any(|it| service.is_some_and(|service| !state.is_current(service, it)))
+        Kind::Replaced | Kind::Unmounted if service.is_none() && !has_stack() => false,
+        // The service has the data at another path. That matters if it has other data at this one, as only its next task tells.
+        Kind::Replaced if data.is_some_and(|it| mounts_at(it, false) && !mounts_at(it, true)) => {
+            is_changing() || now.data.values().any(|it| mounts_at(it, true))
+        }
+        Kind::Replaced if change.data == unnamed_name(&change.service_name, &change.path) => {
+            let mut nodes = nodes_with_slots(state, change.service);
+            nodes.any(|node| tasks().all(|it| it.node != Some(node.id))) || is_changing()
         }
         Kind::Replaced => {
-            let is_back = |it: &Use<'_>| it.service.id == change.service && it.path == change.path;
-            let is_used = data.is_some_and(|it| it.uses.iter().any(is_back));
-            exists && !is_used && (service.is_some() || data.is_none())
+            exists
+                && !data.is_some_and(|it| mounts_at(it, true))
+                && (service.is_some() || data.is_none())
         }
         Kind::Unmounted => exists && data.is_none(),
         // Once the nodes have set the files aside, those volumes have their own findings.

@@ -10,7 +10,7 @@ mod failover;
 pub use difference::{Side, anticipate, difference, lasts};
 pub use failover::{Fate, Obstacle, fate, obstacles};
 
-use super::backups::{Parts, command_service, current_copies};
+use super::backups::{Parts, command_problem, current_copies};
 use super::demand::all_sources;
 use super::standby::{self, Set};
 use super::{Observed, plugin_of, policies};
@@ -104,7 +104,7 @@ pub fn protection<'a>(
         else {
             continue;
         };
-        if let Err(problem) = command_service(state, observed, name, &backup.options) {
+        if let Some(problem) = command_problem(state, observed, name, &backup.options) {
             all.entry(name.clone())
                 .and_modify(|own| own.backup_problem = Some(problem));
             continue;

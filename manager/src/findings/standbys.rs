@@ -218,7 +218,7 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
             Severity::Warning,
             Kind::UnusedCopy,
             format!("{subject} {name} on node {node}"),
-            format!("read it with `clusterctl volume export`, or remove it with `clusterctl volume rm {option}{name}`"),
+            format!("save it with `clusterctl volume export {option}-o {name}.tar {name}`, or remove it with `clusterctl volume rm {option}{name}`"),
         ))
     });
     found.collect()

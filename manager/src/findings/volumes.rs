@@ -103,7 +103,7 @@ pub fn findings(volumes: &Volumes<'_>) -> Vec<Finding> {
                     FindingKind::UnusedCopy,
                     format!("{title} has another copy on node {node}, which no task uses"),
                     format!(
-                        "read it with `clusterctl volume export`, or remove it with `clusterctl volume rm --node {node} {name}`"
+                        "save it with `clusterctl volume export --node {node} -o {name}.tar {name}`, or remove it with `clusterctl volume rm --node {node} {name}`"
                     ),
                 ));
             }

@@ -50,6 +50,13 @@ pub(super) fn begin(
     let of_origin = RestoreVolumeRequest {
         name: origin.to_owned(),
         node: node.to_string(),
+        // Files without a name have no volume of their own to replace, so they may replace any.
+        new_name: match aside_origin(aside).and_then(unnamed_slot).is_some()
+            && observed.volumes.contains_key(origin)
+        {
+            true => String::new(),
+            false => request.new_name.clone(),
+        },
         ..request.clone()
     };
     let planner = Planner::new(state, &observed, &of_origin)?;
@@ -85,7 +92,14 @@ pub(super) fn begin(
         at: at.0,
         ..VolumeSnapshot::default()
     };
-    restore_plan::start(&planner, (&instant, from), &sources, Vec::new(), ids)
+    let moved = (!request.new_name.is_empty()).then(|| format!("the files move to volume {origin}, so {aside} is gone, and no rollback brings them back"));
+    restore_plan::start(
+        &planner,
+        (&instant, from),
+        &sources,
+        Vec::from_iter(moved),
+        ids,
+    )
 }
 
 #[cfg(test)]

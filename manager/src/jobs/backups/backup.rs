@@ -72,7 +72,10 @@ impl Backup {
             return Err(refuse(reason));
         }
         let copy = parts.copies.remove(name).ok_or_else(|| {
-            refuse("no task uses that copy; read it with `clusterctl volume export`".into())
+            refuse(
+                "no task uses that copy; read it with `clusterctl volume export --node NODE`"
+                    .into(),
+            )
         })?;
         let series = match copy.as_str() {
             "" => name.to_owned(),

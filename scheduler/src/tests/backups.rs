@@ -120,17 +120,15 @@ fn a_failure_is_repeated_later_and_later_or_at_once_after_a_deploy() {
 #[test]
 fn a_new_or_changed_policy_runs_once_when_its_service_works() {
     let (mut cluster, _) = shop();
-    let first = due_at(&mut cluster, 1).next.unwrap().since_ms(Timestamp(0));
-    assert!(first < HOUR / 60);
-    run_at(&mut cluster, first, true);
+    assert!(run_at(&mut cluster, HOUR / 2, true) < HOUR / 2);
     deploy(&mut cluster, &[("data", hourly())]);
-    assert!(due_at(&mut cluster, HOUR / 4).runs.is_empty());
+    assert!(due_at(&mut cluster, HOUR * 2 / 3).runs.is_empty());
 
     let mut changed = hourly();
     changed.backup.as_mut().unwrap().schedule = Schedule::new("@daily", "").unwrap();
     deploy(&mut cluster, &[("data", changed)]);
-    run_at(&mut cluster, HOUR / 2, true);
-    assert!(due_at(&mut cluster, HOUR / 2 + 1).runs.is_empty());
+    run_at(&mut cluster, HOUR * 3 / 4, true);
+    assert!(due_at(&mut cluster, HOUR * 3 / 4 + 1).runs.is_empty());
 }
 
 #[test]

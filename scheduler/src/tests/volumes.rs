@@ -477,3 +477,17 @@ fn a_node_that_keeps_refusing_a_task_is_no_longer_preferred() {
         cluster.now = cluster.pass().next.expect("a backoff");
     }
 }
+
+#[test]
+fn a_first_task_that_was_never_reported_holds_its_slot() {
+    let mut cluster = TestCluster::with_current_nodes(2);
+    let service = cluster.service(1, 1, with(["data"]));
+    cluster.pass();
+    assert_eq!(cluster.slot(service, 1).status.state, TaskState::Assigned);
+    down(&mut cluster, 1);
+    cluster.update(service, |spec| spec.template.force += 1);
+    cluster.settle();
+    let live = cluster.live(service);
+    assert!(live.iter().all(|task| task.node != Some(NodeId(2))));
+    assert!(live.iter().any(|task| task.status.message == WAITS));
+}

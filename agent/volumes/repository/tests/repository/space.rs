@@ -67,7 +67,7 @@ fn a_repository_without_a_free_byte_is_pruned() -> Result<()> {
         fs::write(path, random(100_000))?;
     }
     disk.fill()?;
-    let advice = "`clusterctl repository prune NAME`";
+    let advice = "`clusterctl repository prune --snapshot ID NAME`";
     assert_fails(fixture.run(fixture.backup()), ErrorKind::Storage, advice);
     fixture.run(prune(&[]))?;
     assert!(!orphan.exists() && !draft.exists());

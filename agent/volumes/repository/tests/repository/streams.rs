@@ -32,7 +32,12 @@ fn save(fixture: &Fixture, content: &[u8], succeeds: bool) -> Result<Result<Save
 #[test]
 fn a_stream_comes_back_through_this_crate_and_through_restic() -> Result<()> {
     let fixture = Fixture::new(None)?;
-    for bytes in [0, 1_500_000] {
+    assert_fails(
+        save(&fixture, b"", true)?,
+        ErrorKind::Invalid,
+        "the dump is empty",
+    );
+    for bytes in [1, 1_500_000] {
         let content = data_encoding::HEXLOWER.encode(&random(bytes));
         let bytes = content.len() as u64;
         let snapshot = save(&fixture, content.as_bytes(), true)??.snapshot;
@@ -84,7 +89,8 @@ fn the_stream_of_a_failed_program_is_not_saved() -> Result<()> {
 #[test]
 fn the_signal_of_restic_unlock_ends_no_backup() -> Result<()> {
     let fixture = Fixture::new(None)?;
-    let (backup, writer) = fixture.stream()?;
+    let (backup, mut writer) = fixture.stream()?;
+    writer.write_all(b"rows")?;
     fs::write(&backup.stream.as_ref().expect("a stream").complete, "")?;
     let mut running = fixture.spawn(backup)?;
     wait_until("a lock exists", || !fixture.files("locks").is_empty())?;

@@ -91,7 +91,7 @@ impl User {
             Step::Lose(index) => {
                 let node = node_id(*index);
                 doctor::lose(&mut self.cluster, node, &mut self.counts)?;
-                self.data.lose(node);
+                self.data.lose(&self.cluster, node, &mut self.counts);
                 self.protection.lose(&self.cluster, node);
                 self.cluster.set_node(node, NodeState::Ready)?;
                 true

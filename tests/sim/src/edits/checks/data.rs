@@ -5,7 +5,7 @@ use crate::edits::cluster::Cluster;
 use crate::edits::disk::{Mounted, Token};
 use crate::edits::transcript::Transcript;
 use crate::edits::{Checked, Counts, fault};
-use api::model::{NodeId, ServiceId, data_title};
+use api::model::{NodeId, ServiceId, data_title, is_folder};
 use std::collections::{BTreeMap, BTreeSet};
 
 const CHECK: &str = "no data goes without a word";
@@ -40,7 +40,21 @@ pub struct Expected {
 
 impl Expected {
     /// Gives up the volumes without a name of a lost node. Their slots continue elsewhere, as `doctor` says.
-    pub fn lose(&mut self, node: NodeId) {
+    pub fn lose(&mut self, cluster: &Cluster, node: NodeId, counts: &mut Counts) {
+        // A user may have copied a folder to another node for this moment, and no node can tell that from other files there.
+        let has_gone_over = |it: &Held| {
+            let mut own = cluster
+                .containers_of(&it.service)
+                .filter(|own| own.node != node);
+            it.node == node
+                && it.mount.source.as_deref().is_some_and(is_folder)
+                && own.next().is_some()
+        };
+        for _ in self.held.extract_if(.., |_, it| has_gone_over(it)) {
+            counts.add(
+                "exception: after the loss of its node, a service took the same folder on another",
+            );
+        }
         (self.held).retain(|_, it| it.node != node || it.mount.source.is_some());
     }
 

@@ -10,8 +10,8 @@ use super::{Ids, OLD_MANAGER, Plan};
 use crate::certificates;
 use crate::leader::proxies::serving_nodes;
 use api::model::{
-    HTTP_PORT, HTTPS_PORT, LEVEL_0_2, NetworkAttachment, NetworkId, NetworkSpec, Protocol,
-    ROUTE_CA_NOTE, Route, Service, ServiceSpec, StackSpec,
+    LEVEL_0_2, NetworkAttachment, NetworkId, NetworkSpec, Protocol, ROUTE_CA_NOTE, Route, Service,
+    ServiceSpec, StackSpec,
 };
 use api::state::{Op, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,12 +29,11 @@ enum Claim {
     Published(u16),
 }
 
-/// Returns those ports of routes that a service publishes on all nodes.
+/// Returns the TCP ports that a service publishes on all nodes.
 fn published(spec: &ServiceSpec) -> impl Iterator<Item = u16> {
     let ports = spec.ingress_ports.iter();
     let ports = ports.filter(|port| port.protocol == Protocol::Tcp);
-    let ports = ports.map(|port| port.published);
-    ports.filter(|port| [HTTP_PORT, HTTPS_PORT].contains(port))
+    ports.map(|port| port.published).filter(|port| *port != 0)
 }
 
 impl Plan {
@@ -65,7 +64,11 @@ impl Plan {
                     && !ports.any(|port| is_claimed(Claim::Published(*port)))
             });
             spec.ingress_ports.retain(|port| {
-                port.protocol != Protocol::Tcp || !is_claimed(Claim::Routed(port.published))
+                let claims = [
+                    Claim::Routed(port.published),
+                    Claim::Published(port.published),
+                ];
+                port.protocol != Protocol::Tcp || !claims.into_iter().any(is_claimed)
             });
             if spec != there.spec && self.push(update(&there, spec)) {
                 self.released.insert(there.id);

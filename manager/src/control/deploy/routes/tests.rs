@@ -57,6 +57,25 @@ fn holder<'a>(state: &'a State, url: &str) -> &'a str {
 }
 
 #[test]
+fn services_swap_their_published_ports_in_one_deploy() {
+    let mut state = cluster();
+    deploy(
+        &mut state,
+        "s",
+        &["a: {ports: ['8001:80']}", "b: {ports: ['8002:80']}"],
+    )
+    .unwrap();
+    deploy(
+        &mut state,
+        "s",
+        &["a: {ports: ['8002:80']}", "b: {ports: ['8001:80']}"],
+    )
+    .unwrap();
+    let ports = &state.service_by_name("s_a").unwrap().spec.ingress_ports;
+    assert_eq!(ports[0].published, 8002);
+}
+
+#[test]
 fn routes_move_and_swap_within_a_stack() {
     let mut state = cluster();
     let (a, b) = (

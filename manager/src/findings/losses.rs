@@ -163,10 +163,11 @@ impl<'a> Cluster<'a> {
                 continue;
             }
             // A drain judges the newest revision, which may lack the data that the earlier tasks run on with.
-            let spec = &writer.service.spec;
-            if state.services()[&writer.service.id].spec != *spec && spec.mode.replicas().is_some()
-            {
-                losses.waiting.insert(&spec.name);
+            for service in data.uses.iter().map(|it| it.service) {
+                let spec = &service.spec;
+                if state.services()[&service.id].spec != *spec && spec.mode.replicas().is_some() {
+                    losses.waiting.insert(&spec.name);
+                }
             }
             let set = self
                 .sets

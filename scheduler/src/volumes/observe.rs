@@ -48,10 +48,10 @@ pub fn observe(state: &State) -> Observed<'_> {
     observe_part(state, Demand::of(state), services, |_| true)
 }
 
-/// Returns the current volumes of a scope. The work doesn't grow with the other services.
+/// Returns the current volumes of a scope, with the demand of the services that stay. The work doesn't grow with the other services.
 #[must_use]
 pub fn observe_within<'a>(state: &'a State, scope: &Scope) -> Observed<'a> {
-    let demand = Demand::of_services(state, scope.services(state));
+    let demand = Demand::of_services(state, scope.services(state).filter(|it| state.stays(it)));
     observe_part(state, demand, scope.services(state), |name| {
         scope.has_data(name)
     })

@@ -89,7 +89,7 @@ fn takes_over(state: &State, old: &Service, new: &StackService) -> bool {
     let mut old_names = old.spec.template.networks.iter().flat_map(|on| &on.aliases);
 
     let data = |spec: &ServiceSpec| {
-        // As written too, for shares and for names that depend on the node.
+        // The names as written cover shares, and names that depend on the node.
         let mounts = spec
             .template
             .container

@@ -101,7 +101,7 @@ pub fn difference<'a>(
             };
             let left = continued(after, used).and_then(|service| {
                 of_placement(
-                    before,
+                    [before, after],
                     (name, old),
                     (
                         former.service,
@@ -349,7 +349,7 @@ fn unmounted(
 /// Judges constraints and new mounts that lead a service away from the node with its data. A task waits for its own folders and
 /// for all named volumes, but not for a volume without a name, or for the folder of a service that has gone.
 fn of_placement(
-    before: Side<'_, '_>,
+    [before, after]: [Side<'_, '_>; 2],
     (name, old): (&str, &Protection<'_>),
     (was, now): (&Service, &Use<'_>),
 ) -> Option<(Kind, String)> {
@@ -362,23 +362,39 @@ fn of_placement(
             .iter()
             .all(|it| it.matches(node))
     };
-    let is_pulled_from = |node: &Node| {
-        let had = |name: &str| {
-            before
-                .data
-                .get(name)
-                .is_some_and(|it| it.uses.iter().any(|it| it.service.id == was.id))
-        };
-        let added = SlotRef::new(now.service, 1)
+    let had = |name: &str| {
+        before
+            .data
+            .get(name)
+            .is_some_and(|it| it.uses.iter().any(|it| it.service.id == was.id))
+    };
+    let added = Vec::from_iter(
+        SlotRef::new(now.service, 1)
             .data()
-            .filter(|it| !had(&it.name));
-        let mut copies = added.filter_map(|it| {
-            Some(current_copies(
-                before.observed,
-                before.observed.volumes.get(&it.name)?,
-            ))
-        });
+            .map(|it| it.name)
+            .filter(|it| !had(it)),
+    );
+    let copies_of = |name: &String| {
+        let volume = before.observed.volumes.get(name);
+        volume
+            .map(|it| current_copies(before.observed, it))
+            .unwrap_or_default()
+    };
+    let is_pulled_from = |node: &Node| {
+        let mut copies = added.iter().map(copies_of);
         copies.any(|all| !all.is_empty() && all.iter().all(|(_, it)| it.node != node.id))
+    };
+    // The first of its services to get a node decides where a new volume is.
+    let is_shared = |name: &String| {
+        let uses = after.data.get(name).map_or(&[][..], |it| &it.uses);
+        !is_folder(name)
+            && copies_of(name).is_empty()
+            && uses.iter().any(|it| it.service.id != now.service.id)
+    };
+    let may_be_pulled =
+        old.is_unnamed && before.state.nodes().len() > 1 && added.iter().any(is_shared);
+    let must_leave = |node: &Node| {
+        is_pulled_from(node) || !suits(now.service, node) && (has_successor || suits(was, node))
     };
     let copies = before
         .observed
@@ -394,9 +410,13 @@ fn of_placement(
     let left = of_copies
         .chain(of_tasks)
         .filter_map(|id| before.state.nodes().get(&id))
-        .find(|node| {
-            is_pulled_from(node) || !suits(now.service, node) && (has_successor || suits(was, node))
-        })?;
+        .max_by_key(|node| must_leave(node))
+        .filter(|node| may_be_pulled || must_leave(node))?;
+    let leaves = if must_leave(left) {
+        "can't stay on"
+    } else {
+        "may have to leave"
+    };
     let (service, node) = (&now.service.spec.name, &left.description.hostname);
     let files = match (old.is_unnamed, now.path) {
         (true, "") => "its volumes without a name".to_owned(),
@@ -406,7 +426,7 @@ fn of_placement(
     Some((
         Kind::Replaced,
         format!(
-            "service {service} can't stay on node {node}, which has {files}; it starts without them, and gets them back only on that node"
+            "service {service} {leaves} node {node}, which has {files}; elsewhere it starts without them, and gets them back only on that node"
         ),
     ))
 }

@@ -177,7 +177,12 @@ pub fn fate(
         let problem = blocker
             .map(|it| it.text(state, set))
             .or(unfit)
-            .or_else(|| no_majority(state, copy));
+            .or_else(|| no_majority(state, copy))
+            .or_else(|| {
+                let later = promote::later_copy(observed, set)
+                    .filter(|_| policy.failover == Failover::Automatic);
+                later.map(|it| it + "; remove that copy, as `clusterctl status` shows")
+            });
         let problem = problem.filter(|_| !api::is_sabotaged!(DoctorIgnoresObstacles));
         Some(Fate::Standby {
             every_ms: policy.every_ms,

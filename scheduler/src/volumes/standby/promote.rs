@@ -257,20 +257,25 @@ pub fn check(
             "its node was stopped in an orderly way, and has changes that no standby has".into(),
         );
     }
-    // A state from a backup may not know that the volume has continued elsewhere.
+    later_copy(observed, set).map_or(Ok(()), Err)
+}
+
+/// Names a copy that was used after the set's own, which rules an automatic failover out. A state from a backup may not know
+/// that the volume has continued elsewhere.
+pub(in crate::volumes) fn later_copy(observed: &Observed<'_>, set: &Set<'_>) -> Option<String> {
     for volume in set.volumes(observed) {
         let used_at = volume.copy_on(set.home).map(|copy| copy.used_at);
         let mut copies = volume.copies.iter();
         if let Some(other) =
             copies.find(|copy| copy.state == CopyState::Present && Some(copy.used_at) > used_at)
         {
-            return Err(format!(
+            return Some(format!(
                 "node {} has another copy of volume {}, which was used later",
                 other.hostname, volume.name
             ));
         }
     }
-    Ok(())
+    None
 }
 
 /// A node that has one instant of all volumes, and can run their services.

@@ -185,7 +185,7 @@ impl User {
                 is_by_hand,
                 has_left_node: self.told.lines[self.change_began..]
                     .iter()
-                    .any(|it| it.contains("can't stay on node")),
+                    .any(|it| it.contains("gets them back only on that node")),
             });
         }
     }

@@ -3,7 +3,7 @@
 
 use super::source;
 use crate::edits::cluster::Cluster;
-use crate::edits::file::File;
+use crate::edits::file::{File, MISSING_IMAGE};
 use crate::edits::{Checked, Counts, fault};
 use api::model::{ServiceSpec, StackSpec};
 use api::state::Op;
@@ -37,6 +37,17 @@ pub fn removed_services_run(
         });
         // An exclusive service must not run beside its successor.
         let may_go = is_needed || spec.template.disconnect.exclusive;
+        // A service that failed before takes nobody's place.
+        let failed_before = |other: &String| {
+            let there = before.state.service_by_name(other);
+            there.is_some_and(|it| it.spec.template.container.image == MISSING_IMAGE)
+        };
+        let may_go = may_go
+            || file
+                .services
+                .iter()
+                .filter(|(_, it)| it.image == MISSING_IMAGE)
+                .all(|(other, _)| failed_before(other));
         if file.services.contains_key(name) || !before.runs(name) || may_go {
             continue;
         }

@@ -46,11 +46,11 @@ fn stack(name: &str, services: usize, replicas: u32, release: usize) -> Result<S
     writes::read(name, &file)
 }
 
-/// Returns a service that mounts a volume which is in use.
-fn single(number: usize) -> Result<StackService> {
-    let shop = stack("shop", 1, 0, 0)?;
-    let mut service = shop.services.into_values().next().context("no service")?;
-    service.spec.name = format!("single{number}");
+/// Returns a service that mounts the volume of a stack's first service.
+fn single(name: String, stack_name: &str) -> Result<StackService> {
+    let services = stack(stack_name, 1, 0, 0)?.services;
+    let mut service = services.into_values().next().context("no service")?;
+    service.spec.name = name;
     service.spec.stack = None;
     Ok(service)
 }
@@ -138,7 +138,8 @@ impl Model {
     }
 }
 
-/// Changes a stack of three running services with volumes, and creates services that mount one of the volumes.
+/// Changes a stack of three running services with volumes, and creates services: with a new volume, with that of
+/// another service, and all with the same.
 pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     let (lab, mut model) = (releases::up(bin_dir, 1)?, Model::new()?);
     let socket = lab.node(1).socket()?;
@@ -178,25 +179,29 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
         .collect::<Result<_>>()?;
     let mut figures = Vec::from(shares("deploy", &deploys.latencies_ms, &guards)?);
 
-    let services: Vec<_> = (0..RUNS).map(single).collect::<Result<_>>()?;
-    let request = |service: &StackService| PutServiceRequest {
-        service: Some(service.into()),
-        ..PutServiceRequest::default()
-    };
-    let bodies = services
-        .iter()
-        .map(|it| load::framed(&request(it).encode_to_vec()));
-    let creations = load::run(
-        &socket,
-        Call::Grpc("/clusterd.v1.Control/PutService"),
-        1,
-        bodies.collect(),
-    )?;
-    let guards: Vec<_> = services
-        .iter()
-        .map(|it| model.create(it))
-        .collect::<Result<_>>()?;
-    figures.extend(shares("create", &creations.latencies_ms, &guards)?);
+    let owners: [(_, fn(_) -> _); 3] = [
+        ("create", |it| format!("new{it}")),
+        ("share", |it| format!("other{}", it % OTHER_STACKS)),
+        ("crowd", |_| "shop".into()),
+    ];
+    for (change, owner) in owners {
+        let services = (0..RUNS).map(|it| single(format!("{change}{it}"), &owner(it)));
+        let services: Vec<_> = services.collect::<Result<_>>()?;
+        let request = |service: &StackService| PutServiceRequest {
+            service: Some(service.into()),
+            ..PutServiceRequest::default()
+        };
+        let bodies = services
+            .iter()
+            .map(|it| load::framed(&request(it).encode_to_vec()));
+        let call = Call::Grpc("/clusterd.v1.Control/PutService");
+        let creations = load::run(&socket, call, 1, bodies.collect())?;
+        let guards: Vec<_> = services
+            .iter()
+            .map(|it| model.create(it))
+            .collect::<Result<_>>()?;
+        figures.extend(shares(change, &creations.latencies_ms, &guards)?);
+    }
     Ok(figures.into_iter().flatten().collect())
 }
 

@@ -72,7 +72,7 @@ pub fn all(managers: usize) -> Vec<Box<dyn Invariant>> {
         Box::new(restarts_back_off::State::default()),
         Box::new(healthy_nodes_stay_up::State::default()),
         Box::new(containers_keep_running::State),
-        Box::new(updates_keep_services_up::State),
+        Box::new(updates_keep_services_up::State::default()),
         Box::new(failed_releases_cost_no_capacity::State::default()),
         Box::new(tasks_find_their_data::State::default()),
         Box::new(standbys_never_write_twice::State::default()),

@@ -5,7 +5,8 @@ use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
 use crate::stacks::volumes;
 use api::model::{
-    Availability, LEVEL, Node, NodeState, Service, Task, TaskState, UpdateOrder, UpdatePolicy,
+    Availability, LEVEL, Node, NodeState, Service, Task, TaskId, TaskState, UpdateOrder,
+    UpdatePolicy,
 };
 use api::state::{Holder, Op, State as Cluster};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,10 @@ const SMALL_NETWORK: usize = 13;
 const CROWDED: usize = 8;
 
 #[derive(Debug, Default)]
-pub struct State;
+pub struct State {
+    /// Prefetches that were created while an exception applied. Its reason may end during the download.
+    begun_stop_first: BTreeSet<TaskId>,
+}
 
 impl Invariant for State {
     fn name(&self) -> &'static str {
@@ -37,6 +41,15 @@ impl Invariant for State {
         let mut stopped: BTreeMap<_, Vec<&Arc<Task>>> = BTreeMap::new();
         let ops = Vec::from_iter(decision.transactions.iter().flat_map(|t| &t.ops));
         for op in &ops {
+            if let Op::CreateTask(task) = op
+                && let Some(service) = state
+                    .services()
+                    .get(&task.service)
+                    .filter(|_| task.is_prefetch())
+                && exception(state, &ops, service, task).is_some()
+            {
+                self.begun_stop_first.insert(task.id);
+            }
             if let Op::SetTaskDesired {
                 id,
                 desired: TaskState::Shutdown,
@@ -48,7 +61,13 @@ impl Invariant for State {
         }
         for (service, tasks) in stopped {
             if let Some(service) = state.services().get(&service) {
-                check(state, &ops, service, &tasks, excused)?;
+                check(
+                    (state, &ops),
+                    service,
+                    &tasks,
+                    &self.begun_stop_first,
+                    excused,
+                )?;
             }
         }
         Ok(())
@@ -73,10 +92,10 @@ fn policy(service: &Service) -> &UpdatePolicy {
 }
 
 fn check(
-    state: &Cluster,
-    ops: &[&Op],
+    (state, ops): (&Cluster, &[&Op]),
     service: &Service,
     stopped: &[&Arc<Task>],
+    begun_stop_first: &BTreeSet<TaskId>,
     excused: &mut Excused,
 ) -> Result<(), String> {
     if service.spec.job || service.spec.mode.replicas().is_none() {
@@ -96,7 +115,10 @@ fn check(
         .collect();
     if policy.order == UpdateOrder::StartFirst && !service.spec.template.disconnect.exclusive {
         for task in stopped.iter().filter(|it| unserved.contains(&it.slot)) {
-            let Some(exception) = exception(state, ops, service, task) else {
+            let mut own = state.tasks_of_service(service.id);
+            let has_begun = own.any(|it| it.slot == task.slot && begun_stop_first.contains(&it.id));
+            let begun = has_begun.then_some(Exception::UpdateBegunStopFirst);
+            let Some(exception) = exception(state, ops, service, task).or(begun) else {
                 return Err(format!(
                     "{} is stopped before its successor is ready",
                     task.name()

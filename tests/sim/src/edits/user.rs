@@ -179,13 +179,17 @@ impl User {
     fn note_change(&mut self, stack: &str, before: Cluster, is_by_hand: bool) {
         let worked = self.released.remove(stack) && before.is_stack_steady(stack);
         if worked && settings(&before, stack) != settings(&self.cluster, stack) {
+            let has_said = |text| {
+                self.told.lines[self.change_began..]
+                    .iter()
+                    .any(|it| it.contains(text))
+            };
             self.undoable = Some(Undoable {
                 stack: stack.into(),
                 before,
                 is_by_hand,
-                has_left_node: self.told.lines[self.change_began..]
-                    .iter()
-                    .any(|it| it.contains("gets them back only on that node")),
+                has_left_node: has_said("gets them back only on that node"),
+                has_deleted: has_said("are deleted"),
             });
         }
     }

@@ -36,6 +36,8 @@ pub struct Expected {
     held: BTreeMap<(ServiceId, u32, String), Held>,
     /// Service, path and position in the transcript at which each piece of data was first written.
     written: BTreeMap<Token, (String, String, usize)>,
+    /// Position in the transcript at which each service had last converged.
+    converged: BTreeMap<ServiceId, usize>,
 }
 
 impl Expected {
@@ -112,6 +114,12 @@ impl Expected {
     }
 
     fn note(&mut self, cluster: &Cluster, since: usize) {
+        let services = cluster.state.services().values();
+        (self.converged).extend(
+            services
+                .filter(|it| cluster.has_converged(it))
+                .map(|it| (it.id, since)),
+        );
         for container in cluster.containers.values() {
             for mount in container.mounts.iter().filter(|it| it.writes) {
                 let (service, path) = (container.service.clone(), mount.path.clone());
@@ -119,7 +127,18 @@ impl Expected {
                     (self.written.entry(token)).or_insert((service.clone(), path.clone(), since));
                 }
                 let key = (container.service_id, container.slot, path);
-                let since = self.held.get(&key).map_or(since, |it| it.since);
+                // A service that is leaving may start anew after the loss of a node. The lines about its removal still count.
+                let is_leaving = cluster
+                    .state
+                    .services()
+                    .get(&key.0)
+                    .is_some_and(|it| !cluster.state.stays(it));
+                let first = self
+                    .converged
+                    .get(&key.0)
+                    .filter(|_| is_leaving)
+                    .map_or(since, |it| *it);
+                let since = self.held.get(&key).map_or(first, |it| it.since);
                 let mut all = cluster.containers.values().flat_map(|it| &it.mounts);
                 let held = Held {
                     has_siblings: all

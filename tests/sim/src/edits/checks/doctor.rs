@@ -65,6 +65,17 @@ pub fn lose(cluster: &mut Cluster, node: NodeId, counts: &mut Counts) -> Checked
     for container in before.containers.values() {
         let name = &container.service;
         match (note.stops(name), cluster.runs(name)) {
+            // The loss has let its successor start, so the release has worked.
+            (false, false)
+                if !before
+                    .state
+                    .services()
+                    .get(&container.service_id)
+                    .is_some_and(|it| before.state.stays(it))
+                    && !cluster.state.services().contains_key(&container.service_id) =>
+            {
+                counts.add("exception: a removed service went during the loss of a node")
+            }
             (false, false) => return note.broken(&format!("service {name} stays down")),
             (false, true) if container.node == node => counts.add("check: a service continued"),
             _ => {}

@@ -1,7 +1,7 @@
 //! No backup or standby of written data ends without a word. Both are observed by their effect in one night.
 
 use super::mounts_of;
-use crate::edits::cluster::Cluster;
+use crate::edits::cluster::{Cluster, Container};
 use crate::edits::file::{File, Policy};
 use crate::edits::jobs::{Copies, Night};
 use crate::edits::transcript::Transcript;
@@ -52,6 +52,8 @@ struct Had {
     since: usize,
     /// No service has written the volume for a while.
     was_idle: bool,
+    /// Nodes of the protected copies.
+    nodes: BTreeSet<NodeId>,
 }
 
 /// The protection that each volume should have.
@@ -70,10 +72,11 @@ impl Expected {
     /// Gives up the standbys of volumes that have failed over to a service with constraints, which may exclude all other nodes.
     pub fn lose(&mut self, cluster: &Cluster, node: NodeId) {
         let is_pinned_to = |to: NodeId| {
-            let mut there = cluster.containers.values().filter(|it| it.node == to);
-            there.any(|it| {
-                let service = cluster.state.services().get(&it.service_id);
-                service.is_some_and(|it| !it.spec.template.placement.constraints.is_empty())
+            let mut services = cluster.state.services().values();
+            services.any(|service| {
+                let mut own = cluster.containers_of(&service.spec.name).peekable();
+                !service.spec.template.placement.constraints.is_empty()
+                    && (own.peek().is_none() || own.any(|it| it.node == to))
             })
         };
         let [_, standbys] = &mut self.had;
@@ -109,8 +112,31 @@ impl Expected {
                     }
                     let since = had.filter(|_| !is_steady).map_or(told.end(), |it| it.since);
                     let was_idle = false;
-                    all.insert((*name).to_owned(), Had { since, was_idle });
-                } else if let Some(Had { since, was_idle }) = had {
+                    all.insert(
+                        (*name).to_owned(),
+                        Had {
+                            since,
+                            was_idle,
+                            nodes: nodes.clone(),
+                        },
+                    );
+                } else if let Some(had) = had {
+                    let Had {
+                        since, was_idle, ..
+                    } = had;
+                    let earlier = &had.nodes & nodes;
+                    if !is_declared && !earlier.is_empty() && covers(copies, name, &earlier) {
+                        counts.add("exception: a new replica got an unprotected copy of a volume without a policy");
+                        all.insert((*name).to_owned(), had);
+                        continue;
+                    }
+                    // A volume without a policy has the protection of those beside it.
+                    if !is_declared
+                        && beside(cluster, name).any(|it| told.says(since, it, kind.ends))
+                    {
+                        counts.add("exception: only the volume with the policy was named");
+                        continue;
+                    }
                     let is_paused = !was_idle && told.says(since, name, &[kind.pauses]);
                     if !is_paused && !told.says(since, name, kind.ends) {
                         // It had that only beside another volume, whose service has left it in a release that is half done.
@@ -121,6 +147,10 @@ impl Expected {
                             continue;
                         }
 
+                        if is_left && nodes.len() > had.nodes.len() {
+                            counts.add("exception: a failed release gave the earlier revision more replicas, each with its own copy");
+                            continue;
+                        }
                         return fault(kind.check, format!("volume {name} is written without it"));
                     }
                     counts.add(kind.counts[0]);
@@ -141,6 +171,16 @@ fn written(cluster: &Cluster) -> BTreeMap<&str, BTreeSet<NodeId>> {
         }
     }
     written
+}
+
+/// Returns the other volumes of the containers that mount one.
+fn beside<'a>(cluster: &'a Cluster, name: &'a str) -> impl Iterator<Item = &'a str> {
+    let sources = |it: &'a Container| it.mounts.iter().filter_map(|it| it.source.as_deref());
+    let users = cluster
+        .containers
+        .values()
+        .filter(move |it| sources(it).any(|it| it == name));
+    users.flat_map(sources).filter(move |it| *it != name)
 }
 
 fn covers(copies: &Copies, name: &str, nodes: &BTreeSet<NodeId>) -> bool {

@@ -92,6 +92,8 @@ pub struct Undoable {
     /// The change has warned that a service leaves the node with its data, and how it returns. A rollback doesn't take it away
     /// from the data that it has written since.
     pub has_left_node: bool,
+    /// The change has warned that it deletes volumes without a name. A named volume may still have a copy of their data.
+    pub has_deleted: bool,
 }
 
 impl Undoable {
@@ -113,11 +115,14 @@ impl Undoable {
             let now = after.containers_of(service).find(|it| it.slot == slot);
             let mut unnamed = container.mounts.iter().filter(|it| it.source.is_none());
             // The check of deletions judges data that no longer exists.
+            let is_deleted =
+                |token| self.has_deleted && !after.disks.values().any(|it| it.has_unnamed(token));
             let exists = |token| {
-                after
-                    .disks
-                    .values()
-                    .any(|it| it.tokens().any(|it| Some(it) == token))
+                !is_deleted(token)
+                    && after
+                        .disks
+                        .values()
+                        .any(|it| it.tokens().any(|it| Some(it) == token))
             };
             let is_scaled = |it| after.has_converged(it) && now.is_none();
             if after

@@ -5,7 +5,7 @@ use crate::overlay_view;
 use crate::volumes::{SlotDir, Volumes, path_kinds};
 use api::convert::id_bytes;
 use api::model::{
-    CopyId, PathKind, REPORTED_VOLUMES_MAX, StandbyReport, VolumePlugin, VolumeReport,
+    CopyId, PathKind, REPORTED_VOLUMES_MAX, SlotFiles, StandbyReport, VolumePlugin, VolumeReport,
 };
 use api::proto::{self, NodeDescription, TakenPort};
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ pub struct NodeReport {
     identities: BTreeMap<String, VolumeReport>,
     standbys: BTreeMap<String, StandbyReport>,
     removed: Vec<CopyId>,
-    slots: Vec<String>,
+    slots: BTreeMap<String, SlotFiles>,
     shares: Vec<String>,
     plugins: BTreeMap<String, VolumePlugin>,
     plugin_volumes: BTreeMap<String, String>,
@@ -104,7 +104,7 @@ impl NodeReport {
             removed: volumes.retention().removed(),
             paths: bind_kinds(volumes),
             volumes: names,
-            slots: SlotDir::names(&SlotDir::parent(state_dir))
+            slots: SlotDir::all(&SlotDir::parent(state_dir))
                 .into_iter()
                 .take(REPORTED_VOLUMES_MAX)
                 .collect(),
@@ -141,7 +141,9 @@ impl NodeReport {
             .iter()
             .map(|(path, kind)| (path.clone(), proto::PathKind::from(*kind).into()))
             .collect();
-        description.slots.clone_from(&self.slots);
+        description.slots = self.slots.keys().cloned().collect();
+        let slots = self.slots.iter();
+        description.slot_files = slots.map(|(name, it)| (name.clone(), it.into())).collect();
         description.shares.clone_from(&self.shares);
         let plugins = self.plugins.iter();
         description.volume_plugins = plugins

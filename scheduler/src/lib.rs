@@ -240,6 +240,14 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<Stopped> 
     stopped
 }
 
+/// Returns true if a node meets the constraints of a service.
+#[must_use]
+pub fn meets_constraints(node: &api::model::Node, service: &api::model::Service) -> bool {
+    place::ConstraintFilter::of(service)
+        .iter()
+        .all(|it| it.matches(node))
+}
+
 /// Returns why a pass would find no node for a task with its revision. None if the task has a node, needs none, or would get one.
 #[must_use]
 pub fn explain(state: &State, task: &Task) -> Option<String> {

@@ -1,7 +1,8 @@
 //! Volumes without a name. They belong to a slot, so its next task on this node gets them. They are deleted with their
 //! service, unless a release leaves them behind: then they are set aside, and the slot takes them back when it returns.
 //!
-//! `slots/SERVICE_ID.SLOT` has one directory for each path in the container, and a file with the paths of the last task.
+//! `slots/SERVICE_ID.SLOT` has one directory for each path in the container, and a file with the paths of the last task, which
+//! has the time of that task.
 
 use super::directory::{create_parent, data_path};
 use super::error::VolumeError;
@@ -9,13 +10,17 @@ use super::local::directory_is_empty;
 use super::mounts::with_image_volumes;
 use super::{VolumeRecord, Volumes};
 use crate::task_dir::TaskDir;
-use api::model::{Mount, MountSource, Task, aside_origin, unnamed_name};
+use api::model::{Mount, MountSource, SlotFiles, Task, Timestamp, aside_origin, unnamed_name};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Name of such a volume in errors.
 pub(super) const ANONYMOUS: &str = "(anonymous)";
+/// File with the paths of the last task.
+const TARGETS: &str = "targets";
 /// Empty file behind [`SlotDir::has_inner_volume`].
 const INNER: &str = "inner";
 
@@ -30,6 +35,8 @@ pub struct SlotDir {
     dir: PathBuf,
     /// Name of the slot, such as `shop_db.1`.
     name: String,
+    /// Creation time of the task that uses the slot.
+    task_created_at: Timestamp,
 }
 
 impl SlotDir {
@@ -38,23 +45,33 @@ impl SlotDir {
         state_dir.join("slots")
     }
 
-    /// Returns the names of the slots whose last task has left files, sorted.
-    pub(crate) fn names(slots: &Path) -> Vec<String> {
+    /// Returns the slots whose last task has left files, by the name of their directory.
+    pub(crate) fn all(slots: &Path) -> BTreeMap<String, SlotFiles> {
         let entries = fs::read_dir(slots).into_iter().flatten().flatten();
-        let used = entries.filter(|entry| !Self::at(entry.path(), "").targets().is_empty());
-        let mut names: Vec<String> = used
-            .filter_map(|entry| entry.file_name().into_string().ok())
-            .collect();
-        names.sort();
-        names
+        let all = entries.filter_map(|entry| {
+            let paths = Self::at(entry.path(), "").targets();
+            let modified = fs::metadata(entry.path().join(TARGETS)).and_then(|it| it.modified());
+            let ms = modified
+                .ok()?
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_millis();
+            let used_at = Timestamp(ms.try_into().ok()?);
+            Some((
+                entry.file_name().into_string().ok()?,
+                SlotFiles { paths, used_at },
+            ))
+        });
+        all.filter(|(_, it)| !it.paths.is_empty()).collect()
     }
 
     /// Returns the directory of a task's slot below `slots`.
     pub(crate) fn new(slots: &Path, task: &Task) -> Self {
-        Self::at(
-            slots.join(format!("{}.{}", task.service, task.slot)),
-            &task.name(),
-        )
+        Self {
+            dir: slots.join(format!("{}.{}", task.service, task.slot)),
+            name: task.name(),
+            task_created_at: task.meta.created_at,
+        }
     }
 
     /// Returns the slot with this directory and name.
@@ -62,6 +79,7 @@ impl SlotDir {
         Self {
             dir,
             name: name.to_owned(),
+            task_created_at: Timestamp::default(),
         }
     }
 
@@ -126,7 +144,7 @@ impl SlotDir {
 
     /// Returns the paths in the container whose files this node keeps for the slot.
     pub(crate) fn targets(&self) -> Vec<String> {
-        let bytes = fs::read(self.dir.join("targets"));
+        let bytes = fs::read(self.dir.join(TARGETS));
         bytes
             .ok()
             .and_then(|bytes| serde_json::from_slice(&bytes).ok())
@@ -145,14 +163,21 @@ impl SlotDir {
             all.filter(|mount| mount.source == MountSource::Anonymous)
                 .map(|mount| mount.target),
         );
-        if more == self.targets() {
+        let file = self.dir.join(TARGETS);
+        if more != self.targets() {
+            create_parent(ANONYMOUS, &self.dir)?;
+            let written = serde_json::to_vec(&more)
+                .map_err(Into::into)
+                .and_then(|json| fs::write(&file, json));
+            written.map_err(VolumeError::io(ANONYMOUS, "write to", &self.dir))?;
+        }
+        if more.is_empty() {
             return Ok(());
         }
-        create_parent(ANONYMOUS, &self.dir)?;
-        let written = serde_json::to_vec(&more)
-            .map_err(Into::into)
-            .and_then(|json| fs::write(self.dir.join("targets"), json));
-        written.map_err(VolumeError::io(ANONYMOUS, "write to", &self.dir))
+        let ms = self.task_created_at.0.try_into().unwrap_or(0);
+        let marked = fs::File::open(&file)
+            .and_then(|it| it.set_modified(UNIX_EPOCH + Duration::from_millis(ms)));
+        marked.map_err(VolumeError::io(ANONYMOUS, "write to", &self.dir))
     }
 
     /// Returns true if the slot's last task has a volume of its image inside a named volume.
@@ -191,5 +216,27 @@ impl SlotDir {
             }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slot_is_reported_with_its_paths_and_the_time_of_its_last_task() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut slot = SlotDir::at(dir.path().join("id.1"), "db.1");
+        for used_at in [1_800_000_000_123, 5].map(Timestamp) {
+            slot.task_created_at = used_at;
+            let paths = vec!["/data".to_owned()];
+            slot.record(&[], &paths, Vec::new()).unwrap();
+            assert_eq!(
+                SlotDir::all(dir.path()),
+                [("id.1".into(), SlotFiles { paths, used_at })].into()
+            );
+        }
+        slot.record(&[], &[], Vec::new()).unwrap();
+        assert!(SlotDir::all(dir.path()).is_empty());
     }
 }

@@ -180,6 +180,9 @@ pub struct NodeDescription {
     /// Slots whose volumes without a name are on the node, as `SERVICE_ID.SLOT`. Only the first [`REPORTED_VOLUMES_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slots: Vec<String>,
+    /// Details of `slots`, from 0.4.0 on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub slot_files: BTreeMap<String, super::SlotFiles>,
     /// Names of the volumes that mount a network file system, or whose plugin gives each node the same files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub shares: Vec<String>,

@@ -254,6 +254,15 @@ pub struct VolumeReport {
     pub written_at: Timestamp,
 }
 
+/// The volumes without a name that a node keeps for a slot.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
+pub struct SlotFiles {
+    /// Their paths in the container.
+    pub paths: Vec<String>,
+    /// Creation time of the last task that has started with them.
+    pub used_at: Timestamp,
+}
+
 /// Maximum number of paths that a node reports.
 pub const REPORTED_PATHS_MAX: usize = 1_024;
 

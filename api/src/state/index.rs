@@ -1,12 +1,14 @@
 //! Indexes of the tables, and the functions that change both together.
 
 use super::{Event, State, Table, replace};
+use crate::model::MountSource;
 use crate::model::{
     ClusterVolume, Network, NetworkId, Node, NodeId, Payload, PayloadId, PayloadKey, Protocol,
     Record, RecordKey, Repository, Service, ServiceId, Stack, Task, TaskId, TaskTemplate,
 };
 use imbl::OrdSet;
 use std::borrow::Borrow;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -39,6 +41,8 @@ pub(super) struct Indexes {
     pub vnis: Table<u32, NetworkId>,
     pub service_names: Table<Arc<str>, ServiceId>,
     pub services_by_stack: Table<Arc<str>, OrdSet<ServiceId>>,
+    /// Services by the [`links`] of their current and previous settings.
+    pub services_by_link: Table<Arc<str>, OrdSet<ServiceId>>,
     /// Services whose current or previous settings give power over a node.
     pub services_with_power: OrdSet<ServiceId>,
     /// Services as they are with the last revision that worked, while a later one has not.
@@ -59,6 +63,32 @@ pub(super) struct Indexes {
     pub tasks_by_node: Table<NodeId, OrdSet<TaskId>>,
     /// Number of tasks that run each revision of a template.
     pub template_users: Table<(ServiceId, u64), u64>,
+}
+
+/// Returns the names by which a service can share something with others: its volumes, paths and host services. A name with
+/// placeholders can become any other, and is listed as the empty one.
+fn links(service: &Service) -> impl Iterator<Item = &str> {
+    let names = service.templates().flat_map(|template| {
+        let sources = template.container.mounts.iter().flat_map(|mount| {
+            let volume = match &mount.source {
+                MountSource::Volume(name) => Some(name.as_str()),
+                _ => None,
+            };
+            [
+                volume,
+                mount.bind_root(),
+                mount.options.driver_opts.get("device").map(String::as_str),
+            ]
+        });
+        sources.flatten().chain(template.host_service())
+    });
+    names.map(|name| {
+        if crate::template::is_template(name) {
+            ""
+        } else {
+            name
+        }
+    })
 }
 
 fn unlink<K: Ord + Clone + Borrow<Q>, Q: Ord + ?Sized, V: Ord + Clone>(
@@ -183,6 +213,18 @@ impl State {
         replace(&mut self.indexes.proven_services, id, proven.map(Arc::new));
         let both = new.as_deref().and_then(super::revisions::with_former_data);
         replace(&mut self.indexes.with_former_data, id, both.map(Arc::new));
+        let [before, after] =
+            [&old, &new].map(|it| BTreeSet::from_iter(it.iter().flat_map(|it| links(it))));
+        for link in before.difference(&after) {
+            unlink(&mut self.indexes.services_by_link, *link, &id);
+        }
+        for link in after.difference(&before) {
+            self.indexes
+                .services_by_link
+                .entry((*link).into())
+                .or_default()
+                .insert(id);
+        }
         if let Some(old) = &old {
             self.indexes.service_names.remove(old.spec.name.as_str());
             self.indexes.services_with_power.remove(&id);

@@ -68,9 +68,9 @@ impl State {
 
     /// Returns the services that write a volume, by its name in their mounts. Leaves out those of removed stacks.
     pub fn writers_of<'a>(&'a self, volume: &str) -> impl Iterator<Item = &'a Service> {
-        self.services
-            .values()
-            .map(|service| self.with_data_in_use(service))
+        let mut seen = std::collections::BTreeSet::new();
+        self.services_linked_to(volume)
+            .filter(move |it| seen.insert(it.id))
             .filter(move |service| {
                 let mut written = service
                     .spec

@@ -34,12 +34,16 @@ pub(super) fn with_former_data(service: &Service) -> Option<Service> {
     let former = previous.template.container.mounts.iter().filter(|mount| {
         mount.is_writable_data()
             && mount.source != MountSource::Anonymous
-            && own.iter().all(|it| it.source != mount.source)
+            && own
+                .iter()
+                .all(|it| it.source != mount.source || it.read_only)
     });
     let former = Vec::from_iter(former.cloned());
     (!former.is_empty()).then(|| {
         let mut both = service.clone();
-        both.spec.template.container.mounts.extend(former);
+        let mounts = &mut both.spec.template.container.mounts;
+        mounts.retain(|own| former.iter().all(|it| it.source != own.source));
+        mounts.extend(former);
         both
     })
 }
@@ -57,6 +61,20 @@ impl State {
         };
         both.filter(|_| self.tasks_of_service(service.id).any(is_earlier))
             .map_or(service, AsRef::as_ref)
+    }
+
+    /// Returns all services that may mount a volume or path, or join the namespaces of a service, and some others.
+    pub fn services_linked_to<'a>(
+        &'a self,
+        name: &str,
+    ) -> impl Iterator<Item = &'a Service> + use<'a> {
+        let ids = [name, ""].map(|it| self.indexes.services_by_link.get(it));
+        let services = ids
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(|id| self.services.get(id));
+        services.map(|it| self.with_data_in_use(it))
     }
 
     /// Lets [`Self::with_data_in_use`] answer as if a service's earlier tasks had ended. For a copy of the state that looks ahead.

@@ -86,6 +86,15 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
     let Some(scope) = scope(before, ops) else {
         return Ok(Verdict::default());
     };
+    // New services with new data take nothing away, and only a policy could make them exclusive.
+    let has_policy = || {
+        ops.iter()
+            .any(|op| matches!(op, Op::PutStack(it) if !it.policies.is_empty()))
+            || before.all_policies().any(|(name, _)| scope.has_data(name))
+    };
+    if scope.services(before).next().is_none() && !has_policy() {
+        return Ok(Verdict::default());
+    }
     let mut after = before.clone();
     after.apply(
         before.revision() + 1,

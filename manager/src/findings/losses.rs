@@ -1,8 +1,8 @@
 //! What the loss of each machine would cost, for `doctor` and for the first deploy of a stack. Pure.
 
 use api::model::{
-    CopyState, Failover, Finding, FindingKind, Node, NodeState, PathKind, Role, Severity, Subject,
-    Timestamp, data_title, is_folder, seconds_text,
+    CopyState, Failover, Finding, FindingKind, Node, NodeState, PathKind, Role, Service, Severity,
+    Subject, Timestamp, data_title, is_folder, seconds_text,
 };
 use api::state::State;
 use api::text::{ago, few, plural};
@@ -51,8 +51,6 @@ struct Cluster<'a> {
 struct Losses<'a> {
     data: BTreeMap<String, Vec<String>>,
     cures: BTreeSet<String>,
-    /// Services whose tasks would wait for the data.
-    waiting: BTreeSet<&'a str>,
     /// Services that fail over by themselves.
     continuing: BTreeSet<&'a str>,
 }
@@ -61,16 +59,17 @@ impl<'a> Cluster<'a> {
     fn note(&self, node: &Node) -> Option<Finding> {
         let (state, mut losses) = (self.state, self.data(node));
         let stopped = scheduler::stopped_by_drain(state, node);
-        let mut stops = BTreeSet::from_iter(stopped.iter().map(|it| it.service.as_str()));
-        stops.extend(&losses.waiting);
-        let stops = Vec::from_iter(stops.into_iter().filter(|name| {
+        let runs_elsewhere = |name: &str| {
             let mut tasks = state
                 .service_by_name(name)
                 .into_iter()
                 .flat_map(|it| state.tasks_of_service(it.id));
-            !losses.continuing.contains(name)
-                && !tasks.any(|task| task.is_running() && task.node != Some(node.id))
-        }));
+            tasks.any(|task| task.is_running() && task.node != Some(node.id))
+        };
+        let mut stops = BTreeSet::from_iter(stopped.iter().map(|it| it.service.as_str()));
+        stops.retain(|name| !losses.continuing.contains(name) && !runs_elsewhere(name));
+        let mut unsure = half_updated(state, node);
+        unsure.retain(|name| !stops.contains(name) && !runs_elsewhere(name));
         let mut clauses = Vec::new();
         if !stops.is_empty() {
             let (noun, verb) = (
@@ -81,6 +80,20 @@ impl<'a> Cluster<'a> {
             if losses.data.is_empty() && state.nodes().len() > 1 {
                 losses.cures.insert("let a second node suit the service: `clusterctl node drain --plan` gives the reason".into());
             }
+        }
+        if !unsure.is_empty() {
+            let (noun, its) = (
+                plural(unsure.len(), "service", "services"),
+                plural(unsure.len(), "its", "their"),
+            );
+            clauses.push(format!(
+                "{noun} {} may stop, because {its} last update has not worked yet",
+                few(unsure.iter().copied())
+            ));
+            losses.cures.insert(
+                "finish the update or roll it back: `clusterctl status` shows what it waits for"
+                    .into(),
+            );
         }
         for (fate, names) in &losses.data {
             let verb = plural(names.len(), "loses", "lose");
@@ -162,13 +175,6 @@ impl<'a> Cluster<'a> {
             if is_elsewhere {
                 continue;
             }
-            // A drain judges the newest revision, which may lack the data that the earlier tasks run on with.
-            for service in data.uses.iter().map(|it| it.service) {
-                let spec = &service.spec;
-                if state.services()[&service.id].spec != *spec && spec.mode.replicas().is_some() {
-                    losses.waiting.insert(&spec.name);
-                }
-            }
             let set = self
                 .sets
                 .iter()
@@ -233,6 +239,26 @@ impl<'a> Cluster<'a> {
             .get(repository)
             .is_some_and(|it| it.node == Some(node.id))
     }
+}
+
+/// Returns the services that run on a node with an earlier revision, which may be unable to start on another one.
+fn half_updated<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a str> {
+    let tasks = state.tasks_of_node(node.id).filter(|it| it.is_running());
+    let services = tasks.filter_map(|task| {
+        state
+            .services()
+            .get(&task.service)
+            .filter(|it| !state.is_current(it, task))
+    });
+    let is_free = |service: &Service| {
+        state.fallback(service).is_some()
+            && service
+                .templates()
+                .all(|it| it.container.mounts.is_empty() && !it.disconnect.exclusive)
+    };
+    let held =
+        services.filter(|it| it.spec.mode.replicas().is_some() && !it.spec.job && !is_free(it));
+    held.map(|it| it.spec.name.as_str()).collect()
 }
 
 /// Returns the remark about the volumes of a new stack that are lost with their machine.

@@ -62,6 +62,17 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
                     seconds_text(lease_ms)
                 ));
             }
+            if others > 0
+                && nodes()
+                    .filter(|node| scheduler::meets_constraints(node, service))
+                    .count()
+                    < 2
+            {
+                notes.push(format!(
+                    "Warning: volume {name} gets no standby copy while fewer than two nodes meet the constraints of service {}",
+                    spec.name
+                ));
+            }
             let users = observed.demand.services(&data.name);
             let is_separate = !data.is_template && !replicas_share(service, &data, users);
             if is_separate && spec.mode.replicas() > Some(1) {

@@ -15,6 +15,7 @@ use super::plan::{Attempt, Plan, TaskRequest, shut_down};
 use super::restart::{self, Restart, TaskEnd};
 use super::{dependencies, revision, scheduled, successor};
 use crate::view::{Condition, Slot, TaskView, is_live};
+use crate::volumes::unnamed::has_run;
 use api::model::{Service, Task, TaskState, Timestamp};
 use api::state::{Op, State};
 use std::cmp::Reverse;
@@ -236,7 +237,7 @@ fn rejected_by(slot: &Slot<'_, '_>) -> Vec<u32> {
 pub(super) fn node_with_files(slot: &Slot<'_, '_>) -> Option<u32> {
     slot.tasks
         .iter()
-        .find(|t| !t.task.status.slot_data.is_empty())?
+        .find(|t| has_run(t.task) && !t.task.is_prefetch() && !t.task.status.slot_data.is_empty())?
         .node
 }
 

@@ -41,6 +41,7 @@ pub(super) struct Claims<'a> {
 struct Source<'s> {
     data: Data<'s>,
     slot: String,
+    stack: Option<&'s str>,
     volume: Option<&'s ClusterVolume>,
     /// False if the slot must not take the copy of another replica.
     is_shared: bool,
@@ -128,6 +129,7 @@ impl<'a> Claims<'a> {
             sources.extend(slot.sources().map(|data| {
                 Source {
                     slot: slot.name(),
+                    stack: service.spec.stack.as_deref(),
                     volume: volumes.known.get(&data.name).filter(|_| data.holds_task()),
                     is_shared: !self.has_replicas
                         || (data.is_template
@@ -214,15 +216,23 @@ impl<'a> Claims<'a> {
         };
         let mut copies: Vec<&VolumeCopy> = volume.copies.iter().filter(is_free).collect();
         let retired_on = volume.users.get(&source.slot).and_then(|user| user.node);
+        // A renamed service has its predecessor in the same stack.
+        let is_of_stack = |slot: &str| {
+            source
+                .stack
+                .and_then(|it| slot.strip_prefix(it))
+                .is_some_and(|it| it.starts_with('_'))
+        };
         let rank = |copy: &VolumeCopy| {
+            let peers = volume.homes().filter(|(slot, node)| {
+                *node == copy.node && split_slot(slot).1 == split_slot(&source.slot).1
+            });
             (
                 !volume.is_stale(copy.node),
                 within.is_some_and(|nodes| nodes.contains(&copy.node)),
                 self.eligible.contains(&copy.node),
                 retired_on == Some(copy.node),
-                volume.homes().any(|(slot, node)| {
-                    node == copy.node && split_slot(slot).1 == split_slot(&source.slot).1
-                }),
+                peers.map(|(slot, _)| is_of_stack(slot)).max(),
                 copy.used_at,
             )
         };

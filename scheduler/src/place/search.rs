@@ -171,13 +171,17 @@ impl<'v, 'a> Placer<'v, 'a> {
             Claim::Wait(_) => None,
             Claim::Only(nodes, _) => {
                 preferred.retain(|node| nodes.contains(node));
-                [preferred, untried(&nodes), nodes]
-                    .iter()
+                let others = [&untried(&nodes)[..], &nodes];
+                preferred
+                    .chunks(1)
+                    .chain(others)
                     .find_map(|nodes| self.best(needs, nodes))
             }
             Claim::Any(near) => {
-                let found = [preferred, untried(&near)]
-                    .iter()
+                let near = untried(&near);
+                let found = preferred
+                    .chunks(1)
+                    .chain([&near[..]])
                     .find_map(|nodes| self.best(needs, nodes));
                 found.or_else(|| self.find_any(search, &request.attempt.rejected_by))
             }

@@ -2,12 +2,18 @@
 
 use crate::companions;
 use crate::view::ClusterView;
-use crate::volumes::{Data, Demand, Observed, SlotRef, has_data, last_users, note_use};
+use crate::volumes::{
+    Data, Demand, Observed, SlotRef, has_data, is_giving_up, last_users, note_use, unnamed,
+};
 use api::model::{
     ClusterVolume, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState, Timestamp,
-    VolumeUser, aside_origin, data_title, split_slot, unnamed_slot,
+    VolumeUser, data_title,
 };
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Time at which a slot has last used its files on a node, and that node.
+type LastUse = (Reverse<Timestamp>, u32);
 
 /// Nodes that hold volumes, as of now in the pass.
 pub(super) struct Volumes<'a> {
@@ -19,7 +25,7 @@ pub(super) struct Volumes<'a> {
     /// Tasks that still write to a volume although their service no longer mounts it.
     leaving: BTreeMap<String, Vec<&'a Task>>,
     /// Nodes that report files of a slot, such as volumes without a name.
-    slots: BTreeMap<(ServiceId, u32), Vec<u32>>,
+    slots: BTreeMap<(ServiceId, u32), Vec<LastUse>>,
 }
 
 impl<'a> Volumes<'a> {
@@ -34,34 +40,9 @@ impl<'a> Volumes<'a> {
             slots: BTreeMap::new(),
         };
         for (on, index) in view.nodes.iter().zip(0..) {
-            for (service, slot) in on
-                .node
-                .description
-                .slots
-                .iter()
-                .map(|name| split_slot(name))
-            {
-                if let Ok(service) = service.parse() {
-                    volumes
-                        .slots
-                        .entry((service, slot))
-                        .or_default()
-                        .push(index);
-                }
-            }
-            // A slot takes back the volumes without a name that were set aside.
-            let names = on.node.description.volumes.iter();
-            for (name, slot) in names
-                .filter_map(|name| unnamed_slot(aside_origin(name)?))
-                .map(split_slot)
-            {
-                if let Some(service) = state.service_by_name(name) {
-                    volumes
-                        .slots
-                        .entry((service.id, slot))
-                        .or_default()
-                        .push(index);
-                }
+            for kept in unnamed::on_node(state, on.node) {
+                let nodes = volumes.slots.entry((kept.service, kept.slot)).or_default();
+                nodes.push((Reverse(kept.used_at), index));
             }
         }
         let node_of = |task: &Task| {
@@ -69,7 +50,7 @@ impl<'a> Volumes<'a> {
             node.filter(|node| node.status.state != NodeState::Down)
         };
         for service in state.services().values() {
-            for task in last_users(state, service, |task| {
+            for task in last_users(state, state.with_data_in_use(service), |task| {
                 task.status.state < TaskState::Starting
             }) {
                 if let Some((slot, node)) = SlotRef::of_task(state, task).zip(node_of(task)) {
@@ -92,7 +73,9 @@ impl<'a> Volumes<'a> {
             let slot = SlotRef::of_task(state, task).filter(|_| !task.status.state.is_ended());
             for data in slot.into_iter().flat_map(SlotRef::data) {
                 let mut services = volumes.demand.services(&data.name).iter();
-                if !data.mount.read_only && !services.any(|service| service.id == task.service) {
+                let is_kept = services
+                    .any(|it| it.id == task.service && !is_giving_up(state, it, &data.name));
+                if !data.mount.read_only && !is_kept {
                     volumes.leaving.entry(data.name).or_default().push(task);
                 }
             }
@@ -122,12 +105,10 @@ impl<'a> Volumes<'a> {
             .any(|other| other.id == task.id)
     }
 
-    /// Returns the nodes that report files of a slot's earlier tasks.
+    /// Returns the nodes that report files of a slot's earlier tasks, those with the newest files first.
     pub fn nodes_of_slot(&self, service: ServiceId, slot: u32) -> Vec<u32> {
-        self.slots
-            .get(&(service, slot))
-            .cloned()
-            .unwrap_or_default()
+        let nodes = BTreeSet::from_iter(self.slots.get(&(service, slot)).into_iter().flatten());
+        nodes.into_iter().map(|(_, node)| *node).collect()
     }
 
     /// Returns the services whose data decides on the node of this one: itself and its companions.

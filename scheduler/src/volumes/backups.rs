@@ -83,10 +83,15 @@ pub fn command_service<'a>(
     writers.retain(|it| {
         it.spec.template.one_off.is_none() || api::is_sabotaged!(CommandCountsAsWriter)
     });
-    // A service that a release removes counts only as the last writer.
-    if writers.iter().any(|it| state.leaving(it).is_none()) {
-        writers.retain(|it| state.leaving(it).is_none());
-    }
+    // A service that a release removes counts only as the last writer. One that passes the volume on counts while it runs.
+    let gives_up = |it: &Service| super::is_giving_up(state, it, name);
+    let is_passing = writers.iter().any(|it| gives_up(it));
+    let rank = |it: &Service| {
+        let runs = is_passing && state.tasks_of_service(it.id).any(|task| task.is_running());
+        (state.leaving(it).is_none(), runs, !gives_up(it))
+    };
+    let best = writers.iter().map(|it| rank(it)).max();
+    writers.retain(|it| Some(rank(it)) == best);
     match writers[..] {
         [only] => Ok(Some(only)),
         ref all => Err(format!(

@@ -25,8 +25,10 @@ pub mod restores;
 mod retained;
 mod scope;
 pub mod standby;
+pub(crate) mod unnamed;
 
 pub use demand::Demand;
+pub(crate) use demand::is_giving_up;
 pub use forget::{after_recovery, forget, source_of_move};
 pub use hidden::hidden_data;
 pub use mounts::writes_remotely;

@@ -5,6 +5,7 @@
 
 use super::demand::Demand;
 use super::mounts::{SlotRef, has_data, is_data_on};
+use super::unnamed::has_run;
 use super::{Scope, standby};
 use crate::view::{is_live, newest_first};
 use api::model::{
@@ -14,6 +15,7 @@ use api::model::{
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Milliseconds for which the node of a folder is stored after the last service with that folder: 90 days.
 const UNUSED_FOLDER_MS: u64 = 90 * 24 * 3_600 * 1_000;
@@ -44,28 +46,34 @@ impl<'a> Observed<'a> {
 /// Returns the current volumes.
 #[must_use]
 pub fn observe(state: &State) -> Observed<'_> {
-    let services = state.services().values().map(AsRef::as_ref);
-    observe_part(state, Demand::of(state), services, |_| true)
+    let services = state
+        .services()
+        .values()
+        .map(|it| state.with_data_in_use(it));
+    let stored = state.volumes().values();
+    observe_part(state, (Demand::of(state), services), stored, |_| true)
 }
 
 /// Returns the current volumes of a scope, with the demand of the services that stay. The work doesn't grow with the other services.
 #[must_use]
 pub fn observe_within<'a>(state: &'a State, scope: &Scope) -> Observed<'a> {
     let demand = Demand::of_services(state, scope.services(state).filter(|it| state.stays(it)));
-    observe_part(state, demand, scope.services(state), |name| {
-        scope.has_data(name)
-    })
+    observe_part(
+        state,
+        (demand, scope.services(state)),
+        scope.volumes(state),
+        |name| scope.has_data(name),
+    )
 }
 
 fn observe_part<'a>(
     state: &'a State,
-    demand: Demand<'a>,
-    services: impl Iterator<Item = &'a Service>,
+    (demand, services): (Demand<'a>, impl Iterator<Item = &'a Service>),
+    stored: impl Iterator<Item = &'a Arc<ClusterVolume>>,
     has_data: impl Fn(&str) -> bool,
 ) -> Observed<'a> {
-    let stored = state.volumes().iter().filter(|(name, _)| has_data(name));
     let mut volumes: Volumes = stored
-        .map(|(_, volume)| (volume.name.clone(), (**volume).clone()))
+        .map(|volume| (volume.name.clone(), (**volume).clone()))
         .collect();
     let mut complete = BTreeMap::new();
     // A one-off command uses the copy of its service, and has no slot that returns to it.
@@ -165,11 +173,6 @@ fn entry<'v>(volumes: &'v mut Volumes, name: &str) -> &'v mut ClusterVolume {
             name: name.to_owned(),
             ..ClusterVolume::default()
         })
-}
-
-/// Returns true if a task's container may have written to its mounts.
-fn has_run(task: &Task) -> bool {
-    (TaskState::Starting..=TaskState::Failed).contains(&task.status.state)
 }
 
 /// Returns the newest task of each slot for which `counts` is true. Empty unless the service is replicated and has data.

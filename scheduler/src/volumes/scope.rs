@@ -1,10 +1,11 @@
 //! The part of a cluster that a change of some services or policies can affect.
 
 use super::mounts::shared_sources;
-use api::model::{Service, ServiceSpec};
+use api::model::{ClusterVolume, Service, ServiceSpec};
 use api::state::State;
 use std::collections::BTreeSet;
 use std::ops::Bound;
+use std::sync::Arc;
 
 /// Services, and all volumes and folders that they mount. No service outside it mounts one of these.
 #[derive(Debug, Default)]
@@ -35,27 +36,58 @@ impl Scope {
 
     /// Adds all services that share data or namespaces with the scope, directly or through others.
     pub fn complete(&mut self, state: &State) {
-        let mut others = Vec::from_iter(
-            state
-                .services()
-                .values()
-                .map(|it| &state.with_data_in_use(it).spec),
-        );
+        let (mut added, mut asked) = (BTreeSet::new(), BTreeSet::new());
         loop {
-            let is_linked = |spec: &mut &ServiceSpec| {
-                self.services.contains(&spec.name)
-                    || spec
-                        .template
-                        .host_service()
-                        .is_some_and(|host| self.services.contains(host))
-                    || shared_sources(&spec.template).any(|name| self.has_data(name))
-            };
-            let found = Vec::from_iter(others.extract_if(.., is_linked));
-            if found.is_empty() {
+            let mut candidates = Vec::from_iter(self.services(state));
+            if self.beginnings.is_empty() {
+                let names = self
+                    .names
+                    .iter()
+                    .chain(&self.services)
+                    .filter(|it| asked.insert((*it).clone()));
+                candidates.extend(names.flat_map(|name| state.services_linked_to(name)));
+            } else {
+                candidates.extend(
+                    state
+                        .services()
+                        .values()
+                        .map(|it| state.with_data_in_use(it)),
+                );
+            }
+            candidates.retain(|it| {
+                !added.contains(&it.id) && self.is_linked(&it.spec) && added.insert(it.id)
+            });
+            if candidates.is_empty() {
                 return;
             }
-            found.into_iter().for_each(|spec| self.add_service(spec));
+            candidates.iter().for_each(|it| self.add_service(&it.spec));
         }
+    }
+
+    fn is_linked(&self, spec: &ServiceSpec) -> bool {
+        self.services.contains(&spec.name)
+            || spec
+                .template
+                .host_service()
+                .is_some_and(|host| self.services.contains(host))
+            || shared_sources(&spec.template).any(|name| self.has_data(name))
+    }
+
+    /// Returns the stored volumes of the scope.
+    pub fn volumes<'a>(&self, state: &'a State) -> impl Iterator<Item = &'a Arc<ClusterVolume>> {
+        let (all, scans) = (state.volumes(), !self.beginnings.is_empty());
+        let named = self
+            .names
+            .iter()
+            .filter(move |_| !scans)
+            .filter_map(|name| all.get(name.as_str()));
+        named.chain(
+            scans
+                .then(|| all.values())
+                .into_iter()
+                .flatten()
+                .filter(|it| self.has_data(&it.name)),
+        )
     }
 
     /// Returns the services of the scope that a state has, with all data that their tasks write.

@@ -500,3 +500,54 @@ fn a_mount_at_another_path_is_said_and_a_finding_if_other_data_takes_its_place()
         assert!(cluster.findings().is_empty());
     }
 }
+
+#[test]
+fn a_volume_passes_to_another_service_only_after_its_last_writer_has_ended() {
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("shop_db", "shop_orders", None));
+    let mut next = edited(file("shop_db", "shop_new", None), |it| {
+        it.template.container.image = "missing".into()
+    });
+    let other = file("shop_store", "shop_orders", None);
+    next.services.extend(other.services);
+    next.volumes.extend(other.volumes);
+    cluster.deploy(&next);
+    let running = cluster.state.tasks().values().filter(|it| it.is_running());
+    assert_eq!(Vec::from_iter(running.map(|it| it.name())), ["shop_db.1"]);
+}
+
+#[test]
+fn a_slot_returns_to_its_newest_unnamed_files_and_their_removal_names_all_paths() {
+    let scaled = |replicas| {
+        edited(file("shop_queue", "", None), |it| {
+            it.mode = ServiceMode::Replicated { replicas }
+        })
+    };
+    let mut cluster = Cluster::new();
+    cluster.deploy(&scaled(0));
+    let id = cluster.service("shop_queue").id;
+    for (node, path, used_at) in [(1, "/old", 1), (2, "/new", 3), (3, "/old", 2)] {
+        let node = cluster.state.nodes()[&NodeId(node)].clone();
+        let mut description = Box::new(node.description.clone());
+        let files = SlotFiles {
+            paths: vec![path.into()],
+            used_at: Timestamp(used_at),
+        };
+        description.slots = vec![format!("{id}.1")];
+        description.slot_files = [(format!("{id}.1"), files)].into();
+        cluster.commit(vec![Op::SetNodeStatus {
+            id: node.id,
+            status: node.status.clone(),
+            description: Some(description),
+            addr: None,
+        }]);
+    }
+    cluster.deploy(&scaled(1));
+    let nodes = cluster.state.tasks_of_service(id).map(|it| it.node);
+    assert_eq!(Vec::from_iter(nodes), [Some(NodeId(2))]);
+    let said = cluster.change(vec![Op::RemoveService(id)]).concat();
+    assert!(
+        said.contains(" at /old, ") && said.contains(" at /new, "),
+        "{said}"
+    );
+}

@@ -1,7 +1,7 @@
 //! Changed descriptions of nodes, such as a new volume.
 
 use super::Hub;
-use api::model::{LEVEL_0_3, NodeDescription, NodeId};
+use api::model::{LEVEL_0_3, LEVEL_0_4, NodeDescription, NodeId};
 use api::state::{Op, State};
 use std::borrow::Cow;
 use std::time::Instant;
@@ -57,6 +57,9 @@ pub(super) fn storable<'a>(
         stored.to_mut().failing_routes.clear();
         stored.to_mut().public_addresses.clear();
         stored.to_mut().is_stopping = false;
+    }
+    if state.level() < LEVEL_0_4 && !description.slot_files.is_empty() {
+        stored.to_mut().slot_files.clear();
     }
     stored
 }

@@ -1,9 +1,9 @@
 //! Compares the protection of data before and after a change.
 
-use super::{Protection, Use, has_slot_files, nodes_with_slots};
-use crate::place::ConstraintFilter;
+use super::{Protection, Use};
+
 use crate::volumes::backups::current_copies;
-use crate::volumes::{Observed, SlotRef, note_use};
+use crate::volumes::{Observed, SlotRef, note_use, unnamed};
 use api::model::{
     DataChange, DataChangeKind as Kind, Failover, Node, NodeId, Service, ServiceId, TaskId,
     TaskState, Timestamp, VolumeUser, covering_volume, data_title, is_folder, unnamed_name,
@@ -12,6 +12,8 @@ use api::state::State;
 use api::text::few;
 use std::collections::BTreeMap;
 use std::path::Path;
+
+const DELETED: &str = "are deleted with the service";
 
 type All<'a> = BTreeMap<String, Protection<'a>>;
 
@@ -144,12 +146,44 @@ pub fn difference<'a>(
             text,
         }));
     }
+    found.extend(deleted_elsewhere(before.state, &found));
     if api::is_sabotaged!(OnlyNewMountsAreJudged) {
         found.retain(|it| {
             matches!(it.kind, Kind::SetAside | Kind::Deleted) || it.text.contains(" gets volume ")
         });
     }
     found
+}
+
+/// Returns the volumes without a name that go with the services of some changes, at paths that those no longer have.
+fn deleted_elsewhere(before: &State, changes: &[DataChange]) -> Vec<DataChange> {
+    let mut more = BTreeMap::new();
+    for change in changes.iter().filter(|it| it.kind == Kind::Deleted) {
+        for path in unnamed::of_service(before, change.service).flat_map(|it| it.paths) {
+            let (name, path) = (&change.service_name, path.trim_end_matches('/'));
+            let data = unnamed_name(name, path);
+            if changes.iter().all(|it| it.data != data) {
+                let text = format!("{} {DELETED}", unnamed_files(name, path));
+                more.insert(
+                    data.clone(),
+                    DataChange {
+                        data,
+                        path: path.to_owned(),
+                        text,
+                        ..change.clone()
+                    },
+                );
+            }
+        }
+    }
+    more.into_values().collect()
+}
+
+fn unnamed_files(service: &str, path: &str) -> String {
+    match path {
+        "" => format!("the files of service {service} in volumes without a name"),
+        _ => format!("the files of service {service} at {path}, in a volume without a name,"),
+    }
 }
 
 /// Returns a service in the later state, unless it goes.
@@ -261,11 +295,7 @@ fn of_unnamed(
     (used, there): (&Use<'_>, &[(&str, &Use<'_>)]),
     is_release: bool,
 ) -> Option<(Kind, String)> {
-    let (name, path) = (&used.service.spec.name, used.path);
-    let files = match path {
-        "" => format!("the files of service {name} in volumes without a name"),
-        _ => format!("the files of service {name} at {path}, in a volume without a name,"),
-    };
+    let (path, files) = (used.path, unnamed_files(&used.service.spec.name, used.path));
     let Some(service) = continued(after, used) else {
         return match is_release {
             true if api::is_sabotaged!(UnnamedDataDeleted) => None,
@@ -273,10 +303,7 @@ fn of_unnamed(
                 Kind::SetAside,
                 format!("{files} are set aside; a rollback brings them back"),
             )),
-            false => Some((
-                Kind::Deleted,
-                format!("{files} are deleted with the service"),
-            )),
+            false => Some((Kind::Deleted, format!("{files} {DELETED}"))),
         };
     };
     let has_files = |name: &str| {
@@ -357,11 +384,7 @@ fn of_placement(
     if !(old.is_unnamed || has_successor) || now.service.spec.mode.replicas().is_none() {
         return None;
     }
-    let suits = |service, node: &Node| {
-        ConstraintFilter::of(service)
-            .iter()
-            .all(|it| it.matches(node))
-    };
+    let suits = |service, node: &Node| crate::meets_constraints(node, service);
     let had = |name: &str| {
         before
             .data
@@ -372,7 +395,7 @@ fn of_placement(
         SlotRef::new(now.service, 1)
             .data()
             .map(|it| it.name)
-            .filter(|it| !had(it)),
+            .filter(|it| !had(it) || (has_successor && !is_folder(it))),
     );
     let copies_of = |name: &String| {
         let volume = before.observed.volumes.get(name);
@@ -404,9 +427,11 @@ fn of_placement(
         .flat_map(|it| &it.copies);
     let of_copies = copies.filter(|it| it.state.holds_data()).map(|it| it.node);
     let tasks = before.state.tasks_of_service(was.id);
-    let of_tasks = tasks
-        .filter(|it| old.is_unnamed && it.desired <= TaskState::Running)
-        .filter_map(|it| it.node);
+    let live = tasks.filter(|it| old.is_unnamed && it.desired <= TaskState::Running);
+    let mut of_tasks = Vec::from_iter(live.filter_map(|it| it.node));
+    if old.is_unnamed && of_tasks.is_empty() {
+        of_tasks.extend(unnamed::last_used(before.state, was.id).map(|it| it.node.id));
+    }
     let left = of_copies
         .chain(of_tasks)
         .filter_map(|id| before.state.nodes().get(&id))
@@ -466,75 +491,4 @@ fn of_protection(name: &str, old: &Protection<'_>, new: &Protection<'_>) -> Vec<
         _ => {}
     }
     found
-}
-
-/// Returns true while the effect of a change lasts.
-#[must_use]
-pub fn lasts(change: &DataChange, now: Side<'_, '_>) -> bool {
-    let (state, data) = (now.state, now.data.get(&change.data));
-    let mut copies = now
-        .observed
-        .volumes
-        .get(&change.data)
-        .into_iter()
-        .flat_map(|it| &it.copies);
-    let exists = copies.any(|copy| copy.state.holds_data());
-    let written = data.filter(|it| it.is_written());
-    let service = state.services().get(&change.service);
-    let tasks = || {
-        state
-            .tasks_of_service(change.service)
-            .filter(|it| it.desired <= TaskState::Running)
-    };
-    let is_changing = || {
-        tasks().any(|it| {
-            !it.is_running() || service.is_some_and(|service| !state.is_current(service, it))
-        })
-    };
-    let mounts_at = |data: &Protection<'_>, is_at_path: bool| {
-        let mut uses = data
-            .uses
-            .iter()
-            .filter(|it| it.service.id == change.service);
-        uses.any(|it| (it.path == change.path) == is_at_path)
-    };
-    let has_stack = || {
-        change
-            .stack
-            .as_deref()
-            .is_some_and(|it| state.stacks().contains_key(it))
-    };
-    match change.kind {
-        Kind::Replaced | Kind::Unmounted if service.is_none() && !has_stack() => false,
-        // The service has the data at another path. That matters if it has other data at this one, as only its next task tells.
-        Kind::Replaced if data.is_some_and(|it| mounts_at(it, false) && !mounts_at(it, true)) => {
-            is_changing() || now.data.values().any(|it| mounts_at(it, true))
-        }
-        Kind::Replaced if change.data == unnamed_name(&change.service_name, &change.path) => {
-            let mut nodes = nodes_with_slots(state, change.service);
-            nodes.any(|node| tasks().all(|it| it.node != Some(node.id))) || is_changing()
-        }
-        Kind::Replaced => {
-            exists
-                && !data.is_some_and(|it| mounts_at(it, true))
-                && (service.is_some() || data.is_none())
-        }
-        Kind::Unmounted => exists && data.is_none(),
-        // Once the nodes have set the files aside, those volumes have their own findings.
-        Kind::SetAside => match service {
-            Some(service) => state.leaving(service).is_some(),
-            None => {
-                has_slot_files(state, change.service)
-                    || state.tasks_of_service(change.service).next().is_some()
-            }
-        },
-        Kind::Deleted => false,
-        Kind::NoBackup => written.is_some_and(|it| it.backup.is_none() && !it.is_waived),
-        Kind::NoStandby => written.is_some_and(|it| it.standby.is_none()),
-        Kind::NoFailover => written.is_some_and(|it| {
-            it.standby.is_some_and(|policy| {
-                policy.failover == Failover::Manual || !it.failover_problems.is_empty()
-            })
-        }),
-    }
 }

@@ -2,21 +2,22 @@
 //!
 //! - [`protection`] lists the data that services mount, each with its backup and its standbys.
 //! - `failover` finds the obstacles of a failover, which promotions obey, and what the loss of a node would cost.
-//! - `difference` compares two states, for the guard of all changes.
+//! - `difference` compares two states, for the guard of all changes, and `lasting` tells when an effect has ended.
 
 mod difference;
 mod failover;
+mod lasting;
 
-pub use difference::{Side, anticipate, difference, lasts};
+pub use difference::{Side, anticipate, difference};
 pub use failover::{Fate, Obstacle, fate, obstacles};
+pub use lasting::lasts;
 
 use super::backups::{Parts, command_problem, current_copies};
 use super::demand::all_sources;
 use super::standby::{self, Set};
-use super::{Observed, plugin_of, policies};
+use super::{Observed, plugin_of, policies, unnamed};
 use api::model::{
-    BackupPolicy, MountSource, Node, PathKind, Service, ServiceId, StandbyPolicy, TaskState,
-    covering_volume, is_folder, split_slot, unnamed_name,
+    BackupPolicy, MountSource, PathKind, Service, ServiceId, StandbyPolicy, is_folder, unnamed_name,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -185,7 +186,7 @@ fn add_uses<'a>(
             });
         }
     }
-    for path in unnamed_paths(state, service) {
+    for path in unnamed::paths(state, service) {
         let own = Protection {
             uses: vec![Use {
                 service,
@@ -205,53 +206,8 @@ fn add_uses<'a>(
     }
 }
 
-/// Returns the paths at which a service has volumes without a name. Only its tasks tell those of its image.
-fn unnamed_paths<'a>(state: &'a State, service: &'a Service) -> BTreeSet<&'a str> {
-    let mounts = &service.spec.template.container.mounts;
-    let target = |mount: &'a api::model::Mount| mount.target.trim_end_matches('/');
-    let mut paths = BTreeSet::from_iter(
-        mounts
-            .iter()
-            .filter(|it| it.source == MountSource::Anonymous)
-            .map(target),
-    );
-    let tasks = || {
-        state
-            .tasks_of_service(service.id)
-            .filter(|task| task.desired < TaskState::Remove)
-    };
-    for task in tasks() {
-        let own = state
-            .template(task)
-            .into_iter()
-            .flat_map(|it| &it.container.mounts);
-        let is_of_image = |path: &&str| {
-            !own.clone().chain(mounts).any(|it| target(it) == *path)
-                && covering_volume(mounts, path).is_none()
-        };
-        paths.extend(
-            task.status
-                .slot_data
-                .iter()
-                .map(|it| it.trim_end_matches('/'))
-                .filter(is_of_image),
-        );
-    }
-    if paths.is_empty() && has_slot_files(state, service.id) {
-        paths.insert("");
-    }
-    paths
-}
-
-/// Returns the nodes that keep files for a slot of a service.
-fn nodes_with_slots(state: &State, service: ServiceId) -> impl Iterator<Item = &Node> {
-    let is_own = move |slot: &String| split_slot(slot).0.parse().is_ok_and(|id| service == id);
-    let nodes = state.nodes().values().map(AsRef::as_ref);
-    nodes.filter(move |node: &&Node| node.description.slots.iter().any(is_own))
-}
-
 fn has_slot_files(state: &State, service: ServiceId) -> bool {
-    nodes_with_slots(state, service).next().is_some()
+    unnamed::of_service(state, service).next().is_some()
 }
 
 /// Returns true if a service has data, or shares a node with a service that may have some. Cheap.
@@ -260,5 +216,5 @@ pub fn may_have_data(state: &State, service: &Service) -> bool {
     let template = &service.spec.template;
     !template.container.mounts.is_empty()
         || template.host_service().is_some()
-        || !unnamed_paths(state, service).is_empty()
+        || !unnamed::paths(state, service).is_empty()
 }

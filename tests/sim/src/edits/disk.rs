@@ -3,8 +3,8 @@
 use super::FOLDERS;
 use super::file::{IMAGE_VOLUME, STORE_IMAGE};
 use api::model::{
-    ContainerSpec, CopyId, MountSource, NodeDescription, PathKind, ServiceId, StandbyReport, Task,
-    Timestamp, VolumeReport, aside_name, aside_origin, unnamed_name,
+    ContainerSpec, CopyId, MountSource, NodeDescription, PathKind, ServiceId, SlotFiles,
+    StandbyReport, Task, Timestamp, VolumeReport, aside_name, aside_origin, unnamed_name,
 };
 use api::proto::Needed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +32,8 @@ struct Slot {
     volumes: BTreeMap<String, Token>,
     /// Paths at which the last task had one.
     targets: Vec<String>,
+    /// Creation time of that task.
+    used_at: Timestamp,
 }
 
 /// Data in a container.
@@ -52,6 +54,8 @@ pub struct Disk {
     pub standbys: BTreeMap<String, Standby>,
     folders: BTreeMap<String, Token>,
     slots: BTreeMap<(ServiceId, u32), Slot>,
+    /// Time of the last write to each volume without a name that is set aside.
+    written_at: BTreeMap<Token, Timestamp>,
 }
 
 impl Disk {
@@ -59,7 +63,13 @@ impl Disk {
     pub fn describe(&self, description: &mut NodeDescription) {
         description.volumes = self.volumes.keys().cloned().collect();
         let reports = self.volumes.iter().map(|(name, it)| {
-            let (id, written_at) = (it.id, Timestamp(0));
+            let written_at = it.token.and_then(|it| self.written_at.get(&it).copied());
+            let (id, written_at) = (
+                it.id,
+                written_at
+                    .filter(|_| aside_origin(name).is_some())
+                    .unwrap_or_default(),
+            );
             (name.clone(), VolumeReport { id, written_at })
         });
         description.volume_reports = reports.collect();
@@ -74,8 +84,12 @@ impl Disk {
         });
         description.paths = paths.into();
         let used = self.slots.iter().filter(|(_, it)| !it.targets.is_empty());
-        let slots = used.map(|((id, number), _)| format!("{id}.{number}"));
-        description.slots = slots.collect();
+        let slots = used.map(|((id, number), it)| {
+            let (paths, used_at) = (it.targets.clone(), it.used_at);
+            (format!("{id}.{number}"), SlotFiles { paths, used_at })
+        });
+        description.slot_files = slots.collect();
+        description.slots = description.slot_files.keys().cloned().collect();
     }
 
     /// Returns the paths that a task reports as `slot_data`.
@@ -89,6 +103,12 @@ impl Disk {
         let unnamed = self.slots.values().flat_map(|it| it.volumes.values());
         let named = self.volumes.values().filter_map(|it| it.token);
         unnamed.chain(self.folders.values()).copied().chain(named)
+    }
+
+    /// Returns true if a slot has this data, or can take it back.
+    pub fn has_unnamed(&self, token: Option<Token>) -> bool {
+        let mut own = self.slots.values().flat_map(|it| it.volumes.values());
+        own.any(|it| Some(*it) == token) || self.has_aside(token)
     }
 
     /// Returns true if a volume that is set aside has this data.
@@ -137,6 +157,7 @@ impl Disk {
                         let origin = unnamed_name(&task.name(), path);
                         self.take_back(&origin).unwrap_or_else(&mut *ids)
                     });
+                    self.written_at.insert(*token, now);
                     (None, Some(*token))
                 }
                 MountSource::Tmpfs(_) => continue,
@@ -155,6 +176,7 @@ impl Disk {
         }
         let unnamed = mounted.iter().filter(|it| it.source.is_none());
         slot.targets = unnamed.map(|it| it.path.clone()).collect();
+        slot.used_at = task.meta.created_at;
         if !slot.volumes.is_empty() {
             self.slots.insert(key, slot);
         }

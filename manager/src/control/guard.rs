@@ -124,7 +124,9 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
     let [old_volumes, mut new_volumes] =
         [before, &after].map(|state| observe_within(state, &scope));
     let old = protection(before, &old_volumes, scope.services(before));
-    if !old.values().any(|it| it.exists) {
+    if !old.values().any(|it| it.exists)
+        && !before.all_policies().any(|(name, _)| scope.has_data(name))
+    {
         return Ok(verdict);
     }
     anticipate(&after, &mut new_volumes, scope.services(&after));

@@ -48,7 +48,9 @@ impl Plan {
         // Without a release, the next rollback would have the same target.
         let moves_back = (reply.restores.zip(last))
             .is_some_and(|(to, last)| last.number != to && last.restores != Some(to));
-        if lists.iter().all(|list| list.is_empty()) && !moves_back {
+        // The file has caught up with changes by hand, and a later rollback should return to it.
+        let adopts = reply.restores.is_none() && last.is_some_and(|last| before.has_left(last));
+        if lists.iter().all(|list| list.is_empty()) && !moves_back && !adopts {
             let last = last.filter(|last| last.notices != notices).cloned();
             let noted = last.map(|last| put(before, Release { notices, ..last }));
             return self.ops.extend(noted);

@@ -551,3 +551,36 @@ fn a_slot_returns_to_its_newest_unnamed_files_and_their_removal_names_all_paths(
         "{said}"
     );
 }
+
+#[test]
+fn the_commands_of_a_commit_run_in_no_service_of_another_stack() {
+    let mut policy = backup();
+    policy
+        .iter_mut()
+        .flat_map(|it| &mut it.backup)
+        .for_each(|it| it.options.dump = vec!["export".into()]);
+    let mut cluster = Cluster::new();
+    cluster.deploy(&file("shop_db", "shop_orders", policy));
+    cluster.deploy(&file("blog_upload", "shop_orders", None));
+    cluster.change(removal(&cluster.state, "shop").unwrap().0);
+    let runner = |cluster: &Cluster| {
+        let (state, observed) = (&cluster.state, scheduler::volumes::observe(&cluster.state));
+        let options = &policies(state)["shop_orders"]
+            .backup
+            .as_ref()
+            .unwrap()
+            .options;
+        let found =
+            scheduler::volumes::backups::command_service(state, &observed, "shop_orders", options);
+        found.map(|it| it.unwrap().spec.name.clone())
+    };
+    assert_eq!(runner(&cluster).unwrap(), "blog_upload");
+    cluster.commit(vec![
+        cluster.state.put_record("shop", StackSource::default()),
+    ]);
+    assert!(
+        runner(&cluster)
+            .unwrap_err()
+            .contains("a commit of stack shop")
+    );
+}

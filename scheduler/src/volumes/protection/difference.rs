@@ -136,15 +136,27 @@ pub fn difference<'a>(
                 .zip(writer.cycle())
                 .map(|((kind, text), used)| (kind, text, used.clone())),
         );
-        found.extend(own.into_iter().map(|(kind, text, used)| DataChange {
-            kind,
-            data: name.clone(),
-            service: used.service.id,
-            service_name: used.service.spec.name.clone(),
-            stack: used.service.spec.stack.clone(),
-            path: used.path.to_owned(),
-            text,
-        }));
+        found.extend(
+            own.into_iter()
+                .map(|(kind, text, used)| change(kind, name, &used, text)),
+        );
+    }
+    // A policy returns with its volume, and may not suit the new writers.
+    for (name, new) in after.data.iter().filter(|(name, it)| {
+        it.exists && before.data.get(*name).is_none_or(|old| !old.is_written())
+    }) {
+        if let Some((problem, used)) = new
+            .backup_problem
+            .as_ref()
+            .zip(new.uses.iter().find(|it| it.writes))
+        {
+            found.push(change(
+                Kind::NoBackup,
+                name,
+                used,
+                format!("{} gets no more backups: {problem}", data_title(name)),
+            ));
+        }
     }
     found.extend(deleted_elsewhere(before.state, &found));
     if api::is_sabotaged!(OnlyNewMountsAreJudged) {
@@ -153,6 +165,18 @@ pub fn difference<'a>(
         });
     }
     found
+}
+
+fn change(kind: Kind, data: &str, used: &Use<'_>, text: String) -> DataChange {
+    DataChange {
+        kind,
+        data: data.to_owned(),
+        service: used.service.id,
+        service_name: used.service.spec.name.clone(),
+        stack: used.service.spec.stack.clone(),
+        path: used.path.to_owned(),
+        text,
+    }
 }
 
 /// Returns the volumes without a name that go with the services of some changes, at paths that those no longer have.

@@ -130,15 +130,15 @@ impl Expected {
                         all.insert((*name).to_owned(), had);
                         continue;
                     }
-                    // A volume without a policy has the protection of those beside it.
-                    if !is_declared
-                        && beside(cluster, name).any(|it| told.says(since, it, kind.ends))
-                    {
-                        counts.add("exception: only the volume with the policy was named");
-                        continue;
-                    }
                     let is_paused = !was_idle && told.says(since, name, &[kind.pauses]);
                     if !is_paused && !told.says(since, name, kind.ends) {
+                        // A volume without a policy has the protection of those beside it.
+                        if !is_declared
+                            && beside(cluster, name).any(|it| told.says(since, it, kind.ends))
+                        {
+                            counts.add("exception: only the volume with the policy was named");
+                            continue;
+                        }
                         // It had that only beside another volume, whose service has left it in a release that is half done.
                         let is_left = mounts_of(&cluster.state, name).all(|it| it.read_only)
                             && told.says(since, name, &["stays in", "stays on"]);

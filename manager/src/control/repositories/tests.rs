@@ -498,3 +498,23 @@ fn the_volume_of_a_plugin_is_refused_or_left_out() {
         "{note:?}"
     );
 }
+
+#[test]
+fn no_cure_names_a_restored_snapshot_that_was_pruned() {
+    let mut state = cluster(&[2]);
+    let observed = scheduler::volumes::observe(&state).volumes;
+    let mut volume = observed["data"].clone();
+    let origin = VolumeBackup {
+        repository: "near".into(),
+        snapshot: "aa".into(),
+        ..VolumeBackup::default()
+    };
+    volume.set_line(NodeId(2), Line::continued(CopyId(7), 1, Some(origin)));
+    apply(&mut state, vec![scheduler::volumes::put(volume)]);
+    let cure = |state: &State| scheduler::volumes::loss_cure(state, "data");
+    assert!(cure(&state).contains("volume restore data"));
+
+    let ops = super::upkeep::after_prune(&state, &Default::default(), &["aa".into()], NOW);
+    apply(&mut state, ops);
+    assert!(cure(&state).contains("volume forget data"));
+}

@@ -86,6 +86,10 @@ pub(super) fn after_prune(
                 last.warning.clear();
             }
         }
+        for line in &mut volume.lines {
+            (line.origin).take_if(|origin| removed.contains(&origin.snapshot));
+        }
+
         (volume != **old).then(|| put(volume))
     });
     let passed = RepositoryCheck {

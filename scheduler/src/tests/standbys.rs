@@ -163,6 +163,17 @@ fn after_an_orderly_stop_only_a_move_or_a_user_continues_on_the_standby() {
 }
 
 #[test]
+fn a_promotion_onto_a_drained_node_names_the_step_that_allows_it() {
+    let (mut cluster, _) = database(1);
+    lose(&mut cluster, 1, STOPPED_MS);
+    cluster.set_availability(NodeId(2), Availability::Drain);
+    let cure = "`clusterctl node update --availability active node2`";
+    assert_refused(promote(&mut cluster, MANUAL), cure);
+    cluster.set_availability(NodeId(2), Availability::Active);
+    promote(&mut cluster, MANUAL).unwrap();
+}
+
+#[test]
 fn files_that_an_earlier_release_has_kept_outside_the_volume_prevent_copies_without_them() {
     let (mut cluster, service) = database(1);
     let task = cluster.slot(service, 1).clone();

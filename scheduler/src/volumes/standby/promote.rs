@@ -300,7 +300,13 @@ impl<'c> Candidate<'c> {
             return Err("has the volume itself".into());
         }
         if let Some(clause) = set.obstacle(state, observed, node) {
-            return Err(clause);
+            return Err(match clause.as_str() {
+                "is drained" | "is paused" => format!(
+                    "{clause}, until you run `clusterctl node update --availability active {}`",
+                    node.description.hostname
+                ),
+                _ => clause,
+            });
         }
         let instants = instants.ok_or("doesn't answer")?;
         let (mut taken_at, mut is_same_data) = (None, true);

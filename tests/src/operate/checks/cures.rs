@@ -10,7 +10,8 @@ use crate::operate::{
 };
 
 /// Beginnings of the cures that the operator follows. Others only show something, or give up a node or data for good.
-const FOLLOWED: [&str; 12] = [
+const FOLLOWED: [&str; 13] = [
+    "node update --availability active ",
     "repository prune --damaged ",
     "service restart ",
     "restore --resume",
@@ -40,8 +41,10 @@ pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
         let Some(mut output) = follow(cluster, &text)? else {
             continue;
         };
-        // A restore after the loss of a node says that the volume's move has to be cancelled first.
-        if output.stderr.contains("volume move --cancel") && text.contains("volume restore ") {
+        // A restore or a promotion after the loss of a node may name a step that has to come first.
+        if (output.stderr.contains("volume move --cancel") && text.contains("volume restore "))
+            || output.stderr.contains("--availability active")
+        {
             follow(cluster, &output.stderr)?;
             output = follow(cluster, &text)?.unwrap_or(output);
         }

@@ -23,6 +23,14 @@ const CONTAINER_MARKER: &str = "/.dockerenv";
 /// Reason why a container can't start on this node.
 #[derive(Debug, thiserror::Error)]
 pub enum LaunchError {
+    /// A mount would replace the root or a file system of the kernel.
+    #[error("the mount at {} leads to {}, which can't be replaced; mount it at another path", .target.display(), .place.display())]
+    MountTarget {
+        /// Path of the mount.
+        target: std::path::PathBuf,
+        /// The same path without links.
+        place: std::path::PathBuf,
+    },
     #[error("{}", .0.full())]
     Image(#[from] images::Error),
     #[error(transparent)]

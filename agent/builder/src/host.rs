@@ -33,6 +33,9 @@ pub trait Host: Sync {
     /// Puts an image into the store if necessary, and returns its id.
     fn fetch(&self, name: &str, cancel: &CancellationToken) -> Result<ImageId>;
 
+    /// Returns the reason why ADD may not download from an address.
+    fn check_address(&self, address: std::net::IpAddr) -> std::result::Result<(), String>;
+
     /// Runs a container to its end and returns the exit code. No process of it may remain.
     fn run(
         &self,

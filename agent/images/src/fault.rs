@@ -1,6 +1,7 @@
 //! Defects of archives, manifests and layers, each with its cure.
 
 use crate::digest::Digest;
+use volume_data::tar_reader;
 
 /// Defect of an image's file or blob. An image with a defect is refused as a whole.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -89,9 +90,7 @@ pub enum Fault {
         actual: u64,
     },
     /// A limit is exceeded.
-    #[error(
-        "too large: {quantity} exceeds the limit of {limit}; raise the limit if you trust the image"
-    )]
+    #[error("too large: {quantity} exceeds the limit of {limit}; build a smaller image")]
     TooLarge {
         /// Quantity that exceeds its limit.
         quantity: &'static str,
@@ -131,4 +130,16 @@ pub enum Fault {
     /// The user gave one name for an archive of several images.
     #[error("contains {0} images, so one name cannot apply to it; load it without a name")]
     NameForSeveral(usize),
+}
+
+impl From<tar_reader::Fault> for Fault {
+    fn from(fault: tar_reader::Fault) -> Self {
+        match fault {
+            tar_reader::Fault::NotATar(reason) => Self::NotATar(reason),
+            tar_reader::Fault::Truncated => Self::Truncated,
+            tar_reader::Fault::EntryKind { path, kind } => Self::EntryKind { path, kind },
+            tar_reader::Fault::Entry { path, reason } => Self::Entry { path, reason },
+            tar_reader::Fault::TooLarge { quantity, limit } => Self::TooLarge { quantity, limit },
+        }
+    }
 }

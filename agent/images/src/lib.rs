@@ -43,7 +43,7 @@ mod save;
 mod store;
 mod unpack;
 
-pub use archive::{Extent, SparseMap, decompress};
+pub use archive::decompress;
 pub use digest::{BadDigest, Digest, ImageId};
 pub use documents::{ImageConfig, ImageHealthCheck, Platform};
 pub use error::{Error, Result};
@@ -64,3 +64,4 @@ pub use store::{
     CacheLimit, Exported, ExportedLayer, Hold, Image, ImageInfo, LayerRecord, Pruned, Removed,
     Store, TagOrigin,
 };
+pub use volume_data::tar_reader;

@@ -28,6 +28,16 @@ impl Default for Limits {
     }
 }
 
+impl From<Limits> for volume_data::tar_reader::Limits {
+    fn from(limits: Limits) -> Self {
+        Self {
+            header_bytes_max: limits.metadata_bytes_max,
+            path_bytes_max: limits.path_bytes_max,
+            sparse_bytes_max: limits.unpacked_bytes_max,
+        }
+    }
+}
+
 /// Resources used so far by one load or pull. Shared by its threads.
 pub(crate) struct Budget {
     pub(crate) limits: Limits,

@@ -3,7 +3,7 @@
 //!
 //! Folders, streams and archives are untrusted. Each file operation is relative to an open folder
 //! and follows no link. All calls block, and need Linux 5.6 and `/proc`. Other systems get only
-//! [`archive::pack_portable`] and [`archive::digest`].
+//! [`archive::pack_portable`] and [`archive::digest`], with [`tar_reader`].
 
 #![cfg_attr(not(target_os = "linux"), allow(dead_code))]
 
@@ -20,6 +20,7 @@ mod reflink;
 mod space;
 #[cfg(target_os = "linux")]
 mod sync;
+pub mod tar_reader;
 #[cfg(target_os = "linux")]
 mod target;
 #[cfg(target_os = "linux")]
@@ -28,7 +29,7 @@ mod walk;
 mod writeback;
 
 #[cfg(target_os = "linux")]
-pub use space::{needed_bytes, spare_bytes};
+pub use space::{AlmostFull, needed_bytes, spare_bytes};
 #[cfg(target_os = "linux")]
 pub use sync::{Journal, Mirror, Progress, Round, Writers, file_versions, receive, send};
 

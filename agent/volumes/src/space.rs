@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use nix::sys::statvfs::statvfs;
 
@@ -16,8 +16,7 @@ const RESERVE_BYTES_MAX: u64 = 1 << 30;
 const RESERVE_INODES: u64 = 4096;
 /// Amount of writes between two checks.
 const CHECK_BYTES: u64 = 4 << 20;
-/// Space that an entry is assumed to need apart from its content.
-pub const ENTRY_BYTES: u64 = 4096;
+pub(crate) use crate::tar_reader::ENTRY_BYTES;
 
 /// Returns the bytes that copies may still use on the file system of `dir`. Returns 0 if only the
 /// reserve for other programs is left.
@@ -56,17 +55,30 @@ pub fn needed_bytes(source: &Path, dir: &Path) -> io::Result<u64> {
     }
 }
 
+/// Only the reserve is left on the file system of this folder.
+#[derive(Debug, thiserror::Error)]
+#[error("the disk is almost full")]
+pub struct AlmostFull(pub PathBuf);
+
 /// Checks the free space while a copy grows.
-pub struct Meter<'a> {
-    dir: &'a Path,
+pub struct Meter {
+    dir: PathBuf,
     unchecked_bytes: u64,
 }
 
-impl<'a> Meter<'a> {
-    pub fn new(dir: &'a Path) -> Self {
+impl Meter {
+    pub fn new(dir: &Path) -> Self {
         Self {
-            dir,
+            dir: dir.to_owned(),
             unchecked_bytes: CHECK_BYTES,
+        }
+    }
+
+    /// Returns a meter that lets small amounts use the reserve.
+    pub fn after_first_bytes(dir: &Path) -> Self {
+        Self {
+            unchecked_bytes: 0,
+            ..Self::new(dir)
         }
     }
 
@@ -75,9 +87,9 @@ impl<'a> Meter<'a> {
         self.unchecked_bytes += bytes;
         if self.unchecked_bytes >= CHECK_BYTES {
             self.unchecked_bytes = 0;
-            if spare_bytes(self.dir)? == 0 {
-                let text = "the disk is almost full";
-                return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+            if spare_bytes(&self.dir)? == 0 {
+                let full = AlmostFull(self.dir.clone());
+                return Err(io::Error::new(io::ErrorKind::StorageFull, full));
             }
         }
         Ok(())

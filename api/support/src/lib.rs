@@ -2,5 +2,7 @@
 
 pub mod atomic_file;
 mod backoff;
+#[cfg(target_os = "linux")]
+pub mod child;
 
 pub use backoff::Backoff;

@@ -5,8 +5,10 @@
 //! `tests/corpus.rs` runs the targets on the files in `corpus/TARGET` and on random changes of them, without
 //! cargo-fuzz.
 
+mod archives;
 mod dockerfiles;
 
+pub use archives::tar;
 pub use dockerfiles::dockerfile;
 
 use api::convert;
@@ -36,6 +38,7 @@ pub const TARGETS: &[Target] = &[
     ("log", log),
     ("snapshot", snapshot),
     ("csr", csr),
+    ("tar", tar),
 ];
 
 /// Decodes a message and converts it to a model type. If this succeeds, checks that the value is the same after

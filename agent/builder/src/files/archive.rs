@@ -1,7 +1,7 @@
 //! Unpacks tar archives: build contexts, and the sources of ADD.
 
 use super::writer::{Attributes, CAPABILITY, Content, Writer};
-use images::SparseMap;
+use images::tar_reader::{Kind, Limits, Rules, TarReader};
 use nix::sys::stat::{SFlag, makedev};
 use nix::sys::time::TimeSpec;
 use std::ffi::OsStr;
@@ -11,7 +11,6 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::{Component, Path, PathBuf};
 use std::process::{Command, Stdio};
-use tar::EntryType;
 
 const BLOCK_BYTES: usize = 512;
 
@@ -44,12 +43,16 @@ pub(crate) fn unpack_file(path: &Path, writer: &mut Writer<'_>, into: &Path) -> 
         _ => return unpack_if_tar(&mut images::decompress(file)?),
     };
     let (mut output, pipe) = io::pipe()?;
-    let child = Command::new(program)
-        .arg("-dc")
-        .stdin(file)
-        .stdout(pipe)
-        .stderr(Stdio::null())
-        .spawn();
+    let child = support::child::limit(
+        &mut Command::new(program),
+        support::child::User::Nobody(None),
+    )
+    .current_dir("/")
+    .arg("-dc")
+    .stdin(file)
+    .stdout(pipe)
+    .stderr(Stdio::null())
+    .spawn();
     let mut child = child.map_err(|error| {
         io::Error::other(format!(
             "can't run {program}: {error}; install it on the node"
@@ -65,83 +68,43 @@ pub(crate) fn unpack_file(path: &Path, writer: &mut Writer<'_>, into: &Path) -> 
 
 /// Unpacks a tar archive into a folder of the writer's root.
 pub(crate) fn unpack(data: &mut dyn Read, writer: &mut Writer<'_>, into: &Path) -> io::Result<()> {
-    writer.create_dirs(into)?;
-    for entry in tar::Archive::new(&mut *data).entries()? {
-        let mut entry = entry?;
-        let header = entry.header().clone();
-        if header.entry_type().is_pax_global_extensions() {
-            continue;
-        }
-        let sparse = sparse_records(&mut entry)?;
-        let path = match sparse.iter().find(|(key, _)| key == b"name") {
-            Some((_, name)) => below(into, Path::new(OsStr::from_bytes(name)))?,
-            None => below(into, &entry.path()?)?,
-        };
+    let folder = writer.create_dirs(into)?;
+    let mut reader = TarReader::new(data, Rules::Plain, Limits::default()).writing_to(&folder);
+    while let Some(entry) = reader.next_entry()? {
+        let path = below(into, Path::new(OsStr::from_bytes(&entry.path)))?;
         if path == into {
             continue;
         }
-        let link = entry.link_name()?.unwrap_or_default().into_owned();
-        let number = |field: io::Result<u64>| {
-            field
-                .ok()
-                .and_then(|id| u32::try_from(id).ok())
-                .unwrap_or(0)
-        };
+        let link = Path::new(OsStr::from_bytes(&entry.target));
+        let mut xattrs = entry.xattrs.iter();
         let attributes = Attributes {
-            owner: (number(header.uid()), number(header.gid())),
-            mode: header.mode()?,
-            modified: TimeSpec::new(number(header.mtime()).into(), 0),
-            capability: entry
-                .pax_extensions()?
-                .into_iter()
-                .flatten()
-                .flatten()
-                .find_map(|field| {
-                    (field.key().ok()?.strip_prefix("SCHILY.xattr.")? == CAPABILITY)
-                        .then(|| field.value_bytes().to_vec())
-                }),
+            owner: (entry.uid, entry.gid),
+            mode: entry.mode,
+            modified: TimeSpec::new(entry.mtime.0, 0),
+            capability: xattrs
+                .find(|it| it.0 == CAPABILITY.as_bytes())
+                .map(|it| it.1.clone()),
         };
-        let device = || -> io::Result<u64> {
-            Ok(makedev(
-                header.device_major()?.unwrap_or(0).into(),
-                header.device_minor()?.unwrap_or(0).into(),
-            ))
+        let device = makedev(entry.device.0.into(), entry.device.1.into());
+        let content = match entry.kind {
+            Kind::Directory => Content::Dir,
+            Kind::Symlink => Content::Symlink(link.to_owned()),
+            Kind::HardLink => Content::HardLink(below(into, link)?),
+            Kind::Fifo => Content::Special(SFlag::S_IFIFO, 0),
+            Kind::CharDevice => Content::Special(SFlag::S_IFCHR, device),
+            Kind::BlockDevice => Content::Special(SFlag::S_IFBLK, device),
+            Kind::File => match reader.take_sparse_map() {
+                Some(map) => Content::Sparse(map, &mut reader),
+                None => Content::Stream(&mut reader),
+            },
         };
-        let content = match header.entry_type() {
-            EntryType::Directory => Content::Dir,
-            EntryType::Symlink => Content::Symlink(link),
-            EntryType::Link => Content::HardLink(below(into, &link)?),
-            EntryType::Fifo => Content::Special(SFlag::S_IFIFO, 0),
-            EntryType::Char => Content::Special(SFlag::S_IFCHR, device()?),
-            EntryType::Block => Content::Special(SFlag::S_IFBLK, device()?),
-            // In old archives, a folder is a file whose name ends in a slash.
-            _ if entry.path_bytes().ends_with(b"/") => Content::Dir,
-            _ if sparse.is_empty() => Content::Stream(&mut entry),
-            _ => {
-                let bytes = entry.size();
-                let map = SparseMap::read(&sparse, &mut entry, bytes).ok_or_else(|| {
-                    io::Error::other(format!("the sparse file {} is invalid", path.display()))
-                })?;
-                Content::Sparse(map, &mut entry)
-            }
-        };
-        if !matches!(content, Content::Dir) {
+        if entry.kind != Kind::Directory {
             writer.remove_dir(&path)?;
         }
         writer.put(&path, content, &attributes)?;
     }
     // The checksum of the compression comes after the archive.
-    io::copy(data, &mut io::sink()).map(drop)
-}
-
-/// Returns the records of a sparse file in the PAX format, by the last part of their keys.
-fn sparse_records(entry: &mut tar::Entry<'_, impl Read>) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
-    let records = entry.pax_extensions()?.into_iter().flatten().flatten();
-    let sparse = records.filter_map(|record| {
-        let key = record.key_bytes().strip_prefix(b"GNU.sparse.")?;
-        Some((key.to_vec(), record.value_bytes().to_vec()))
-    });
-    Ok(sparse.collect())
+    io::copy(reader.into_inner(), &mut io::sink()).map(drop)
 }
 
 fn below(folder: &Path, name: &Path) -> io::Result<PathBuf> {

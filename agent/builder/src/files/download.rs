@@ -3,6 +3,8 @@
 use super::root::Selected;
 use super::writer::set_access;
 use crate::error::{Error, Result};
+use crate::host::Host;
+use reqwest::Url;
 use sha2::{Digest, Sha256};
 use std::fs::File;
 use std::io::Write;
@@ -13,15 +15,16 @@ use tokio_util::sync::CancellationToken;
 /// Longest wait for a connection, or for the next bytes.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
 
+const REDIRECTS_MAX: usize = 10;
+
 /// Saves a URL at `path`, and verifies a checksum such as `sha256:HEX`.
 pub(crate) fn download(
     url: &str,
     path: PathBuf,
     checksum: Option<&str>,
-    cancel: &CancellationToken,
+    (host, cancel): (&dyn Host, &CancellationToken),
 ) -> Result<Selected> {
-    let parsed =
-        reqwest::Url::parse(url).map_err(|error| format!("the URL is invalid: {error}"))?;
+    let parsed = Url::parse(url).map_err(|error| format!("the URL is invalid: {error}"))?;
     // Credentials and the query stay out of errors.
     let failed = |reason| Error::Download {
         url: parsed.origin().ascii_serialization() + parsed.path(),
@@ -32,7 +35,7 @@ pub(crate) fn download(
         .build();
     let runtime = runtime.map_err(|error| failed(error.to_string()))?;
     let saved = runtime
-        .block_on(cancel.run_until_cancelled(save(url, &path)))
+        .block_on(cancel.run_until_cancelled(save(host, parsed.clone(), &path)))
         .ok_or(Error::Cancelled)?;
     let actual = saved.map_err(|error| {
         let cause = std::iter::successors(Some(&*error), |error| (*error).source()).last();
@@ -50,15 +53,55 @@ pub(crate) fn download(
     })
 }
 
-/// Returns the checksum of the saved file.
-async fn save(url: &str, path: &Path) -> Result<String, Box<dyn std::error::Error>> {
+/// Follows redirects. Connects only to the addresses that `host` has checked.
+async fn get(
+    host: &dyn Host,
+    mut url: Url,
+) -> Result<reqwest::Response, Box<dyn std::error::Error>> {
     // Fails if a provider is installed already.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let client = reqwest::Client::builder()
-        .user_agent("clusterd")
-        .connect_timeout(STALL_LIMIT)
-        .read_timeout(STALL_LIMIT);
-    let mut response = client.build()?.get(url).send().await?;
+    for _ in 0..=REDIRECTS_MAX {
+        let name = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        // A proxy may know a name that the node doesn't.
+        let found = tokio::net::lookup_host((name, 0)).await;
+        let addresses = found.map(Vec::from_iter).unwrap_or_default();
+        addresses
+            .iter()
+            .try_for_each(|it| host.check_address(it.ip()))?;
+        let client = reqwest::Client::builder()
+            .user_agent("clusterd")
+            .connect_timeout(STALL_LIMIT)
+            .read_timeout(STALL_LIMIT)
+            .redirect(reqwest::redirect::Policy::none())
+            .resolve_to_addrs(name, &addresses);
+        let response = client
+            .build()?
+            .get(url.clone())
+            .send()
+            .await
+            .map_err(|error| match addresses.is_empty() && error.is_connect() {
+                true => format!("the name {name} has no address").into(),
+                false => Box::<dyn std::error::Error>::from(error),
+            })?;
+        match response
+            .headers()
+            .get(reqwest::header::LOCATION)
+            .filter(|_| response.status().is_redirection())
+        {
+            Some(location) => url = url.join(&String::from_utf8_lossy(location.as_bytes()))?,
+            None => return Ok(response),
+        }
+    }
+    Err("too many redirects".into())
+}
+
+/// Returns the checksum of the saved file.
+async fn save(
+    host: &dyn Host,
+    url: Url,
+    path: &Path,
+) -> Result<String, Box<dyn std::error::Error>> {
+    let mut response = get(host, url).await?;
     if !response.status().is_success() {
         return Err(format!("the server returned {}", response.status()).into());
     }

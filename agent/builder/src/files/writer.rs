@@ -1,12 +1,12 @@
 //! Creates files in a folder that is treated as `/`.
 
 use super::root::{resolve, resolve_parent};
-use images::SparseMap;
+use images::tar_reader::{SparseMap, write_content};
 use nix::fcntl::AT_FDCWD;
 use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
 use nix::sys::time::TimeSpec;
 use std::fs::{self, File, Permissions};
-use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::{PermissionsExt, lchown, symlink};
 use std::path::{Path, PathBuf};
 use tokio_util::sync::CancellationToken;
@@ -147,19 +147,8 @@ impl<'a> Writer<'a> {
             Content::File(mut file) => {
                 io::copy(&mut file, &mut File::create_new(&at)?)?;
             }
-            Content::Stream(data) => {
-                let mut file = BufWriter::with_capacity(64 << 10, File::create_new(&at)?);
-                io::copy(data, &mut file)?;
-                file.flush()?;
-            }
-            Content::Sparse(map, data) => {
-                let mut file = File::create_new(&at)?;
-                file.set_len(map.size)?;
-                for extent in map.extents {
-                    file.seek(SeekFrom::Start(extent.offset))?;
-                    io::copy(&mut Read::take(&mut *data, extent.length), &mut file)?;
-                }
-            }
+            Content::Stream(data) => write_content(data, None, File::create_new(&at)?)?,
+            Content::Sparse(map, data) => write_content(data, Some(map), File::create_new(&at)?)?,
         }
         let changed = Attributes {
             owner,

@@ -142,7 +142,7 @@ fn inputs(
                     &source,
                     path,
                     checksum.as_deref(),
-                    &stage.build.cancel,
+                    (stage.build.host, &stage.build.cancel),
                 )?)
             }
         });

@@ -3,12 +3,18 @@
 use crate::record::Record;
 use crate::{Error, Result, chroot};
 use agent::shared::BindMount;
-use nix::sys::stat::{Mode, SFlag, major, makedev, minor, mknod};
+use images::tar_reader::{self, Entry, Kind, Limits, Rules, TarError, TarReader};
+use nix::fcntl::AT_FDCWD;
+use nix::sys::stat::{Mode, SFlag, UtimensatFlags, major, makedev, minor, mknod, utimensat};
+use nix::sys::time::TimeSpec;
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
+use std::ffi::OsStr;
+use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, lchown};
+use std::os::unix::fs::{
+    FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt, lchown, symlink,
+};
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use tar::{Builder, EntryType, Header};
@@ -217,69 +223,92 @@ fn write_entry(
 fn unpack(folder: &Path, from: &mut dyn Read, owner: Option<&images::User>) -> io::Result<()> {
     // The targets of hard links are relative to it.
     nix::unistd::chdir(folder)?;
-    let mut archive = tar::Archive::new(from);
-    archive.set_preserve_permissions(true);
-    archive.set_preserve_ownerships(true);
-    for entry in archive.entries()? {
-        let mut entry = entry?;
-        let path: PathBuf = entry
-            .path()?
-            .components()
-            .filter(|part| !matches!(part, Component::RootDir | Component::CurDir))
-            .collect();
-        if path.components().any(|part| part == Component::ParentDir) {
-            return Err(io::Error::other(format!(
-                "{} in the archive leads out of the directory",
-                path.display()
-            )));
-        }
+    let mut reader =
+        TarReader::new(from, Rules::Plain, Limits::default()).writing_to(Path::new("."));
+    loop {
+        let entry = match reader.next_entry() {
+            Ok(Some(entry)) => entry,
+            Ok(None) => break,
+            Err(TarError::Fault(fault)) => return Err(io::Error::other(fault)),
+            Err(TarError::Read(error)) => return Err(error),
+        };
+        let path = relative(&entry.path)?;
         let Some(parent) = path.parent() else {
             continue;
         };
         fs::create_dir_all(parent)?;
-        let kind = entry.header().entry_type();
-        if kind.is_pax_global_extensions() || (kind.is_dir() && path.is_symlink() && path.is_dir())
-        {
+        if entry.kind == Kind::Directory && path.is_symlink() && path.is_dir() {
             continue;
         }
-        if kind.is_hard_link() {
-            // If the file stays, linking reports it.
-            let _ = fs::remove_file(&path);
+        create(&path, &entry, &mut reader).map_err(|error| {
+            io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+        })?;
+        if entry.kind == Kind::HardLink {
+            continue;
         }
-        entry.unpack(&path)?;
-        make_special(&path, entry.header())?;
-        if let Some(owner) = owner {
-            let meta = path.symlink_metadata()?;
-            lchown(&path, Some(owner.uid), Some(owner.gid))?;
-            if meta.is_file() {
-                // A change of the owner clears the set-uid bit.
-                fs::set_permissions(&path, meta.permissions())?;
-            }
+        let (uid, gid) = owner.map_or((entry.uid, entry.gid), |it| (it.uid, it.gid));
+        // A change of the owner clears the set-uid bit, so it comes first.
+        lchown(&path, Some(uid), Some(gid))?;
+        if entry.kind != Kind::Symlink {
+            fs::set_permissions(&path, Permissions::from_mode(entry.mode))?;
         }
+        let time = TimeSpec::new(entry.mtime.0, entry.mtime.1.into());
+        utimensat(
+            AT_FDCWD,
+            &path,
+            &time,
+            &time,
+            UtimensatFlags::NoFollowSymlink,
+        )?;
     }
     // The client fails if the connection closes while it still sends the archive's padding.
-    io::copy(archive.into_inner(), &mut io::sink()).map(drop)
+    io::copy(reader.into_inner(), &mut io::sink()).map(drop)
 }
 
-/// Replaces the regular file that the crate `tar` creates for a device or a pipe.
-fn make_special(path: &Path, header: &Header) -> io::Result<()> {
-    let device = || {
-        io::Result::Ok(makedev(
-            header.device_major()?.unwrap_or(0).into(),
-            header.device_minor()?.unwrap_or(0).into(),
-        ))
+/// Returns a path of an archive, relative to the folder that receives it.
+fn relative(path: &[u8]) -> io::Result<PathBuf> {
+    let parts = Path::new(OsStr::from_bytes(path)).components();
+    let path: PathBuf = parts
+        .filter(|part| !matches!(part, Component::RootDir | Component::CurDir))
+        .collect();
+    match path.components().any(|part| part == Component::ParentDir) {
+        true => Err(io::Error::other(format!(
+            "{} in the archive leads out of the directory",
+            path.display()
+        ))),
+        false => Ok(path),
+    }
+}
+
+/// Creates the file of an entry. It replaces any other but a folder.
+fn create(path: &Path, entry: &Entry, data: &mut TarReader<impl Read>) -> io::Result<()> {
+    let target = OsStr::from_bytes(&entry.target);
+    let special = |kind| {
+        let device = makedev(entry.device.0.into(), entry.device.1.into());
+        Ok(mknod(path, kind, Mode::empty(), device)?)
     };
-    let (kind, device) = match header.entry_type() {
-        EntryType::Fifo => (SFlag::S_IFIFO, 0),
-        EntryType::Char => (SFlag::S_IFCHR, device()?),
-        EntryType::Block => (SFlag::S_IFBLK, device()?),
-        _ => return Ok(()),
-    };
-    let meta = path.symlink_metadata()?;
-    fs::remove_file(path)?;
-    mknod(path, kind, Mode::empty(), device)?;
-    lchown(path, Some(meta.uid()), Some(meta.gid()))?;
-    fs::set_permissions(path, meta.permissions())
+    if entry.kind != Kind::Directory {
+        // If the file stays, its creation reports that.
+        let _ = fs::remove_file(path);
+    }
+    match entry.kind {
+        Kind::Directory if path.is_dir() => Ok(()),
+        Kind::Directory => fs::create_dir(path),
+        Kind::Symlink => symlink(target, path),
+        Kind::HardLink => fs::hard_link(target, path),
+        Kind::Fifo => special(SFlag::S_IFIFO),
+        Kind::CharDevice => special(SFlag::S_IFCHR),
+        Kind::BlockDevice => special(SFlag::S_IFBLK),
+        Kind::File => {
+            let file = File::options()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(path)?;
+            let map = data.take_sparse_map();
+            tar_reader::write_content(data, map, file)
+        }
+    }
 }
 
 #[cfg(test)]

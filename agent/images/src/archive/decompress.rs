@@ -61,6 +61,9 @@ impl Format {
 
 /// Returns the error for a failed read of the archive `object`.
 pub(crate) fn read_error(object: &str, error: io::Error) -> Error {
+    if let Some(volume_data::AlmostFull(dir)) = error.get_ref().and_then(|it| it.downcast_ref()) {
+        return Error::io("write", dir)(nix::errno::Errno::ENOSPC.into());
+    }
     match fault_of(&error) {
         Some(fault) => Error::invalid(object, fault),
         None => Error::io("read", object.as_ref())(error),

@@ -7,7 +7,9 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use super::staged_file::{StagedFile, Staging};
-use crate::archive::{Kind, TarError, TarReader, decompress, normalise, printable, read_error};
+use crate::archive::{
+    Kind, Rules, TarError, TarReader, decompress, normalise, printable, read_error,
+};
 use crate::digest::Digest;
 use crate::error::{Error, Result};
 use crate::fault::Fault;
@@ -54,7 +56,7 @@ impl<'a> Source<'a> {
             budget: Budget::new(limits),
         };
         let tar_error = |error| match error {
-            TarError::Fault(fault) => Error::invalid(object, fault),
+            TarError::Fault(fault) => Error::invalid(object, fault.into()),
             TarError::Read(error) => read_error(error),
         };
         let counter = Counter::new(progress, "archive".to_owned(), Phase::Reading, None);
@@ -64,8 +66,10 @@ impl<'a> Source<'a> {
                 counter,
             })
             .map_err(read_error)?,
-            budget.limits,
-        );
+            Rules::Plain,
+            budget.limits.into(),
+        )
+        .writing_to(temp.path());
         let (mut files, mut links) = (HashMap::new(), HashMap::new());
         let mut count = 0_u64;
         while let Some(entry) = reader.next_entry().map_err(tar_error)? {
@@ -74,6 +78,12 @@ impl<'a> Source<'a> {
                 return Err(fault(Fault::Traversal(entry.printable_path())));
             };
             match entry.kind {
+                Kind::File if reader.take_sparse_map().is_some() => {
+                    return Err(fault(Fault::EntryKind {
+                        path: entry.printable_path(),
+                        kind: "a sparse file".into(),
+                    }));
+                }
                 Kind::File => {
                     budget.take_bytes(entry.size).map_err(fault)?;
                     count += 1;

@@ -27,7 +27,9 @@ use nix::fcntl::{AtFlags, OFlag, openat};
 use nix::sys::stat::{FileStat, Mode, SFlag, UtimensatFlags, makedev, mkdirat, mknodat, utimensat};
 use nix::unistd::{linkat, symlinkat};
 
-use crate::archive::{Entry, Extent, Kind, SparseMap, TarError, TarReader, normalise, printable};
+use crate::archive::{
+    Entry, Extent, Kind, Rules, SparseMap, TarError, TarReader, normalise, printable,
+};
 use crate::error::{Error, Result};
 use crate::fault::Fault;
 use crate::limits::{Budget, within};
@@ -58,7 +60,12 @@ pub(crate) fn unpack(
     recipe: &Path,
     budget: &Budget,
 ) -> Result<(u64, ImpliedDirs)> {
-    let mut reader = TarReader::of_layer(Recorder::create(tar, recipe)?, budget.limits);
+    let mut reader = TarReader::new(
+        Recorder::create(tar, recipe)?,
+        Rules::Layer,
+        budget.limits.into(),
+    )
+    .writing_to(into);
     let mut unpacker = Unpacker {
         target: Target::open(object, into)?,
         budget,

@@ -34,7 +34,7 @@ impl<'a> Target<'a> {
 
     pub(super) fn tar_error(&self, error: TarError) -> Error {
         match error {
-            TarError::Fault(fault) => self.fault(fault),
+            TarError::Fault(fault) => self.fault(fault.into()),
             TarError::Read(error) => read_error(self.object, error),
         }
     }

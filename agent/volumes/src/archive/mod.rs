@@ -15,10 +15,10 @@ pub use portable::{Owners, pack_portable};
 #[cfg(target_os = "linux")]
 pub use {pack::pack, unpack::unpack};
 
+use crate::tar_reader::EXTENTS_MAX;
+
 /// Headers and content are padded to multiples of this size.
 const SECTOR_BYTES: usize = 512;
-/// Limit for the runs of data in a sparse file, whose map is held in memory.
-const EXTENTS_MAX: usize = 1 << 20;
 
 fn padding(len: u64) -> usize {
     len.wrapping_neg() as usize % SECTOR_BYTES

@@ -12,7 +12,7 @@ use crate::target::Target;
 /// Fails with `InvalidData` if the input is empty, truncated or no tar archive, or has a path that
 /// is absolute or contains `..`. A failure leaves the entries extracted so far.
 pub fn unpack(mut input: impl Read, dir: &Path) -> io::Result<()> {
-    let mut reader = Reader::new(&mut input);
+    let mut reader = Reader::new(&mut input).writing_to(dir);
     let mut target = Target::open(dir)?;
     while let Some(entry) = reader.next_entry()? {
         if let Some(inode) = target.create(&entry)? {

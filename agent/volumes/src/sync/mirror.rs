@@ -147,7 +147,7 @@ struct LocalCopy<'a> {
     target: Target<'a>,
     old: Reader<BufReader<File>>,
     new: Draft,
-    meter: Meter<'a>,
+    meter: Meter,
     buffers: [Vec<u8>; 2],
     is_cancelled: &'a dyn Fn() -> bool,
     is_partial: bool,

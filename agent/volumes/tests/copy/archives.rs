@@ -45,13 +45,9 @@ fn reads_older_formats_as_gnu_tar_does() {
         extract(&site, &archive).unwrap();
         site.assert_same("c", "b");
     }
-    let archive = site.sh("tar -cS --format=pax --sparse-version=0.1 a");
-    assert!(
-        extract(&site, &archive)
-            .unwrap_err()
-            .to_string()
-            .contains("not supported")
-    );
+    let archive = site.sh(&format!("{TAR} -cS --sparse-version=0.1 -C a ."));
+    extract(&site, &archive).unwrap();
+    site.assert_same("a", "b");
 }
 
 #[test]

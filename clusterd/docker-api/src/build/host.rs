@@ -12,6 +12,7 @@ use images::{ImageId, ProgressFn, Reference};
 use runtime::logs::Stream;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::net::{IpAddr, UdpSocket};
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -131,26 +132,39 @@ impl Host for NodeHost {
     }
 
     fn fetch(&self, name: &str, cancel: &CancellationToken) -> builder::Result<ImageId> {
-        if let Some(foreign) = &self.settings.foreign_images {
-            let is_same = |own: Reference| {
-                foreign.iter().any(|it| {
-                    (it.registry(), it.repository()) == (own.registry(), own.repository())
-                })
-            };
-            // The start of an id names any image of the node.
-            let is_id = name.starts_with("sha256:") || name.bytes().all(|b| b.is_ascii_hexdigit());
-            if is_id || name.parse().is_ok_and(is_same) {
-                return Err(Error::Host(format!(
-                    "the image {name} belongs to another stack; an administrator admits it with `{} --allow 'image:{}'`",
-                    self.settings.allow_command,
-                    name.replace('\'', "")
-                )));
-            }
+        let own = name.parse::<Reference>().ok();
+        let is_in = |list: &[Reference]| {
+            let mut pairs = own
+                .iter()
+                .flat_map(|own| list.iter().map(move |it| (own, it)));
+            pairs.any(|(own, it)| {
+                (it.registry(), it.repository()) == (own.registry(), own.repository())
+            })
+        };
+        let refusal = |reason: &str| {
+            let (command, name) = (&self.settings.allow_command, name.replace('\'', ""));
+            Error::Host(format!(
+                "the image {name} {reason}; an administrator admits it with `{command} --allow 'image:{name}'`"
+            ))
+        };
+        let (foreign, given) = (
+            self.settings.foreign_images.as_deref(),
+            self.settings.given_images.as_deref(),
+        );
+        // The start of an id names any image of the node.
+        let is_id = name.starts_with("sha256:") || name.bytes().all(|b| b.is_ascii_hexdigit());
+        if foreign.is_some_and(|it| is_id || is_in(it)) {
+            return Err(refusal("belongs to another stack"));
         }
+        // So does a digest, behind any name.
+        let needs_registry = given.map_or(foreign.is_some() && name.contains('@'), |it| !is_in(it));
         let (sender, mut reports) = mpsc::channel(QUEUE_LEN);
         let progress: ProgressFn = Arc::new(move |report| drop(sender.try_send(report)));
         let (api, credentials) = (self.api.clone(), self.credentials(name)?);
-        let (image, renew) = (name.to_owned(), self.settings.always_pulls);
+        let (image, renew) = (
+            name.to_owned(),
+            self.settings.always_pulls || needs_registry,
+        );
         let fetching = async move { api.image(&image, &credentials, renew, &progress).await };
         let runtime = &self.blocking.runtime;
         let mut fetching =
@@ -170,9 +184,33 @@ impl Host for NodeHost {
         };
         self.display.pulled(name);
         let fetched = fetched.ok_or(Error::Cancelled)?;
-        Ok(fetched
-            .map_err(|error| Error::Host(ApiError::from(error).message))?
-            .id)
+        match fetched.map_err(|error| ApiError::from(error).message) {
+            Ok(image) => Ok(image.id),
+            Err(reason) if needs_registry => Err(refusal(&format!(
+                "doesn't come from its registry ({reason})"
+            ))),
+            Err(reason) => Err(Error::Host(reason)),
+        }
+    }
+
+    fn check_address(&self, address: IpAddr) -> Result<(), String> {
+        let address = address.to_canonical();
+        let is_closed = self.settings.given_images.is_some();
+        let is_own = || UdpSocket::bind((address, 0)).is_ok();
+        match address {
+            IpAddr::V4(it) if it.is_link_local() => Err(format!(
+                "{address} is a link-local address, such as those of metadata services; use RUN wget"
+            )),
+            // The node also reaches its own programs and all its containers.
+            _ if self.settings.lacks_power
+                && ((is_closed && !api::model::is_public_address(address)) || is_own()) =>
+            {
+                Err(format!(
+                    "a commit may add files only from public addresses of other machines, and not from {address}; use RUN wget"
+                ))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn run(

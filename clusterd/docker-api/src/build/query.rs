@@ -32,6 +32,8 @@ pub(super) struct Settings {
     /// For the source of a stack: repositories whose images the build may not read, and whether it may use the node's network.
     pub foreign_images: Option<Vec<images::Reference>>,
     pub lacks_power: bool,
+    /// For a closed source: the only repositories whose images may come from a node.
+    pub given_images: Option<Vec<images::Reference>>,
     /// Command that lets the source use more, without its last option.
     pub allow_command: String,
 }
@@ -78,6 +80,13 @@ pub(super) fn has_folders(request: &Request) -> bool {
 
 pub(super) fn settings(request: &Request) -> Result<Settings> {
     let network = request.param("networkmode");
+    let images = |key| {
+        request
+            .params(key)
+            .iter()
+            .flat_map(|name| name.parse())
+            .collect()
+    };
     Ok(Settings {
         container: container(request)?,
         network: network.filter(|name| *name != "default").map(Into::into),
@@ -88,13 +97,8 @@ pub(super) fn settings(request: &Request) -> Result<Settings> {
             .into(),
         secrets: secrets(request)?,
         allow_command: request.param("scope").unwrap_or_default().into(),
-        foreign_images: request.param("scope").map(|_| {
-            request
-                .params("foreign")
-                .iter()
-                .flat_map(|name| name.parse())
-                .collect()
-        }),
+        foreign_images: request.param("scope").map(|_| images("foreign")),
+        given_images: request.flag("closed").then(|| images("given")),
         lacks_power: request.flag("powerless"),
     })
 }

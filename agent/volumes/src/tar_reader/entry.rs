@@ -2,7 +2,7 @@
 
 /// Type of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     File,
     Directory,
     Symlink,
@@ -14,35 +14,35 @@ pub(crate) enum Kind {
 
 /// Header of an entry. [`TarReader`](super::TarReader) returns its data.
 #[derive(Debug, Clone)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// Path as written in the archive.
-    pub(crate) path: Vec<u8>,
+    pub path: Vec<u8>,
     /// Target of a symlink or hard link.
-    pub(crate) target: Vec<u8>,
-    pub(crate) kind: Kind,
+    pub target: Vec<u8>,
+    pub kind: Kind,
     /// Permission bits, including setuid, setgid and sticky.
-    pub(crate) mode: u32,
-    pub(crate) uid: u32,
-    pub(crate) gid: u32,
+    pub mode: u32,
+    pub uid: u32,
+    pub gid: u32,
     /// Size of the data that follows, in bytes.
-    pub(crate) size: u64,
+    pub size: u64,
     /// Modification time: seconds since 1970, and nanoseconds.
-    pub(crate) mtime: (i64, u32),
+    pub mtime: (i64, u32),
     /// Major and minor number of a device.
-    pub(crate) device: (u32, u32),
+    pub device: (u32, u32),
     /// Extended attributes: names and values.
-    pub(crate) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
+    pub xattrs: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Entry {
     /// Returns the path for messages.
-    pub(crate) fn printable_path(&self) -> String {
+    pub fn printable_path(&self) -> String {
         printable(&self.path)
     }
 }
 
 /// Returns a path as text for messages, cut to 200 characters.
-pub(crate) fn printable(path: &[u8]) -> String {
+pub fn printable(path: &[u8]) -> String {
     let text = String::from_utf8_lossy(path);
     match text.char_indices().nth(200) {
         None => text.escape_debug().to_string(),
@@ -52,7 +52,7 @@ pub(crate) fn printable(path: &[u8]) -> String {
 
 /// Returns a path relative to the root, without `.`, `..` and empty parts. `..` cancels the part before it, even if
 /// that names a symlink. Returns `None` if a relative path leaves the root.
-pub(crate) fn normalise(path: &[u8]) -> Option<Vec<u8>> {
+pub fn normalise(path: &[u8]) -> Option<Vec<u8>> {
     let mut parts = Vec::new();
     for part in path.split(|byte| *byte == b'/') {
         match part {

@@ -14,9 +14,19 @@ pub(super) struct ExtendedHeader {
     pub(super) mtime: Option<(i64, u32)>,
     pub(super) xattrs: Vec<(Vec<u8>, Vec<u8>)>,
     pub(super) sparse: Option<SparseRecords>,
+    /// There is an ACL in text form.
+    pub(super) has_text_acl: bool,
+    /// There is a record other than a comment.
+    has_settings: bool,
 }
 
 impl ExtendedHeader {
+    /// Returns true if PAX records are only comments.
+    pub(super) fn is_comment(data: &[u8]) -> bool {
+        let mut header = Self::default();
+        header.pax(data).is_ok() && !header.has_settings
+    }
+
     /// Adds PAX records: `LENGTH KEY=VALUE\n`, where the length covers the whole record.
     pub(super) fn pax(&mut self, mut data: &[u8]) -> Result<(), String> {
         while !data.is_empty() {
@@ -53,6 +63,8 @@ impl ExtendedHeader {
                 .and_then(|n| n.parse().ok())
                 .ok_or_else(|| what.to_owned())
         };
+        self.has_settings |= key != b"comment";
+        self.has_text_acl |= key.starts_with(b"SCHILY.acl.");
         match key {
             b"path" => self.path = Some(value.to_vec()),
             b"linkpath" => self.target = Some(value.to_vec()),

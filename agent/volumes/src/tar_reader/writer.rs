@@ -2,21 +2,21 @@
 
 use tar::{EntryType, Header};
 
-use super::entry::{Entry, Kind};
+use super::{Entry, Kind};
 
 /// End of an archive.
-pub(crate) const TAR_END: &[u8] = &[0; 1024];
+pub const TAR_END: &[u8] = &[0; 1024];
 /// Size of a header's fields for the path and the link target, in bytes.
 const NAME_BYTES: usize = 100;
 
 /// Returns the zeros that follow `size` bytes of data.
-pub(crate) fn padding(size: u64) -> &'static [u8] {
+pub fn padding(size: u64) -> &'static [u8] {
     &TAR_END[..(size.wrapping_neg() % 512) as usize]
 }
 
 impl Entry {
     /// Returns the entry of a regular file of root, dated 1970.
-    pub(crate) fn file(path: &[u8], size: u64) -> Self {
+    pub fn file(path: &[u8], size: u64) -> Self {
         Self {
             path: path.to_vec(),
             target: Vec::new(),
@@ -32,7 +32,7 @@ impl Entry {
     }
 
     /// Returns the blocks that precede the entry's data. Times are cut to seconds.
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub fn encode(&self) -> Vec<u8> {
         let mut records = Vec::new();
         for (key, name) in [("path", &self.path), ("linkpath", &self.target)] {
             if name.len() > NAME_BYTES {

@@ -1,13 +1,11 @@
 use tar::{EntryType, Header};
 
-use super::extended_header::{ExtendedHeader, pax_time};
+use super::extended_header::pax_time;
 use super::fields::number;
 use super::*;
-use crate::fault::Fault;
-use crate::limits::Limits;
 
 fn entries(bytes: &[u8]) -> Result<Vec<Entry>, TarError> {
-    let mut reader = TarReader::new(bytes, Limits::default());
+    let mut reader = TarReader::new(bytes, Rules::Plain, Limits::default());
     let mut entries = Vec::new();
     while let Some(entry) = reader.next_entry()? {
         entries.push(entry);
@@ -111,11 +109,31 @@ fn garbage_and_truncation_are_distinguished() {
     assert_eq!(entries(&bytes[..1536]).unwrap().len(), 1);
 }
 
-proptest::proptest! {
-    #[test]
-    fn random_bytes_never_cause_a_panic(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..4096)) {
-        let _ = entries(&bytes);
-        let mut extended = ExtendedHeader::default();
-        let _ = extended.pax(&bytes);
+#[test]
+fn endless_headers_and_maps_are_refused() {
+    let mut empty = Header::new_gnu();
+    empty.set_entry_type(EntryType::XHeader);
+    empty.set_size(0);
+    empty.set_cksum();
+    let mut builder = tar::Builder::new(Vec::new());
+    let records: [(_, &[u8]); 3] = [
+        ("GNU.sparse.major", b"1"),
+        ("GNU.sparse.minor", b"0"),
+        ("GNU.sparse.realsize", b"9"),
+    ];
+    builder.append_pax_extensions(records).unwrap();
+    let (mut header, mut map) = (Header::new_ustar(), b"999999999\n".to_vec());
+    map.resize(512, b'0');
+    header.set_size(512);
+    builder.append_data(&mut header, "f", &map[..]).unwrap();
+    for bytes in [
+        empty.as_bytes().repeat(9_000),
+        builder.into_inner().unwrap(),
+    ] {
+        let error = entries(&bytes).unwrap_err();
+        assert!(
+            matches!(error, TarError::Fault(Fault::TooLarge { .. })),
+            "{error:?}"
+        );
     }
 }

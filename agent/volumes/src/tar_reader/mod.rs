@@ -1,39 +1,70 @@
-//! Reads untrusted tar archives in the formats ustar, GNU and PAX.
+//! The one reader of untrusted tar archives, in the formats ustar, GNU and PAX. Layers, builds, copies into containers and
+//! volumes all use it.
 //!
-//! Extended headers are limited to `metadata_bytes_max` and paths to `path_bytes_max`. PAX records are split by their
-//! length, so that values may contain any byte: file capabilities contain newlines. Sparse files of the old GNU format
-//! are refused, as in Docker.
+//! `tar::Archive` doesn't fit: it reads extended headers of any size into memory, and hides the positions of holes. PAX records
+//! are split by their length, so that values may contain any byte: file capabilities contain newlines.
 
+mod entry;
+mod error;
+mod extended_header;
+mod fields;
+mod sparse;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub use entry::{Entry, Kind, normalise, printable};
+pub use error::{Fault, TarError};
+pub use sparse::{EXTENTS_MAX, Extent, SparseMap, write_content};
+
+pub use writer::{TAR_END, padding};
+
+use error::within;
+use extended_header::ExtendedHeader;
+use fields::{number, until_nul};
+use sparse::SparseRecords;
 use std::io::{self, Read};
-
-use tar::{EntryType, Header};
-
-use super::entry::{Entry, Kind, printable};
-use super::extended_header::ExtendedHeader;
-use super::fields::{number, until_nul};
-use super::sparse::{SparseMap, SparseRecords};
-use crate::fault::Fault;
-use crate::limits::{Limits, within};
+use tar::{EntryType, GnuExtSparseHeader, Header};
 
 const BLOCK: usize = 512;
+/// Space that an entry is assumed to need apart from its content.
+pub(crate) const ENTRY_BYTES: u64 = 4096;
 
-/// Error while reading an archive.
-#[derive(Debug)]
-pub(crate) enum TarError {
-    /// The archive is invalid.
-    Fault(Fault),
-    /// The data can't be read.
-    Read(io::Error),
+/// Limits of one entry, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// All its extended headers.
+    pub header_bytes_max: u64,
+    /// Its path, and the target of a link.
+    pub path_bytes_max: u64,
+    /// A sparse file with its holes.
+    pub sparse_bytes_max: u64,
 }
 
-impl From<Fault> for TarError {
-    fn from(fault: Fault) -> Self {
-        Self::Fault(fault)
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            header_bytes_max: 4 << 20,
+            path_bytes_max: 4096,
+            sparse_bytes_max: 64 << 30,
+        }
     }
 }
 
+/// Deviations from the formats that a reader accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rules {
+    /// A layer, whose digest shows that it is complete. It may be empty, and lack its last padding. Sparse files of the old GNU
+    /// format are refused, as in Docker.
+    Layer,
+    /// The archive may end after any entry.
+    Plain,
+    /// The archive has an entry and its end marker, and no attributes that the reader would drop.
+    Exact,
+}
+
 /// Reader of the entries of an archive. After [`next_entry`](Self::next_entry), reading returns that entry's data.
-pub(crate) struct TarReader<R> {
+pub struct TarReader<R> {
     inner: R,
     limits: Limits,
     /// Unread bytes of the current entry's data.
@@ -42,12 +73,15 @@ pub(crate) struct TarReader<R> {
     padding: u64,
     ended: bool,
     first: bool,
-    is_layer: bool,
+    rules: Rules,
     sparse: Option<SparseMap>,
+    #[cfg(target_os = "linux")]
+    meter: Option<crate::space::Meter>,
 }
 
 impl<R: Read> TarReader<R> {
-    pub(crate) fn new(inner: R, limits: Limits) -> Self {
+    /// Creates a reader at the start of an archive.
+    pub fn new(inner: R, rules: Rules, limits: Limits) -> Self {
         Self {
             inner,
             limits,
@@ -55,35 +89,48 @@ impl<R: Read> TarReader<R> {
             padding: 0,
             ended: false,
             first: true,
-            is_layer: false,
+            rules,
             sparse: None,
+            #[cfg(target_os = "linux")]
+            meter: None,
         }
     }
 
-    /// Creates a reader for a layer. A layer may be empty, lack its last padding and have sparse files.
-    pub(crate) fn of_layer(inner: R, limits: Limits) -> Self {
-        Self {
-            is_layer: true,
-            ..Self::new(inner, limits)
+    /// Makes reads fail with `StorageFull` once the file system of `dir` has only its reserve left. A few MiB always pass.
+    #[cfg(target_os = "linux")]
+    #[must_use]
+    pub fn writing_to(self, dir: &std::path::Path) -> Self {
+        let meter = Some(crate::space::Meter::after_first_bytes(dir));
+        Self { meter, ..self }
+    }
+
+    /// Counts bytes that the caller will write.
+    #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
+    fn count(&mut self, bytes: u64) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        if let Some(meter) = &mut self.meter {
+            meter.take(bytes)?;
         }
+        Ok(())
     }
 
     /// Returns the layout of the current entry's data if the entry is a sparse file.
-    pub(crate) fn take_sparse_map(&mut self) -> Option<SparseMap> {
+    pub fn take_sparse_map(&mut self) -> Option<SparseMap> {
         self.sparse.take()
     }
 
-    pub(crate) fn get_mut(&mut self) -> &mut R {
+    /// Returns the underlying reader.
+    pub fn get_mut(&mut self) -> &mut R {
         &mut self.inner
     }
 
     /// Returns the underlying reader at its current position.
-    pub(crate) fn into_inner(self) -> R {
+    pub fn into_inner(self) -> R {
         self.inner
     }
 
     /// Skips the rest of the current entry's data and returns the next entry, or `None` at the end of the archive.
-    pub(crate) fn next_entry(&mut self) -> Result<Option<Entry>, TarError> {
+    pub fn next_entry(&mut self) -> Result<Option<Entry>, TarError> {
         let mut extended = ExtendedHeader::default();
         let mut extensions = 0_u64;
         loop {
@@ -102,11 +149,11 @@ impl<R: Read> TarReader<R> {
                 | EntryType::GNULongName
                 | EntryType::GNULongLink
                 | EntryType::XGlobalHeader => {
-                    extensions = extensions.saturating_add(size);
+                    extensions = extensions.saturating_add(size).saturating_add(BLOCK as u64);
                     within(
                         "extended header in bytes",
                         extensions,
-                        self.limits.metadata_bytes_max,
+                        self.limits.header_bytes_max,
                     )?;
                     self.begin(size);
                     let data = self.read_data(size)?;
@@ -117,6 +164,12 @@ impl<R: Read> TarReader<R> {
                         EntryType::GNULongName => extended.path = Some(until_nul(&data)),
                         EntryType::GNULongLink => extended.target = Some(until_nul(&data)),
                         // Global headers hold comments on the whole archive, such as git's.
+                        _ if self.rules == Rules::Exact && !ExtendedHeader::is_comment(&data) => {
+                            return Err(Fault::NotATar(
+                                "global PAX headers are not supported".into(),
+                            )
+                            .into());
+                        }
                         _ => {}
                     }
                 }
@@ -154,8 +207,18 @@ impl<R: Read> TarReader<R> {
             path: printable(&path),
             kind: kind.to_owned(),
         };
-        if extended.sparse.is_some() && !self.is_layer {
-            return Err(refuse("a sparse file").into());
+        self.count(ENTRY_BYTES).map_err(TarError::Read)?;
+        if self.rules == Rules::Exact
+            && extended.has_text_acl
+            && !extended
+                .xattrs
+                .iter()
+                .any(|it| it.0.starts_with(b"system.posix_acl_"))
+        {
+            return Err(field(
+                "ACLs in text form are not supported; use tar --xattrs --xattrs-include='*'",
+            )
+            .into());
         }
         let kind = match header.entry_type() {
             // In old archives, a folder is a file whose name ends in a slash.
@@ -167,6 +230,7 @@ impl<R: Read> TarReader<R> {
             EntryType::Char => Kind::CharDevice,
             EntryType::Block => Kind::BlockDevice,
             EntryType::Fifo => Kind::Fifo,
+            EntryType::GNUSparse if self.rules != Rules::Layer => Kind::File,
             EntryType::GNUSparse => {
                 return Err(refuse("a sparse file in the old GNU format").into());
             }
@@ -215,13 +279,7 @@ impl<R: Read> TarReader<R> {
         };
         let mtime = match extended.mtime {
             Some(mtime) => mtime,
-            // Times before 1970 and invalid ones are accepted as 0.
-            None => (
-                number(&old.mtime)
-                    .and_then(|s| i64::try_from(s).ok())
-                    .unwrap_or(0),
-                0,
-            ),
+            None => (fields::time(&old.mtime).unwrap_or(0), 0),
         };
         // Only files have data. Old archives store the target's size in the header of a link.
         let size = if kind == Kind::File {
@@ -229,11 +287,24 @@ impl<R: Read> TarReader<R> {
         } else {
             0
         };
+        if header.entry_type() == EntryType::GNUSparse {
+            extended.sparse = Some(
+                self.gnu_map(header)?
+                    .ok_or_else(|| field("bad map of a sparse file"))?,
+            );
+        }
         self.begin(size);
         self.sparse = None;
         if let Some(records) = extended.sparse.filter(|_| kind == Kind::File) {
-            let map = self.sparse_map(records)?;
-            self.sparse = Some(map.ok_or_else(|| field("bad map of a sparse file"))?);
+            let map = self
+                .sparse_map(records)?
+                .ok_or_else(|| field("bad map of a sparse file"))?;
+            within(
+                "size of a sparse file in bytes",
+                map.size,
+                self.limits.sparse_bytes_max,
+            )?;
+            self.sparse = Some(map);
         }
         Ok(Entry {
             target,
@@ -253,23 +324,32 @@ impl<R: Read> TarReader<R> {
     /// Returns the layout of the current entry, or `None` if it is invalid.
     fn sparse_map(&mut self, mut records: SparseRecords) -> Result<Option<SparseMap>, TarError> {
         if records.has_map_in_data() {
-            let (mut bytes, mut failure) = (0, None);
-            let read = records.read_map(|| {
-                if self.data < BLOCK as u64 {
-                    return None;
-                }
-                bytes += BLOCK as u64;
-                let limit = self.limits.metadata_bytes_max;
-                let block = within("map of a sparse file in bytes", bytes, limit)
-                    .map_err(TarError::from)
-                    .and_then(|()| self.read_data(BLOCK as u64));
-                block.map_err(|error| failure = Some(error)).ok()
-            });
-            if read.is_none() {
-                return failure.map_or(Ok(None), Err);
+            let is_valid = records.read_map(|| match self.data < BLOCK as u64 {
+                true => Ok(None),
+                false => self.read_data(BLOCK as u64).map(Some),
+            })?;
+            if !is_valid {
+                return Ok(None);
             }
         }
         Ok(records.into_map(self.data))
+    }
+
+    /// Reads the map of the old GNU format, from a header and the blocks behind it. Returns `None` if it is invalid.
+    fn gnu_map(&mut self, header: &Header) -> Result<Option<SparseRecords>, TarError> {
+        let Some(gnu) = header.as_gnu() else {
+            return Ok(None);
+        };
+        let mut records = SparseRecords::of_size(number(&gnu.realsize));
+        let (mut is_valid, mut is_extended) = (records.add_gnu(&gnu.sparse)?, gnu.is_extended());
+        while is_valid && is_extended {
+            let mut more = GnuExtSparseHeader::new();
+            self.begin(BLOCK as u64);
+            more.as_mut_bytes()
+                .copy_from_slice(&self.read_data(BLOCK as u64)?);
+            (is_valid, is_extended) = (records.add_gnu(more.sparse())?, more.is_extended());
+        }
+        Ok(is_valid.then_some(records))
     }
 
     /// Returns the next header block, or `None` at the end of the archive.
@@ -282,7 +362,7 @@ impl<R: Read> TarReader<R> {
         let mut filled = 0;
         while filled < BLOCK {
             match self.inner.read(&mut block[filled..]) {
-                Ok(0) if filled == 0 && (self.is_layer || !self.first) => {
+                Ok(0) if filled == 0 && self.may_end() => {
                     self.ended = true;
                     return Ok(None);
                 }
@@ -298,6 +378,12 @@ impl<R: Read> TarReader<R> {
         let first = std::mem::replace(&mut self.first, false);
         if block.iter().all(|byte| *byte == 0) {
             self.ended = true;
+            if self.rules == Rules::Exact {
+                self.begin(BLOCK as u64);
+                if first || self.read_data(BLOCK as u64)? != [0; BLOCK] {
+                    return Err(Fault::NotATar("an empty block is not its end".into()).into());
+                }
+            }
             return Ok(None);
         }
         let sum: u32 = block[..148]
@@ -317,6 +403,14 @@ impl<R: Read> TarReader<R> {
         Ok(Some(header))
     }
 
+    fn may_end(&self) -> bool {
+        match self.rules {
+            Rules::Layer => true,
+            Rules::Plain => !self.first,
+            Rules::Exact => false,
+        }
+    }
+
     fn begin(&mut self, size: u64) {
         self.data = size;
         self.padding = (BLOCK as u64 - size % BLOCK as u64) % BLOCK as u64;
@@ -324,16 +418,13 @@ impl<R: Read> TarReader<R> {
 
     /// Returns all data of the current entry. The caller has checked `size` against a limit.
     fn read_data(&mut self, size: u64) -> Result<Vec<u8>, TarError> {
-        let mut data = Vec::new();
-        self.by_ref()
-            .take(size)
-            .read_to_end(&mut data)
-            .map_err(TarError::Read)?;
-        if data.len() as u64 == size {
-            Ok(data)
-        } else {
-            Err(Fault::Truncated.into())
-        }
+        let mut data = vec![0; size as usize];
+        self.read_exact(&mut data)
+            .map_err(|error| match error.kind() {
+                io::ErrorKind::UnexpectedEof => Fault::Truncated.into(),
+                _ => TarError::Read(error),
+            })?;
+        Ok(data)
     }
 
     /// Skips the rest of the current entry.
@@ -344,7 +435,11 @@ impl<R: Read> TarReader<R> {
             .ok_or(Fault::Truncated)?;
         let skipped = io::copy(&mut self.inner.by_ref().take(rest), &mut io::sink())
             .map_err(TarError::Read)?;
-        let required = if self.is_layer { self.data } else { rest };
+        let required = if self.rules == Rules::Layer {
+            self.data
+        } else {
+            rest
+        };
         if skipped < required {
             return Err(Fault::Truncated.into());
         }
@@ -362,7 +457,14 @@ impl<R: Read> Read for TarReader<R> {
             return Ok(0);
         }
         let n = self.inner.read(&mut buffer[..max])?;
+        if n == 0 {
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                Fault::Truncated.to_string(),
+            ));
+        }
         self.data -= n as u64;
+        self.count(n as u64)?;
         Ok(n)
     }
 }

@@ -17,6 +17,14 @@ pub(super) fn number(field: &[u8]) -> Option<u64> {
     }
 }
 
+/// Parses a time in seconds, which GNU's base 256 may put before 1970.
+pub(super) fn time(field: &[u8; 12]) -> Option<i64> {
+    match field {
+        [0xff, _, _, _, rest @ ..] => Some(i64::from_be_bytes(*rest)),
+        _ => number(field)?.try_into().ok(),
+    }
+}
+
 pub(super) fn text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }

@@ -1,15 +1,21 @@
-//! Sparse files in GNU's PAX formats. Their data in the archive is that of the extents, without the holes.
+//! Sparse files in GNU's formats. Their data in the archive is that of the extents, without the holes.
 //!
 //! | format | place of the extents |
 //! | --- | --- |
+//! | old | fields of the header, and blocks behind it |
 //! | 0.0 | pairs of the records `offset` and `numbytes` |
 //! | 0.1 | the record `map`, with commas |
 //! | 1.0 | lines at the start of the data, after a line with their count, padded to whole blocks |
 
-use super::fields::text;
-use std::io::Read;
+use super::error::{Fault, TarError, within};
+use super::fields::{number, text};
+use std::fs::File;
+use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
+use tar::GnuSparseHeader;
 
-const BLOCK_BYTES: u64 = 512;
+/// Limit for the runs of data in a sparse file, whose map is held in memory.
+pub const EXTENTS_MAX: usize = 1 << 20;
+const DIGITS_MAX: usize = 20;
 
 /// Part of a sparse file that has data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,32 +33,6 @@ pub struct SparseMap {
     pub size: u64,
     /// Extents in ascending order.
     pub extents: Vec<Extent>,
-}
-
-impl SparseMap {
-    /// Reads the layout of an entry from its records, by the part of their keys behind `GNU.sparse.`, and from the start
-    /// of its `data_bytes` of data. Returns `None` if the layout is invalid or exceeds the default limits.
-    pub fn read(
-        records: &[(Vec<u8>, Vec<u8>)],
-        data: &mut dyn Read,
-        data_bytes: u64,
-    ) -> Option<Self> {
-        let (mut sparse, limits) = (SparseRecords::default(), crate::Limits::default());
-        for (key, value) in records {
-            sparse.record(key, value)?;
-        }
-        let mut map_bytes = 0;
-        if sparse.has_map_in_data() {
-            sparse.read_map(|| {
-                let mut block = vec![0; BLOCK_BYTES as usize];
-                map_bytes += BLOCK_BYTES;
-                data.read_exact(&mut block).ok()?;
-                (map_bytes <= limits.metadata_bytes_max).then_some(block)
-            })?;
-        }
-        let map = sparse.into_map(data_bytes.checked_sub(map_bytes)?)?;
-        (map.size <= limits.unpacked_bytes_max).then_some(map)
-    }
 }
 
 /// Values of an entry's records `GNU.sparse.*`.
@@ -88,29 +68,54 @@ impl SparseRecords {
         self.version == (1, 0)
     }
 
-    /// Takes the extents from the start of the data. Returns `None` if they are invalid.
+    /// Returns the start of a map in the old format.
+    pub(super) fn of_size(size: Option<u64>) -> Self {
+        Self {
+            size,
+            ..Self::default()
+        }
+    }
+
+    /// Adds extents of the old format. Returns false if they are invalid, or there are none.
+    pub(super) fn add_gnu(&mut self, extents: &[GnuSparseHeader]) -> Result<bool, Fault> {
+        let before = self.numbers.len();
+        for extent in extents.iter().filter(|it| !it.is_empty()) {
+            let Some(pair) = number(&extent.offset).zip(number(&extent.numbytes)) else {
+                return Ok(false);
+            };
+            self.numbers.extend(<[u64; 2]>::from(pair));
+        }
+        check_count(self.numbers.len() as u64 / 2)?;
+        Ok(self.numbers.len() > before)
+    }
+
+    /// Takes the extents from the start of the data. Returns false if they are invalid.
     pub(super) fn read_map(
         &mut self,
-        mut next_block: impl FnMut() -> Option<Vec<u8>>,
-    ) -> Option<()> {
+        mut next_block: impl FnMut() -> Result<Option<Vec<u8>>, TarError>,
+    ) -> Result<bool, TarError> {
         let (mut count, mut line) = (None, Vec::new());
         self.numbers.clear();
-        loop {
-            for byte in next_block()? {
-                if byte != b'\n' {
+        while let Some(block) = next_block()? {
+            for byte in block {
+                if byte != b'\n' && line.len() < DIGITS_MAX {
                     line.push(byte);
                     continue;
                 }
-                let number = decimal(&std::mem::take(&mut line))?;
+                let Some(number) = decimal(&std::mem::take(&mut line)).filter(|_| byte == b'\n')
+                else {
+                    return Ok(false);
+                };
                 match count {
-                    None => count = Some(number.checked_mul(2)?),
+                    None => count = Some(check_count(number).map(|()| number * 2)?),
                     Some(_) => self.numbers.push(number),
                 }
                 if count == Some(self.numbers.len() as u64) {
-                    return Some(());
+                    return Ok(true);
                 }
             }
         }
+        Ok(false)
     }
 
     /// Returns the layout, or `None` unless the extents are ordered, inside the file and as long as its data.
@@ -134,6 +139,30 @@ impl SparseRecords {
     }
 }
 
+fn check_count(extents: u64) -> Result<(), Fault> {
+    within(
+        "number of the parts of a sparse file",
+        extents,
+        EXTENTS_MAX as u64,
+    )
+}
+
 fn decimal(value: &[u8]) -> Option<u64> {
     text(value)?.parse().ok()
+}
+
+/// Writes the data of an entry into an empty file, around the holes of `map`.
+pub fn write_content(data: &mut dyn Read, map: Option<SparseMap>, file: File) -> io::Result<()> {
+    let mut file = BufWriter::with_capacity(64 << 10, file);
+    match map {
+        None => drop(io::copy(data, &mut file)?),
+        Some(map) => {
+            file.get_ref().set_len(map.size)?;
+            for extent in map.extents {
+                file.seek(SeekFrom::Start(extent.offset))?;
+                io::copy(&mut data.take(extent.length), &mut file)?;
+            }
+        }
+    }
+    file.flush()
 }

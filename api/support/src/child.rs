@@ -1,0 +1,158 @@
+//! Limits for the processes that read the bytes of strangers. They yield to containers, are the first victims of a lack of
+//! memory, and leave no core file.
+
+use std::ffi::CString;
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+use std::ptr::null;
+
+/// The user `nobody`.
+pub const NOBODY: u32 = 65_534;
+/// Not the group of `nobody`, so that other processes of that user, such as the proxy, can't read these.
+const GROUP: u32 = 65_533;
+/// Path at which a program of [`User::Nobody`] finds its folder. Only root can enter the daemon's folders.
+pub const FOLDER: &str = "/dev/shm";
+const NICENESS: i32 = 5;
+/// The lowest level of the class "best effort". The class "idle" could starve a backup.
+const IO_PRIORITY: i32 = 2 << 13 | 7;
+/// The limit counts reserved memory too, such as the stacks of threads.
+const MEMORY_LIMIT_BYTES_MIN: u64 = 2 << 30;
+
+/// User of a program.
+#[derive(Debug, Clone, Copy)]
+pub enum User<'a> {
+    /// That of the daemon.
+    Same,
+    /// [`NOBODY`] if the daemon is root, with this folder at [`FOLDER`].
+    Nobody(Option<&'a Path>),
+}
+
+/// Applies the limits to this process, which has one thread. A limit that is refused stays as it was. Safe after a fork.
+pub fn limit_self() {
+    // SAFETY: each pointer is to a local value or a literal, of the size that the call expects.
+    unsafe {
+        libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS);
+        libc::syscall(libc::SYS_ioprio_set, 1, 0, IO_PRIORITY);
+        let score = libc::open(
+            c"/proc/self/oom_score_adj".as_ptr(),
+            libc::O_WRONLY | libc::O_CLOEXEC,
+        );
+        libc::write(score, c"1000".as_ptr().cast(), 4);
+        libc::close(score);
+        let mut system: libc::sysinfo = std::mem::zeroed();
+        libc::sysinfo(&raw mut system);
+        let bytes = (system.totalram * u64::from(system.mem_unit) / 2).max(MEMORY_LIMIT_BYTES_MIN);
+        for (resource, most) in [(libc::RLIMIT_CORE, 0), (libc::RLIMIT_DATA, bytes)] {
+            libc::setrlimit(
+                resource,
+                &libc::rlimit {
+                    rlim_cur: most,
+                    rlim_max: most,
+                },
+            );
+        }
+    }
+}
+
+/// Gives a program the limits and a user. It is killed when the thread that has started it ends.
+pub fn limit<'c>(command: &'c mut Command, user: User<'_>) -> &'c mut Command {
+    let folder = match user {
+        User::Nobody(Some(path)) => {
+            Some(CString::new(path.as_os_str().as_bytes()).unwrap_or_default())
+        }
+        _ => None,
+    };
+    let (drops_root, parent) = (matches!(user, User::Nobody(_)), std::process::id());
+    let place = CString::new(FOLDER).unwrap_or_default();
+    let check = |result| {
+        if result == 0 {
+            Ok(())
+        } else {
+            Err(io::Error::last_os_error())
+        }
+    };
+    let prepare = move || {
+        limit_self();
+        // SAFETY: the pointers are null, or to strings with their ends.
+        unsafe {
+            if let Some(folder) = &folder {
+                check(libc::unshare(libc::CLONE_NEWNS))?;
+                check(libc::mount(
+                    null(),
+                    c"/".as_ptr(),
+                    null(),
+                    libc::MS_REC | libc::MS_SLAVE,
+                    null(),
+                ))?;
+                check(libc::mount(
+                    folder.as_ptr(),
+                    place.as_ptr(),
+                    null(),
+                    libc::MS_BIND,
+                    null(),
+                ))?;
+            }
+            if drops_root && libc::geteuid() == 0 {
+                check(libc::setgroups(0, null()))?;
+                check(libc::setgid(GROUP))?;
+                check(libc::setuid(NOBODY))?;
+            }
+            check(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))?;
+            // A change of the user clears this setting.
+            check(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))?;
+            match libc::getppid().cast_unsigned() == parent {
+                true => Ok(()),
+                false => Err(io::ErrorKind::Interrupted.into()),
+            }
+        }
+    };
+    // SAFETY: the function only makes system calls, and neither allocates nor locks.
+    unsafe { command.pre_exec(prepare) }
+}
+
+/// Lets a program inherit a descriptor, which must be open until the program has started.
+pub fn keep_open(command: &mut Command, fd: std::os::fd::RawFd) {
+    // SAFETY: the function makes one system call, without pointers.
+    unsafe {
+        command.pre_exec(move || match libc::fcntl(fd, libc::F_SETFD, 0) {
+            0 => Ok(()),
+            _ => Err(io::Error::last_os_error()),
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_has_its_limits_and_finds_its_folder_without_root() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join("own");
+        std::fs::create_dir(&folder).unwrap();
+        std::fs::write(folder.join("file"), "found\n").unwrap();
+        let script =
+            format!("id -u; id -G; nice; ulimit -c; cat /proc/self/oom_score_adj {FOLDER}/file");
+        let output = limit(
+            Command::new("sh").args(["-c", &script]),
+            User::Nobody(Some(&folder)),
+        )
+        .output()
+        .unwrap();
+        assert_eq!(
+            String::from_utf8_lossy(&output.stdout),
+            "65534\n65533\n5\n0\n1000\nfound\n"
+        );
+        assert!(!Path::new(FOLDER).join("file").exists());
+    }
+
+    #[test]
+    fn a_program_ends_with_the_thread_that_has_started_it() {
+        let start = || limit(Command::new("sleep").arg("600"), User::Same).spawn();
+        let mut child = std::thread::spawn(start).join().unwrap().unwrap();
+        assert!(!child.wait().unwrap().success());
+    }
+}

@@ -131,6 +131,8 @@ async fn only_a_trusted_proxy_names_the_client() {
     ];
     assert_has(&server.get("/s", claims).await, &relayed);
     assert_eq!(server.record(3).await.client, "192.0.2.1".parse().ok());
+    let forged = claims.replace("192.0.2.1", "10.0.0.1, 192.0.2.1");
+    assert_has(&server.get("/s", &forged).await, &relayed);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! The headers that the proxy removes and adds.
 
+use super::origin::parse_hop;
 use crate::Scheme;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Version,
@@ -186,13 +187,23 @@ pub fn for_backend(head: &Parts, facts: Forwarding<'_>) -> HeaderMap {
 }
 
 fn add_origin(to: &mut HeaderMap, facts: Forwarding<'_>) {
-    let hops = match facts.is_relayed {
-        true => join(
-            to.get_all(X_FORWARDED_FOR).iter().chain([facts.peer]),
-            b", ",
-        ),
-        false => None,
-    };
+    // Many programs take the first entry for the client, so those that the client has written itself are dropped.
+    let client = facts
+        .client
+        .as_ref()
+        .and_then(|it| parse_hop(it.as_bytes()));
+    let hops = facts
+        .is_relayed
+        .then(|| Vec::from_iter(items(to, X_FORWARDED_FOR)))
+        .and_then(|hops| {
+            let first = hops.iter().rposition(|hop| parse_hop(hop) == client)?;
+            HeaderValue::from_bytes(
+                &[&hops[first..], &[facts.peer.as_bytes()]]
+                    .concat()
+                    .join(&b", "[..]),
+            )
+            .ok()
+        });
     to.insert(X_FORWARDED_FOR, hops.unwrap_or_else(|| facts.peer.clone()));
     let (scheme, default_port) = match facts.scheme {
         Scheme::Http => ("http", "80"),
@@ -241,7 +252,7 @@ mod tests {
             scheme: Scheme::Https,
             peer: &HeaderValue::from_static("peer"),
             is_relayed,
-            client: Some(HeaderValue::from_static("client")),
+            client: Some(HeaderValue::from_static("192.0.2.1")),
             prefix: None,
             user: None,
             upgrade: None,
@@ -252,7 +263,7 @@ mod tests {
     }
 
     const CLAIMS: &str = "x-forwarded-for: one
-        x-forwarded-for: two
+        x-forwarded-for: 192.0.2.1, 10.0.0.2
         x-forwarded-host: b
         x-forwarded-user: root
         x_forwarded_for: forged
@@ -263,7 +274,7 @@ mod tests {
     const ALWAYS: &str = "host: a
         x-forwarded-proto: https
         x-forwarded-port: 443
-        x-real-ip: client";
+        x-real-ip: 192.0.2.1";
 
     #[test]
     fn only_trusted_proxies_describe_the_client() {
@@ -271,7 +282,7 @@ mod tests {
         assert_eq!(forward(CLAIMS, false), parse(&direct));
         let relayed = format!(
             "{ALWAYS}
-            x-forwarded-for: one, two, peer
+            x-forwarded-for: 192.0.2.1, 10.0.0.2, peer
             x-forwarded-host: a"
         );
         assert_eq!(forward(CLAIMS, true), parse(&relayed));

@@ -67,7 +67,7 @@ pub fn subscriber(address: IpAddr) -> IpAddr {
     }
 }
 
-fn parse_hop(hop: &[u8]) -> Option<IpAddr> {
+pub(super) fn parse_hop(hop: &[u8]) -> Option<IpAddr> {
     let hop = str::from_utf8(hop).ok()?;
     let with_port = || hop.parse().ok().map(|address: SocketAddr| address.ip());
     Some(hop.parse().ok().or_else(with_port)?.to_canonical())

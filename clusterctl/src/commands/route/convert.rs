@@ -49,7 +49,9 @@ pub fn run(args: Args) -> Result<()> {
             labels.map(|(k, v)| (k.clone(), v.clone())).collect(),
         )
     });
-    let services = traefik::convert(&labels.collect());
+    let containers = spec.services.values().map(|it| &it.spec.template.container);
+    let words = containers.flat_map(|it| it.command.iter().flatten().chain(&it.env));
+    let services = traefik::convert(&labels.collect(), &traefik::entry_points(words));
     ensure!(!services.is_empty(), "no service has labels for Traefik");
     match args.format.format {
         Format::Json => output::json(&services),
@@ -88,6 +90,34 @@ fn yaml(services: &BTreeMap<String, Converted>) -> String {
 mod tests {
     use super::*;
 
+    const ENTRY_POINTS: [&str; 3] = [
+        "--entryPoints.vpn.address=10.8.0.1:443",
+        "--entrypoints.main.address=:443",
+        "TRAEFIK_ENTRYPOINTS_STAFF_HTTP_MIDDLEWARES=auth@docker",
+    ];
+
+    #[test]
+    fn a_guard_of_an_entry_point_or_a_prefix_is_never_lost_in_silence() {
+        let router = |entry: &str| {
+            converted(&format!(
+                "http.routers.a.rule=Host(`a.test`)\nhttp.routers.a.entrypoints={entry}"
+            ))
+        };
+        assert!(router("vpn").contains("has no route") && router("staff").contains("has no route"));
+        assert!(router("intern").contains("entry point intern"));
+        assert!(
+            !router("main").contains("entry point") && !router("websecure").contains("entry point")
+        );
+        let with_prefix = |prefix: &str| {
+            converted(&format!(
+                "http.routers.a.rule=Host(`a.test`)\nhttp.routers.b.rule=Host(`a.test`) && PathPrefix(`{prefix}`)\n\
+             http.routers.b.middlewares=office\nhttp.middlewares.office.ipallowlist.sourcerange=192.0.2.0/24"
+            ))
+        };
+        assert!(with_prefix("/admin").contains("http://a.test is left out"));
+        assert!(!with_prefix("/admin/").contains("left out"));
+    }
+
     /// Returns the routes and notes for the labels of `web`, after checking that a deploy would accept them.
     fn converted(labels: &str) -> String {
         let pairs = labels
@@ -96,7 +126,10 @@ mod tests {
         let labels = pairs
             .map(|(key, value)| (format!("traefik.{key}"), value.to_owned()))
             .collect();
-        let services = traefik::convert(&[("web".to_owned(), labels)].into());
+        let services = traefik::convert(
+            &[("web".to_owned(), labels)].into(),
+            &traefik::entry_points(ENTRY_POINTS.map(String::from).iter()),
+        );
         let rest = "services: {web: {image: app}}\nsecrets: {auth-users: {external: true}}";
         let input = compose::Input {
             stack: "shop",

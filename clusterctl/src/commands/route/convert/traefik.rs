@@ -9,6 +9,17 @@ type Route = BTreeMap<&'static str, Value>;
 /// The settings of a router, a service or a middleware. Keys are in lower case, apart from names of headers.
 type Settings = BTreeMap<String, String>;
 
+/// Keys of a route that keep clients out.
+const GUARDS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
+/// Usual names of the entry points on the ports 80 and 443.
+const PUBLIC_ENTRY_POINTS: [&str; 6] = [
+    "web",
+    "websecure",
+    "web-secure",
+    "web_secure",
+    "http",
+    "https",
+];
 /// Most middlewares of a router, with those of its chains.
 const MIDDLEWARES_MAX: usize = 64;
 /// Settings of Traefik's `headers` whose value is that of a header, or that switch one on.
@@ -69,11 +80,38 @@ fn plain(name: &str) -> String {
     name.split('@').next().unwrap_or(name).to_ascii_lowercase()
 }
 
+/// Returns the settings of entry points among the arguments and variables of the services, by the entry point's name.
+pub fn entry_points<'a>(words: impl Iterator<Item = &'a String>) -> BTreeMap<String, Settings> {
+    let mut found: BTreeMap<_, Settings> = BTreeMap::new();
+    for (key, value) in words.filter_map(|it| it.split_once('=')) {
+        let key = key.to_ascii_lowercase();
+        let of_variable = key
+            .strip_prefix("traefik_entrypoints_")
+            .map(|it| it.replace('_', "."));
+        if let Some((name, key)) = of_variable
+            .as_deref()
+            .or(key.strip_prefix("--entrypoints."))
+            .and_then(|it| it.split_once('.'))
+        {
+            found
+                .entry(name.into())
+                .or_default()
+                .insert(key.into(), value.into());
+        }
+    }
+    found
+}
+
 /// Returns the result for each service that has labels for Traefik.
-pub fn convert(services: &BTreeMap<String, Labels>) -> BTreeMap<String, Converted> {
+pub fn convert(
+    services: &BTreeMap<String, Labels>,
+    entries: &BTreeMap<String, Settings>,
+) -> BTreeMap<String, Converted> {
     let middlewares = objects(services.values().flatten(), "middlewares");
     // Routers without a route that may be guards, with their rules.
     let (mut all, mut guarded) = (BTreeMap::new(), Vec::new());
+    // Routers with a guard whose prefix ends inside a part of a path, with host and prefix.
+    let mut partial = Vec::new();
     for (name, labels) in services
         .iter()
         .filter(|it| it.1.get("traefik.enable").is_none_or(|it| it != "false"))
@@ -97,8 +135,25 @@ pub fn convert(services: &BTreeMap<String, Labels>) -> BTreeMap<String, Converte
                 notes: Vec::new(),
                 strips: Vec::new(),
             };
-            match router.routes(&settings, &targets, &middlewares) {
+            let routes = router.check_entry_points(&settings, entries);
+            match routes.and_then(|()| router.routes(&settings, &targets, &middlewares)) {
                 Ok(routes) => {
+                    let rule = settings.get("rule").map_or("", |it| it);
+                    // Traefik's prefix also covers `/admin.php`, and that of a route only whole parts of a path.
+                    let is_partial = |path: &str| {
+                        ['`', '"']
+                            .iter()
+                            .any(|end| rule.contains(&format!("{path}{end}")))
+                    };
+                    let with_guard = routes
+                        .iter()
+                        .filter(|it| GUARDS.iter().any(|key| it.contains_key(key)));
+                    let places = with_guard
+                        .filter_map(|it| place(it))
+                        .filter(|(_, path)| !path.is_empty() && is_partial(path));
+                    partial.extend(
+                        places.map(|(host, path)| (name.clone(), host.to_owned(), path.to_owned())),
+                    );
                     converted.routes.extend(routes);
                     converted.notes.extend(router.notes);
                 }
@@ -106,7 +161,9 @@ pub fn convert(services: &BTreeMap<String, Labels>) -> BTreeMap<String, Converte
                     converted.notes.push(format!(
                         "router {name} has no route: x-routes can't express {what}"
                     ));
-                    if settings.contains_key("middlewares") || settings.contains_key("tls.options")
+                    if settings.contains_key("middlewares")
+                        || settings.contains_key("tls.options")
+                        || what.contains("entry point")
                     {
                         guarded.push((
                             name.clone(),
@@ -145,10 +202,22 @@ pub fn convert(services: &BTreeMap<String, Labels>) -> BTreeMap<String, Converte
             let names = |rule: &str| rule.split(['`', '"']).any(|it| it == host) || !rule.contains("host(");
             let guard = guarded.iter().find(|(_, rule)| names(rule));
             notes.extend(guard.map(|(name, _)| format!("{url} is left out: it could serve the requests of router {name} without its middlewares")));
-            guard.is_none()
+            let (host, own) = place(route).unwrap_or_default();
+            let is_open = !GUARDS.iter().any(|key| route.contains_key(key));
+            let wider = partial.iter().find(|it| is_open && it.1 == host && it.2.starts_with(&format!("{own}/")));
+            notes.extend(wider.map(|(name, _, path)| format!(
+                "{url} is left out: it would serve paths such as {path}.php, which router {name} guards; add it, and a guarded route for each such path"
+            )));
+            guard.is_none() && wider.is_none()
         });
     }
     all
+}
+
+/// Returns the host and the path of a route.
+fn place(route: &Route) -> Option<(&str, &str)> {
+    let (_, rest) = route["url"].as_str()?.split_once("://")?;
+    Some(rest.split_at(rest.find('/').unwrap_or(rest.len())))
 }
 
 struct Router<'a> {
@@ -162,6 +231,49 @@ struct Router<'a> {
 impl Router<'_> {
     fn note(&mut self, text: impl std::fmt::Display) {
         self.notes.push(format!("router {}: {text}", self.name));
+    }
+
+    /// Fails if an entry point keeps clients out, since a route is on the ports 80 and 443 of all addresses.
+    fn check_entry_points(
+        &mut self,
+        own: &Settings,
+        entries: &BTreeMap<String, Settings>,
+    ) -> Result<(), String> {
+        for name in list(own.get("entrypoints")).into_iter().map(plain) {
+            let get = |key| entries.get(&name).and_then(|it| it.get(key));
+            let is_public = |address: &str| {
+                let address = address
+                    .trim_end_matches("/tcp")
+                    .trim_start_matches("0.0.0.0")
+                    .trim_start_matches("[::]");
+                [":80", ":443"].contains(&address)
+            };
+            match (get("http.middlewares"), get("address")) {
+                (Some(_), _) => return Err(format!("the middlewares of the entry point {name}")),
+                (_, Some(address)) if is_public(address) => {}
+                (_, Some(address))
+                    if !address.starts_with(':') || !PUBLIC_ENTRY_POINTS.contains(&&*name) =>
+                {
+                    return Err(format!(
+                        "the entry point {name}, which listens only at {address}"
+                    ));
+                }
+                _ if PUBLIC_ENTRY_POINTS.contains(&&*name) => {}
+                _ => self.note(format_args!(
+                    "its route is open to the internet; add allow if the entry point {name} wasn't"
+                )),
+            }
+        }
+        // Without a list, a router is on all entry points.
+        match entries
+            .iter()
+            .find(|it| !own.contains_key("entrypoints") && it.1.contains_key("http.middlewares"))
+        {
+            Some((name, _)) if PUBLIC_ENTRY_POINTS.contains(&&**name) => {
+                Err(format!("the middlewares of the entry point {name}"))
+            }
+            _ => Ok(()),
+        }
     }
 
     fn routes(

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 /// Nodes of the cluster, this one included. Empty while the leader's release sends none.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Members {
     /// Addresses of all nodes.
     pub all: BTreeSet<Ipv4Addr>,
@@ -13,13 +13,16 @@ pub struct Members {
     pub probing: BTreeSet<Ipv4Addr>,
     /// Smallest MTU of all nodes, bytes.
     pub mtu: Option<u32>,
+    /// Connections that each node refuses.
+    pub guards: Option<proto::Guards>,
 }
 
 impl Members {
-    /// Applies a message. Returns true if the addresses or the MTU have changed.
+    /// Applies a message. Returns true if the addresses, the MTU or the guards have changed.
     pub fn apply(&mut self, message: &proto::Members) -> bool {
         let mtu = Some(message.mtu).filter(|mtu| *mtu > 0);
         let mut is_changed = std::mem::replace(&mut self.mtu, mtu) != mtu;
+        is_changed |= std::mem::replace(&mut self.guards, message.guards.clone()) != message.guards;
         for addr in message.removed.iter().copied().map(Ipv4Addr::from) {
             is_changed |= self.all.remove(&addr);
             self.probing.remove(&addr);
@@ -44,6 +47,7 @@ impl Members {
             others: others.copied().map(u32::from).collect(),
             removed: Vec::new(),
             mtu: self.mtu.unwrap_or_default(),
+            guards: self.guards.clone(),
         }
     }
 }
@@ -55,6 +59,7 @@ mod tests {
     #[test]
     fn changes_add_up_and_a_change_of_readiness_leaves_the_networks_alone() {
         let message = |probing: &[u32], others: &[u32], removed: &[u32]| proto::Members {
+            guards: None,
             probing: probing.into(),
             others: others.into(),
             removed: removed.into(),

@@ -96,6 +96,12 @@ pub fn from_assignments(desired: &Desired) -> (overlay::View, Vec<ViewError>) {
         networks,
         ingress,
         keys: keys(&desired.keys, &mut problems),
+        guards: desired
+            .members
+            .guards
+            .as_ref()
+            .map(guards)
+            .unwrap_or_default(),
         data_path: overlay::DataPath {
             members: desired.members.all.clone(),
             mtu: desired.members.mtu,
@@ -211,6 +217,29 @@ fn keys(keys: &proto::NodeKeys, problems: &mut Vec<ViewError>) -> BTreeMap<Ipv4A
         }
     }
     made
+}
+
+/// Returns the connections that the node refuses. An invalid subnet of a port admits nobody.
+fn guards(guards: &proto::Guards) -> overlay::Guards {
+    let ports = guards.ports.iter().filter_map(|port| {
+        let key = (
+            protocol(port.protocol().try_into().ok()?),
+            port.published.try_into().ok()?,
+        );
+        Some(overlay::PortGuard {
+            port: key,
+            service: port.service.clone(),
+            allow: (!port.is_open).then(|| port.allow.iter().flat_map(|it| it.parse()).collect()),
+        })
+    });
+    overlay::Guards {
+        closed_subnets: guards
+            .closed_subnets
+            .iter()
+            .flat_map(|it| it.parse())
+            .collect(),
+        ports: ports.collect(),
+    }
 }
 
 /// Returns the published ports that every node accepts. Leaves out invalid ones and adds their errors.

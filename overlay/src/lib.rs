@@ -59,7 +59,9 @@ pub use proxy_companion::{
 pub use reconciler::Overlay;
 pub use report::{Report, TakenPort};
 pub use task::{Attached, Attachment, Protocol, PublishedPort, TaskNet};
-pub use view::{DataPath, Endpoint, Ingress, IngressPort, Network, Service, Stage, View};
+pub use view::{
+    DataPath, Endpoint, Guards, Ingress, IngressPort, Network, PortGuard, Service, Stage, View,
+};
 
 /// Result with this crate's [`Error`] by default.
 pub type Result<T, E = Error> = std::result::Result<T, E>;

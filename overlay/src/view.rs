@@ -5,7 +5,7 @@
 use crate::ids::{NetworkId, ServiceId, TaskId};
 use crate::proxy_companion::{RouteKeys, Routes};
 use crate::task::Protocol;
-use ipnet::{Ipv4Net, Ipv6Net};
+use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,12 +30,35 @@ pub struct View {
     /// Settings of the path between the nodes.
     #[serde(default)]
     pub data_path: DataPath,
+    /// Connections that this node refuses.
+    #[serde(skip)]
+    pub guards: Guards,
     /// Absent if this node serves no route.
     #[serde(skip)]
     pub routes: Option<Arc<Routes>>,
     /// Absent until the managers have sent them. A proxy that runs keeps its own then.
     #[serde(skip)]
     pub route_keys: Option<Arc<RouteKeys>>,
+}
+
+/// Connections that a node refuses.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Guards {
+    /// Subnets that containers may not reach, apart from name servers there.
+    pub closed_subnets: Vec<Ipv4Net>,
+    /// Limits of published ports.
+    pub ports: Vec<PortGuard>,
+}
+
+/// The clients of a published port.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PortGuard {
+    /// Protocol and number on the node.
+    pub port: (Protocol, u16),
+    /// Name of the service whose tasks have the port on their nodes; empty for a port of all nodes.
+    pub service: String,
+    /// The only subnets whose clients may use it; absent for all.
+    pub allow: Option<Vec<IpNet>>,
 }
 
 /// Settings of the path between the nodes. Managers of earlier releases send none of them.

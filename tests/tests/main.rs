@@ -9,6 +9,7 @@ mod blackbox;
 mod blips;
 mod certificates;
 mod clocks;
+mod closed;
 mod compose_files;
 mod cut_off;
 mod dashboard;

@@ -98,7 +98,7 @@ fn a_push_is_built_and_released_and_a_broken_one_is_one_alert() {
         let page = || client.wait_for("http://shop.test/", 200).map(|it| it.body);
         let first = git.push("Open the shop", SITE)?;
         let link = format!(
-            "c stack link shop ssh://git@{}{}/shop.git --interval 1s --env-file env --allow host:shop.test </dev/null",
+            "c stack link shop ssh://git@{}{}/shop.git --interval 1s --env-file env --allow host:shop.test --allow image:busybox </dev/null",
             host.0.address(),
             git.folder.display()
         );
@@ -208,6 +208,14 @@ fn a_commit_reaches_nothing_outside_its_stack() {
             ),
             "\n--",
         )?;
+        manager.ok("docker tag busybox:1 127.0.0.1:1/loaded")?;
+        let digest = format!("sha256:{}", "0".repeat(64));
+        let build = |text: &str| {
+            format!(
+                "echo '{text}' >Dockerfile; {}",
+                compose("services: {web: {build: .}}")
+            )
+        };
         let outside = "leads out of the repository";
         for (script, reason) in [
             (web("env_file: /srv/secret", ""), outside),
@@ -255,6 +263,30 @@ fn a_commit_reaches_nothing_outside_its_stack() {
                     "networks: {n: {external: true, name: s_default}}",
                 ),
                 "--allow 'network:s_default'",
+            ),
+            (
+                web(
+                    "volumes: ['v:/d']",
+                    "volumes: {v: {x-backup: {to: offsite, schedule: '@daily'}}}",
+                ),
+                "--allow 'repository:offsite'",
+            ),
+            // No stack uses this image of the node.
+            (
+                web("image: '127.0.0.1:1/loaded'", ""),
+                "--allow 'image:127.0.0.1:1/loaded'",
+            ),
+            (
+                web(&format!("image: '127.0.0.1:1/mine@{digest}'"), ""),
+                "--allow 'image:127.0.0.1:1/mine'",
+            ),
+            (
+                build("FROM 127.0.0.1:1/loaded"),
+                "--allow 'image:127.0.0.1:1/loaded'",
+            ),
+            (
+                build("FROM busybox:1\nADD http://localhost:1/file /"),
+                "only from public addresses",
             ),
             (
                 "echo '*.bin filter=lfs' >.gitattributes; echo x >a.bin".into(),
@@ -316,7 +348,10 @@ fn webhooks_and_pipelines_only_make_the_leader_look() {
             ))
         };
         git.push("Begin", &version(0))?;
-        let link = format!("c stack link shop {} --interval 1h --token-file -", git.url);
+        let link = format!(
+            "c stack link shop {} --allow image:busybox --interval 1h --token-file -",
+            git.url
+        );
         manager.fails(&format!("echo a-token | {link}"), "certificate")?;
         manager.ok(&format!(
             "mount --bind {}/cert.pem /etc/ssl/certs/ca-certificates.crt",
@@ -388,7 +423,10 @@ mod long {
     deploy: {placement: *two}",
             );
             let (commit, other) = (git.push("Migrate", &stack)?, Shell(lab.node(2)));
-            manager.ok(&format!("c stack link -d shop {} --allow power", git.url))?;
+            manager.ok(&format!(
+                "c stack link -d shop {} --allow power --allow image:busybox",
+                git.url
+            ))?;
             other.prints_soon("cat runs", "run")?;
             manager.prints("c node ls | grep -w leader", "node1")?;
             lab.node(1).power_off()?;

@@ -125,6 +125,7 @@ impl From<&ClusterSpec> for proto::ClusterSpec {
             gateway_pool: spec.gateway_pool.to_proto(),
             more_address_pools: spec.more_address_pools.to_proto(),
             docker_tuning: spec.docker_tuning.clone(),
+            closed_subnets: spec.closed_subnets.to_proto(),
         }
     }
 }
@@ -172,6 +173,7 @@ impl TryFrom<proto::ClusterSpec> for ClusterSpec {
             gateway_pool: read("ClusterSpec", "gateway_pool", spec.gateway_pool)?,
             more_address_pools: read("ClusterSpec", "more_address_pools", spec.more_address_pools)?,
             docker_tuning: spec.docker_tuning,
+            closed_subnets: read("ClusterSpec", "closed_subnets", spec.closed_subnets)?,
         })
     }
 }

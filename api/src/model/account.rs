@@ -17,6 +17,10 @@ pub struct Account {
     pub logins: Vec<AccountLogin>,
     /// Addresses of the last successful logins, the oldest first.
     pub known_clients: Vec<String>,
+    /// Key of the one-time codes in base32, for a second factor. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
+    pub totp_key: Option<Confidential>,
+    /// Time step of the last code that was accepted.
+    pub totp_step: u64,
 }
 
 /// Argon2id hash of a password, with its parameters.

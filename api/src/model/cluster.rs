@@ -109,7 +109,13 @@ pub struct ClusterSpec {
     /// Settings of Swarm that have no effect here, as JSON. Docker's API returns them.
     #[serde(skip)]
     pub docker_tuning: String,
+    /// Subnets that containers may not reach, apart from name servers there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub closed_subnets: Vec<Ipv4Net>,
 }
+
+/// The link-local addresses. At one of them, a cloud gives out the credentials of the machine.
+pub const LINK_LOCAL: Ipv4Net = Ipv4Net::new_assert(std::net::Ipv4Addr::new(169, 254, 0, 0), 16);
 
 impl Default for ClusterSpec {
     fn default() -> Self {
@@ -128,6 +134,7 @@ impl Default for ClusterSpec {
             gateway_pool: None,
             more_address_pools: Vec::new(),
             docker_tuning: String::new(),
+            closed_subnets: Vec::new(),
         }
     }
 }

@@ -17,7 +17,8 @@ pub const LEVEL_0_2_PRE: u32 = 3;
 pub const LEVEL_0_2: u32 = 4;
 /// Level of 0.3.0: the releases of stacks, and the return of a slot to the revision that last worked.
 pub const LEVEL_0_3: u32 = 5;
-/// Level of 0.4.0: policies that stay with their volumes, lines of descent, and services that outlast their removal.
+/// Level of 0.4.0: policies that stay with their volumes, lines of descent, services that outlast their removal, second
+/// factors, closed subnets and `x-allow`.
 pub const LEVEL_0_4: u32 = 6;
 /// Level of this release.
 pub const LEVEL: u32 = LEVEL_0_4;
@@ -38,16 +39,27 @@ impl ContainerSpec {
     /// Returns the first setting that needs [`LEVEL_0_2`].
     #[must_use]
     pub fn guards_setting(&self) -> Option<&'static str> {
-        let shares = self.pid_service.is_some() || self.ipc_service.is_some();
-        let has_new_driver = matches!(self.logging.driver.as_str(), "fluentd" | "gelf");
+        // All fields are named, so that a new one doesn't compile without its level. `_` is for those of `LEVEL_8D19223` and before.
+        #[rustfmt::skip]
+        let Self {
+            device_requests, pid_service, ipc_service, logging, mounts,
+            image: _, pinned_image: _, entrypoint: _, command: _, env: _, labels: _, working_dir: _, user: _, group_add: _,
+            hostname: _, domainname: _, extra_hosts: _, dns: _, tty: _, stdin_open: _, read_only: _, init: _, shm_size: _,
+            ulimits: _, sysctls: _, cap_add: _, cap_drop: _, privileged: _, devices: _, device_cgroup_rules: _, security: _,
+            host_namespaces: _, cgroup_parent: _, oom_score_adj: _, stop_signal: _, stop_grace_ms: _, platform: _, pull_policy: _,
+            healthcheck: _,
+            resources: Resources {
+                nano_cpus_max: _, memory_bytes_max: _, pids_max: _, nano_cpus_reserved: _, memory_bytes_reserved: _, generic: _,
+                cpu_shares: _, cpuset: _, memory_swap_bytes_max: _, memory_swappiness: _, oom_kill_disable: _,
+            },
+        } = self;
+        let shares = pid_service.is_some() || ipc_service.is_some();
+        let has_new_driver = matches!(logging.driver.as_str(), "fluentd" | "gelf");
         [
-            (
-                !self.device_requests.is_empty(),
-                "GPUs and other CDI devices",
-            ),
+            (!device_requests.is_empty(), "GPUs and other CDI devices"),
             (shares, "pid or ipc of another service"),
             (has_new_driver, "the log drivers fluentd and gelf"),
-            (self.mounts.iter().any(Mount::has_plugin), "volume plugins"),
+            (mounts.iter().any(Mount::has_plugin), "volume plugins"),
         ]
         .into_iter()
         .find_map(|(is_set, setting)| is_set.then_some(setting))
@@ -75,27 +87,24 @@ impl TaskTemplate {
     /// Returns the lowest level of a node that honours all settings, and the settings that need this level.
     #[must_use]
     pub fn required_level(&self) -> (u32, &'static str) {
-        let spec = &self.container;
-        if self.one_off.is_some() {
+        // The managers apply the settings with `_`, or each release does.
+        #[rustfmt::skip]
+        let Self { container: spec, one_off, payloads, network_mode, restart: _, placement: _, networks: _, force: _, disconnect: _ } = self;
+        if one_off.is_some() {
             return (LEVEL_0_3, "one-off commands");
         }
         if let Some(setting) = spec.guards_setting() {
             return (LEVEL_0_2, setting);
         }
-        if self.payloads.iter().any(|file| file.templating.is_some()) {
+        if payloads.iter().any(|file| file.templating.is_some()) {
             return (LEVEL_0_2, "templates in secrets and configs");
         }
         if self.project_digests().next().is_some() {
             return (LEVEL_0_2_PRE, "project files");
         }
         let has_plain_mounts = spec.mounts.iter().all(|mount| {
-            let MountOptions {
-                subpath,
-                no_copy,
-                propagation,
-                driver_opts,
-                ..
-            } = &mount.options;
+            #[rustfmt::skip]
+            let MountOptions { subpath, no_copy, propagation, driver_opts, create_source: _, labels: _, driver: _, project: _ } = &mount.options;
             subpath.is_none()
                 && !no_copy
                 && propagation.is_none()
@@ -120,7 +129,7 @@ impl TaskTemplate {
         };
         if !has_plain_mounts {
             (LEVEL_8D19223, "options of mounts")
-        } else if !self.network_mode.is_default() {
+        } else if !network_mode.is_default() {
             (LEVEL_8D19223, "network_mode")
         } else if *spec != first {
             (

@@ -161,6 +161,9 @@ pub struct ServiceSpec {
     /// Ports published on every node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ingress_ports: Vec<IngressPort>,
+    /// Clients that may use the published ports. A port without an entry admits all. A change replaces no task.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub port_access: Vec<PortAccess>,
     /// URLs that lead to the ready tasks. A change replaces no task.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
@@ -341,6 +344,39 @@ pub struct IngressPort {
     pub target: u16,
     /// The only address of a node that accepts the port; absent for all.
     pub addr: Option<Ipv4Addr>,
+}
+
+/// The clients of all published ports that lead to one port of the container. Needs [`LEVEL_0_4`](super::LEVEL_0_4) on all nodes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Proto)]
+pub struct PortAccess {
+    /// Transport protocol.
+    pub protocol: Protocol,
+    /// Port in the container.
+    #[proto(with = port)]
+    pub target: u16,
+    /// Subnets of both families; not empty.
+    pub allow: Vec<String>,
+}
+
+impl ServiceSpec {
+    /// Returns the published ports of both modes, those of the tasks' nodes first, each with the subnets that it is limited to.
+    pub fn published(&self) -> impl Iterator<Item = (IngressPort, Option<&[String]>)> {
+        let of_hosts = self.ports.iter().map(|it| IngressPort {
+            protocol: it.protocol,
+            published: it.published,
+            target: it.target,
+            addr: None,
+        });
+        of_hosts
+            .chain(self.ingress_ports.iter().copied())
+            .map(|port| {
+                let access = self
+                    .port_access
+                    .iter()
+                    .find(|it| (it.protocol, it.target) == (port.protocol, port.target));
+                (port, access.map(|it| &it.allow[..]))
+            })
+    }
 }
 
 /// Transport protocol of a port.

@@ -31,6 +31,8 @@ pub struct StackSource {
     pub failure: String,
     /// The latest deploys, the newest first.
     pub runs: Vec<SourceRun>,
+    /// Builds get only the images that are allowed or come from a registry. False for a link from before 0.4.0.
+    pub is_closed: bool,
 }
 
 impl StackSource {
@@ -177,6 +179,15 @@ impl RunResult {
             Self::Failed => "failed",
         }
     }
+}
+
+/// Returns the repository of the images that a source builds for a service.
+#[must_use]
+pub fn source_repository(service: &str) -> String {
+    let name = service
+        .to_lowercase()
+        .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    name.trim_matches('-').to_owned()
 }
 
 /// Returns the path on the nodes for a path of a linked stack's repository. Each gets a folder of its own: inside another

@@ -193,8 +193,17 @@ impl State {
             let own = release.service(&spec.name);
             release.has(&spec.name, &spec.template)
                 && own.is_some_and(|own| {
-                    (&own.ports, &own.ingress_ports, &own.routes)
-                        == (&spec.ports, &spec.ingress_ports, &spec.routes)
+                    (
+                        &own.ports,
+                        &own.ingress_ports,
+                        &own.port_access,
+                        &own.routes,
+                    ) == (
+                        &spec.ports,
+                        &spec.ingress_ports,
+                        &spec.port_access,
+                        &spec.routes,
+                    )
                 })
         };
         services.len() != release.services.len() || !services.iter().all(|it| is_released(&it.spec))

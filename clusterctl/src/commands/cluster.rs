@@ -49,6 +49,9 @@ Examples:
         /// Allow `exec` on workers
         #[arg(long, value_name = "true|false")]
         worker_exec: Option<bool>,
+        /// Subnet that containers may not reach; may be repeated, replaces the list, and `none` clears it [new cluster: 169.254.0.0/16]
+        #[arg(long, value_name = "SUBNET")]
+        closed_subnet: Vec<String>,
         /// Lock managers at each start until `clusterctl unlock` gets the unlock key
         #[arg(long, value_name = "true|false")]
         autolock: Option<bool>,
@@ -135,9 +138,13 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             timing,
             workers,
             worker_exec,
+            closed_subnet,
             autolock,
             routes,
         } => {
+            if !closed_subnet.is_empty() {
+                super::level::require(client, api::model::LEVEL_0_4, "--closed-subnet").await?;
+            }
             let request = UpdateClusterRequest {
                 heartbeat_ms: timing.heartbeat,
                 dead_after_ms: timing.dead_after,
@@ -149,12 +156,18 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 strict_workers: workers.map(|workers| workers == Workers::Strict),
                 cert_expiry_ms: None,
                 docker_tuning: None,
+                closed_subnets: (!closed_subnet.is_empty()).then(|| api::proto::StringList {
+                    values: closed_subnet
+                        .into_iter()
+                        .filter(|it| it != "none")
+                        .collect(),
+                }),
                 routes: routes.change()?,
             };
             if request == UpdateClusterRequest::default() {
                 bail!(
                     "nothing to change: give --heartbeat, --dead-after, --replace-after, --auto-rebalance, \
-                     --task-history, --workers, --worker-exec, --autolock or an option for routes"
+                     --task-history, --workers, --worker-exec, --closed-subnet, --autolock or an option for routes"
                 );
             }
             check_setting(client, request.routes.as_ref().map(|_| "routes")).await?;
@@ -234,6 +247,13 @@ fn print(shown: &ClusterSettings) -> Result<()> {
             .into(),
         ),
         ("Worker exec", spec.worker_exec.to_string()),
+        (
+            "Containers",
+            match spec.closed_subnets.is_empty() {
+                true => "may reach every subnet".into(),
+                false => format!("may not reach {}", output::join(&spec.closed_subnets)),
+            },
+        ),
         ("Autolock", shown.autolock.to_string()),
     ];
     for (name, value) in general.into_iter().chain(routes) {

@@ -46,12 +46,13 @@ Examples:
   clusterctl user ls --format json"
     )]
     Ls(Ls),
-    /// Change the role, the stacks or the password of a user
+    /// Change the role, the stacks, the password or the second factor of a user
     #[command(after_help = "\
 Examples:
   clusterctl user update bob --role viewer
   clusterctl user update bob --all-stacks
-  clusterctl user update bob --password")]
+  clusterctl user update bob --password
+  clusterctl user update ann --totp      # also after a lost phone")]
     Update(Update),
     /// Remove users, and end their sessions
     #[command(
@@ -103,6 +104,12 @@ struct Update {
     /// Read a new password from standard input, and end the user's sessions
     #[arg(long, conflicts_with = "password")]
     password_stdin: bool,
+    /// Require a one-time code at each login: print a new key for an authenticator app, and end the user's sessions
+    #[arg(long)]
+    totp: bool,
+    /// Let the password suffice again, and end the user's sessions
+    #[arg(long, conflicts_with = "totp")]
+    no_totp: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -142,6 +149,7 @@ struct UserRow {
     /// Empty for all stacks.
     stacks: Vec<String>,
     sessions: u32,
+    totp: bool,
     created_at: Timestamp,
 }
 
@@ -153,6 +161,7 @@ impl TryFrom<proto::UserRow> for UserRow {
             name: row.name,
             stacks: row.stacks,
             sessions: row.sessions,
+            totp: row.has_totp,
             created_at: Timestamp(row.created_at),
         })
     }
@@ -180,14 +189,26 @@ async fn add(client: &Client, args: Add) -> Result<()> {
 
 async fn update(client: &Client, args: Update) -> Result<()> {
     let has_password = args.password || args.password_stdin;
-    if args.role.is_none() && args.stack.is_empty() && !args.all_stacks && !has_password {
-        bail!("nothing to change: give --role, --stack, --all-stacks or --password");
+    let totp = (args.totp || args.no_totp).then_some(args.totp);
+    if args.role.is_none()
+        && args.stack.is_empty()
+        && !args.all_stacks
+        && !has_password
+        && totp.is_none()
+    {
+        bail!(
+            "nothing to change: give --role, --stack, --all-stacks, --password, --totp or --no-totp"
+        );
+    }
+    if totp.is_some() {
+        super::level::require(client, api::model::LEVEL_0_4, "--totp").await?;
     }
     let request = UpdateUserRequest {
         name: args.name,
         role: args.role.map(Role::number),
         stacks: args.stack,
         all_stacks: args.all_stacks,
+        totp,
         password: has_password
             .then(|| password(args.password_stdin))
             .transpose()?,
@@ -214,7 +235,16 @@ async fn report(client: &Client, user: proto::UserRow) -> Result<()> {
             ));
         }
     }
-    output::line(user.name)
+    let Some(key) = user.totp_key.map(|it| it.text) else {
+        return output::line(user.name);
+    };
+    let name = user.name;
+    output::note(format_args!(
+        "{name} now logs in with a one-time code. Enter this key or this URL into an authenticator app; neither is shown again"
+    ));
+    output::line(format!(
+        "{key}\notpauth://totp/clusterd:{name}?secret={key}&issuer=clusterd"
+    ))
 }
 
 async fn ls(client: &Client, args: Ls) -> Result<()> {
@@ -223,7 +253,7 @@ async fn ls(client: &Client, args: Ls) -> Result<()> {
     if args.quiet {
         return rows.iter().try_for_each(|row| output::line(&row.name));
     }
-    let header = ["NAME", "ROLE", "STACKS", "SESSIONS", "CREATED"];
+    let header = ["NAME", "ROLE", "STACKS", "SESSIONS", "CREATED", "TOTP"];
     let now = jiff::Timestamp::now();
     output::list(args.format.format, &rows, &header, |row| {
         vec![
@@ -235,6 +265,7 @@ async fn ls(client: &Client, args: Ls) -> Result<()> {
             },
             row.sessions.to_string(),
             ago(row.created_at.0, now),
+            if row.totp { "yes" } else { "no" }.to_owned(),
         ]
     })
 }

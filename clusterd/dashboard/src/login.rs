@@ -69,6 +69,9 @@ fn form(fields: &Fields, error: Option<&str>) -> Markup {
                 label { "Password"
                     input type="password" name="password" autocomplete="current-password" required autofocus[!name.is_empty()];
                 }
+                label { "One-time code, if you have set one up"
+                    input name="code" inputmode="numeric" autocomplete="one-time-code";
+                }
                 button.primary { "Log in" }
             }
             p.muted { "An administrator adds users with " code { "clusterctl user add" } "." }
@@ -89,6 +92,9 @@ pub(crate) async fn log_in(
         name: fields.get("name").trim().to_owned(),
         password: Some(Confidential {
             text: fields.get("password").to_owned(),
+        }),
+        code: Some(Confidential {
+            text: fields.get("code").to_owned(),
         }),
         client: client_address(headers).to_owned(),
     };

@@ -1,6 +1,8 @@
 //! Refusals of nodes that would not use the cluster's settings of the data path. Pure.
 
-use api::model::{ClusterSpec, DATA_PATH_PORT, LEVEL_0_2, NodeDescription, data_path_port};
+use api::model::{
+    ClusterSpec, DATA_PATH_PORT, LEVEL_0_2, LEVEL_0_4, NodeDescription, data_path_port,
+};
 use api::state::State;
 use tonic::Status;
 
@@ -17,6 +19,14 @@ pub fn refuse_join(spec: &ClusterSpec, level: u32) -> Option<Status> {
     Some(Status::failed_precondition(format!(
         "the cluster was created with {setting}, which this machine's clusterd doesn't support; upgrade it, then join again"
     )))
+}
+
+/// Returns the refusal of a joining node whose release would open a port with `x-allow` to everyone.
+pub fn refuse_unguarded(state: &State, level: u32) -> Option<Status> {
+    let mut services = state.services().values();
+    (level < LEVEL_0_4 && services.any(|it| !it.spec.port_access.is_empty())).then(|| {
+        Status::failed_precondition("a published port has x-allow, which this machine's clusterd would ignore; upgrade it, then join again")
+    })
 }
 
 /// Returns the refusal of a member that uses another port than the cluster, as it does after a downgrade.

@@ -188,6 +188,12 @@ impl ca_server::Ca for CaService {
         if let Some(refusal) = data_path::refuse_join(&cluster.spec, request.level) {
             return Err(refusal);
         }
+        if let Some(refusal) = self
+            .handle
+            .read(|state| data_path::refuse_unguarded(state, request.level))
+        {
+            return Err(refusal);
+        }
         self.handle.read(|state| check_loopback(state, &wish))?;
         if let Some(holder) = self.handle.read(|state| address_holder(state, &wish)) {
             return Err(Status::already_exists(format!(

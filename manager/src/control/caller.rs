@@ -3,16 +3,17 @@
 //! The listener has checked the rights that the call claims. The rights of an account are read again here, so that a
 //! removal or a demotion applies to the next call.
 
-use super::permission::Permission;
+use super::permission::{Permission, denied};
 use super::{Control, stack_view, worker_view};
 use crate::ReplyStream;
 use crate::refusal::Refusal;
-use api::model::Account;
-use api::state::State;
+use api::model::{Account, Service};
+use api::state::{Op, State, Transaction};
 use futures_util::future::BoxFuture;
 use http::Uri;
 use rpc::auth::{Origin, OriginKind, Principal, User, authorize, effect};
 use std::borrow::Cow;
+use std::sync::Arc;
 use tonic::{Request, Status};
 
 impl Control {
@@ -55,20 +56,55 @@ impl Control {
         self.principal.sees(stack)
     }
 
-    /// Refuses to scale or restart a job for a caller who may not run jobs: both run it again.
-    pub(crate) fn check_may_run(
-        &self,
-        service: &api::model::Service,
-    ) -> Result<(), crate::refusal::Refusal> {
-        match service.spec.job && !self.principal.may_call("RunJob") {
-            true => Err(crate::refusal::Refusal {
-                code: tonic::Code::PermissionDenied,
-                text: format!(
-                    "service {} is a job, and only an admin may run it again",
-                    service.spec.name
-                ),
-            }),
-            false => Ok(()),
+    /// Refuses a transaction that would run a job, if the caller may not run jobs.
+    pub(super) fn check_may_run(&self, state: &State, ops: &[Op]) -> Result<(), Refusal> {
+        let changed = ops.iter().filter_map(|op| match op {
+            Op::CreateService(new) => new.spec.job.then_some(new.id),
+            Op::UpdateService { id, spec, .. } => spec.job.then_some(*id),
+            _ => None,
+        });
+        let changed = Vec::from_iter(changed);
+        if changed.is_empty() || self.principal.may_call("RunJob") {
+            return Ok(());
+        }
+        let mut after = state.clone();
+        after.apply(
+            state.revision() + 1,
+            Transaction {
+                at: rpc::now(),
+                ops: ops.to_vec(),
+            },
+        )?;
+        let runs = |job: &&Arc<Service>| {
+            let (old, new) = (state.services().get(&job.id).map(|it| &it.spec), &job.spec);
+            let is_scaled = old.is_some_and(|it| it.mode != new.mode);
+            match (old, &new.schedule) {
+                // Its next run is due anyway, with any version.
+                (Some(old), Some(_)) => {
+                    let is_restarted = old.template != new.template
+                        && old.template.has_same_settings(&new.template);
+                    is_scaled || is_restarted
+                }
+                (None, Some(_)) => false,
+                (old, None) => {
+                    !job.is_skipped()
+                        && (is_scaled
+                            || old.is_none_or(|it| {
+                                it.template != new.template || !it.job || it.schedule.is_some()
+                            }))
+                }
+            }
+        };
+        match changed
+            .iter()
+            .filter_map(|id| after.services().get(id))
+            .find(runs)
+        {
+            Some(job) => Err(denied(format!(
+                "service {} is a job, and only an admin may run it again",
+                job.spec.name
+            ))),
+            None => Ok(()),
         }
     }
 

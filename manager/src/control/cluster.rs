@@ -64,6 +64,9 @@ pub async fn update(
             {
                 spec.docker_tuning.clone_from(tuning);
             }
+            if let Some(list) = &request.closed_subnets {
+                spec.closed_subnets = super::open_ports::closed_subnets(state, &list.values)?;
+            }
             let guards = |spec: &api::model::ClusterSpec| {
                 (
                     spec.replace_after_ms,
@@ -106,6 +109,10 @@ pub async fn update(
                 ops.push(state.put_record("", settings));
             }
             answer.notes = [probed.clone(), routes::review(state, &ops)?].concat();
+            let opened =
+                super::open_ports::opened(&old.spec.closed_subnets, &cluster.spec.closed_subnets);
+            answer.notes.extend(opened);
+
             if cluster.lock != old.lock
                 && let Some(key) = &cluster.lock.key
             {

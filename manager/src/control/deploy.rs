@@ -349,6 +349,8 @@ impl Plan {
             ));
         }
         self.fit_level(&mut spec);
+        self.problems
+            .extend(super::open_ports::problem(&self.state, &spec));
         let protocols = spec.ports.iter().map(|port| port.protocol);
         let mut protocols = protocols.chain(spec.ingress_ports.iter().map(|port| port.protocol));
         if protocols.any(|protocol| protocol == Protocol::Sctp)

@@ -1,6 +1,8 @@
 //! Images of a deploy: the lookups that `--pull` asks for, and remarks about images that are missing or may be old.
 
-use super::{Control, images};
+use super::{Control, images, permission, sources};
+use crate::refusal::Refusal;
+use crate::sources::limits;
 use api::model::{PullPolicy, ServiceSpec, StackSpec};
 use api::proto::DeployStackReply;
 use api::state::State;
@@ -33,6 +35,39 @@ impl<'a> Resolved<'a> {
             pulling,
             pins,
         }
+    }
+
+    /// Does the same for a commit. A name that it wasn't given must lead to an image that the registry gives to its source:
+    /// nodes know their images by any name with the right digest, and have those of other stacks.
+    pub async fn of_commit(
+        control: &Control,
+        stack: &'a StackSpec,
+        pull: &[String],
+    ) -> Result<Self, Refusal> {
+        let state = control.local.handle.read(State::clone);
+        let source = sources::find(&state, &stack.name)?;
+        let ungiven = limits::with_ungiven_images(&state, stack, source);
+        let resolved = Self::new(control, stack, &[pull, &ungiven].concat()).await;
+        let pinned = resolved.pinned(&state);
+        for spec in ungiven.iter().map(|name| &pinned.services[name].spec) {
+            let container = &spec.template.container;
+            let image = &container.image;
+            let confirmed = match (&container.pinned_image, resolved.pins.in_registry(image)) {
+                _ if image.contains('@') => images::confirm(control, spec).await,
+                // Its tasks pull it with the source's login.
+                (None, _) if !resolved.pins.is_on_nodes(image) => Ok(()),
+                (Some(pin), Some(found)) if pin.id == found.id => Ok(()),
+                _ => Err(resolved
+                    .pins
+                    .registry_error(image)
+                    .unwrap_or("pull_policy doesn't let it be asked")
+                    .to_owned()),
+            };
+            confirmed.map_err(|reason| {
+                permission::denied(limits::ungiven_image(&stack.name, source, image, &reason))
+            })?;
+        }
+        Ok(resolved)
     }
 
     /// Returns the stack with the builds that its services run.

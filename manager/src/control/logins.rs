@@ -4,6 +4,7 @@ mod attempts;
 mod password;
 mod sessions;
 mod throttle;
+pub(super) mod totp;
 
 pub(crate) use throttle::Throttle;
 
@@ -19,8 +20,8 @@ use sessions::Token;
 use tonic::{Code, Status};
 use zeroize::Zeroizing;
 
-/// The same for unknown names, so that a refusal reveals no user.
-const WRONG: &str = "wrong name or password";
+/// The same for unknown names, so that a refusal reveals no user, and no right password.
+const WRONG: &str = "wrong name or password, or a wrong or missing code";
 
 fn unauthenticated(text: &str) -> Refusal {
     Refusal {
@@ -53,6 +54,9 @@ pub async fn log_in(control: &Control, request: LogInRequest) -> Result<LoginSes
             .zip(client.as_ref())
             .is_some_and(|(known, client)| known.contains(client)),
     };
+    let (code, asked_at) = (request.code.unwrap_or_default().text, now());
+    // Without its code, an account counts as unknown: the attempt fails after the same work.
+    let account = account.filter(|it| totp::accept(it, &code, asked_at).is_some());
     let hash = account.map(|account| account.password);
     if !control
         .logins
@@ -70,6 +74,8 @@ pub async fn log_in(control: &Control, request: LogInRequest) -> Result<LoginSes
             let stored = stored.filter(|stored| Some(&stored.content.password) == hash.as_ref());
             let stored = stored.ok_or_else(|| unauthenticated(WRONG))?;
             let mut account = stored.content.clone();
+            account.totp_step =
+                totp::accept(&account, &code, asked_at).ok_or_else(|| unauthenticated(WRONG))?;
             let expires_at = sessions::open(&mut account, &token, client.as_deref(), at);
             let answer = LoginSession {
                 token: Some(Confidential {

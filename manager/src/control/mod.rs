@@ -33,6 +33,7 @@ mod networks;
 mod node_work;
 mod nodes;
 pub(crate) mod one_off;
+mod open_ports;
 mod past_logs;
 mod payloads;
 mod permission;
@@ -55,6 +56,7 @@ mod stack_view;
 mod stacks;
 mod status;
 mod tasks;
+mod texts;
 mod tunnel;
 mod users;
 mod validate;
@@ -158,6 +160,7 @@ impl Control {
         let checked = |state: &State, now| {
             self.remarks().truncate(earlier);
             let mut change = build(state, now)?;
+            self.check_may_run(state, &change.ops)?;
             self.judge(state, &mut change.ops, now)?;
             size_limit::check(state, &change.ops)?;
             one_off::check_exclusive(state, &change.ops)?;
@@ -173,8 +176,12 @@ impl Control {
         if let Some(stack) = &self.commit_of {
             sources::admit_effects(state, stack, &verdict)?;
         }
-        self.remarks()
-            .extend(verdict.lines(|stack| self.sees(stack)));
+        self.remarks().extend(
+            verdict
+                .lines(|stack| self.sees(stack))
+                .into_iter()
+                .chain(open_ports::warnings(state, ops)),
+        );
         Ok(())
     }
 
@@ -212,7 +219,9 @@ impl Control {
     /// Returns a reply with the remarks of its request.
     fn respond<T>(&self, reply: T) -> Response<T> {
         let mut response = Response::new(reply);
-        remarks::attach(response.metadata_mut(), &self.remarks());
+        let mut lines = self.remarks().clone();
+        texts::hide(self, &mut lines);
+        remarks::attach(response.metadata_mut(), &lines);
         response
     }
 

@@ -3,14 +3,16 @@
 
 use super::Control;
 use api::proto::{
-    self, ContainerSpec, ListServicesReply, ListStacksReply, ListVolumesReply, ServiceSpec,
+    self, BackupOptions, ContainerSpec, ListServicesReply, ListStacksReply, ListVolumesReply,
+    MountOptions, ServiceSpec, TaskTemplate,
 };
+use api::state::State;
 use rpc::auth::HIDDEN;
 use std::collections::BTreeMap;
 
 pub fn service(control: &Control, mut service: proto::Service) -> proto::Service {
     if !control.principal.sees_values() {
-        hide_service(&mut service);
+        hide_service(&mut service, &mut Vec::new());
     }
     service
 }
@@ -18,7 +20,8 @@ pub fn service(control: &Control, mut service: proto::Service) -> proto::Service
 pub fn services(control: &Control, mut reply: ListServicesReply) -> ListServicesReply {
     if !control.principal.sees_values() {
         let rows = reply.services.iter_mut();
-        rows.flat_map(|row| &mut row.service).for_each(hide_service);
+        rows.flat_map(|row| &mut row.service)
+            .for_each(|it| hide_service(it, &mut Vec::new()));
     }
     reply
 }
@@ -27,11 +30,7 @@ pub fn stacks(control: &Control, mut reply: ListStacksReply) -> ListStacksReply 
     if !control.principal.sees_values() {
         let stacks = reply.stacks.iter_mut().flat_map(|row| &mut row.stack);
         let policies = stacks.flat_map(|stack| stack.policies.values_mut());
-        for options in policies.filter_map(|policy| policy.backup.as_mut()?.options.as_mut()) {
-            hide_words(&mut options.before, 0);
-            hide_words(&mut options.after, 0);
-            hide_words(&mut options.dump, 0);
-        }
+        policies.for_each(|it| hide_policy(it, &mut Vec::new()));
     }
     reply
 }
@@ -39,66 +38,114 @@ pub fn stacks(control: &Control, mut reply: ListStacksReply) -> ListStacksReply 
 pub fn volumes(control: &Control, mut reply: ListVolumesReply) -> ListVolumesReply {
     if !control.principal.sees_values() {
         for volume in reply.volumes.iter_mut().flat_map(|row| &mut row.volume) {
-            hide_options(&mut volume.options);
+            hide_options(&mut volume.options, &mut Vec::new());
         }
     }
     reply
 }
 
-fn hide_service(service: &mut proto::Service) {
+/// Returns all values that are hidden in the services and policies of a state.
+pub(super) fn values(state: &State) -> Vec<String> {
+    let mut found = Vec::new();
+    for spec in state.kept_specs() {
+        hide_spec(&mut spec.into(), &mut found);
+    }
+    for (_, policy) in state.all_policies() {
+        hide_policy(&mut policy.into(), &mut found);
+    }
+    found
+}
+
+// Each pattern below names all fields, so that a new one doesn't compile without a decision. `_` is for those that all may see.
+// The hidden values are added to `found`.
+
+fn hide_service(service: &mut proto::Service, found: &mut Vec<String>) {
     let specs = service.spec.iter_mut().chain(&mut service.previous);
-    specs.for_each(hide_spec);
+    specs.for_each(|it| hide_spec(it, found));
 }
 
-fn hide_spec(spec: &mut ServiceSpec) {
-    // It repeats parts of the spec as Docker's client wrote them.
-    spec.docker_form = None;
-    let templates = spec.template.iter_mut();
-    templates
-        .flat_map(|template| &mut template.container)
-        .for_each(hide_container);
+fn hide_policy(policy: &mut proto::VolumePolicy, found: &mut Vec<String>) {
+    for options in policy.backup.iter_mut().flat_map(|it| &mut it.options) {
+        #[rustfmt::skip]
+        let BackupOptions { before, after, dump, service: _, timeout_ms: _, stop: _, max_pause_ms: _, binds: _ } = options;
+        for words in [before, after, dump] {
+            hide_words(words, 0, found);
+        }
+    }
 }
 
-fn hide_container(container: &mut ContainerSpec) {
-    for variable in &mut container.env {
-        if let Some((name, _)) = variable.split_once('=') {
+fn hide_spec(spec: &mut ServiceSpec, found: &mut Vec<String>) {
+    #[rustfmt::skip]
+    let ServiceSpec {
+        docker_form, registry_auth, template, name: _, stack: _, labels: _, mode: _, endpoint_mode: _, ports: _, ingress_ports: _,
+        port_access: _, routes: _, depends_on: _, update: _, rollback: _, job: _, gives_up: _, schedule: _, addresses: _,
+        max_concurrent: _, platforms: _, variables: _,
+    } = spec;
+    // The form repeats parts of the spec as Docker's client wrote them.
+    (*docker_form, *registry_auth) = (None, None);
+    for template in template.iter_mut() {
+        #[rustfmt::skip]
+        let TaskTemplate {
+            container, restart: _, constraints: _, networks: _, force: _, payloads: _, disconnect: _, network_mode: _, spread: _,
+            max_replicas_per_node: _, ignore_volumes: _, one_off: _,
+        } = template;
+        container
+            .iter_mut()
+            .for_each(|it| hide_container(it, found));
+    }
+}
+
+fn hide_container(container: &mut ContainerSpec, found: &mut Vec<String>) {
+    #[rustfmt::skip]
+    let ContainerSpec {
+        env, entrypoint, command, healthcheck, logging, mounts,
+        image: _, pinned_image: _, labels: _, working_dir: _, user: _, group_add: _, hostname: _, domainname: _, extra_hosts: _,
+        dns: _, tty: _, stdin_open: _, read_only: _, init: _, shm_size: _, ulimits: _, sysctls: _, cap_add: _, cap_drop: _,
+        privileged: _, devices: _, device_requests: _, device_cgroup_rules: _, security: _, host_namespaces: _, pid_service: _,
+        ipc_service: _, cgroup_parent: _, oom_score_adj: _, stop_signal: _, stop_grace_ms: _, resources: _, platform: _,
+        pull_policy: _,
+    } = container;
+    for variable in env {
+        if let Some((name, value)) = variable.split_once('=') {
+            found.push(value.to_owned());
             *variable = format!("{name}={HIDDEN}");
         }
     }
     // Compose puts the values of variables into command lines, too.
-    for line in container
-        .entrypoint
-        .iter_mut()
-        .chain(&mut container.command)
-    {
-        hide_words(&mut line.values, 0);
+    for line in entrypoint.iter_mut().chain(command) {
+        hide_words(&mut line.values, 0, found);
     }
-    if let Some(check) = &mut container.healthcheck {
+    if let Some(check) = healthcheck {
         // The first word is CMD, CMD-SHELL or NONE.
-        hide_words(&mut check.test, 1);
+        hide_words(&mut check.test, 1, found);
     }
-    if let Some(logging) = &mut container.logging {
-        hide_options(&mut logging.options);
+    if let Some(logging) = logging {
+        hide_options(&mut logging.options, found);
     }
-    for options in container
-        .mounts
-        .iter_mut()
-        .flat_map(|mount| &mut mount.options)
-    {
-        hide_options(&mut options.driver_opts);
+    for options in mounts.iter_mut().flat_map(|mount| &mut mount.options) {
+        #[rustfmt::skip]
+        let MountOptions { driver_opts, subpath: _, no_copy: _, propagation: _, create_source: _, labels: _, project: _, driver: _ } = options;
+        hide_options(driver_opts, found);
     }
 }
 
-fn hide_words(words: &mut Vec<String>, kept: usize) {
+fn hide_words(words: &mut Vec<String>, kept: usize, found: &mut Vec<String>) {
     if words.len() > kept {
-        words.truncate(kept);
+        found.extend(words.drain(kept..));
         words.push(HIDDEN.to_owned());
     }
 }
 
-fn hide_options(options: &mut BTreeMap<String, String>) {
+fn hide_options(options: &mut BTreeMap<String, String>, found: &mut Vec<String>) {
     for value in options.values_mut() {
-        *value = HIDDEN.to_owned();
+        // An error may name one part of `addr=nas,password=x`, or the host of a URL.
+        let parts = value.split(',').map(|it| {
+            it.split_once('=')
+                .or(it.split_once("://"))
+                .map_or(it, |it| it.1)
+        });
+        found.extend(parts.map(str::to_owned));
+        found.push(std::mem::replace(value, HIDDEN.to_owned()));
     }
 }
 
@@ -148,7 +195,7 @@ mod tests {
             previous: Some(spec),
             ..Default::default()
         };
-        hide_service(&mut service);
+        hide_service(&mut service, &mut Vec::new());
         let shown = format!("{service:?}");
         assert!(!shown.contains("planted"), "{shown}");
         for kept in ["redis:7", "KEY=(hidden)", "UNSET", "token"] {

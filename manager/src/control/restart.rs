@@ -14,7 +14,7 @@ pub async fn restart(
     let id = control
         .change(|state, _| {
             let service = lookup::service(&control.visible(state), &request.service)?;
-            control.check_may_run(&service)?;
+
             Ok(Change {
                 ops: vec![restarting(&service)?],
                 answer: service.id,

@@ -5,16 +5,16 @@ use super::{
     container_addresses, dns, doctor, events, exec, findings, history, images, logins, logs,
     networks, node_work, nodes, one_off, payloads, rebalance, redact, releases, repositories,
     restart, roles, routes, scheduled_jobs, services, sources, stack_view, stacks, status, tasks,
-    tunnel, users, volumes, worker_view,
+    texts, tunnel, users, volumes, worker_view,
 };
 use crate::ReplyStream;
 use api::proto::control_server;
 use api::proto::*;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Admits the caller of each call. The function after `=>` cuts the reply down to the caller's rights.
+/// Admits the caller of each call. The functions after `=>` cut the reply down to the caller's rights.
 macro_rules! delegate {
-    ($($method:ident($request:ty) -> $reply:ty = $to:path $(=> $limit:path)?),+ $(,)?) => {
+    ($($method:ident($request:ty) -> $reply:ty = $to:path $(=> $limit:path)*),+ $(,)?) => {
         #[tonic::async_trait]
         impl control_server::Control for Control {
             type LogsStream = ReplyStream<LogRecord>;
@@ -35,8 +35,9 @@ macro_rules! delegate {
 
             $(async fn $method(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
                 let control = self.admit(&request).await?;
-                let reply = $to(&control, request.into_inner()).await?;
-                Ok(control.respond(reply)$(.map(|reply| $limit(&control, reply)))?)
+                let reply = $to(&control, request.into_inner()).await;
+                let reply = reply.map_err(|status| texts::of_error(&control, status))?;
+                Ok(control.respond(reply)$(.map(|reply| $limit(&control, reply)))*)
             })+
 
             async fn logs(&self, request: Request<LogsRequest>) -> Result<Response<Self::LogsStream>, Status> {
@@ -91,7 +92,7 @@ macro_rules! delegate {
 }
 
 delegate! {
-    get_status(GetStatusRequest) -> ClusterStatus = status::get => stack_view::status,
+    get_status(GetStatusRequest) -> ClusterStatus = status::get => stack_view::status => texts::hidden,
     diagnose(DiagnoseRequest) -> Diagnosis = doctor::diagnose,
     get_join_tokens(GetJoinTokensRequest) -> JoinTokens = status::join_tokens,
     update_cluster(UpdateClusterRequest) -> ClusterInfo = cluster::update,
@@ -109,21 +110,21 @@ delegate! {
     remove_network(RemoveNetworkRequest) -> RemoveNetworkReply = networks::remove,
     list_stacks(ListStacksRequest) -> ListStacksReply = stacks::list => stack_view::stacks,
     deploy_stack(DeployStackRequest) -> DeployStackReply = images::review::deploy_stack,
-    list_releases(ListReleasesRequest) -> ListReleasesReply = releases::list,
+    list_releases(ListReleasesRequest) -> ListReleasesReply = releases::list => texts::hidden,
     compare_releases(CompareReleasesRequest) -> CompareReleasesReply = releases::compare,
     report_routes(ReportRoutesRequest) -> Done = releases::report_routes,
-    rollback_stack(RollbackStackRequest) -> DeployStackReply = releases::rollback,
+    rollback_stack(RollbackStackRequest) -> DeployStackReply = releases::rollback => texts::hidden,
     remove_stack(RemoveStackRequest) -> RemoveStackReply = stacks::remove,
-    list_services(ListServicesRequest) -> ListServicesReply = services::list => redact::services,
-    scale_service(ScaleServiceRequest) -> Service = services::scale => redact::service,
+    list_services(ListServicesRequest) -> ListServicesReply = services::list => redact::services => texts::hidden,
+    scale_service(ScaleServiceRequest) -> Service = services::scale => redact::service => texts::hidden,
     remove_service(RemoveServiceRequest) -> RemoveServiceReply = services::remove,
     put_service(PutServiceRequest) -> Service = images::review::put_service,
-    rollback_service(RollbackServiceRequest) -> Service = services::rollback => redact::service,
+    rollback_service(RollbackServiceRequest) -> Service = services::rollback => redact::service => texts::hidden,
     run_job(RunJobRequest) -> JobRun = scheduled_jobs::run,
     run_command(Streaming<ExecInput>) -> ReplyStream<ExecOutput> = one_off::run => while_admitted,
     rebalance(RebalanceRequest) -> RebalanceReply = rebalance::rebalance,
-    list_tasks(ListTasksRequest) -> ListTasksReply = tasks::list,
-    events(EventsRequest) -> ReplyStream<ClusterEvent> = events::events => while_admitted,
+    list_tasks(ListTasksRequest) -> ListTasksReply = tasks::list => texts::hidden,
+    events(EventsRequest) -> ReplyStream<ClusterEvent> = events::events => while_admitted => texts::of_events,
     exec(Streaming<ExecInput>) -> ReplyStream<ExecOutput> = exec::exec => while_admitted,
     tunnel(Streaming<TunnelData>) -> ReplyStream<TunnelData> = tunnel::open => while_admitted,
     backup(BackupRequest) -> ReplyStream<BackupOutput> = backup_stream::backup => while_admitted,
@@ -137,12 +138,12 @@ delegate! {
     create_blob(CreatePayloadRequest) -> PayloadRow = payloads::create,
     update_blob(UpdatePayloadRequest) -> PayloadRow = payloads::update,
     remove_blob(RemovePayloadRequest) -> RemovePayloadReply = payloads::remove,
-    list_volumes(ListVolumesRequest) -> ListVolumesReply = volumes::list => stack_view::volumes,
+    list_volumes(ListVolumesRequest) -> ListVolumesReply = volumes::list => stack_view::volumes => texts::hidden,
     remove_volume(RemoveVolumeRequest) -> RemoveVolumeReply = node_work::remove_volume,
     forget_volume(VolumePlace) -> VolumePlace = volumes::content::forget,
     export_volume(VolumePlace) -> ReplyStream<DataChunk> = volumes::content::export => while_admitted,
     move_volume(VolumePlace) -> MoveStatus = volumes::moves::start,
-    get_move(VolumePlace) -> MoveStatus = volumes::moves::get,
+    get_move(VolumePlace) -> MoveStatus = volumes::moves::get => texts::hidden,
     cancel_move(VolumePlace) -> MoveStatus = volumes::moves::cancel,
     promote_volume(PromoteVolumeRequest) -> MoveStatus = volumes::standby::promote,
     sync_volume(SyncVolumeRequest) -> SyncVolumeReply = volumes::standby::sync,
@@ -156,17 +157,17 @@ delegate! {
     back_up_volume(BackUpVolumeRequest) -> ReplyStream<RepositoryReport> = repositories::backup::start => while_admitted,
     list_snapshots(ListSnapshotsRequest) -> Snapshots = repositories::snapshots::list,
     restore_volume(RestoreVolumeRequest) -> RestoreStatus = repositories::restore::start,
-    get_restore(VolumePlace) -> RestoreStatus = repositories::restore::get,
+    get_restore(VolumePlace) -> RestoreStatus = repositories::restore::get => texts::hidden,
     cancel_restore(VolumePlace) -> RestoreStatus = repositories::restore::cancel,
     find_files(Digests) -> Digests = volumes::files::find,
     put_files(Streaming<DataChunk>) -> Done = volumes::files::put,
     list_needed(ListNeededRequest) -> Needed = volumes::files::list_needed,
-    list_routes(ListRoutesRequest) -> ListRoutesReply = routes::list,
+    list_routes(ListRoutesRequest) -> ListRoutesReply = routes::list => texts::hidden,
     route_logs(RouteLogsRequest) -> ReplyStream<RouteRequests> = routes::logs => while_admitted,
     get_route_ca(GetRouteCaRequest) -> RouteCa = certificates::ca,
     retry_certificate(RetryCertificateRequest) -> CertificateRow = certificates::retry,
-    restart_service(RestartServiceRequest) -> Service = restart::restart => redact::service,
-    list_findings(ListFindingsRequest) -> Findings = findings::list,
+    restart_service(RestartServiceRequest) -> Service = restart::restart => redact::service => texts::hidden,
+    list_findings(ListFindingsRequest) -> Findings = findings::list => texts::hidden,
     add_user(AddUserRequest) -> UserRow = users::add,
     update_user(UpdateUserRequest) -> UserRow = users::update,
     list_users(ListUsersRequest) -> ListUsersReply = users::list,
@@ -184,7 +185,7 @@ delegate! {
     link_stack(LinkStackRequest) -> LinkStackReply = sources::link,
     unlink_stack(SourceName) -> Done = sources::unlink,
     sync_stack(SyncStackRequest) -> SourceRow = sources::sync,
-    list_sources(SourceName) -> ListSourcesReply = sources::list,
+    list_sources(SourceName) -> ListSourcesReply = sources::list => texts::hidden,
     read_source_output(SourceOutputRequest) -> SourceOutput = sources::output,
     notify_source(NotifySourceRequest) -> SourceRow = sources::notify,
     get_history(HistoryRequest) -> History = history::get,

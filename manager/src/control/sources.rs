@@ -6,7 +6,8 @@ use crate::refusal::{OLD_MANAGER, Refusal, reason};
 use crate::sources::settings::{self, Remote};
 use crate::sources::{git, limits, output};
 use api::model::{
-    Confidential, LEVEL_0_3, SourceRun, SourceSecrets, SourceSettings, StackSource, StackSpec,
+    Confidential, LEVEL_0_3, LEVEL_0_4, SourceRun, SourceSecrets, SourceSettings, StackSource,
+    StackSpec,
 };
 use api::proto::control_client::ControlClient;
 use api::proto::{
@@ -24,7 +25,7 @@ const SOURCES_MAX: usize = 500;
 const SECRET_BYTES_MAX: usize = 256 << 10;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-fn find<'a>(state: &'a State, stack: &str) -> Result<&'a StackSource, Refusal> {
+pub(super) fn find<'a>(state: &'a State, stack: &str) -> Result<&'a StackSource, Refusal> {
     let missing = || {
         Refusal::not_found(format!(
             "stack {stack:?} has no source; `clusterctl stack source` lists those that have one"
@@ -202,6 +203,7 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
             public_key: new.public_key.clone(),
             known_hosts: new.known_hosts.clone(),
             pulled_at: now,
+            is_closed: old.map_or(state.level() >= LEVEL_0_4, |it| it.is_closed),
             ..old.cloned().unwrap_or_default()
         };
         Ok(put(control, state, stack, forced(source)))

@@ -113,6 +113,13 @@ pub fn status(control: &Control, status: ClusterStatus) -> ClusterStatus {
 
 /// Counts only the caller's tasks, and drops the nodes' reports about volumes, folders, ports and routes.
 pub fn nodes(control: &Control, mut reply: ListNodesReply) -> ListNodesReply {
+    if !control.principal.sees_values() {
+        // The folders include those of volumes' options, which are hidden.
+        let nodes = reply.nodes.iter_mut().filter_map(|row| row.node.as_mut());
+        for description in nodes.filter_map(|node| node.description.as_mut()) {
+            description.paths.clear();
+        }
+    }
     let Some(own) = own(control) else {
         return reply;
     };

@@ -70,7 +70,10 @@ pub async fn deploy(
     // Before any image is looked up.
     control.read_own(run)?;
     check_ports(control, &spec).await?;
-    let images = Resolved::new(control, &spec, &request.pull).await;
+    let images = match request.source_run {
+        0 => Resolved::new(control, &spec, &request.pull).await,
+        _ => Resolved::of_commit(control, &spec, &request.pull).await?,
+    };
     let commit_of = (request.source_run != 0).then(|| spec.name.clone());
     Control {
         commit_of,

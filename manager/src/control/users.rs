@@ -1,10 +1,11 @@
 //! Users of the dashboard: add, update, list, remove.
 
+use super::logins::totp;
 use super::{Change, Control, lookup, validate};
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{Account, AccountRole, LEVEL_0_2, PasswordHash, Timestamp};
+use api::model::{Account, AccountRole, LEVEL_0_2, LEVEL_0_4, PasswordHash, Timestamp};
 use api::proto::{
     self, AddUserRequest, Done, ListUsersReply, ListUsersRequest, RemoveUserRequest,
     UpdateUserRequest, UserRow,
@@ -54,8 +55,22 @@ pub async fn update(control: &Control, mut request: UpdateUserRequest) -> Result
     control
         .change(|state, at| {
             let old = find(state, &request.name)?;
-            let new = updated(old.content, &request, password.as_ref())?;
-            let answer = row(old.name, &new, old.meta.created_at, at);
+            let mut new = updated(old.content, &request, password.as_ref())?;
+            if let Some(has_key) = request.totp {
+                if state.level() < LEVEL_0_4 {
+                    return Err(Refusal::first(format!("--totp: {OLD_MANAGER}")));
+                }
+                (new.totp_key, new.totp_step) = (has_key.then(totp::new_key), 0);
+                new.logins.clear();
+            }
+            let answer = UserRow {
+                totp_key: new
+                    .totp_key
+                    .as_ref()
+                    .filter(|_| request.totp.is_some())
+                    .map(Into::into),
+                ..row(old.name, &new, old.meta.created_at, at)
+            };
             let ops = match new == *old.content {
                 true => Vec::new(),
                 false => vec![state.put_record(old.name, new)],
@@ -97,6 +112,8 @@ pub fn row(name: &str, account: &Account, created_at: Timestamp, now: Timestamp)
         stacks: account.stacks.clone(),
         created_at: created_at.0,
         sessions: u32::try_from(open.count()).unwrap_or(u32::MAX),
+        has_totp: account.totp_key.is_some(),
+        totp_key: None,
     }
 }
 

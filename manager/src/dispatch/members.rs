@@ -1,7 +1,7 @@
-//! Addresses of the cluster's nodes and their smallest MTU, as all nodes receive them. Pure.
+//! Addresses of the cluster's nodes, their smallest MTU and the connections that they refuse, as all nodes receive them. Pure.
 
-use api::model::Node;
-use api::proto::Members;
+use api::model::{Node, Service};
+use api::proto::{self, GuardedPort, Guards, Members};
 use api::state::{Event, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -16,8 +16,9 @@ pub struct MemberList {
     is_unsettled: bool,
 }
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq)]
 struct Table {
+    guards: Option<Guards>,
     /// True for the nodes that send probes.
     nodes: BTreeMap<Ipv4Addr, bool>,
     mtu: u32,
@@ -37,6 +38,41 @@ pub fn smallest_mtu(state: &State) -> Option<u32> {
 /// Smallest MTU with which a node starts, bytes. A lower one is not passed on to the other nodes.
 pub const MTU_MIN: u32 = 626;
 
+fn guards(state: &State) -> Option<Guards> {
+    let mut ports = Vec::new();
+    for service in state.services().values() {
+        // The tasks of the last revision keep their ports until they are replaced.
+        let earlier = service.previous.iter().filter(|_| service.proven.is_some());
+        let mut seen = BTreeSet::new();
+        for spec in std::iter::once(&service.spec).chain(earlier.map(|it| &**it)) {
+            for (index, (port, allow)) in spec.published().enumerate() {
+                let is_of_tasks = index < spec.ports.len();
+                if seen.insert((port.protocol, port.published, is_of_tasks))
+                    && (is_of_tasks || allow.is_some())
+                {
+                    ports.push(GuardedPort {
+                        protocol: proto::Protocol::from(port.protocol).into(),
+                        published: port.published.into(),
+                        allow: allow.unwrap_or_default().to_vec(),
+                        service: String::from(if is_of_tasks { &*spec.name } else { "" }),
+                        is_open: allow.is_none(),
+                    });
+                }
+            }
+        }
+    }
+    let closed = state
+        .cluster()
+        .into_iter()
+        .flat_map(|it| &it.spec.closed_subnets);
+    let closed_subnets = closed.map(ToString::to_string).collect();
+    Some(Guards {
+        closed_subnets,
+        ports,
+    })
+    .filter(|it| *it != Guards::default())
+}
+
 impl Table {
     fn of(state: &State) -> Self {
         let mut nodes = BTreeMap::new();
@@ -44,7 +80,11 @@ impl Table {
             *nodes.entry(node.addr).or_default() |= node.sends_probes();
         }
         let mtu = smallest_mtu(state).unwrap_or_default();
-        Self { nodes, mtu }
+        Self {
+            guards: guards(state),
+            nodes,
+            mtu,
+        }
     }
 
     fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = Ipv4Addr> {
@@ -55,6 +95,7 @@ impl Table {
     fn message(&self, addrs: impl IntoIterator<Item = Ipv4Addr>) -> Members {
         let mut message = Members {
             mtu: self.mtu,
+            guards: self.guards.clone(),
             ..Members::default()
         };
         for addr in addrs {
@@ -88,11 +129,14 @@ impl MemberList {
 
     /// Returns true if an event may change the members.
     pub fn concerns(event: &Event) -> bool {
-        let Event::Node(_, old, new) = event else {
-            return false;
-        };
         let key = |node: &Node| (node.addr, node.sends_probes(), node.description.mtu);
-        old.as_deref().map(key) != new.as_deref().map(key)
+        let is_guarded = |service: &Service| service.specs().any(|it| !it.port_access.is_empty());
+        match event {
+            Event::Node(_, old, new) => old.as_deref().map(key) != new.as_deref().map(key),
+            Event::Service(_, old, new) => old.iter().chain(new).any(|it| is_guarded(it)),
+            Event::Cluster(..) => true,
+            _ => false,
+        }
     }
 
     /// Returns the changes for all sessions, if there are any.
@@ -138,6 +182,7 @@ mod tests {
             others: vec![addr(2), addr(3)],
             removed: vec![],
             mtu: 1_400,
+            guards: None,
         };
         assert_eq!(MemberList::default().open(&state, true), expected);
     }

@@ -104,6 +104,10 @@ fn account(old: Option<&Account>, new: Option<&Account>) -> Option<Change> {
     }
     match old {
         None => Some(("created", message)),
+        Some(old) if old.totp_key != new.totp_key => Some(match new.totp_key {
+            Some(_) => ("updated", message + ", with a new second factor"),
+            None => ("updated", message + ", without a second factor"),
+        }),
         Some(old) if old.password != new.password => {
             Some(("updated", message + ", with a new password"))
         }

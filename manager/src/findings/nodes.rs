@@ -3,6 +3,7 @@
 use super::{Answer, Observation, Survey, clocks, few, names, of_machine, subject};
 use api::model::Severity::{Fault, Warning};
 use api::model::{Finding, FindingKind as Kind, Node, NodeState, Role, Subject};
+use api::model::{LEVEL_0_4, LINK_LOCAL};
 use api::proto::{MachineFacts, PortUse};
 use std::collections::BTreeMap;
 
@@ -12,7 +13,28 @@ const SLOW_US: u64 = 100_000;
 const TAKEN_MAX: usize = 8;
 
 pub(super) fn of_cluster(survey: &Survey) -> Vec<Finding> {
-    quorum(survey).into_iter().chain(versions(survey)).collect()
+    quorum(survey)
+        .into_iter()
+        .chain(versions(survey))
+        .chain(metadata(survey))
+        .collect()
+}
+
+/// Returns the note for a cluster whose containers reach the metadata service of a cloud.
+fn metadata(survey: &Survey) -> Option<Finding> {
+    let closed = &survey.state.cluster()?.spec.closed_subnets;
+    let options = closed
+        .iter()
+        .chain([&LINK_LOCAL])
+        .map(|it| format!(" --closed-subnet {it}"));
+    let is_open =
+        survey.state.level() >= LEVEL_0_4 && !closed.iter().any(|it| it.contains(&LINK_LOCAL));
+    is_open.then(|| Subject::cluster().finding(
+        api::model::Severity::Note,
+        api::model::FindingKind::Firewall,
+        "containers reach link-local addresses, at which a cloud gives out the credentials of the machine",
+        format!("unless a container needs those, run `clusterctl cluster update{}`", String::from_iter(options)),
+    ))
 }
 
 fn quorum(survey: &Survey) -> Option<Finding> {

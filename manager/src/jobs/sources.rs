@@ -244,13 +244,17 @@ async fn deploy(
         building_manager: other(plan::builder(state, source, me, true)),
         rebuilds: plan::rebuilds(state, stack, run),
         allow_command: limits::allow_command(stack, settings.allowed.iter()),
+        is_closed: source.is_closed,
+        given_images: (settings.allowed.iter())
+            .filter_map(|it| it.strip_prefix("image:").map(Into::into))
+            .collect(),
         is_released: plan::is_released(state, stack, run),
         foreign_images: limits::foreign_images(state, stack, source)
             .into_iter()
             .map(Into::into)
             .collect(),
     };
-    let mut command = program::command(client());
+    let mut command = program::command(client(), support::child::User::Same);
     command.current_dir(folder).stdin(Stdio::piped());
     command
         .arg(format!("--host=unix://{}", leader.socket.display()))

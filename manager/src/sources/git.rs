@@ -8,6 +8,7 @@ use data_encoding::{BASE64, BASE64_NOPAD};
 use sha2::{Digest, Sha256};
 use std::path::Path;
 use std::time::Duration;
+use support::child::{FOLDER, NOBODY, User};
 use tokio::process::Command;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -15,7 +16,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(300);
 /// Limits of a checkout. The first also applies to what is fetched for it.
 const BYTES_MAX: u64 = 500_000_000;
 const FILES_MAX: usize = 200_000;
-const SSH: &str = "ssh -F /dev/null -o BatchMode=yes -o ConnectTimeout=10 -o IdentitiesOnly=yes -o IdentityAgent=none \
+const SSH: &str = "command ssh -F /dev/null -o BatchMode=yes -o ConnectTimeout=10 -o IdentitiesOnly=yes -o IdentityAgent=none \
                    -o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o GlobalKnownHostsFile=/dev/null";
 
 /// Returns a new deploy key, and its public part.
@@ -23,8 +24,10 @@ pub(crate) async fn deploy_key(stack: &str) -> Result<(String, String), String> 
     let private = rcgen::KeyPair::generate()
         .map_err(|error| error.to_string())?
         .serialize_pem();
-    let (file, mut command) = (MemoryFile::new(&private)?, program::command("ssh-keygen"));
-    command.args(["-y", "-f", &file.path]);
+    let file = MemoryFile::new(&private)?;
+    let mut command = program::command("ssh-keygen", User::Nobody(None));
+    let fd = file.pass_to(&mut command);
+    command.args(["-y", "-f", &format!("/proc/self/fd/{fd}")]);
     let public = program::output(&mut command, POLL_TIMEOUT, |words| {
         format!("ssh-keygen has failed: {words}")
     })
@@ -39,7 +42,7 @@ pub(crate) async fn host_keys(host: &str, port: u16) -> Result<Vec<(String, Stri
             "no SSH server answers the leader at {host}, port {port}; check the URL and the firewalls. {words}"
         )
     };
-    let mut command = program::command("ssh-keyscan");
+    let mut command = program::command("ssh-keyscan", User::Nobody(None));
     command.args(["-T", "10", "-p", &port.to_string(), "--", host]);
     let lines = program::output(&mut command, POLL_TIMEOUT, silent).await?;
     let keys = lines
@@ -116,11 +119,9 @@ impl<'a> Git<'a> {
                 .env(format!("GIT_CONFIG_KEY_{number}"), key)
                 .env(format!("GIT_CONFIG_VALUE_{number}"), value);
         }
-        let [key, server] = self.keys.each_ref().map(|file| &file.path);
-        command.env(
-            "GIT_SSH_COMMAND",
-            format!("{SSH} -i {key} -o UserKnownHostsFile={server}"),
-        );
+        // ssh closes its descriptors, so it opens those of the shell, which `git` starts for this command.
+        let [key, server] = self.keys.each_ref().map(|file| file.pass_to(command));
+        command.env("GIT_SSH_COMMAND", format!("ssh() {{ {SSH} -i /proc/$$/fd/{key} -o UserKnownHostsFile=/proc/$$/fd/{server} \"$@\"; exit; }}; ssh"));
         command.envs([
             ("GIT_TERMINAL_PROMPT", "0"),
             ("GIT_ALLOW_PROTOCOL", "ssh:https:http"),
@@ -145,7 +146,7 @@ impl<'a> Git<'a> {
         let (settings, reference, mut command) = (
             &self.source.settings,
             self.reference(),
-            program::command("git"),
+            program::command("git", User::Nobody(None)),
         );
         self.prepare(command.args(["ls-remote", "--", &settings.url, &reference]));
         let listed =
@@ -167,13 +168,15 @@ impl<'a> Git<'a> {
         arguments: &[&str],
         explain: impl FnOnce(&str) -> String,
     ) -> Result<String, String> {
-        let mut command = program::command("/bin/sh");
-        let script = format!("umask 022; ulimit -f {}; exec git \"$@\"", BYTES_MAX / 512);
+        let mut command = program::command("/bin/sh", User::Nobody(Some(folder)));
+        let script = format!(
+            "umask 022; ulimit -f {}; cd {FOLDER}/files && exec git \"$@\"",
+            BYTES_MAX / 512
+        );
         self.prepare(command.args(["-c", &script, "sh"]).args(arguments));
         command
-            .current_dir(folder.join("files"))
-            .env("GIT_DIR", folder.join("git"))
-            .env("GIT_WORK_TREE", folder.join("files"));
+            .env("GIT_DIR", format!("{FOLDER}/git"))
+            .env("GIT_WORK_TREE", format!("{FOLDER}/files"));
         program::output(&mut command, FETCH_TIMEOUT, explain).await
     }
 
@@ -186,6 +189,7 @@ impl<'a> Git<'a> {
 
     /// Fetches the branch's newest commit into a folder that has the empty folder `files`.
     pub async fn fetch(&self, folder: &Path) -> Result<Commit, String> {
+        give(folder, NOBODY).await?;
         self.local(folder, &["init", "--quiet", "--template="])
             .await?;
         let (url, wanted) = (
@@ -258,7 +262,18 @@ impl<'a> Git<'a> {
             Some(path) => Err(format!(
                 "{path} is in Git LFS, which the cluster doesn't fetch; commit the file itself, or use an image"
             )),
-            None => Ok(()),
+            None => give(folder, 0).await,
         }
     }
+}
+
+/// Changes the owner of a folder and all in it. Follows no link.
+async fn give(folder: &Path, user: u32) -> Result<(), String> {
+    let mut command = program::command("chown", User::Same);
+    command.args(["-RPh", &format!("{user}:0")]).arg(folder);
+    let explain =
+        |words: &str| format!("the leader can't change the owner of the checkout: {words}");
+    program::output(&mut command, FETCH_TIMEOUT, explain)
+        .await
+        .map(drop)
 }

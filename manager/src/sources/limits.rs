@@ -1,14 +1,12 @@
 //! Keeps the commits of a source within their stack. Pure.
 
 use api::model::{
-    HTTP_PORT, HTTPS_PORT, Mount, MountSource, NetworkMode, Release, ServiceSpec, StackSource,
-    StackSpec, is_source_place, registry_of,
+    BackupOptions, BackupPolicy, KeptPolicy, Mount, MountSource, NetworkMode, Release, SOURCE_TAG,
+    ServiceSpec, StackSource, StackSpec, VolumePolicy, is_source_place, registry_of,
+    source_repository,
 };
 use api::state::State;
-use std::collections::BTreeSet;
-
-/// Log drivers that connect to nothing but the node's journal.
-const LOCAL_LOGS: [&str; 5] = ["", "json-file", "local", "none", "journald"];
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns an image's name without tag and digest, as users write it.
 pub(super) fn repository(image: &str) -> &str {
@@ -33,6 +31,12 @@ fn specs(state: &State) -> impl Iterator<Item = &ServiceSpec> {
     state.services().values().map(|it| &it.spec).chain(released)
 }
 
+/// The logins of a source: the values of each, by registry.
+#[derive(Default, serde::Deserialize)]
+struct Logins {
+    auths: BTreeMap<String, BTreeMap<String, String>>,
+}
+
 /// Returns the repositories of the images that other stacks have built or loaded, or have pulled with a login that the
 /// source lacks.
 pub(crate) fn foreign_images<'a>(
@@ -41,6 +45,8 @@ pub(crate) fn foreign_images<'a>(
     source: &StackSource,
 ) -> BTreeSet<&'a str> {
     let (mut own, mut foreign) = (BTreeSet::new(), BTreeSet::new());
+    let logins: Logins = serde_json::from_str(&source.secrets.logins.text).unwrap_or_default();
+    let known = BTreeSet::from_iter(logins.auths.values().flat_map(BTreeMap::values));
     for spec in specs(state) {
         let (container, name) = (
             &spec.template.container,
@@ -53,14 +59,7 @@ pub(crate) fn foreign_images<'a>(
         let auths = spec.registry_auth.iter();
         let mut secrets =
             auths.flat_map(|it| [&it.password, &it.identity_token, &it.registry_token]);
-        let is_known = |it: &str| {
-            source
-                .secrets
-                .logins
-                .text
-                .contains(&serde_json::Value::from(it).to_string())
-        };
-        let lacks_login = secrets.any(|it| !it.is_empty() && !is_known(it));
+        let lacks_login = secrets.any(|it| !it.is_empty() && !known.contains(it));
         if spec.stack.as_deref() == Some(stack) {
             own.insert(name);
         } else if is_local || (lacks_login && name.contains('/')) {
@@ -69,6 +68,46 @@ pub(crate) fn foreign_images<'a>(
     }
     foreign.retain(|name| !own.contains(name) && !source.settings.allows("image", name));
     foreign
+}
+
+/// Returns the names of a commit's services whose images it wasn't given. It gets those only from their registries.
+pub(crate) fn with_ungiven_images(
+    state: &State,
+    stack: &StackSpec,
+    source: &StackSource,
+) -> Vec<String> {
+    let own = specs(state).filter(|it| it.stack.as_ref() == Some(&stack.name));
+    let used = BTreeSet::from_iter(own.map(|it| &it.template.container.image));
+    let is_built = |image: &str| {
+        let mut names = stack.services.keys();
+        names.any(|it| image.starts_with(&format!("{}:{SOURCE_TAG}-", source_repository(it))))
+            && !image.contains('@')
+    };
+    let ungiven = stack.services.iter().filter(|(_, service)| {
+        let image = &service.spec.template.container.image;
+        // A source of an earlier release could move to another tag.
+        let is_other_tag = |it: &&String| repository(it) == repository(image);
+        !used.contains(image)
+            && (source.is_closed || image.contains('@') || !used.iter().any(is_other_tag))
+            && !is_built(image)
+            && !source.settings.allows("image", repository(image))
+    });
+    ungiven.map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the refusal of an image that a node may have, and that its registry doesn't give to a source.
+pub(crate) fn ungiven_image(
+    stack: &str,
+    source: &StackSource,
+    image: &str,
+    reason: &str,
+) -> String {
+    let wanted = format!("image:{}", repository(image));
+    let command = allow_command(stack, source.settings.allowed.iter().chain([&wanted]));
+    format!(
+        "a commit may use only what belongs to its stack: not the image {image}, unless its registry has it ({reason}); change the commit, \
+         or as an administrator who trusts it run `{command}`"
+    )
 }
 
 struct Check<'a> {
@@ -96,20 +135,20 @@ pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -
         source,
         problems: BTreeSet::new(),
     };
-    for name in stack.networks.keys().chain(&stack.external_networks) {
-        let is_declared = stack.networks.contains_key(name);
+    // All fields are named, so that a new one doesn't compile without its check.
+    #[rustfmt::skip]
+    let StackSpec { networks, external_networks, volumes, payloads, external_payloads, services, policies, name: _ } = stack;
+    for name in networks.keys().chain(external_networks) {
+        let is_declared = networks.contains_key(name);
         let owner = state
             .network_by_name(name)
             .map(|it| it.spec.stack.as_deref());
         check.object("network", name, is_declared, owner);
     }
-    let declared = stack.payloads.iter().map(|it| (it.key(), true));
-    for (key, is_declared) in declared.chain(
-        stack
-            .external_payloads
-            .iter()
-            .map(|key| (key.clone(), false)),
-    ) {
+    let declared = payloads.iter().map(|it| (it.key(), true));
+    for (key, is_declared) in
+        declared.chain(external_payloads.iter().map(|key| (key.clone(), false)))
+    {
         let owner = state
             .payloads()
             .values()
@@ -117,18 +156,19 @@ pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -
             .map(|it| it.spec.stack.as_deref());
         check.object(key.kind.as_str(), &key.name, is_declared, owner);
     }
-    for name in stack.volumes.keys().chain(stack.policies.keys()) {
+    for name in volumes.keys().chain(policies.keys()) {
         check.volume(name);
     }
-    let backups = stack.policies.values().filter_map(|it| it.backup.as_ref());
-    for name in backups
-        .map(|it| &it.options.service)
-        .filter(|it| !it.is_empty())
-    {
-        check.require(stack.services.contains_key(name), "service", name);
+    for (volume, policy) in policies {
+        let VolumePolicy {
+            backup,
+            standby: _,
+            skips_backup: _,
+        } = policy;
+        backup.iter().for_each(|it| check.backup(volume, it));
     }
     let foreign = foreign_images(state, &stack.name, source);
-    for service in stack.services.values() {
+    for service in services.values() {
         check.service(&service.spec, &foreign);
     }
     let (texts, allowed): (Vec<_>, BTreeSet<_>) = check.problems.into_iter().unzip();
@@ -252,8 +292,50 @@ impl Check<'_> {
                 || deployed.any(is_kept))
     }
 
+    fn backup(&mut self, volume: &str, backup: &BackupPolicy) {
+        #[rustfmt::skip]
+        let BackupPolicy { repository, options, schedule: _, keep: _ } = backup;
+        #[rustfmt::skip]
+        let BackupOptions { service, before, after, dump, stop, timeout_ms: _, max_pause_ms: _, binds: _ } = options;
+        let state = self.state;
+        let stored = state
+            .stacks()
+            .get(&*self.stack.name)
+            .into_iter()
+            .flat_map(|it| it.policies.values());
+        let kept = state
+            .records::<KeptPolicy>()
+            .filter(|it| it.content.stack == self.stack.name);
+        let mut used = stored
+            .chain(kept.map(|it| &it.content.policy))
+            .flat_map(|it| &it.backup);
+        let is_used = used.any(|it| it.repository == *repository);
+        self.require(is_used, "repository", repository);
+        if !service.is_empty() {
+            self.require(
+                self.stack.services.contains_key(service),
+                "service",
+                service,
+            );
+        }
+        // Without a service, the commands run in the one that writes the volume.
+        if *stop || (service.is_empty() && [before, after, dump].iter().any(|it| !it.is_empty())) {
+            for writer in state
+                .writers_of(volume)
+                .filter(|it| it.spec.template.one_off.is_none())
+            {
+                self.require(
+                    self.is_own(writer.spec.stack.as_deref()),
+                    "service",
+                    &writer.spec.name,
+                );
+            }
+        }
+    }
+
     fn power(&self, spec: &ServiceSpec) -> Option<&'static str> {
-        let mut template = spec.template.clone();
+        let mut spec = spec.clone();
+        let template = &mut spec.template;
         template
             .container
             .mounts
@@ -270,39 +352,7 @@ impl Check<'_> {
             .container
             .ipc_service
             .take_if(|name| is_sibling(name));
-        let container = &template.container;
-        let mut ports = (spec.ports.iter().map(|it| it.published))
-            .chain(spec.ingress_ports.iter().map(|it| it.published));
-        let is_nested = |mount: &Mount| {
-            mount
-                .options
-                .project
-                .as_ref()
-                .is_some_and(|it| it.root.is_some())
-        };
-        [
-            (
-                container.mounts.iter().any(is_nested),
-                "mounts a folder inside another one that is mounted and written",
-            ),
-            (
-                !LOCAL_LOGS.contains(&&*container.logging.driver),
-                "lets its node send logs",
-            ),
-            (container.cgroup_parent.is_some(), "chooses its cgroup"),
-            (
-                container.oom_score_adj.is_some_and(|it| it < 0)
-                    || container.resources.oom_kill_disable,
-                "evades the OOM killer",
-            ),
-            (
-                ports.any(|port| [HTTP_PORT, HTTPS_PORT].contains(&port)),
-                "publishes a port of the routes",
-            ),
-        ]
-        .into_iter()
-        .find_map(|(is_set, power)| is_set.then_some(power))
-        .or_else(|| template.power())
+        spec.outreach()
     }
 
     fn service(&mut self, spec: &ServiceSpec, foreign_images: &BTreeSet<&str>) {
@@ -409,8 +459,23 @@ mod tests {
         };
         let ops = vec![
             Op::RaiseLevel(LEVEL),
+            Op::PutRepository(Box::new(api::model::Repository {
+                name: "r".into(),
+                ..Default::default()
+            })),
             Op::PutStack(Stack {
                 name: "shop".into(),
+                policies: [(
+                    "shop_v".into(),
+                    VolumePolicy {
+                        backup: Some(BackupPolicy {
+                            repository: "r".into(),
+                            ..BackupPolicy::default()
+                        }),
+                        ..VolumePolicy::default()
+                    },
+                )]
+                .into(),
                 ..Stack::default()
             }),
             Op::CreateService(Box::new(other)),
@@ -464,6 +529,11 @@ mod tests {
                 "volumes: ['v:/v']",
                 "volumes: {v: {x-backup: {to: r, schedule: '@daily', service: x_db, before: ls}}}",
                 "service:shop_x_db",
+            ),
+            (
+                "volumes: ['v:/v']",
+                "volumes: {v: {x-backup: {to: other, schedule: '@daily'}}}",
+                "repository:other",
             ),
             (
                 "volumes: ['old_data:/v']",

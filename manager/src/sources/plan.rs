@@ -1,7 +1,7 @@
 //! Decides what follows from a poll, and where images are built. Pure.
 
 use api::model::{
-    Availability, LEVEL_0_3, Node, NodeId, NodeState, RunCause, RunResult, SourceRun, StackSource,
+    Availability, LEVEL_0_4, Node, NodeId, NodeState, RunCause, RunResult, SourceRun, StackSource,
     Timestamp,
 };
 use api::state::State;
@@ -96,7 +96,7 @@ pub(crate) fn builder(
         node.id != leader
             && node.status.state == NodeState::Ready
             && node.spec.availability == Availability::Active
-            && description.feature_level() >= LEVEL_0_3
+            && description.feature_level() >= LEVEL_0_4
             && description.low_disk_bytes.is_none()
             && Some(&description.arch) == arch
             && (trusts_workers || is_manager(node))

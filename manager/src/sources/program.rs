@@ -6,10 +6,11 @@ use nix::unistd::Pid;
 use std::ffi::OsStr;
 use std::fs::{File, Permissions};
 use std::io::{self, Write};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::PermissionsExt;
+use std::os::fd::{AsRawFd, RawFd};
+use std::os::unix::fs::{PermissionsExt, fchown};
 use std::process::Stdio;
 use std::time::Duration;
+use support::child::{NOBODY, User, limit};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -41,9 +42,10 @@ impl Drop for Group {
     }
 }
 
-/// Returns a command with pipes for its output, and without the daemon's other variables.
-pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+/// Returns a limited command with pipes for its output, and without the daemon's other variables.
+pub(crate) fn command(program: impl AsRef<OsStr>, user: User<'_>) -> Command {
     let mut command = Command::new(program);
+    limit(command.as_std_mut(), user);
     let passed = PASSED
         .iter()
         .filter_map(|name| Some((name, std::env::var_os(name)?)));
@@ -80,12 +82,12 @@ pub(crate) async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes_max: u64) -
 /// Returns the output of a command. `explain` gets the words of its failure.
 pub(crate) async fn output(
     command: &mut Command,
-    limit: Duration,
+    time: Duration,
     explain: impl FnOnce(&str) -> String,
 ) -> Result<String, String> {
     let mut group = start(command)?;
     let (out, errors) = (group.0.stdout.take(), group.0.stderr.take());
-    let ended = timeout(limit, async {
+    let ended = timeout(time, async {
         let (out, errors) =
             tokio::join!(read(out, OUTPUT_BYTES_MAX), read(errors, ERROR_BYTES_MAX));
         (group.0.wait().await, out, errors)
@@ -93,29 +95,32 @@ pub(crate) async fn output(
     let words = match ended.await {
         Ok((Ok(status), out, _)) if status.success() => return Ok(out),
         Ok((_, _, errors)) => Vec::from_iter(errors.split_whitespace()).join(" "),
-        Err(_) => format!("no result within {} s", limit.as_secs()),
+        Err(_) => format!("no result within {} s", time.as_secs()),
     };
     Err(explain(&api::text::printable_within(&words, 300)))
 }
 
-/// A file in memory that children of this process can open by its path.
-pub(crate) struct MemoryFile {
-    pub path: String,
-    _file: File,
-}
+/// A file in memory for programs of [`User::Nobody`].
+pub(crate) struct MemoryFile(File);
 
 impl MemoryFile {
     pub fn new(text: &str) -> Result<Self, String> {
         let create = || {
             let mut file = File::from(memfd_create(c"source", MFdFlags::MFD_CLOEXEC)?);
             file.set_permissions(Permissions::from_mode(0o600))?;
+            if nix::unistd::geteuid().is_root() {
+                fchown(&file, Some(NOBODY), None)?;
+            }
             file.write_all(text.as_bytes())?;
-            let process = std::fs::read_link("/proc/self")?;
-            io::Result::Ok(Self {
-                path: format!("/proc/{}/fd/{}", process.display(), file.as_raw_fd()),
-                _file: file,
-            })
+            io::Result::Ok(Self(file))
         };
         create().map_err(|error| format!("a key can't be passed to ssh: {error}"))
+    }
+
+    /// Leaves the file open in a program, and returns the number of its descriptor.
+    pub fn pass_to(&self, command: &mut Command) -> RawFd {
+        let fd = self.0.as_raw_fd();
+        support::child::keep_open(command.as_std_mut(), fd);
+        fd
     }
 }

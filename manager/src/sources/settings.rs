@@ -7,8 +7,16 @@ const INTERVAL_MIN_MS: u64 = 1_000;
 const ITEMS_MAX: usize = 64;
 const TEXT_BYTES_MAX: usize = 1_024;
 /// Kinds of the objects that `--allow` names.
-const KINDS: [&str; 8] = [
-    "host", "network", "secret", "config", "volume", "image", "service", "commit",
+const KINDS: [&str; 9] = [
+    "host",
+    "network",
+    "secret",
+    "config",
+    "volume",
+    "image",
+    "service",
+    "repository",
+    "commit",
 ];
 
 /// The server of a repository.

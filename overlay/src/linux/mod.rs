@@ -42,7 +42,8 @@ pub use local_bridge::{
 pub use loopback::loopback_up;
 pub use netns::{Ns, mounted_ids};
 pub use nftables::{
-    HostTable, IngressTable, IpForwarding, NftSocket, TABLE, has_local_rules, set_local_rules,
+    GuardTables, HostTable, IngressTable, IpForwarding, NftSocket, TABLE, has_local_rules,
+    set_local_rules,
 };
 pub use port_reservation::{PortReservation, UNKNOWN_HOLDER, port_user};
 pub(crate) use port_trial::try_port;

@@ -10,6 +10,7 @@ mod firewall;
 mod flows;
 mod forwarding;
 mod gateway;
+mod guards;
 mod ingress;
 mod ipv6;
 mod local_rules;
@@ -33,6 +34,7 @@ pub use firewall::{
 pub use flows::Flow;
 pub use forwarding::{FORWARDING_TABLE, forwarding_table, is_link_of_others};
 pub use gateway::{check_pool, choose_pool, gateway_of, next_address, private_routes};
+pub use guards::{GUARD_TABLES, guard_tables};
 pub use ingress::{
     INGRESS_IF, INGRESS_TABLE, INGRESS_VNI, IngressNode, IngressRules, ingress_addr, ingress_mark,
     is_port_chain, rule_counts,

@@ -231,6 +231,7 @@ impl State {
         if let Err(e) = self.remove_ingress().await {
             errors.push(e);
         }
+        errors.extend(self.remove_guards().await.err());
         if let Err(e) = self.close_tunnel().await {
             errors.push(e);
         }

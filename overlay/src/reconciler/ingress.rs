@@ -39,6 +39,11 @@ impl IngressState {
         self.ports.get(port).is_some_and(Result::is_ok)
     }
 
+    /// Returns true if a port is left to another program.
+    pub fn is_taken(&self, port: &(Protocol, u16)) -> bool {
+        self.ports.get(port).is_some_and(Result::is_err)
+    }
+
     /// Has the next reconciliation check the link, its routes and the routing rules.
     pub fn check_link(&mut self) {
         if !self.ports.is_empty() {
@@ -74,8 +79,8 @@ impl IngressState {
 
 impl State {
     /// Brings the host to the desired state. Waits until all tasks are adopted: until then, the rules of the earlier daemon
-    /// stay.
-    pub async fn reconcile_ingress(&mut self) -> Result<()> {
+    /// stay. The ports `unguarded` stay closed.
+    pub async fn reconcile_ingress(&mut self, unguarded: &BTreeSet<(Protocol, u16)>) -> Result<()> {
         if !self.adoption_finished {
             return Ok(());
         }
@@ -86,7 +91,8 @@ impl State {
                 false => self.remove_ingress().await,
             };
         }
-        self.reserve_ports(ingress.ports.keys()).await;
+        let wanted = ingress.ports.keys().filter(|it| !unguarded.contains(it));
+        self.reserve_ports(wanted).await;
         let own = self.context.params.vtep;
         let mut others = ingress.nodes.clone();
         others.remove(&own);
@@ -106,8 +112,9 @@ impl State {
         let locals: BTreeMap<TaskId, Ipv4Addr> = locals
             .map(|local| (local.net.id.clone(), local.gateway_addr))
             .collect();
-        let closed = self.ingress.ports.iter();
-        let closed = closed.filter_map(|(port, held)| held.is_err().then_some(*port));
+        let closed = ingress.ports.keys().copied();
+        let closed = closed.filter(|port| !self.ingress.is_open(port));
+
         let node = IngressNode {
             addr: own,
             local_addr: self.context.params.local_addr,

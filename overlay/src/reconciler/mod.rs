@@ -36,6 +36,7 @@ mod companion;
 mod context;
 mod detach;
 mod encryption;
+mod guards;
 mod guests;
 mod handle;
 mod ingress;

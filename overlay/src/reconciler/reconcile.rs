@@ -17,7 +17,15 @@ impl State {
         let proxy = self.plan_proxy(&mut desired);
         plan::keep_inherited(&mut desired, &self.inherited);
         let tunnel = self.reconcile_tunnel(&desired).await;
+        let guarded = self.reconcile_guards(&desired).await;
+        let limited = self.view.guards.ports.iter();
+        let unguarded = limited.filter(|it| guarded.is_err() && it.allow.is_some());
+        let unguarded = std::collections::BTreeSet::from_iter(unguarded.map(|it| it.port));
+        if let Some(rules) = &mut desired.host.rules {
+            rules.ports.retain(|port, _| !unguarded.contains(port));
+        }
         let mut errors = self.apply_diff(&desired).await;
+        errors.extend(guarded.err());
         errors.extend(followed.err());
         errors.extend(tunnel.err());
         let guests = self.reconcile_guests(guests).await;
@@ -27,7 +35,12 @@ impl State {
                 .filter_map(|(_, result)| result.clone().err().map(Error::CantJoin)),
         );
         errors.extend(self.withdraw_routes().await.err());
-        errors.extend(self.reconcile_ingress().await.err());
+        errors.extend(self.reconcile_ingress(&unguarded).await.err());
+        if unguarded.is_empty() {
+            // A port may have turned out to be another program's, or has just closed.
+            errors.extend(self.reconcile_guards(&desired).await.err());
+        }
+
         self.reconcile_companion().await;
         errors.extend(self.reconcile_routes(proxy).await.err());
         for error in &errors {

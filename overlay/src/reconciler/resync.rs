@@ -4,6 +4,7 @@ use super::{
     context::{NETWORK_PREFIX, TASK_PREFIX},
     problems::Topic,
     state::{Phase, State, TaskEntry},
+    task_netns::configure_host_ends,
 };
 use crate::{
     Result, TaskId,
@@ -104,6 +105,9 @@ impl State {
 
     async fn read_host(&mut self) -> Result<()> {
         let links = read_host_links(&self.context.rtnl).await?;
+        // Also links of an earlier release, and those on which another program has turned IPv6 on.
+        configure_host_ends(&self.context, links.veths.keys().cloned().collect()).await?;
+        self.check_guards().await?;
         let rules = self.with_table(|table| table.rules_if_intact()).await?;
         self.actual.host = HostState { rules, ..links };
         let (forwarding, own) = (

@@ -95,6 +95,9 @@ impl State {
             zones_view: Arc::new(View::default()),
             dns,
             ingress: IngressState::new(IngressTable::new(host)),
+            guards: Default::default(),
+            port_guards: Vec::new(),
+
             routes: Default::default(),
             encryption,
             ipv6_ports: BTreeMap::new(),

@@ -118,6 +118,10 @@ pub(super) struct State {
     pub zones_view: Arc<View>,
     pub dns: Arc<Shared>,
     pub ingress: IngressState,
+    pub guards: crate::linux::GuardTables,
+    /// Limits that apply to the ports of local tasks.
+    pub port_guards: Vec<crate::PortGuard>,
+
     pub routes: RouteState,
     pub encryption: EncryptionState,
     pub companion: Arc<NetworkCompanion>,

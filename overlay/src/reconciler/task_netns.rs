@@ -235,11 +235,20 @@ async fn connect(
     }
 }
 
-/// Routes a task's address to the host's end of its gateway link, for connections from 127.0.0.1 too.
+/// Lets connections from 127.0.0.1 use the host's ends of gateway links, and closes them to IPv6, for which no rules exist.
+pub(super) async fn configure_host_ends(context: &Context, veths: Vec<String>) -> Result<()> {
+    let set = move || {
+        for veth in veths {
+            set_sysctl(&format!("ipv4/conf/{veth}/route_localnet"), "1");
+            set_sysctl(&format!("ipv6/conf/{veth}/disable_ipv6"), "1");
+        }
+    };
+    context.thread.run(set).await
+}
+
+/// Routes a task's address to the host's end of its gateway link.
 pub(super) async fn route_host_end(context: &Context, veth: &str, addr: Ipv4Addr) -> Result<()> {
-    let parameter = format!("ipv4/conf/{veth}/route_localnet");
-    let set = context.thread.run(move || set_sysctl(&parameter, "1"));
-    set.await?;
+    configure_host_ends(context, vec![veth.to_owned()]).await?;
     let own = gateway_of(context.params.pool);
     route_veth(&context.rtnl, veth, own, addr).await
 }

@@ -1,17 +1,36 @@
 //! Return of a service to the configuration before its last update.
 
 use crate::allocate;
-use api::model::{Service, UpdateStatus};
+use api::model::{PortAccess, Service, UpdateStatus};
 use api::state::{Op, State};
 
-/// Like [`rollback`], but routes keep their current guards and certificates: a failed image must not bring a revoked
-/// password back.
+/// Like [`rollback`], but routes and ports keep their current guards and certificates: a failed image must not bring a
+/// revoked password back.
 pub(super) fn automatic_rollback(
     state: &State,
     service: &Service,
     update: UpdateStatus,
 ) -> Result<Op, String> {
     let mut guarded = service.clone();
+    if let Some(previous) = &mut guarded.previous {
+        let limits = previous.published().filter_map(|(old, _)| {
+            let mut current = service.spec.published().filter(|(new, _)| {
+                new.protocol == old.protocol
+                    && (new.target == old.target || new.published == old.published)
+            });
+            Some(PortAccess {
+                protocol: old.protocol,
+                target: old.target,
+                allow: current.find_map(|(_, allow)| allow)?.to_vec(),
+            })
+        });
+        // A port that the update has opened or dropped gets its former limit back.
+        let mut all = Vec::from_iter(limits.chain(previous.port_access.clone()));
+        all.sort_by_key(|it| (it.protocol, it.target));
+        all.dedup_by_key(|it| (it.protocol, it.target));
+        previous.port_access = all;
+    }
+
     for route in guarded
         .previous
         .iter_mut()

@@ -436,7 +436,7 @@ fn failures_below_the_ratio_or_with_continue_do_not_pause() {
 }
 
 #[test]
-fn an_automatic_rollback_opens_no_route_that_the_update_has_closed() {
+fn an_automatic_rollback_opens_no_route_or_port_that_the_update_has_closed() {
     let (mut cluster, service) = updated_by(UpdatePolicy {
         failure_action: FailureAction::Rollback,
         ..UpdatePolicy::default()
@@ -448,10 +448,21 @@ fn an_automatic_rollback_opens_no_route_that_the_update_has_closed() {
         forward_auth: allow.first().map(|_| api::model::ForwardAuth::default()),
         ..Route::default()
     };
-    cluster.update(service, |spec| spec.routes = vec![route(80, &[])]);
+    let access = api::model::PortAccess {
+        protocol: api::model::Protocol::Tcp,
+        target: super::cluster::tcp(7000).target,
+        allow: vec!["10.0.0.0/8".into()],
+    };
+    cluster.update(service, |spec| {
+        spec.routes = vec![route(80, &[])];
+        spec.ports = vec![super::cluster::tcp(7000)];
+    });
+    cluster.settle();
+
     cluster.update(service, |spec| {
         spec.template.container.image = "new".into();
         spec.routes = vec![route(8080, &["10.0.0.0/8"])];
+        spec.port_access = vec![access.clone()];
     });
     for _ in 0..4 {
         cluster.pass();
@@ -462,6 +473,7 @@ fn an_automatic_rollback_opens_no_route_that_the_update_has_closed() {
     }
     let spec = &cluster.state.services()[&service].spec;
     assert_eq!(spec.routes, [route(80, &["10.0.0.0/8"])]);
+    assert_eq!(spec.port_access, [access]);
 }
 
 #[test]

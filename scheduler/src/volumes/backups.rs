@@ -7,9 +7,9 @@ use super::mounts::SlotRef;
 use super::{Observed, hidden_data, plugin_of, policies};
 use crate::place::ConstraintFilter;
 use api::model::{
-    BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup, LEVEL_0_2,
-    LEVEL_0_3, MountSource, NodeId, NodeState, PathKind, Service, Timestamp, VolumeBackup,
-    VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
+    BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup, KeptPolicy,
+    LEVEL_0_2, LEVEL_0_3, MountSource, NodeId, NodeState, PathKind, Service, StackSource,
+    Timestamp, VolumeBackup, VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,12 +93,39 @@ pub fn command_service<'a>(
     let best = writers.iter().map(|it| rank(it)).max();
     writers.retain(|it| Some(rank(it)) == best);
     match writers[..] {
-        [only] => Ok(Some(only)),
+        [only] => match linked_owner(state, name, only) {
+            Some(stack) => Err(format!(
+                "a commit of stack {stack} has chosen its commands, and only a service of another stack writes it; remove them from x-backup"
+            )),
+            None => Ok(Some(only)),
+        },
         ref all => Err(format!(
             "{} services write to it; add service: to x-backup, with the one that runs the commands",
             all.len()
         )),
     }
+}
+
+/// Returns the linked stack that has the policy of a volume, if its commits may run nothing in a service.
+fn linked_owner<'a>(state: &'a State, volume: &str, service: &Service) -> Option<&'a str> {
+    let may_be = |written: &str| {
+        written
+            .split_once("{{")
+            .map_or(written == volume, |it| volume.starts_with(it.0))
+    };
+    let stacks = state
+        .stacks()
+        .values()
+        .filter(|it| it.policies.keys().any(|it| may_be(it)));
+    let kept = state.records::<KeptPolicy>().filter(|it| may_be(it.name));
+    let mut owners = stacks
+        .map(|it| it.name.as_str())
+        .chain(kept.map(|it| it.content.stack.as_str()));
+    owners.find(|stack| {
+        let source = state.record::<StackSource>(stack);
+        service.spec.stack.as_deref() != Some(stack)
+            && source.is_some_and(|it| !it.content.settings.allows("service", &service.spec.name))
+    })
 }
 
 /// Returns the reason why a policy's commands have no service, now or once the removed services are gone.

@@ -51,7 +51,7 @@ pub fn measure(bin_dir: &Path) -> Result<Vec<Figure>> {
     ok(&format!("clusterctl image load -i '{image}'"))?;
     git.push("Begin", &site("pushed", 0))?;
     ok(&format!(
-        "clusterctl cluster update --dashboard https://dash.test; clusterctl stack link shop {} --allow host:pushed.test
+        "clusterctl cluster update --dashboard https://dash.test; clusterctl stack link shop {} --allow host:pushed.test --allow image:busybox
         {}; clusterctl deploy by-hand",
         git.url,
         site("deployed", 0)

@@ -113,7 +113,7 @@ pub fn push_file(cluster: &Cluster<'_>, subject: &str) -> Result<String> {
         .push(subject, "cp ../../shop.yml compose.yml")?;
     let url = &cluster.source.url;
     Ok(format!(
-        "stack link shop {url} --interval 2s --allow power --allow host:{WEB_HOST}"
+        "stack link shop {url} --interval 2s --allow power --allow repository:offsite --allow image:busybox --allow host:{WEB_HOST}"
     ))
 }
 

@@ -107,3 +107,33 @@ fn a_login_has_the_rights_of_its_user_until_the_user_is_removed() {
         Ok(())
     });
 }
+
+#[test]
+fn a_second_factor_takes_each_code_once_and_can_be_replaced() {
+    crate::shell::in_lab(1, |[node]| {
+        node.ok(&format!("c cluster update --dashboard https://dash.test; echo '{PASSWORD}' | c user add ann --role admin --password-stdin"))?;
+        let log_in = |password: &str, code: &str| {
+            format!(
+                "curl -sk --noproxy '*' --resolve dash.test:443:127.0.0.1 -o /dev/null -w '%{{http_code}}' -H 'Origin: https://dash.test' \
+                 -d 'name=ann&password={password}&code={code}' https://dash.test/login"
+            )
+        };
+        node.prints_soon(&log_in(PASSWORD, ""), "303")?;
+        let new_code = || {
+            node.ok("oathtool --totp -b $(clusterctl user update ann --totp 2>/dev/null | head -1)")
+        };
+        let code = new_code()?;
+        for (password, code, status) in [
+            (PASSWORD, "", "401"),
+            ("wrong", &code, "401"),
+            (PASSWORD, &code, "303"),
+            (PASSWORD, &code, "401"),
+        ] {
+            node.prints(&log_in(password, code), status)?;
+        }
+        node.prints("c user ls --format json | jq -c '.[0].totp'", "true")?;
+        node.prints(&log_in(PASSWORD, &new_code()?), "303")?;
+        node.ok("c user update ann --no-totp")?;
+        node.prints(&log_in(PASSWORD, ""), "303")
+    });
+}

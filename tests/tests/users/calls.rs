@@ -1,6 +1,7 @@
 //! Calls over a node's socket, signed as the dashboard signs them.
 
 use anyhow::{Context, Result};
+use api::proto::SourceName;
 use api::proto::control_client::ControlClient;
 use api::proto::*;
 use cluster_tests::Node;
@@ -28,6 +29,7 @@ pub async fn log_in(
             text: password.into(),
         }),
         client: client.into(),
+        code: None,
     };
     let session = control(node.socket()?).log_in(request).await;
     Ok(session.map(Response::into_inner))
@@ -127,6 +129,7 @@ impl Caller {
             list_volumes(ListVolumesRequest),
             list_routes(ListRoutesRequest),
             list_findings(ListFindingsRequest),
+            list_sources(SourceName),
         }
         if !self.principal.is_limited() {
             read! {
@@ -136,6 +139,13 @@ impl Caller {
                 list_repositories(ListRepositoriesRequest),
             }
         }
+        let releases = api::proto::ListReleasesRequest {
+            stack: "shop".into(),
+        };
+        replies.push(format!(
+            "{:?}",
+            client.list_releases(self.signed(releases)).await?
+        ));
         replies.push(format!("{:?}", drain(self.events(false).await?).await));
         Ok(replies.join("\n"))
     }

@@ -34,14 +34,25 @@ services:
     x-routes: ['http://$NAME.test -> 80']
     deploy:
       placement: {constraints: [node.hostname==none]}
+  typo:
+    image: busybox:1
+    command: ['server --password $PLANTED']
+    deploy: {restart_policy: {condition: none}}
+  share:
+    image: busybox:1
+    volumes: ['share:/share']
+    deploy: {restart_policy: {condition: none}}
   migrate:
     image: busybox:1
-    deploy: {mode: replicated-job, replicas: 0}
+    command: 'true'
+    environment: {VERSION: '${VERSION:-1}'}
+    deploy: {mode: replicated-job}
     secrets: [hushed]
 secrets:
   hushed: {environment: PLANTED}
 volumes:
   data:
+  share: {driver_opts: {type: none, o: bind, device: /$PLANTED}}
 ";
 
 fn sh(node: Node<'_>, line: &str) -> Result<String> {
@@ -61,7 +72,8 @@ fn prepare(node: Node<'_>) -> Result<()> {
     let deploy = format!(
         "printf %s \"$1\" >/run/stack.yml; for name in shop zebra; do
             NAME=$name PLANTED={PLANTED} clusterctl deploy -d -c /run/stack.yml $name
-        done"
+        done
+        NAME=shop VERSION=2 PLANTED={PLANTED} clusterctl deploy -d -c /run/stack.yml shop"
     );
     node.run_ok(["sh", "-ec", &deploy, "sh", STACK])?;
     let running = "clusterctl service ps shop_web --format json; clusterctl service ps zebra_web --format json";
@@ -70,7 +82,12 @@ fn prepare(node: Node<'_>) -> Result<()> {
             node,
             "clusterctl service logs shop_web; clusterctl service logs zebra_web",
         )?;
+        let failed = sh(
+            node,
+            "clusterctl service ps --no-trunc shop_typo shop_share",
+        )?;
         Ok(logs.matches("up").count() >= 2
+            && failed.matches(PLANTED).count() >= 2
             && sh(node, running)?.matches("\"state\": \"running\"").count() >= 2)
     })?;
     user(node, "add ada --role admin")?;
@@ -119,7 +136,8 @@ async fn operate(admin: &Caller, operator: &Caller) -> Result<String> {
     );
     for run in [
         operator.restart("shop_migrate").await,
-        operator.scale("shop_migrate", 1).await,
+        operator.scale("shop_migrate", 2).await,
+        operator.roll_back("shop_migrate").await,
     ] {
         ensure!(
             code(run) == Code::PermissionDenied,

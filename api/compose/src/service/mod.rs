@@ -123,7 +123,8 @@ pub(super) fn read<'n>(
             "healthcheck" => container.healthcheck = healthcheck::read(report, key),
             "ports" => {
                 let ports = ports::read(report, key);
-                (spec.ports, spec.ingress_ports) = (ports.host, ports.ingress);
+                (spec.ports, spec.ingress_ports, spec.port_access) =
+                    (ports.host, ports.ingress, ports.access);
             }
             "restart" => spec.template.restart = deploy::restart(report, key),
             "scale" => spec
@@ -131,6 +132,11 @@ pub(super) fn read<'n>(
                 .scale(key.number(report, 0, u32::MAX).unwrap_or(1)),
             "deploy" => deploy::read(report, key, field, &mut spec),
             // Ignoring it, like other extensions, would run the job without end.
+            "x-allow" => report.refuse_with(
+                key,
+                "unknown key",
+                "write x-allow in an item of ports, beside target",
+            ),
             "x-schedule" => {
                 report.refuse_with(key, "unknown key", "did you mean deploy.x-schedule?")
             }
@@ -248,6 +254,11 @@ fn check_ports(report: &mut Report<'_>, field: &Field<'_>, spec: &mut ServiceSpe
     }
     match spec.template.network_mode {
         NetworkMode::Networks => return,
+        NetworkMode::Host if !spec.port_access.is_empty() => report.refuse_with(
+            field,
+            "with the node's own network, x-allow limits nothing",
+            "remove network_mode: host, or use the node's firewall",
+        ),
         NetworkMode::Host => {
             let is_moved = |published: u16, target: u16| published != 0 && published != target;
             if host

@@ -2,7 +2,7 @@
 
 use crate::field::{Field, Report};
 use crate::keys::{self, PORT};
-use api::model::{IngressPort, Protocol, PublishedPort};
+use api::model::{IngressPort, PortAccess, Protocol, PublishedPort};
 use api::syntax::port::{self, Mapping};
 use api::yaml::{Value, shorten};
 use std::collections::BTreeMap;
@@ -17,15 +17,17 @@ pub(super) struct Ports {
     pub host: Vec<PublishedPort>,
     /// Published on every node.
     pub ingress: Vec<IngressPort>,
+    pub access: Vec<PortAccess>,
 }
 
 /// Reads `ports:` and refuses a published port that is used for two target ports.
 pub(super) fn read(report: &mut Report<'_>, field: &Field<'_>) -> Ports {
     let mut ports = Ports::default();
-    let mut taken = BTreeMap::new();
+    let (mut taken, mut access) = (BTreeMap::new(), BTreeMap::new());
     for item in field.items(report, "a list of ports").unwrap_or_default() {
+        let mut allow = Vec::new();
         let read = if item.is_map() {
-            long(report, &item)
+            long(report, &item, &mut allow)
         } else {
             short(report, &item)
         };
@@ -34,6 +36,16 @@ pub(super) fn read(report: &mut Report<'_>, field: &Field<'_>) -> Ports {
         };
         for port in read {
             let (protocol, published, target) = (port.protocol, port.published, port.target);
+            if access
+                .insert((protocol, target), allow.clone())
+                .is_some_and(|other| other != allow)
+            {
+                report.refuse_with(
+                    &item,
+                    format!("two ports with the target {target} differ in x-allow"),
+                    "give both the same",
+                );
+            }
             let earlier = match published {
                 0 => None,
                 _ => taken.insert((protocol, published), target),
@@ -55,6 +67,14 @@ pub(super) fn read(report: &mut Report<'_>, field: &Field<'_>) -> Ports {
             }
         }
     }
+    let limited = access.into_iter().filter(|it| !it.1.is_empty());
+    ports
+        .access
+        .extend(limited.map(|((protocol, target), allow)| PortAccess {
+            protocol,
+            target,
+            allow,
+        }));
     ports
 }
 
@@ -133,11 +153,26 @@ fn unknown_protocol(name: &str) -> (String, String) {
 }
 
 /// Reads the long form: `{target: 80, published: 8080, protocol: tcp, mode: host}`.
-fn long(report: &mut Report<'_>, item: &Field<'_>) -> Read {
+fn long(report: &mut Report<'_>, item: &Field<'_>, allow: &mut Vec<String>) -> Read {
     let (mut target, mut published, mut protocol) = (None, None, Some(Protocol::Tcp));
     let (mut host, mut ingress, mut is_valid) = ("", true, true);
     let mut has_target = false;
     for key in item.fields(report, "a port")? {
+        // Ignoring one of these, like other extensions, would open the port to everyone.
+        let name = key.key.to_ascii_lowercase();
+        if name.contains("allow") || strsim::damerau_levenshtein(&name, "x-allow") <= 2 {
+            *allow = super::routes::subnets(&key, report);
+            if key.key != "x-allow" {
+                report.refuse_with(&key, "unknown key", "did you mean x-allow?");
+            } else if allow.is_empty() && !key.is_list() {
+                report.refuse_with(
+                    &key,
+                    "it has no address",
+                    "add one, or remove x-allow to admit all clients",
+                );
+            }
+            continue;
+        }
         if PORT.is_unset(&key) {
             continue;
         }

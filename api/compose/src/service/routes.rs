@@ -162,10 +162,13 @@ fn redirect(field: &Field<'_>, report: &mut Report<'_>) -> Option<RouteRedirect>
     Some(redirect)
 }
 
-fn subnets(field: &Field<'_>, report: &mut Report<'_>) -> Vec<String> {
+pub(super) fn subnets(field: &Field<'_>, report: &mut Report<'_>) -> Vec<String> {
     if field.is_list() && field.is_off() {
         // In the model, an empty list allows all.
-        let cure = "add an address, or remove allow to admit all clients";
+        let cure = format!(
+            "add an address, or remove {} to admit all clients",
+            field.key
+        );
         report.refuse_with(field, "an empty list admits no client", cure);
     }
     let mut subnets = Vec::new();

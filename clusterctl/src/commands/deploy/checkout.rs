@@ -6,7 +6,9 @@ use crate::commands::{build, rows};
 use crate::credentials::ConfigFile;
 use crate::progress::Progress;
 use anyhow::{Context, Result, anyhow, ensure};
-use api::model::{DEPLOY_BUILD_LABEL, SOURCE_TAG, StackSpec, source_place};
+use api::model::{
+    DEPLOY_BUILD_LABEL, MountSource, SOURCE_TAG, StackSpec, source_place, source_repository,
+};
 use api::proto::{CheckoutOrder, ListServicesRequest};
 use compose::Build;
 use docker_types::ImageOp;
@@ -106,8 +108,22 @@ impl Checkout {
     pub(super) fn refuse_mounts(&self, stack: &StackSpec) -> Result<()> {
         let root = self.root.to_string_lossy();
         for (name, service) in &stack.services {
+            let mut paths = service
+                .spec
+                .template
+                .container
+                .mounts
+                .iter()
+                .flat_map(|mount| {
+                    let bind = match &mount.source {
+                        MountSource::Bind(path) => Some(path.as_str()),
+                        _ => None,
+                    };
+                    let options = mount.options.driver_opts.values().map(String::as_str);
+                    options.chain(bind).chain(mount.bind_root())
+                });
             ensure!(
-                !format!("{:?}", service.spec.template.container.mounts).contains(&*root),
+                !paths.any(|path| path.contains(&*root)),
                 "service {name} would mount the checkout, which doesn't last; use a named volume, or a relative path without a template"
             );
         }
@@ -137,10 +153,7 @@ impl Checkout {
         let Some(service) = users.first().map(|spec| spec.name.clone()) else {
             return Ok(());
         };
-        let repository = service
-            .to_lowercase()
-            .replace(|c: char| !c.is_ascii_alphanumeric(), "-");
-        let tag = format!("{}:{SOURCE_TAG}", repository.trim_matches('-'));
+        let tag = format!("{}:{SOURCE_TAG}", source_repository(&service));
         let failed = || format!("can't build the image of {service}, so nothing was deployed");
         let mut name = format!("{tag}-{}", self.digest(&image).with_context(failed)?);
         let request = ListServicesRequest::default();
@@ -171,6 +184,8 @@ impl Checkout {
                     .iter()
                     .map(|it| ("foreign", &**it)),
             );
+            limits.extend(self.order.is_closed.then_some(("closed", "1")));
+            limits.extend(self.order.given_images.iter().map(|it| ("given", &**it)));
             limits.extend((!self.order.allows_power).then_some(("powerless", "1")));
             let built =
                 tokio::time::timeout(BUILD_TIMEOUT, build::send(&engine, &image, false, &limits))

@@ -289,6 +289,7 @@ const KEYS: &[(&str, &str)] = &[
     ("template.placement", "deploy.placement"),
     ("template.disconnect", "deploy.disconnect"),
     ("template.", ""),
+    ("port_access", "ports.x-allow"),
     ("mode.replicated.replicas", "deploy.replicas"),
     ("mode", "deploy.mode"),
     ("schedule", "deploy.x-schedule"),

@@ -10,7 +10,7 @@ pub(super) use crate::images::origin;
 use crate::images::{inventory, shared_call, survey};
 pub(super) use locate::locate;
 pub(super) use pins::{Pins, credentials};
-pub(super) use resolve::resolve;
+pub(super) use resolve::{confirm, resolve};
 
 /// Lookups and pulls in progress.
 #[derive(Default)]

@@ -63,6 +63,16 @@ impl Pins {
         self.errors.get(image).map(String::as_str)
     }
 
+    /// Returns the image that a name has in its registry, if that was asked.
+    pub fn in_registry(&self, image: &str) -> Option<&PinnedImage> {
+        self.in_registries.get(image)
+    }
+
+    /// Returns true if a node has an image with this name, or hasn't answered.
+    pub fn is_on_nodes(&self, image: &str) -> bool {
+        self.on_nodes.is_partial || self.on_nodes.newest(image, None, Trust::All).is_some()
+    }
+
     /// Returns the nodes that may choose a service's image.
     pub(super) fn trust(&self, state: &State, spec: &ServiceSpec) -> Trust {
         match self.powers.of(&spec.name, &spec.template) {

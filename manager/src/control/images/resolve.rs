@@ -133,6 +133,18 @@ pub(super) async fn with_registries(
     pins
 }
 
+/// Returns the reason why a service's registry doesn't give it its image.
+pub async fn confirm(control: &Control, spec: &ServiceSpec) -> Result<(), String> {
+    let question = (
+        spec.template.container.image.clone(),
+        spec.registry_auth.clone(),
+    );
+    let answer = ask_registry(control, &question, Instant::now() + REGISTRY_BOUND).await;
+    answer
+        .unwrap_or_else(|| Err("the leader can't ask it yet".into()))
+        .map(drop)
+}
+
 /// Asks through this node's own service, which has the settings for registries.
 async fn ask_registry(
     control: &Control,

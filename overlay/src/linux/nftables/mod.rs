@@ -12,6 +12,7 @@ pub(super) mod batch;
 mod conntrack;
 mod expressions;
 mod forwarding;
+mod guard_tables;
 mod host_table;
 mod ingress_table;
 mod local_table;
@@ -21,6 +22,7 @@ mod socket;
 mod vips;
 
 pub use forwarding::IpForwarding;
+pub use guard_tables::GuardTables;
 pub use host_table::HostTable;
 pub use ingress_table::IngressTable;
 pub use local_table::{has_local_rules, set_local_rules};

@@ -34,11 +34,12 @@ pub(super) fn apply(ns: &Ns, rules: &str) -> Result<()> {
     })
 }
 
-/// Lists a table of the `ip` family as the objects of nft's JSON output. `None` if there is no such table.
+/// Lists a table, by default of the family `ip`, as the objects of nft's JSON output. `None` if there is no such table.
 pub(super) fn list_table(ns: &Ns, table: &str) -> Result<Option<Vec<Value>>> {
+    let (family, table) = table.split_once(' ').unwrap_or(("ip", table));
     ns.run(|| {
         let output = Command::new("nft")
-            .args(["-j", "list", "table", "ip", table])
+            .args(["-j", "list", "table", family, table])
             .stdin(Stdio::null())
             .output()
             .map_err(Error::NoNft)?;
@@ -51,7 +52,7 @@ pub(super) fn list_table(ns: &Ns, table: &str) -> Result<Option<Vec<Value>>> {
     })
 }
 
-/// Returns the number of rules in a table of the `ip` family; 0 if there is no such table.
+/// Returns the number of rules in a table; 0 if there is no such table.
 pub(super) fn count_rules(ns: &Ns, table: &str) -> Result<usize> {
     let listing = list_table(ns, table)?.unwrap_or_default();
     Ok(listing

@@ -1,0 +1,266 @@
+//! Takes hidden values and the names of other stacks out of the reasons, errors and findings that a limited user gets.
+
+use super::{Control, redact};
+use crate::ReplyStream;
+use api::model::{HIDDEN, MountSource};
+use api::proto::*;
+use api::state::State;
+use futures_util::StreamExt;
+use rpc::auth::Principal;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use tonic::Status;
+
+/// A shorter word of small letters, or a number of up to five digits, may be part of our own sentences.
+const COMMON_WORD_MAX: usize = 11;
+/// Texts before such a word that show it to be a value or a name.
+const MARKS: [&str; 8] = [
+    "\"", "`", "'", "service ", "stack ", "volume ", "network ", "task ",
+];
+
+/// The texts that a user may not read, the longest first.
+struct Secrets(Vec<String>);
+
+impl Secrets {
+    fn of(state: &State, user: &Principal) -> Self {
+        let (mut hidden, mut shown) = (BTreeSet::from_iter(redact::values(state)), BTreeSet::new());
+        let mut add = |stack: Option<&str>, name: &str| {
+            let names = if user.sees(stack) {
+                &mut shown
+            } else {
+                &mut hidden
+            };
+            names.insert(name.to_owned());
+        };
+        for spec in state.kept_specs() {
+            let container = &spec.template.container;
+            let volumes = container.mounts.iter().filter_map(|it| match &it.source {
+                MountSource::Volume(name) => Some(name),
+                _ => None,
+            });
+            let networks = spec
+                .template
+                .networks
+                .iter()
+                .filter_map(|it| Some(&state.networks().get(&it.network)?.spec.name));
+            let hosts = spec.routes.iter().map(|it| &it.host);
+            for name in [&spec.name, &container.image]
+                .into_iter()
+                .chain(volumes)
+                .chain(networks)
+                .chain(hosts)
+            {
+                add(spec.stack.as_deref(), name);
+            }
+        }
+        for stack in state.stacks().values() {
+            stack
+                .volumes
+                .iter()
+                .chain([&stack.name])
+                .for_each(|name| add(Some(&stack.name), name));
+        }
+        shown.extend(
+            state
+                .nodes()
+                .values()
+                .map(|it| it.description.hostname.clone()),
+        );
+        let hidden = hidden
+            .into_iter()
+            .filter(|it| !it.trim().is_empty() && !shown.contains(it));
+        // Errors quote values as Rust does.
+        let quoted = |text: &str| format!("{text:?}").trim_matches('"').to_owned();
+        let mut all = Vec::from_iter(BTreeSet::from_iter(hidden.flat_map(|it| [quoted(&it), it])));
+        all.sort_by_key(|it| Reverse(it.len()));
+        Self(all)
+    }
+
+    fn hide(&self, text: &mut String) {
+        let is_name = |c: char| c.is_alphanumeric() || c == '_';
+        for secret in self.0.iter().filter(|it| !it.is_empty()) {
+            let is_word =
+                secret.len() <= COMMON_WORD_MAX && secret.bytes().all(|b| b.is_ascii_lowercase());
+            let is_common = is_word || secret.len() < 4 || secret.parse::<u16>().is_ok();
+            let places = Vec::from_iter(text.match_indices(secret).map(|it| it.0));
+            for at in places.into_iter().rev() {
+                let (before, after) = (&text[..at], &text[at + secret.len()..]);
+                let is_whole = !before.ends_with(is_name) && !after.starts_with(is_name);
+                let is_marked = MARKS.iter().any(|it| before.ends_with(it))
+                    && !(before.ends_with('`') && after.starts_with(' '));
+                if secret.len() > COMMON_WORD_MAX || (is_whole && (!is_common || is_marked)) {
+                    text.replace_range(at..at + secret.len(), HIDDEN);
+                }
+            }
+        }
+    }
+}
+
+/// A reply with sentences.
+pub(super) trait Texts {
+    fn texts(&mut self) -> Vec<&mut String>;
+}
+
+macro_rules! texts {
+    ($($type:ty: $it:ident => [$($part:expr),+];)+) => {$(
+        impl Texts for $type {
+            fn texts(&mut self) -> Vec<&mut String> {
+                let $it = self;
+                [$($part.texts()),+].into_iter().flatten().collect()
+            }
+        }
+    )+};
+}
+
+impl Texts for String {
+    fn texts(&mut self) -> Vec<&mut String> {
+        vec![self]
+    }
+}
+
+impl<T: Texts> Texts for Vec<T> {
+    fn texts(&mut self) -> Vec<&mut String> {
+        self.iter_mut().flat_map(T::texts).collect()
+    }
+}
+
+impl<T: Texts> Texts for Option<T> {
+    fn texts(&mut self) -> Vec<&mut String> {
+        self.iter_mut().flat_map(T::texts).collect()
+    }
+}
+
+texts! {
+    ClusterStatus: it => [it.findings, it.services_short, it.data_warnings, it.job_warnings];
+    ServiceTrouble: it => [it.message];
+    Findings: it => [it.findings];
+    Finding: it => [it.cause, it.cure];
+    ListReleasesReply: it => [it.releases];
+    ReleaseRow: it => [it.reason];
+    DeployStackReply: it => [it.notes];
+    ListServicesReply: it => [it.services];
+    ServiceRow: it => [it.service];
+    Service: it => [it.update, it.runs];
+    UpdateStatus: it => [it.message];
+    JobRuns: it => [it.list];
+    JobRun: it => [it.message];
+    ListTasksReply: it => [it.tasks];
+    TaskRow: it => [it.task];
+    Task: it => [it.status];
+    TaskStatus: it => [it.message];
+    ListVolumesReply: it => [it.volumes];
+    VolumeRow: it => [it.backup];
+    BackupState: it => [it.last, it.failure];
+    VolumeBackup: it => [it.warning];
+    FailedBackup: it => [it.message];
+    MoveStatus: it => [it.state, it.notes];
+    VolumeMove: it => [it.message];
+    RestoreStatus: it => [it.state, it.notes];
+    VolumeRestore: it => [it.message];
+    ListRoutesReply: it => [it.routes];
+    RouteRow: it => [it.last_error];
+    RouteError: it => [it.text];
+    ListSourcesReply: it => [it.sources];
+    SourceRow: it => [it.source];
+    StackSource: it => [it.failure, it.runs];
+    SourceRun: it => [it.reason];
+}
+
+fn secrets(control: &Control) -> Secrets {
+    Secrets::of(&control.local.handle.read(State::clone), &control.principal)
+}
+
+/// Hides what the caller may not read.
+pub(super) fn hide(control: &Control, reply: &mut impl Texts) {
+    if !control.principal.sees_values() {
+        let secrets = std::cell::LazyCell::new(|| secrets(control));
+        for text in reply.texts().into_iter().filter(|it| !it.is_empty()) {
+            secrets.hide(text);
+        }
+    }
+}
+
+/// Does the same as [`hide`], and returns the reply.
+pub(super) fn hidden<T: Texts>(control: &Control, mut reply: T) -> T {
+    hide(control, &mut reply);
+    reply
+}
+
+/// Does the same for an error, unless that is about the request's own words: to hide those would confirm a guess.
+pub(super) fn of_error(control: &Control, status: Status) -> Status {
+    use tonic::Code::{InvalidArgument, NotFound, PermissionDenied};
+    if matches!(status.code(), InvalidArgument | NotFound | PermissionDenied) {
+        return status;
+    }
+
+    let text = hidden(control, status.message().to_owned());
+    match text == status.message() {
+        true => status,
+        false => Status::with_metadata(status.code(), text, status.metadata().clone()),
+    }
+}
+
+/// Does the same for events.
+pub(super) fn of_events(
+    control: &Control,
+    events: ReplyStream<ClusterEvent>,
+) -> ReplyStream<ClusterEvent> {
+    if control.principal.sees_values() {
+        return events;
+    }
+    let (control, mut known) = (control.clone(), (0, Secrets(Vec::new())));
+    Box::pin(events.map(move |event| {
+        let mut event = event?;
+        if !event.message.is_empty() && event.revision >= known.0 {
+            known = (
+                control.local.handle.read(State::revision) + 1,
+                secrets(&control),
+            );
+        }
+        known.1.hide(&mut event.message);
+        Ok(event)
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{service, state_of};
+    use api::model::AccountRole;
+    use api::state::Op;
+
+    #[test]
+    fn values_and_foreign_names_are_hidden_and_our_own_words_stay() {
+        let (mut own, other) = (service(1, "shop_web"), service(2, "blog_db"));
+        own.spec.stack = Some("shop".into());
+        let container = &mut own.spec.template.container;
+        container.command = Some(["run \"x\" s3cret", "node", "80"].map(Into::into).into());
+        container.env = vec!["HOST=shop_web".into(), "KEY=k3y!".into()];
+        let stack = api::model::Stack {
+            name: "shop".into(),
+            ..Default::default()
+        };
+        let state = state_of(vec![
+            Op::PutStack(stack),
+            Op::CreateService(Box::new(own)),
+            Op::CreateService(Box::new(other)),
+        ]);
+        let secrets = Secrets::of(
+            &state,
+            &Principal::of_account("ann", AccountRole::Viewer, &["shop".into()]),
+        );
+        for (text, expected) in [
+            (r#"no file "run \"x\" s3cret""#, r#"no file "(hidden)""#),
+            ("node 1 has no \"node\"", "node 1 has no \"(hidden)\""),
+            (
+                "shop_web waits for port 80 of blog_db.1",
+                "shop_web waits for port 80 of (hidden).1",
+            ),
+            ("refused k3y!", "refused (hidden)"),
+        ] {
+            let mut text = text.to_owned();
+            secrets.hide(&mut text);
+            assert_eq!(text, expected);
+        }
+    }
+}

@@ -54,7 +54,11 @@ fn guards(state: &State) -> Option<Guards> {
                         protocol: proto::Protocol::from(port.protocol).into(),
                         published: port.published.into(),
                         allow: allow.unwrap_or_default().to_vec(),
-                        service: String::from(if is_of_tasks { &*spec.name } else { "" }),
+                        service: String::from(if is_of_tasks && allow.is_some() {
+                            &*spec.name
+                        } else {
+                            ""
+                        }),
                         is_open: allow.is_none(),
                     });
                 }
@@ -130,7 +134,11 @@ impl MemberList {
     /// Returns true if an event may change the members.
     pub fn concerns(event: &Event) -> bool {
         let key = |node: &Node| (node.addr, node.sends_probes(), node.description.mtu);
-        let is_guarded = |service: &Service| service.specs().any(|it| !it.port_access.is_empty());
+        let is_guarded = |service: &Service| {
+            service
+                .specs()
+                .any(|it| !it.port_access.is_empty() || !it.ports.is_empty())
+        };
         match event {
             Event::Node(_, old, new) => old.as_deref().map(key) != new.as_deref().map(key),
             Event::Service(_, old, new) => old.iter().chain(new).any(|it| is_guarded(it)),

@@ -16,7 +16,8 @@ impl State {
         let named = &self.view.guards.ports;
         // A task outlasts its service, or its service's port, while it stops.
         let is_left = |old: &&PortGuard| {
-            !(named.iter()).any(|it| (it.port, &it.service) == (old.port, &old.service))
+            !(named.iter())
+                .any(|it| it.port == old.port && (it.service == old.service || it.allow.is_none()))
         };
         let ports = named.iter().chain(self.port_guards.iter().filter(is_left));
         let ports = ports.filter(|it| it.allow.is_some() && self.has_port_of(it, desired));

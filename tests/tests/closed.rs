@@ -158,7 +158,7 @@ fn containers_reach_no_closed_subnet_and_their_links_take_no_ipv6() {
         one.ok("c cluster update --closed-subnet none")?;
         all_get(true)?;
 
-        // As an earlier release has left it.
+        // An earlier release leaves IPv6 on.
         let setting = "/proc/sys/net/ipv6/conf/$(ip -o link show type veth | grep -o 'clg[0-9a-z]\\+' | head -1)/disable_ipv6";
         one.prints(&format!("cat {setting}"), "1")?;
         one.0.stop()?;

@@ -24,7 +24,7 @@ const MEMORY_LIMIT_BYTES_MIN: u64 = 2 << 30;
 /// User of a program.
 #[derive(Debug, Clone, Copy)]
 pub enum User<'a> {
-    /// That of the daemon.
+    /// The user of the daemon.
     Same,
     /// [`NOBODY`] if the daemon is root, with this folder at [`FOLDER`].
     Nobody(Option<&'a Path>),

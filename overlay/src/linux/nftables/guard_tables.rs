@@ -6,7 +6,7 @@ use crate::{Result, linux::netns::Ns, plan::GUARD_TABLES};
 /// Commands that write a table, and the number of its rules.
 type Content = (String, usize);
 
-/// What was last written to the tables; `None` for a table that has to be written.
+/// The last written content of each table; `None` for a table that has to be written.
 #[derive(Debug, Clone, Default)]
 pub struct GuardTables([Option<Content>; 2]);
 

@@ -208,6 +208,21 @@ fn a_commit_reaches_nothing_outside_its_stack() {
             ),
             "\n--",
         )?;
+        // The deploy waits for the health check, so its process can be examined.
+        let waiting = git.push(
+            "Wait",
+            &web(
+                "healthcheck: {test: 'test -e /go', interval: 100ms, start_period: 1h}",
+                "",
+            ),
+        )?;
+        manager.ok("c stack sync -d shop")?;
+        manager.prints_soon(
+            "for p in /proc/[0-9]*; do grep -qs -e --checkout $p/cmdline && grep -qs ^Uid:.65534 $p/status && ls $p/root | xargs; done; true",
+            "files-of-the-commit git tmp",
+        )?;
+        manager.prints_soon("c exec shop_web touch /go && echo done", "done")?;
+        contains(&result(manager, &waiting)?, &["succeeded"])?;
         manager.ok("docker tag busybox:1 127.0.0.1:1/loaded")?;
         let digest = format!("sha256:{}", "0".repeat(64));
         let build = |text: &str| {

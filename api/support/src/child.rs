@@ -2,8 +2,10 @@
 //! memory, and leave no core file.
 
 use std::ffi::CString;
+use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
@@ -67,13 +69,7 @@ pub fn limit<'c>(command: &'c mut Command, user: User<'_>) -> &'c mut Command {
     };
     let (drops_root, parent) = (matches!(user, User::Nobody(_)), std::process::id());
     let place = CString::new(FOLDER).unwrap_or_default();
-    let check = |result| {
-        if result == 0 {
-            Ok(())
-        } else {
-            Err(io::Error::last_os_error())
-        }
-    };
+
     let prepare = move || {
         limit_self();
         // SAFETY: the pointers are null, or to strings with their ends.
@@ -95,22 +91,56 @@ pub fn limit<'c>(command: &'c mut Command, user: User<'_>) -> &'c mut Command {
                     null(),
                 ))?;
             }
-            if drops_root && libc::geteuid() == 0 {
-                check(libc::setgroups(0, null()))?;
-                check(libc::setgid(GROUP))?;
-                check(libc::setuid(NOBODY))?;
-            }
-            check(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))?;
-            // A change of the user clears this setting.
-            check(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))?;
-            match libc::getppid().cast_unsigned() == parent {
-                true => Ok(()),
-                false => Err(io::ErrorKind::Interrupted.into()),
-            }
         }
+        end_with(parent, drops_root)
     };
     // SAFETY: the function only makes system calls, and neither allocates nor locks.
     unsafe { command.pre_exec(prepare) }
+}
+
+/// Makes a folder the root of this process, which continues as [`NOBODY`] with the connections that it has. The folder
+/// gets a `/tmp`. Returns false, and changes nothing, if the process isn't root.
+///
+/// # Errors
+/// If the kernel refuses a step.
+pub fn enter(folder: &Path) -> io::Result<bool> {
+    // SAFETY: the call has no arguments.
+    if unsafe { libc::geteuid() } != 0 {
+        return Ok(false);
+    }
+    let parent = std::os::unix::process::parent_id();
+    std::os::unix::fs::chroot(folder)?;
+    std::env::set_current_dir("/")?;
+    fs::set_permissions("/", Permissions::from_mode(0o711))?;
+    fs::create_dir("/tmp")?;
+    std::os::unix::fs::chown("/tmp", Some(NOBODY), None)?;
+    end_with(parent, true).map(|()| true)
+}
+
+/// Lets this process gain no rights, and end with its parent. Safe after a fork.
+fn end_with(parent: u32, drops_root: bool) -> io::Result<()> {
+    // SAFETY: the only pointer is null, for an empty list.
+    unsafe {
+        if drops_root && libc::geteuid() == 0 {
+            check(libc::setgroups(0, null()))?;
+            check(libc::setgid(GROUP))?;
+            check(libc::setuid(NOBODY))?;
+        }
+        check(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))?;
+        // A change of the user clears this setting.
+        check(libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL))?;
+        match libc::getppid().cast_unsigned() == parent {
+            true => Ok(()),
+            false => Err(io::ErrorKind::Interrupted.into()),
+        }
+    }
+}
+
+fn check(result: i32) -> io::Result<()> {
+    match result {
+        0 => Ok(()),
+        _ => Err(io::Error::last_os_error()),
+    }
 }
 
 /// Lets a program inherit a descriptor, which must be open until the program has started.

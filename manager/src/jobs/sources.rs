@@ -218,7 +218,7 @@ async fn deploy(
     run: &SourceRun,
     files: &Run,
 ) -> Result<(), String> {
-    let (settings, root) = (&source.settings, files.checkout.join("files"));
+    let (settings, root) = (&source.settings, files.checkout.join(output::FILES));
     let folder = root.join(&settings.folder);
     if !folder.is_dir() {
         return Err(format!(

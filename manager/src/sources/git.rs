@@ -1,5 +1,6 @@
 //! Reads a repository with the program `git`. Errors are texts for users, with their cures.
 
+use super::output::FILES;
 use super::program::{self, MemoryFile};
 use super::settings::Remote;
 use api::model::StackSource;
@@ -170,13 +171,13 @@ impl<'a> Git<'a> {
     ) -> Result<String, String> {
         let mut command = program::command("/bin/sh", User::Nobody(Some(folder)));
         let script = format!(
-            "umask 022; ulimit -f {}; cd {FOLDER}/files && exec git \"$@\"",
+            "umask 022; ulimit -f {}; cd {FOLDER}/{FILES} && exec git \"$@\"",
             BYTES_MAX / 512
         );
         self.prepare(command.args(["-c", &script, "sh"]).args(arguments));
         command
             .env("GIT_DIR", format!("{FOLDER}/git"))
-            .env("GIT_WORK_TREE", format!("{FOLDER}/files"));
+            .env("GIT_WORK_TREE", format!("{FOLDER}/{FILES}"));
         program::output(&mut command, FETCH_TIMEOUT, explain).await
     }
 
@@ -187,7 +188,7 @@ impl<'a> Git<'a> {
         .await
     }
 
-    /// Fetches the branch's newest commit into a folder that has the empty folder `files`.
+    /// Fetches the branch's newest commit into a folder that has the empty folder [`FILES`].
     pub async fn fetch(&self, folder: &Path) -> Result<Commit, String> {
         give(folder, NOBODY).await?;
         self.local(folder, &["init", "--quiet", "--template="])

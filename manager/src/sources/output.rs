@@ -8,6 +8,8 @@ use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
+/// Subfolder of a checkout that has the files of the commit. No mount of a stack may contain this name.
+pub(crate) const FILES: &str = "files-of-the-commit";
 /// Bytes that are kept of the start of a run's output, and of its end.
 const START_BYTES_MAX: usize = 768 << 10;
 const END_BYTES_MAX: usize = 128 << 10;
@@ -51,7 +53,7 @@ pub(crate) fn read(folder: &Path, stack: &str, run: u64, offset: u64) -> io::Res
 
 /// The files of a run in progress. Dropping it removes the checkout.
 pub(crate) struct Run {
-    /// Folder for the repository. The commit is written to its subfolder `files`.
+    /// Folder for the repository. The commit is written to its subfolder [`FILES`].
     pub checkout: PathBuf,
     log: File,
 }
@@ -66,9 +68,9 @@ impl Run {
             .recursive(true)
             .mode(0o700)
             .create(&checkout)?;
-        fs::create_dir(checkout.join("files"))?;
+        fs::create_dir(checkout.join(FILES))?;
         fs::set_permissions(
-            checkout.join("files"),
+            checkout.join(FILES),
             std::os::unix::fs::PermissionsExt::from_mode(0o755),
         )?;
         Ok(Self {

@@ -1,5 +1,8 @@
-//! A deploy that the leader runs in the checkout of a commit. It reads nothing else of that machine, and leaves no path of the
-//! checkout in the stack. The leader checks the stack itself.
+//! A deploy that the leader runs in the checkout of a commit. It leaves no path of the checkout in the stack. The leader
+//! checks the stack itself.
+//!
+//! The process gives up root and all other files of the machine before it reads a byte of the commit. So the kernel confines
+//! every reader, and [`Checkout::confine`] only explains a refusal.
 
 use crate::client::Client;
 use crate::commands::{build, rows};
@@ -34,14 +37,14 @@ pub struct Checkout {
 }
 
 impl Checkout {
-    /// Reads the order from standard input.
+    /// Reads the order from standard input, and confines this process to the checkout.
     pub(super) fn read(stack: String) -> Result<Self> {
         let mut bytes = Vec::new();
         io::stdin().read_to_end(&mut bytes)?;
         let order = CheckoutOrder::decode(&*bytes).context("the order is not valid")?;
         ConfigFile::replace_by(order.logins.as_ref().map_or("", |it| &it.text));
         let variables = order.variables.as_ref().filter(|it| !it.text.is_empty());
-        let checkout = Self {
+        let mut checkout = Self {
             stack,
             root: Path::new(&order.root).canonicalize()?,
             variables: variables
@@ -49,6 +52,16 @@ impl Checkout {
             order,
         };
         checkout.confine(Path::new(".")).context("--folder")?;
+        let outer = checkout.root.parent().unwrap_or(&checkout.root).to_owned();
+        let inner = |path: &Path| anyhow::Ok(Path::new("/").join(path.strip_prefix(&outer)?));
+        let here = inner(&std::env::current_dir()?)?;
+        if support::child::enter(&outer).context("can't confine the deploy to its checkout")? {
+            checkout.root = inner(&checkout.root)?;
+            std::env::set_current_dir(here)?;
+            // Only an earlier choice makes this fail, and there is none.
+            let _ = tempfile::env::override_temp_dir(Path::new("/tmp"));
+        }
+
         Ok(checkout)
     }
 

@@ -29,13 +29,17 @@ pub const TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Returns an API client for a node's socket. It connects on first use, and reconnects after an error.
 #[must_use]
 pub fn control(socket: PathBuf) -> ControlClient<Channel> {
+    ControlClient::new(channel(socket))
+}
+
+/// Returns the connection of [`control`].
+#[must_use]
+pub fn channel(socket: PathBuf) -> Channel {
     let connector = tower::service_fn(move |_: Uri| {
         let path = socket.clone();
         async move { Ok::<_, std::io::Error>(TokioIo::new(UnixStream::connect(path).await?)) }
     });
-    ControlClient::new(
-        Endpoint::from_static("http://clusterd").connect_with_connector_lazy(connector),
-    )
+    Endpoint::from_static("http://clusterd").connect_with_connector_lazy(connector)
 }
 
 /// Sends an operation. Returns `None` if the request was certainly never sent.

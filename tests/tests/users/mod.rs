@@ -1,6 +1,7 @@
 //! Users of the dashboard: what each role sees and changes, sessions, and the names in events. All calls enter at a follower.
 
 mod calls;
+mod sweep;
 
 use anyhow::{Context, Result, ensure};
 use api::model::AccountRole;
@@ -312,6 +313,7 @@ async fn scenario(lab: &Lab) -> Result<()> {
     roles(node, &admin, &operator).await?;
     actors(node, &admin).await?;
     ends_of_access(node, &operator).await?;
+    sweep::every_call_and_page(node).await?;
     guesses(node).await?;
     lab.node(1).stop()?;
     ensure!(

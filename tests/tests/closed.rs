@@ -71,6 +71,13 @@ fn a_port_with_x_allow_admits_only_its_clients_on_each_node_and_in_both_families
             anyhow::Ok(())
         };
         is_limited()?;
+        one.prints(
+            "c service ls",
+            &format!(
+                "*:7001->5432/tcp (only {}/32, fd00:68::3/128)",
+                friend.0.address()
+            ),
+        )?;
         // Docker's client knows no x-allow, and other programs flush rules.
         one.ok("docker service update -d --label-add a=b s_db")?;
         one.ok("nft flush ruleset")?;
@@ -97,6 +104,8 @@ fn a_port_with_x_allow_admits_only_its_clients_on_each_node_and_in_both_families
         one.prints(&probe(&url), "closed")?;
         friend.prints(&probe(&url), "open")?;
 
+        one.write(&file("x-allow: [192.0.2.1]"))?;
+        one.prints("c deploy --plan s", "ports.5432/tcp.x-allow")?;
         one.write(&file("x-alow: [192.0.2.1]"))?;
         one.fails("c deploy s", "did you mean x-allow?")?;
         contains(

@@ -369,13 +369,20 @@ impl ServiceSpec {
         });
         of_hosts
             .chain(self.ingress_ports.iter().copied())
-            .map(|port| {
-                let access = self
-                    .port_access
-                    .iter()
-                    .find(|it| (it.protocol, it.target) == (port.protocol, port.target));
-                (port, access.map(|it| &it.allow[..]))
-            })
+            .map(|port| (port, self.clients(port.protocol, port.target)))
+    }
+
+    fn clients(&self, protocol: Protocol, target: u16) -> Option<&[String]> {
+        let mut all = self.port_access.iter();
+        let access = all.find(|it| (it.protocol, it.target) == (protocol, target))?;
+        Some(&access.allow)
+    }
+
+    /// Returns the text that follows a port with `x-allow` in a list, such as ` (only 192.0.2.0/24)`. Empty for an open port.
+    pub fn clients_note(&self, protocol: Protocol, target: u16) -> String {
+        let allow = self.clients(protocol, target);
+        let names = allow.map(|it| crate::text::few(it.iter().map(String::as_str)));
+        names.map_or_else(String::new, |names| format!(" (only {names})"))
     }
 }
 

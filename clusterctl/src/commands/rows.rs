@@ -191,8 +191,9 @@ pub fn ports_column(ports: &[PublishedPort], service: Option<&ServiceSpec>) -> S
         let ingress = ingress.find(|p| (p.published, p.protocol) == (published, protocol));
         let addr = ingress.and_then(|port| port.addr);
         let addr = addr.map_or_else(|| "*".to_owned(), |addr| addr.to_string());
-        let (target, protocol) = (port.target, protocol.as_str());
-        format!("{addr}:{published}->{target}/{protocol}")
+        let only = service.map(|spec| spec.clients_note(protocol, port.target));
+        let (target, protocol, only) = (port.target, protocol.as_str(), only.unwrap_or_default());
+        format!("{addr}:{published}->{target}/{protocol}{only}")
     }))
 }
 

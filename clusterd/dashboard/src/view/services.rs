@@ -57,8 +57,11 @@ pub fn ports(spec: &ServiceSpec) -> Vec<String> {
         .iter()
         .map(|port| (port.published, port.target, port.protocol));
     let all = ingress.chain(direct);
-    all.map(|(published, target, protocol)| format!("{published}→{target}/{}", protocol.as_str()))
-        .collect()
+    all.map(|(published, target, protocol)| {
+        let only = spec.clients_note(protocol, target);
+        format!("{published}→{target}/{}{only}", protocol.as_str())
+    })
+    .collect()
 }
 
 /// Returns a route's URL, as a link unless it has a wildcard.

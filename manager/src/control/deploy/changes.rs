@@ -242,7 +242,16 @@ fn service(state: &State, spec: &ServiceSpec) -> Settings {
     let mut settings = routes(state, spec);
     let mut spec = spec.clone();
     spec.routes.clear();
+    for access in std::mem::take(&mut spec.port_access) {
+        let key = format!(
+            "ports.{}/{}.x-allow",
+            access.target,
+            access.protocol.as_str()
+        );
+        settings.insert((key, String::new()), access.allow.join(", "));
+    }
     // It follows from other settings.
+
     spec.gives_up = false;
     if let Some(image) = spec.template.container.pinned_image.take() {
         settings.insert(("image.id".into(), String::new()), image.id);
@@ -289,7 +298,6 @@ const KEYS: &[(&str, &str)] = &[
     ("template.placement", "deploy.placement"),
     ("template.disconnect", "deploy.disconnect"),
     ("template.", ""),
-    ("port_access", "ports.x-allow"),
     ("mode.replicated.replicas", "deploy.replicas"),
     ("mode", "deploy.mode"),
     ("schedule", "deploy.x-schedule"),

@@ -43,8 +43,8 @@ pub fn parse_duration(text: &str) -> Result<std::time::Duration> {
     }
 }
 
-/// Parses a point in time, given as a duration before now (`10m`, `1h30m`), as a timestamp (`2026-01-02T03:04:05Z`), or as a
-/// date in this machine's time zone (`2026-01-02`, `2026-01-02 03:04`), into milliseconds since the epoch. An earlier time becomes the epoch.
+/// Parses a point in time, given as a duration before now (`10m`, `1h30m`), as a timestamp (`2026-01-02T03:04:05Z`), or in
+/// this machine's time zone (`2026-01-02`, `2026-01-02 03:04`, `10:00`, `yesterday`, `yesterday 10:00`), into milliseconds since the epoch. An earlier time becomes the epoch.
 ///
 /// # Errors
 /// If the text is none of these.
@@ -57,14 +57,34 @@ fn parse_time_in(text: &str, now: Timestamp, zone: impl Fn() -> TimeZone) -> Res
     if let Ok(at) = text.parse::<Timestamp>().or_else(local) {
         return Ok(at.as_millisecond().max(0));
     }
+    if let Some(at) = recent(text, now, &zone) {
+        return Ok(at.as_millisecond());
+    }
     match length(text) {
         Some(back) => Ok(now
             .checked_sub(back)
             .map_or(0, |at| at.as_millisecond().max(0))),
         _ => bail!(
-            "invalid time {text:?}: use a duration before now (10m, 1h30m), a date (2026-01-02) or a timestamp (2026-01-02T03:04:05Z)"
+            "invalid time {text:?}: use a duration before now (10m, 1h30m), a time of day (10:00), yesterday, a date (2026-01-02) or a timestamp (2026-01-02T03:04:05Z)"
         ),
     }
+}
+
+/// Reads `today` or `yesterday`, a time of day, or both. A time alone is the last one that has passed.
+fn recent(text: &str, now: Timestamp, zone: impl Fn() -> TimeZone) -> Option<Timestamp> {
+    let text = text.to_lowercase();
+    let mut days = [("today", 0), ("yesterday", 1)].into_iter();
+    let day = days.find_map(|(word, back)| Some((text.strip_prefix(word)?.trim(), back)));
+    let time = match day.map_or(&*text, |it| it.0) {
+        "" if day.is_some() => jiff::civil::Time::midnight(),
+        clock => ["%H:%M", "%H:%M:%S"]
+            .iter()
+            .find_map(|it| jiff::civil::Time::strptime(it, clock).ok())?,
+    };
+    let now = now.to_zoned(zone());
+    let back = day.map_or(i32::from(time > now.time()), |it| it.1);
+    let date = now.date().checked_sub(jiff::Span::new().days(back)).ok()?;
+    now.time_zone().to_timestamp(date.to_datetime(time)).ok()
 }
 
 /// Parses a duration of at least one millisecond, such as `1s` or `500ms`, into milliseconds.
@@ -124,7 +144,23 @@ mod tests {
             parse_time("2026-01-02T03:04:05Z", now).unwrap(),
             now.as_millisecond()
         );
-        assert!(parse_time("yesterday", now).is_err());
+        assert!(parse_time("tomorrow", now).is_err());
+        let (noon, zone) = ("2026-01-02T11:00:00Z".parse().unwrap(), || {
+            TimeZone::fixed(jiff::tz::offset(1))
+        });
+        for (text, expected) in [
+            ("10:00", "2026-01-02T09:00:00Z"),
+            ("9:05:30", "2026-01-02T08:05:30Z"),
+            ("13:00", "2026-01-01T12:00:00Z"),
+            ("today", "2026-01-01T23:00:00Z"),
+            ("Yesterday", "2025-12-31T23:00:00Z"),
+            ("yesterday 10:00", "2026-01-01T09:00:00Z"),
+        ] {
+            assert_eq!(
+                format_timestamp(parse_time_in(text, noon, zone).unwrap()),
+                expected
+            );
+        }
     }
 
     #[test]

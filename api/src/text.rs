@@ -76,6 +76,31 @@ pub fn printable_within(text: &str, chars_max: usize) -> String {
     text.chars().take(chars_max).map(shown).collect()
 }
 
+/// Divides a text at each `separator` that is outside of double quotes, backticks and parentheses. Leaves out empty parts.
+pub fn clauses<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
+    let (mut parts, mut start) = (Vec::new(), 0);
+    for (at, _) in text.match_indices(separator) {
+        let count = |mark| text[start..at].matches(mark).count();
+        if (count("\"") - count("\\\"")) % 2 == 0 && count("`") % 2 == 0 && count("(") <= count(")")
+        {
+            parts.push(&text[start..at]);
+            start = at + separator.len();
+        }
+    }
+    parts.push(&text[start..]);
+    parts.retain(|part| !part.is_empty());
+    parts
+}
+
+/// Returns a name as one word of a shell's command.
+pub fn shell_word(name: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "-_./:@=+,".contains(c);
+    match !name.is_empty() && name.chars().all(is_plain) {
+        true => name.to_owned(),
+        false => format!("'{}'", name.replace('\'', r"'\''")),
+    }
+}
+
 /// Returns the singular for a count of one, and the plural otherwise.
 pub fn plural<'a, N: From<u8> + PartialEq>(count: N, one: &'a str, many: &'a str) -> &'a str {
     if count == N::from(1) { one } else { many }

@@ -8,6 +8,9 @@ use crate::commands::{
 };
 use clap::{Parser, Subcommand};
 
+/// Heading of the options that all commands have. Help lists them last.
+const GLOBAL: &str = "Global options";
+
 /// Create a cluster of Linux machines and run Compose files on it
 #[derive(Debug, Parser)]
 #[command(
@@ -34,19 +37,23 @@ pub struct Cli {
     #[arg(
         short = 'H',
         long,
-        global = true,
+        global = true, help_heading = GLOBAL,
         env = "CLUSTERCTL_HOST",
         value_name = "HOST"
     )]
     pub host: Option<String>,
 
     /// Context to use instead of the current one
-    #[arg(long = "context", global = true, value_name = "NAME")]
+    #[arg(long = "context", global = true, help_heading = GLOBAL, value_name = "NAME")]
     pub context_name: Option<String>,
 
     /// Read a manager's local state, which may be out of date; works without a leader
-    #[arg(long, global = true)]
+    #[arg(long, global = true, help_heading = GLOBAL)]
     pub stale: bool,
+
+    /// Print every object and remark, also on a terminal
+    #[arg(long, global = true, help_heading = GLOBAL)]
+    pub verbose: bool,
 
     #[command(subcommand)]
     pub command: Command,
@@ -103,3 +110,6 @@ pub enum Command {
     Completions(completions::Args),
     Man(man::Args),
 }
+
+#[cfg(test)]
+mod tests;

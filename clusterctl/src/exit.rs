@@ -1,15 +1,27 @@
 //! Error output and exit codes.
 //!
-//! An error is one line on stderr. Exit codes: 1 if the cluster or this machine refused or failed, 2 for wrong usage
+//! An error is one line on stderr, unless that is a terminal. Exit codes: 1 if the cluster or this machine refused or failed, 2 for wrong usage
 //! (set by clap), 130 after Ctrl-C. `exec` returns the exit code of its command.
 
-use std::io::Write;
+use crate::screen;
+use api::findings::{cure_lines, sentence};
+use api::model::{Advice, Cure};
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 /// Error of a command that Ctrl-C ended, with the text to print.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Interrupted(pub String);
+
+/// Error with the one command to run next. Its facts may have the output of programs, so none is read as a cure.
+#[derive(Debug, thiserror::Error)]
+#[error("{}; {}", facts.join("; "), Advice::from(cure.clone()).text)]
+pub struct Failure {
+    /// At least one, the most important first.
+    pub facts: Vec<String>,
+    pub cure: Cure,
+}
 
 /// Context of an error that replaces the exit code 1. It adds no text.
 #[derive(Debug, thiserror::Error)]
@@ -25,9 +37,23 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
     if is_result_unknown(error) {
         text += "; the connection to clusterd was lost, so a change may or may not have been made: check before you repeat it";
     }
-    let mut stderr = std::io::stderr().lock();
-    // A closed stderr changes nothing about the exit code.
-    let _ = writeln!(stderr, "clusterctl: {text}");
+    match error.downcast_ref::<Failure>() {
+        _ if !std::io::stderr().is_terminal() => screen::remark(format_args!("clusterctl: {text}")),
+        Some(failure @ Failure { facts, cure }) => {
+            let context = text.strip_suffix(&failure.to_string()).unwrap_or_default();
+            let mut lines = vec![format!("error: {context}{}", facts[0])];
+            lines.extend(
+                facts[1..]
+                    .iter()
+                    .map(|it| format!("  {}", sentence(it, '.'))),
+            );
+            lines.extend(cure_lines(std::slice::from_ref(cure)));
+            screen::print(screen::render(&lines, true));
+        }
+        None => text
+            .split("\nclusterctl: ")
+            .for_each(|it| screen::remark(format_args!("error: {it}"))),
+    }
     if error.downcast_ref::<Interrupted>().is_some() {
         ExitCode::from(130)
     } else {

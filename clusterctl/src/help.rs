@@ -56,8 +56,26 @@ fn grouped() -> Command {
             .render_help();
         template += &format!("{style}{heading} commands:{style:#}\n{}\n", list.ansi());
     }
-    template += &format!("{style}Options:{style:#}\n{{options}}{{after-help}}");
-    Cli::command().help_template(template)
+    template += &format!("{style}Options:{style:#}\n{{options}}");
+    with_whole_examples(Cli::command(), &template)
+}
+
+/// Moves the text after the options into the template, because clap would break the lines of its examples.
+fn with_whole_examples(command: Command, start: &str) -> Command {
+    let after = command
+        .get_after_help()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let columns = usize::try_from(crate::terminal::size().columns).unwrap_or(0);
+    let lines = after.lines().map(|line| match line.starts_with(' ') {
+        true => line.to_owned(),
+        false => crate::screen::wrap(line, if columns == 0 { 100 } else { columns }, ""),
+    });
+    let template = format!("{start}\n\n{}", Vec::from_iter(lines).join("\n"));
+    let usual = "{about-with-newline}\n{usage-heading} {usage}\n\n{all-args}";
+    command
+        .help_template(template)
+        .mut_subcommands(|it| with_whole_examples(it, usual))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ mod names;
 mod output;
 mod passphrase;
 mod progress;
+mod screen;
 mod slow_reply;
 mod ssh;
 mod stale;
@@ -22,6 +23,7 @@ mod time;
 
 fn main() -> std::process::ExitCode {
     let cli = help::parse();
+    screen::set_up(&cli);
     let runtime = match tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
-use std::io::Write;
+use std::io::{IsTerminal, Write};
 
 /// Output format of lists and inspections.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -78,13 +78,22 @@ pub fn json<T: Serialize>(value: &T) -> Result<()> {
 /// # Errors
 /// If stdout can't be written.
 pub fn line(text: impl std::fmt::Display) -> Result<()> {
+    let mut text = text.to_string();
+    // Sentences are for people. Other lines are values, which a line break would spoil.
+    if text.ends_with('.') && text.contains(' ') && std::io::stdout().is_terminal() {
+        text = crate::screen::render(&Vec::from_iter(text.split('\n').map(Into::into)), true);
+    }
     Ok(writeln!(std::io::stdout().lock(), "{text}")?)
 }
 
 /// Prints a remark to stderr.
 pub fn note(text: impl std::fmt::Display) {
-    // A closed stderr is no reason to fail.
-    let _ = writeln!(std::io::stderr().lock(), "clusterctl: {text}");
+    let prefix = if std::io::stderr().is_terminal() {
+        ""
+    } else {
+        "clusterctl: "
+    };
+    crate::screen::remark(format_args!("{prefix}{text}"));
 }
 
 /// Prints each item on its own line.
@@ -93,6 +102,15 @@ pub fn note(text: impl std::fmt::Display) {
 /// If stdout can't be written.
 pub fn lines<T: std::fmt::Display>(texts: &[T]) -> Result<()> {
     texts.iter().try_for_each(line)
+}
+
+/// Prints lines for a person, within the width of a terminal.
+///
+/// # Errors
+/// If stdout can't be written.
+pub fn text(lines: &[String]) -> Result<()> {
+    let text = crate::screen::render(lines, std::io::stdout().is_terminal());
+    Ok(writeln!(std::io::stdout().lock(), "{text}")?)
 }
 
 /// Returns the first 12 characters of an id, as docker shows ids.

@@ -1,7 +1,9 @@
 //! Progress on stderr: a spinner on a terminal, one line per change elsewhere.
 
+use crate::screen::{self, BOARD};
 use indicatif::{ProgressBar, ProgressStyle};
-use std::io::{IsTerminal, Write};
+use std::collections::BTreeSet;
+use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 /// Interval of the lines with counts, where stderr is no terminal.
@@ -10,7 +12,8 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(10);
 /// The current status of one running command.
 pub struct Progress {
     bar: Option<ProgressBar>,
-    last: String,
+    /// The statuses that a log has.
+    logged: BTreeSet<String>,
     is_quiet: bool,
     counted: Instant,
 }
@@ -19,8 +22,8 @@ impl Progress {
     /// Starts the spinner, without a text.
     pub fn start() -> Self {
         let bar = std::io::stderr().is_terminal().then(|| {
-            let bar = ProgressBar::new_spinner();
-            if let Ok(style) = ProgressStyle::with_template("{spinner} {msg}") {
+            let bar = BOARD.add(ProgressBar::new_spinner());
+            if let Ok(style) = ProgressStyle::with_template("{spinner} {wide_msg}") {
                 bar.set_style(style);
             }
             bar.enable_steady_tick(Duration::from_millis(120));
@@ -28,7 +31,7 @@ impl Progress {
         });
         Self {
             bar,
-            last: String::new(),
+            logged: BTreeSet::new(),
             is_quiet: false,
             counted: Instant::now(),
         }
@@ -38,22 +41,18 @@ impl Progress {
     pub fn quiet() -> Self {
         Self {
             bar: None,
-            last: String::new(),
+            logged: BTreeSet::new(),
             is_quiet: true,
             counted: Instant::now(),
         }
     }
 
-    /// Shows the current status. Does nothing if the text is the same as before.
+    /// Shows the current status. A log gets each text once.
     pub fn show(&mut self, text: &str) {
-        if text == self.last || self.is_quiet {
-            return;
-        }
-        text.clone_into(&mut self.last);
         match &self.bar {
             Some(bar) => bar.set_message(text.to_owned()),
-            // A closed stderr is no reason to fail.
-            None => drop(writeln!(std::io::stderr().lock(), "{text}")),
+            None if self.logged.insert(text.to_owned()) => self.print(text),
+            None => {}
         }
     }
 
@@ -77,10 +76,8 @@ impl Progress {
 
     /// Prints a line that stays on the terminal.
     pub fn print(&self, text: &str) {
-        match &self.bar {
-            None if self.is_quiet => {}
-            Some(bar) => bar.suspend(|| drop(writeln!(std::io::stderr().lock(), "{text}"))),
-            None => drop(writeln!(std::io::stderr().lock(), "{text}")),
+        if !self.is_quiet {
+            screen::remark(text);
         }
     }
 
@@ -88,6 +85,7 @@ impl Progress {
     pub fn finish(&self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
+            BOARD.remove(bar);
         }
     }
 }

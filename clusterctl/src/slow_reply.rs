@@ -1,8 +1,8 @@
 //! Prints a notice once when clusterd takes long to reply, and the remarks that its replies carry.
 
+use crate::screen;
 use http::{Request, Response};
 use std::future::Future;
-use std::io::Write;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
@@ -33,8 +33,7 @@ impl Service<Request<Body>> for NoticeChannel {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        // A closed stderr is no reason to fail.
-        let print = |text: &str| drop(writeln!(std::io::stderr().lock(), "{text}"));
+        let print = |text: &str| screen::remark(text);
         let is_patient = self.is_patient;
         let call = notify_after(NOTICE_AFTER, self.channel.call(request), move || {
             static PRINTED: AtomicBool = AtomicBool::new(false);

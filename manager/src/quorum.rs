@@ -147,10 +147,13 @@ impl Quorum {
                 addr => format!("the manager {addr}"),
             };
             text.push_str(&format!(
-                "\n\nContainers keep running. Reading commands and `exec` work with a manager's last known state: `clusterctl --stale ...`. There are two cures:\n\
-                 \x20 - bring a manager back: start its machine and its clusterd, and unlock it if it is locked. Nothing is lost. If the managers are up at other addresses, run `clusterctl node update self --manager ADDRESS` on {me} with the address of one.\n\
-                 \x20 - only if they are lost for good: `clusterctl init --force-new-cluster` on {me} makes it the only manager. It continues with its own state (revision {revision}); changes that only the others had are lost. A manager that comes back later has to run `clusterctl leave --force` and join again."
-            ));
+                "\n\nContainers keep running. Commands that only read, and `exec`, work with --stale.\n\
+                 \x20 To lose nothing, bring a manager back: start its machine and its clusterd, and unlock it if it is locked.\n\
+                 \x20 If the managers are up at other addresses, run this on {me} with the ADDRESS of one:\n\
+                 \x20   sudo clusterctl node update self --manager ADDRESS\n\
+                 \x20 Only if they are lost for good, make {me} the only manager. Changes after its revision {revision} are lost, and a manager that comes back has to leave and join again. Run this there:\n\
+                 \x20   sudo clusterctl init --force-new-cluster"
+));
         }
         text
     }

@@ -49,6 +49,7 @@ mod roles;
 mod route_settings;
 mod routes;
 mod scheduled_jobs;
+mod screens;
 mod secrets;
 mod settings;
 mod shell;

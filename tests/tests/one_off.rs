@@ -66,7 +66,7 @@ fn follows_the_data(node: Shell<'_>) -> Result<()> {
     )?;
     node.fails(
         "c service run s_web -- true",
-        "waits for node2, which is drained and holds the data of volume s_data",
+        "waits for node2, which is drained and has the data of volume s_data",
     )
 }
 

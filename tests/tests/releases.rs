@@ -62,7 +62,7 @@ fn a_stack_outlasts_bad_releases_and_returns_to_the_last_that_worked() {
         )?;
         runs_version(node, 1)?;
         node.prints("c service ls | grep s_web", "1 (2 wanted)")?;
-        node.fails("c status --check", "`clusterctl stack rollback s`")?;
+        node.fails("c status --check", "    clusterctl stack rollback s")?;
 
         // A broken fix. The old task ends while it waits, and so does its machine.
         write(node, 3, "image: '127.0.0.1:1/web:3'", "true")?;

@@ -27,7 +27,7 @@ fn by_hand(node: Shell<'_>) -> Result<()> {
     node.fails("c service run s_yearly", "run 1 of job s_yearly failed")?;
     node.prints(
         "c status",
-        "Warning: run 1 of job s_yearly failed: task s_yearly.1",
+        "Fault: run 1 of job s_yearly failed: task s_yearly.1",
     )?;
     contains(
         &node.ok("c service ls")?,

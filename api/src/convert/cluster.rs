@@ -126,6 +126,7 @@ impl From<&ClusterSpec> for proto::ClusterSpec {
             more_address_pools: spec.more_address_pools.to_proto(),
             docker_tuning: spec.docker_tuning.clone(),
             closed_subnets: spec.closed_subnets.to_proto(),
+            name: spec.name.clone(),
         }
     }
 }
@@ -174,6 +175,7 @@ impl TryFrom<proto::ClusterSpec> for ClusterSpec {
             more_address_pools: read("ClusterSpec", "more_address_pools", spec.more_address_pools)?,
             docker_tuning: spec.docker_tuning,
             closed_subnets: read("ClusterSpec", "closed_subnets", spec.closed_subnets)?,
+            name: spec.name,
         })
     }
 }

@@ -3,21 +3,26 @@
 //! The leader applies them, besides the rules in `manager/src/findings/`. clusterctl applies them only to the replies of a
 //! leader whose release sends no findings.
 
+pub mod cures;
 mod groups;
 mod managers;
 mod nodes;
+mod report;
 mod services;
 #[cfg(test)]
 mod tests;
 
 pub use groups::{Group, groups};
+pub use report::{COMMAND_INDENT, Problem, counts, cure_lines, problems, sentence, titled};
 pub use services::{
     START_TIME_MS, has_no_node, is_slow_start, of_update, tasks_missing, update_effect,
 };
 
-use crate::model::{Finding, FindingKey, FindingKind, Severity, Subject, SubjectKind, Timestamp};
+use crate::model::{
+    Cure, Finding, FindingKey, FindingKind, Severity, Subject, SubjectKind, Timestamp,
+};
 use crate::proto::{Backups, ClusterStatus};
-use crate::text::{format_timestamp, plural};
+use crate::text::{clauses, format_timestamp, plural};
 use std::collections::BTreeMap;
 
 /// Maximum number of findings in a list, apart from the one that counts the others.
@@ -33,7 +38,10 @@ pub fn of_status(status: &ClusterStatus, now: Timestamp) -> Vec<Finding> {
     found.extend(nodes::findings(status, now));
     let failure = status.backups.as_ref().and_then(backup_failure);
     found.extend(failure.map(|cause| {
-        let cure = "correct the cause, and see `clusterctl backup ls`";
+        let cure = Cure::new(
+            "correct the cause, then check the next backup",
+            "clusterctl backup ls",
+        );
         Subject::cluster().finding(Severity::Warning, FindingKind::Backup, cause, cure)
     }));
     found
@@ -120,17 +128,20 @@ pub fn sort(findings: &mut [Finding]) {
 }
 
 fn merge(first: Finding, second: Finding) -> Finding {
-    let cause = if first.cure != second.cure {
-        format!("{}; {}", first.text(), second.cause)
-    } else if first.cause != second.cause {
-        format!("{}; {}", first.cause, second.cause)
-    } else {
-        second.cause
-    };
-    let severity = first.severity.min(second.severity);
+    let mut facts = clauses(&first.cause, "; ");
+    let more = Vec::from_iter(
+        clauses(&second.cause, "; ")
+            .into_iter()
+            .filter(|it| !facts.contains(it)),
+    );
+    facts.extend(more);
+    let (severity, cures) = (
+        first.severity.min(second.severity),
+        [first.cures(), second.cures()].concat(),
+    );
     let found = first
         .object
-        .finding(severity, first.kind, cause, second.cure);
+        .finding(severity, first.kind, facts.join("; "), cures);
     let mut peers = [first.peers, second.peers].concat();
     peers.sort();
     peers.dedup();

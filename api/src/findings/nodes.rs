@@ -1,6 +1,6 @@
 //! Findings about nodes: not ready, a wrong clock, a full disk, settings that keep packets from containers.
 
-use super::{node_subject, of_text};
+use super::{cures, node_subject, of_text};
 use crate::model::Severity::{Fault, Note, Warning};
 use crate::model::{
     Finding, FindingKind as Kind, NodeState, NodeStatus, Subject, TakenPort, Timestamp,
@@ -10,8 +10,6 @@ use crate::text::{ago, bytes, clock_offset};
 
 /// Milliseconds that a new node gets for its first connection.
 const CONNECT_MS: u64 = 30_000;
-const CLOCK_CURE: &str =
-    "certificates may be refused: correct the clock, for example with `timedatectl set-ntp true`";
 
 pub(super) fn findings(status: &ClusterStatus, now: Timestamp) -> Vec<Finding> {
     let mut found = clocks(status);
@@ -40,23 +38,16 @@ fn not_ready(node: &NodeTrouble, now: Timestamp) -> Option<Finding> {
             if is_new { Note } else { Warning },
             Kind::NoSession,
             format!("{title} has joined but not connected yet"),
-            "if this persists, check clusterd there",
+            cures::examine_node(&node.hostname),
         ));
     }
     let now = jiff::Timestamp::from_millisecond(now.0).unwrap_or_default();
-    Some(object.finding(
-        Fault,
-        Kind::NodeDown,
-        format!(
-            "{title} went down {}: {}; its tasks move to other nodes if their services allow it",
-            ago(status.since.0, now),
-            status.message
-        ),
-        format!(
-            "check clusterd there, or, if the node is lost for good, run `clusterctl machine replace {name} NEW` or `clusterctl node rm --force {name}`",
-            name = node.hostname
-        ),
-    ))
+    let cause = format!("{title} went down {}", ago(status.since.0, now));
+    let cures = vec![
+        cures::start_node(&node.hostname),
+        cures::replace_node(&node.hostname, ""),
+    ];
+    Some(object.finding(Fault, Kind::NodeDown, cause, cures))
 }
 
 /// Formats a clock's offset from the clock of `whose`, such as "1 hour 30 minutes ahead of the leader's".
@@ -86,26 +77,38 @@ fn clocks(status: &ClusterStatus) -> Vec<Finding> {
             title(first),
             clock_against(first.clock_ahead_ms, "it"),
         );
-        return vec![Subject::cluster().finding(Warning, Kind::Clock, cause, CLOCK_CURE)];
+        let (severity, _) = cures::clock_effect(first.clock_ahead_ms);
+        return vec![Subject::cluster().finding(
+            severity,
+            Kind::Clock,
+            cause,
+            cures::set_clock("each machine"),
+        )];
     }
     let finding = |node: &NodeTrouble| {
         let offset = clock_against(node.clock_ahead_ms, "the leader's");
-        let cause = format!("the clock of {} is {offset}", title(node));
-        subject(node).finding(Warning, Kind::Clock, cause, CLOCK_CURE)
+        let (severity, effect) = cures::clock_effect(node.clock_ahead_ms);
+        let cause = format!("the clock of {} is {offset}, so {effect}", title(node));
+        subject(node).finding(
+            severity,
+            Kind::Clock,
+            cause,
+            cures::set_clock(&node.hostname),
+        )
     };
     wrong().map(finding).collect()
 }
 
 fn disk(node: &NodeTrouble) -> Option<Finding> {
     let (severity, free) = match node.low_disk_bytes? {
-        0 => (Fault, "less than 100 MB".to_owned()),
-        free => (Warning, bytes(free)),
+        0 => (Fault, "full: less than 100 MB".to_owned()),
+        free => (Warning, format!("almost full: {}", bytes(free))),
     };
     Some(subject(node).finding(
         severity,
         Kind::DiskFull,
-        format!("the disk of {} is almost full: {free} free", title(node)),
-        "remove what is not needed there, for example with `clusterctl image rm` and `clusterctl volume prune --all`",
+        format!("the disk of {} is {free} free", title(node)),
+        cures::free_disk(&subject(node)),
     ))
 }
 

@@ -3,7 +3,7 @@
 use super::event_severity;
 use crate::model::Reason;
 use crate::model::{
-    Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState, Timestamp,
+    Cure, Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState, Timestamp,
     UpdateState,
 };
 use crate::text::plural;
@@ -26,7 +26,7 @@ pub fn tasks_missing(
         severity,
         Kind::TasksMissing,
         format!("service {name} runs {running} of {wanted} {tasks}{colon}{reason}"),
-        format!("see `clusterctl service ps {name}`"),
+        Cure::new("to see its tasks", format!("clusterctl service ps {name}")),
     )
 }
 
@@ -64,18 +64,24 @@ pub fn of_update(
         false => current.iter().find_map(|task| obstacle(task, now)),
     };
     let object = Subject::service(service);
-    let deploy_again =
-        format!("see `clusterctl service logs {name}`, correct the service and deploy again");
+    let deploy_again = Cure::new(
+        "read its output, then correct the service and deploy again",
+        format!("clusterctl service logs {name}"),
+    );
     if let Some(reason) = obstacle {
         let rollback = match &service.spec.stack {
             Some(stack) if is_of_bad_release => format!("clusterctl stack rollback {stack}"),
             _ => format!("clusterctl service rollback {name}"),
         };
         let is_rollback = update.state.is_rollback();
+        let back = Cure::new("to go back to the version that worked", rollback);
         let cure = match (is_rollback || service.previous.is_none(), update.is_final) {
-            (true, _) => deploy_again,
-            (false, true) => format!("{deploy_again}, or run `{rollback}`"),
-            (false, false) => format!("correct the cause, or run `{rollback}`"),
+            (true, _) => vec![deploy_again],
+            (false, true) => vec![deploy_again, back],
+            (false, false) => vec![
+                Cure::by_hand("if you correct the cause, the update goes on by itself"),
+                back,
+            ],
         };
         let change = if is_rollback { "rollback" } else { "update" };
         let cause = format!(

@@ -60,12 +60,16 @@ fn a_quorum_without_reserve_is_a_warning_and_a_lost_one_a_fault() {
     );
     let third = "warning manager_unreachable: manager node3 (10.0.0.3:2377) can't be reached; check that clusterd runs";
     let no_reserve =
-        "warning quorum: if one more manager fails, no changes are possible; bring back node3";
+        "warning quorum: if one more manager fails, the cluster can't be changed; bring back node3";
     check(&found(&[true, true, false]), &[no_reserve, third]);
     check(&found(&[true, true, false, true, true]), &[third]);
     check(
         &found(&[true, false, false]),
-        &["fault quorum: the quorum is lost: 1 of 3", "warning", third],
+        &[
+            "fault quorum: the quorum is lost: node1 reaches 1 of 3",
+            "warning",
+            third,
+        ],
     );
 
     let mut removed = managers(&[true, true, false]);
@@ -105,9 +109,9 @@ fn findings_name_the_node_and_its_problem() {
         ..ClusterStatus::default()
     };
     let begins = [
-        "fault node_down: node node2 (10.0.0.2) went down 2 minutes ago: no heartbeat for 3004 ms;",
+        "fault node_down: node node2 (10.0.0.2) went down 2 minutes ago; if node2 can come back",
+        "fault clock: the clock of node node5 (10.0.0.5) is 1 hour 30 minutes behind the leader's,",
         "warning no_session: node node3 (10.0.0.3) has joined but not connected yet;",
-        "warning clock: the clock of node node5 (10.0.0.5) is 1 hour 30 minutes behind the leader's;",
         "warning disk_full: the disk of node node5 (10.0.0.5) is almost full: 900.0 MB free;",
         "warning route_overlap: on node node5 (10.0.0.5), network a and its route b overlap:",
         "note no_session: node node4",
@@ -124,14 +128,14 @@ fn if_most_clocks_differ_the_leaders_may_be_wrong() {
     let mut status = managers(&[true]);
     (status.nodes_ready, status.wrong_clocks) = (3, 2);
     status.troubles = vec![ahead(2), ahead(3)];
-    let all = "warning clock: the clocks of 2 of 3 nodes differ from that of the leader node1,";
+    let all = "fault clock: the clocks of 2 of 3 nodes differ from that of the leader node1,";
     check(&of_status(&status, NOW), &[all]);
     // With two nodes, either clock may be the wrong one.
     (status.nodes_ready, status.wrong_clocks) = (2, 1);
     status.troubles.pop();
     check(
         &of_status(&status, NOW),
-        &["warning clock: the clock of node node2"],
+        &["fault clock: the clock of node node2"],
     );
 }
 
@@ -148,7 +152,7 @@ fn the_status_of_an_earlier_release_gives_findings() {
     status.services_short_count = 4;
     status.data_warnings = vec!["volume a is gone; restore it".into()];
     let begins = [
-        "fault tasks_missing: service db runs 0 of 1 task: exit code 1; see `clusterctl service ps db`",
+        "fault tasks_missing: service db runs 0 of 1 task: exit code 1; to see its tasks: `clusterctl service ps db`",
         "warning omitted: 3 more services run fewer tasks than configured",
         "warning other: volume a is gone; restore it",
     ];
@@ -167,7 +171,7 @@ fn a_list_has_each_key_once_and_a_limited_length() {
     ];
     check(
         &settle(twice),
-        &["fault standby: one; first cure; two; second cure"],
+        &["fault standby: one; two; first cure; second cure"],
     );
 
     let mut many: Vec<Finding> = (0..FINDINGS_MAX + 4)

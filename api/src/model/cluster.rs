@@ -112,6 +112,9 @@ pub struct ClusterSpec {
     /// Subnets that containers may not reach, apart from name servers there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub closed_subnets: Vec<Ipv4Net>,
+    /// Name in alerts and in the status; empty if the user has chosen none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
 }
 
 /// The link-local addresses. At one of them, a cloud gives out the credentials of the machine.
@@ -135,6 +138,7 @@ impl Default for ClusterSpec {
             more_address_pools: Vec::new(),
             docker_tuning: String::new(),
             closed_subnets: Vec::new(),
+            name: String::new(),
         }
     }
 }

@@ -21,6 +21,14 @@ impl ClusterSpec {
     pub fn problems(&self) -> Vec<String> {
         let (heartbeat, dead_after) = (self.heartbeat_ms, self.dead_after_ms);
         let mut problems = Vec::new();
+        // The name is sent in headers of HTTP, and in the markup of chats.
+        let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"-_.".contains(&b);
+        if self.name.len() > 63 || !self.name.bytes().all(is_plain) {
+            problems.push(format!(
+                "invalid name {:?}: use up to 63 ASCII letters, digits, -, _ and .",
+                self.name
+            ));
+        }
         if !HEARTBEAT_MS.contains(&heartbeat) {
             problems.push(format!(
                 "the heartbeat interval is {heartbeat} ms; use {} ms to {} s",

@@ -199,6 +199,21 @@ impl DataCopy {
         }
     }
 
+    /// Returns the shortest command that continues a lost volume with the best copy of this kind. It asks if that may be the
+    /// wrong one. The volume starts empty only once its dump is in a file.
+    #[must_use]
+    pub fn continuation(&self, name: &str) -> String {
+        let (word, id) = (crate::text::shell_word(name), short_snapshot(&self.id));
+        match self.kind {
+            CopyKind::Snapshot => format!("clusterctl volume restore {word}"),
+            CopyKind::Standby => format!("clusterctl volume promote {word}"),
+            CopyKind::Dump => format!(
+                "clusterctl volume dump --snapshot {id} {word} >dump-{id} && clusterctl volume forget --yes {word}"
+            ),
+            CopyKind::Aside => self.command(name),
+        }
+    }
+
     /// Returns the command that continues a volume with this copy.
     #[must_use]
     pub fn command(&self, name: &str) -> String {

@@ -1,6 +1,7 @@
 //! Findings: problems of the cluster and its machines, each with object, cause and cure. They are computed on demand and
 //! never stored.
 
+use super::{Advice, Cure};
 use crate::text::printable;
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -40,8 +41,11 @@ pub struct Finding {
     pub peers: Vec<String>,
     /// The problem and its effect.
     pub cause: String,
-    /// Steps that end the problem.
+    /// The cures as one line.
     pub cure: String,
+    /// Ways to end the problem, the cheapest first. Read them with [`Finding::cures`].
+    #[serde(default)]
+    pub cures: Vec<Cure>,
     /// The finding of which this one is a consequence. That one follows from no other.
     #[serde(default)]
     pub follows_from: Option<RootCause>,
@@ -78,6 +82,23 @@ impl Finding {
     #[must_use]
     pub fn needs_attention(&self) -> bool {
         self.severity != Severity::Note
+    }
+
+    /// Returns the cures, also if an earlier release has sent them only as text.
+    #[must_use]
+    pub fn cures(&self) -> Vec<Cure> {
+        match self.cures.is_empty() {
+            true => Cure::all_in(&self.cure),
+            false => self.cures.clone(),
+        }
+    }
+
+    /// Replaces the cures.
+    pub fn advise(&mut self, advice: impl Into<Advice>) {
+        Advice {
+            cures: self.cures,
+            text: self.cure,
+        } = advice.into();
     }
 
     /// Returns cause and cure as one line.
@@ -172,8 +193,9 @@ impl Subject {
         severity: Severity,
         kind: FindingKind,
         cause: impl AsRef<str>,
-        cure: impl AsRef<str>,
+        cure: impl Into<Advice>,
     ) -> Finding {
+        let Advice { cures, text } = cure.into();
         Finding {
             severity,
             kind,
@@ -181,14 +203,15 @@ impl Subject {
             port: String::new(),
             peers: Vec::new(),
             cause: printable(cause.as_ref()),
-            cure: printable(cure.as_ref()),
+            cure: text,
+            cures,
             follows_from: None,
         }
     }
 
     /// Returns a note about checks that were left out.
     #[must_use]
-    pub fn not_checked(&self, cause: impl AsRef<str>, cure: impl AsRef<str>) -> Finding {
+    pub fn not_checked(&self, cause: impl AsRef<str>, cure: impl Into<Advice>) -> Finding {
         self.finding(Severity::Note, FindingKind::NotChecked, cause, cure)
     }
 }
@@ -216,6 +239,54 @@ impl Severity {
             Self::Fault => "fault",
             Self::Warning => "warning",
             Self::Note => "note",
+        }
+    }
+
+    /// Returns the word that begins a problem's first line.
+    #[must_use]
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Fault => "Fault:",
+            Self::Warning => "Warning:",
+            Self::Note => "Note:",
+        }
+    }
+}
+
+/// Condition of a service, by the gravest finding about it and its routes. The worst is first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Proto)]
+#[serde(rename_all = "snake_case")]
+pub enum Health {
+    Fault,
+    Warning,
+    Starting,
+    /// It has no replicas.
+    Stopped,
+    Healthy,
+}
+
+impl Health {
+    /// Returns the health in a reply, unless that has none.
+    #[must_use]
+    pub fn of(number: i32) -> Option<Self> {
+        crate::wire::read("ServiceRow", "health", number).ok()
+    }
+
+    /// Returns true if the service does its work.
+    #[must_use]
+    pub fn is_up(self) -> bool {
+        matches!(self, Self::Healthy | Self::Warning)
+    }
+
+    /// Returns the name, as in JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Fault => "fault",
+            Self::Warning => "warning",
+            Self::Starting => "starting",
+            Self::Stopped => "stopped",
+            Self::Healthy => "healthy",
         }
     }
 }

@@ -202,7 +202,7 @@ impl TaskTemplate {
 #[must_use]
 pub fn slot_data_note(service: &str, target: &str) -> String {
     format!(
-        "service {service}: writes to {target} reach the next task only on the same node; only a named volume holds a task \
+        "service {service}: writes to {target} reach the next task only on the same node; only a named volume keeps a task \
          to its node"
     )
 }

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::follow;
 use crate::output::{self, Format, FormatArg};
-use crate::progress::Progress;
+use crate::screen;
 use anyhow::{Context, Result, bail};
 use api::convert;
 use api::model::NodeState;
@@ -253,7 +253,7 @@ async fn rotate(client: &Client, own: &OwnCa, detach: bool) -> Result<()> {
         Ok(None)
     })
     .await?;
-    Progress::start().print(
+    screen::remark(
         "Every node has a certificate of the new CA. Earlier join tokens are invalid. Digest of the new CA:",
     );
     output::line(ca.digest)

@@ -3,9 +3,9 @@
 mod routes;
 
 use super::deploy::check_setting;
-use super::route::remark;
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
+use crate::screen::remark;
 use anyhow::{Context, Result, bail};
 use api::model::{ClusterSpec, Meta, RouteSettings};
 use api::proto::{ClusterInfo, InspectClusterRequest, UpdateClusterRequest};
@@ -33,6 +33,7 @@ Examples:
     /// Change the cluster's settings; all nodes apply them immediately
     #[command(after_help = "\
 Examples:
+  clusterctl cluster update --name production
   clusterctl cluster update --heartbeat 1s --dead-after 3s
   clusterctl cluster update --replace-after 1m --auto-rebalance=true
   clusterctl cluster update --task-history 5
@@ -41,6 +42,9 @@ Examples:
   clusterctl cluster update --route-constraint node.labels.edge==true
   clusterctl cluster update --autolock=true   # prints the unlock key")]
     Update {
+        /// Name of the cluster in alerts and in `clusterctl status`
+        #[arg(long)]
+        name: Option<String>,
         #[command(flatten)]
         timing: TimingArgs,
         /// Rights of workers
@@ -84,7 +88,7 @@ pub struct TimingArgs {
     /// Run `clusterctl rebalance` whenever a node joins or returns [new cluster: false]
     #[arg(long, value_name = "true|false")]
     pub auto_rebalance: Option<bool>,
-    /// Number of ended tasks to keep per slot; more are kept while a restart limit counts them [new cluster: 5]
+    /// Number of ended tasks to keep for each replica; more are kept while a restart limit counts them [new cluster: 5]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     pub task_history: Option<u32>,
 }
@@ -135,6 +139,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             }
         }
         Command::Update {
+            name,
             timing,
             workers,
             worker_exec,
@@ -142,6 +147,9 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             autolock,
             routes,
         } => {
+            if name.is_some() {
+                super::level::require(client, api::model::LEVEL_0_4, "--name").await?;
+            }
             if !closed_subnet.is_empty() {
                 super::level::require(client, api::model::LEVEL_0_4, "--closed-subnet").await?;
             }
@@ -156,6 +164,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 strict_workers: workers.map(|workers| workers == Workers::Strict),
                 cert_expiry_ms: None,
                 docker_tuning: None,
+                name,
                 closed_subnets: (!closed_subnet.is_empty()).then(|| api::proto::StringList {
                     values: closed_subnet
                         .into_iter()
@@ -166,7 +175,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             };
             if request == UpdateClusterRequest::default() {
                 bail!(
-                    "nothing to change: give --heartbeat, --dead-after, --replace-after, --auto-rebalance, \
+                    "nothing to change: give --name, --heartbeat, --dead-after, --replace-after, --auto-rebalance, \
                      --task-history, --workers, --worker-exec, --closed-subnet, --autolock or an option for routes"
                 );
             }
@@ -256,7 +265,8 @@ fn print(shown: &ClusterSettings) -> Result<()> {
         ),
         ("Autolock", shown.autolock.to_string()),
     ];
-    for (name, value) in general.into_iter().chain(routes) {
+    let name = (!spec.name.is_empty()).then(|| ("Name", spec.name.clone()));
+    for (name, value) in general.into_iter().chain(name).chain(routes) {
         output::line(format!("{:<14}{value}", format!("{name}:")))?;
     }
     Ok(())

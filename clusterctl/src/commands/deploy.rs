@@ -6,12 +6,14 @@ pub mod files;
 pub mod notices;
 pub mod plan;
 mod project;
+pub mod report;
 
 use super::{build, wait};
 use crate::client::Client;
 use crate::credentials::RegistryAuthArg;
+use crate::exit::Failure;
 use crate::output::{self, Format};
-use crate::progress::Progress;
+use crate::screen;
 use anyhow::{Context, Result, bail};
 use api::model::DEPLOY_BUILD_LABEL;
 use api::proto::{
@@ -20,8 +22,8 @@ use api::proto::{
 };
 use checkout::Checkout;
 use notices::Notices;
+use report::Report;
 use std::time::Duration;
-use wait::routes::Unanswered;
 
 /// Deploy a new stack from Compose files, or update an existing stack
 #[derive(Debug, clap::Args)]
@@ -179,12 +181,12 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
             planned.hide_unchecked_values();
         }
         if !builds.is_empty() && !args.no_build {
-            Progress::start().print(
+            screen::remark(
                 "The plan uses the existing images: those with build: may change in the deploy.",
             );
         }
         for note in project.notes.iter().chain(&planned.notes) {
-            eprintln!("{note}");
+            screen::remark(note);
         }
         return plan::show(&planned.changes, args.format.unwrap_or_default());
     }
@@ -197,7 +199,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         let label = (DEPLOY_BUILD_LABEL.into(), image.tags.join(" "));
         image.labels.extend([label]);
         let names = output::join(&image.tags);
-        Progress::start().print(&format!("building image {names}"));
+        screen::remark(format!("building image {names}"));
         let built = build::send(&client.engine(None), &image, false, &[]).await;
         built.with_context(|| format!("can't build {names}, so nothing was deployed"))?;
     }
@@ -212,8 +214,9 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         source_run: checkout.map_or(0, Checkout::run),
         ..DeployStackRequest::default()
     };
+    let report = Report::begin(client, &name).await;
     let done = client.control().deploy_stack(request).await?.into_inner();
-    report(&done, &project.notes, notices);
+    report.changes(&done, &project.notes, notices).await;
     let filter = ListServicesRequest {
         stack: Some(name.clone()),
         ..ListServicesRequest::default()
@@ -229,39 +232,16 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         return output::line(format!("Stack {name} is being deployed."));
     }
     wait_for_stack(client, &name, &done, args.timeout, args.wait_jobs).await?;
-    note_slot_data(client, &name, done.notes).await;
-    let done = if args.wait_jobs {
+    note_slot_data(client, &name, done.notes.clone()).await;
+    let verb = if args.wait_jobs {
         "run or have completed"
     } else {
         "run"
     };
-    output::line(format!("Stack {name} is deployed: all tasks {done}."))
-}
-
-/// Prints the changes and remarks of a deploy or a rollback. `own` are the client's remarks.
-pub(super) fn report(done: &DeployStackReply, own: &[String], mut notices: Notices) {
-    let progress = Progress::start();
-    for (what, names) in [
-        ("created", &done.created),
-        ("updated", &done.updated),
-        ("removed", &done.removed),
-        ("unchanged", &done.unchanged),
-    ] {
-        for object in names {
-            progress.print(&format!("{what} {object}"));
-        }
-    }
-    for url in &done.urls {
-        progress.print(&format!("Route: {url}"));
-    }
-    if let Some(number) = done.release {
-        progress.print(&format!("Release: {number}"));
-    }
-    drop(progress);
-    own.iter()
-        .chain(&done.notes)
-        .for_each(|note| notices.print(note));
-    notices.finish();
+    report.success(
+        &done,
+        format!("Stack {name} is deployed: all tasks {verb}."),
+    )
 }
 
 /// Waits until all services of a stack work. Covers unchanged ones too: tasks that an earlier deploy started may still fail.
@@ -281,18 +261,29 @@ pub(super) async fn wait_for_stack(
     let newest = history.releases.first().map(ReleaseRow::result);
     let is_suspect = done.release.is_some() || newest != Some(ReleaseResult::Succeeded);
     let rollback = history.rollback_to.filter(|_| is_suspect);
-    let rollback = rollback.map(|_| format!("clusterctl stack rollback {name}"));
+    let rollback = rollback.map(|number| {
+        let purpose = format!("to go back to release {number}");
+        api::model::Cure::new(purpose, format!("clusterctl stack rollback {name}"))
+    });
     let wait = wait::WaitOptions {
         timeout,
         stable_time: STABLE_TIME,
         await_surplus: false,
         await_jobs,
         await_update: true,
-        stack_rollback: rollback.as_deref(),
+        stack_rollback: rollback.as_ref(),
         is_quiet: false,
-        undo: &format!("`clusterctl stack rm {name}` removes the stack"),
+        undo: "",
     };
-    wait::services_running(client, &filter, wait).await?;
+    let explained = async |mut error: anyhow::Error, is_closed| {
+        if let Some(failure) = error.downcast_mut() {
+            report::explain(client, name, failure, is_closed).await;
+        }
+        Err(error)
+    };
+    if let Err(error) = wait::services_running(client, &filter, wait).await {
+        return explained(error, false).await;
+    }
     if done.release.is_some() {
         wait::leaving_removed(client, &filter).await?;
     }
@@ -301,7 +292,7 @@ pub(super) async fn wait_for_stack(
         Err(error) => done.release.zip(
             error
                 .downcast_ref()
-                .map(|it: &Unanswered| Some(it.cause.clone())),
+                .map(|it: &Failure| Some(it.facts[0].clone())),
         ),
         Ok(()) => {
             let failed = history.releases.first();
@@ -318,7 +309,10 @@ pub(super) async fn wait_for_stack(
         // The outcome of the deploy stands without it.
         drop(client.control().report_routes(request).await);
     }
-    answered
+    match answered {
+        Err(error) => explained(error, true).await,
+        Ok(()) => Ok(()),
+    }
 }
 
 /// Names the volumes of the tasks' images, which only their nodes have read. Leaves out remarks that were `printed`.
@@ -342,7 +336,7 @@ async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) 
         for target in task.status.unwrap_or_default().slot_data {
             let note = api::model::slot_data_note(&task.service_name, &target);
             if !printed.contains(&note) {
-                eprintln!("{note}");
+                screen::remark(&note);
                 printed.push(note);
             }
         }

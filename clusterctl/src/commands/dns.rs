@@ -150,7 +150,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             }
             row.problem
                 .iter()
-                .for_each(|text| super::route::remark(format_args!("Warning: {text}")));
+                .for_each(|text| crate::screen::remark(format_args!("Warning: {text}")));
             output::line(format!("The cluster can change the zone {}.", row.zone))?;
             match output::join(&row.names).as_str() {
                 "" => Ok(()),

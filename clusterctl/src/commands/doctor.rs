@@ -7,11 +7,11 @@ use crate::contexts::Target;
 use crate::host::Host;
 use crate::output::{self, Format, FormatArg, plural};
 use anyhow::Result;
-use api::model::{Diagnosis, Finding, FindingKind, Severity, Subject, SubjectKind};
+use api::model::{Diagnosis, Finding, FindingKind, Severity, Subject};
 use api::proto::{DaemonInfo, DiagnoseRequest, GetInfoRequest};
 use tonic::{Code, Status};
 
-/// Check the machines and the network between them, and display each problem with its cure
+/// Check the machines and the network between them, and show the way out of each problem
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Checks each node's kernel, cgroups, firewall, clock, disk, routes and version, and all ports and the MTU between each pair \
@@ -38,7 +38,7 @@ pub async fn run(target: &Target, stale: bool, args: Args) -> Result<u8> {
     };
     let printed = match args.format.format {
         Format::Json => output::json(&diagnosis),
-        Format::Table => output::line(render(&diagnosis)),
+        Format::Table => output::text(&render(&diagnosis)),
     };
     match diagnosis.count(Severity::Fault) {
         0 => printed.map(|()| 0),
@@ -133,26 +133,13 @@ fn first_line(status: &Status) -> String {
 }
 
 /// Returns the findings and a summary as text.
-pub fn render(diagnosis: &Diagnosis) -> String {
-    let mut text = String::new();
+pub fn render(diagnosis: &Diagnosis) -> Vec<String> {
     let groups = api::findings::groups(&diagnosis.findings);
-    for group in &groups {
-        let label = match group.severity {
-            Severity::Fault => "Fault:",
-            Severity::Warning => "Warning:",
-            Severity::Note => "Note:",
-        };
-        text += &format!(
-            "{label:<9}{}\n  Cure:  {}\n",
-            titled(group.head),
-            group.head.cure
-        );
-        for found in &group.consequences {
-            let severity = found.severity.as_str();
-            text += &format!("  - {severity}: {}; {}\n", titled(found), found.cure);
-        }
-        text.push('\n');
-    }
+    let mut lines =
+        super::status::summary::paragraphs(&diagnosis.findings, crate::screen::is_brief());
+    // The first empty line moves before the summary.
+    let first = lines.len().min(1);
+    lines.rotate_left(first);
     let counted = |count: usize, one, many| match count {
         0 => format!("no {many}"),
         _ => format!("{count} {}", plural(count, one, many)),
@@ -176,16 +163,6 @@ pub fn render(diagnosis: &Diagnosis) -> String {
     };
     let faults = counted(count(Severity::Fault), "fault", "faults");
     let warnings = counted(count(Severity::Warning), "warning", "warnings");
-    format!("{text}Checked {checked}{pairs}: {faults}, {warnings}.")
-}
-
-/// Returns the cause of a finding, with its object in front unless the cause names that.
-fn titled(found: &Finding) -> String {
-    match found.object.kind {
-        SubjectKind::Cluster => format!("cluster: {}", found.cause),
-        SubjectKind::Node | SubjectKind::Machine | SubjectKind::Other => {
-            format!("{}: {}", found.object.name, found.cause)
-        }
-        _ => found.cause.clone(),
-    }
+    lines.push(format!("Checked {checked}{pairs}: {faults}, {warnings}."));
+    lines
 }

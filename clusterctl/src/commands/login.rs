@@ -2,6 +2,7 @@
 
 use crate::client::Client;
 use crate::credentials::{self, ConfigFile};
+use crate::screen;
 use crate::{output, passphrase};
 use anyhow::{Result, bail, ensure};
 use api::model::{DEFAULT_REGISTRY, registry_at};
@@ -66,10 +67,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         .await?;
     file.store(registry, &username, &password)?;
     if file.helper(registry).is_none() {
-        eprintln!(
+        screen::remark(format_args!(
             "warning: the password is stored unencrypted in {}; a credential helper avoids that",
             file.path.display()
-        );
+        ));
     }
     output::line(format!("logged in to {registry}"))
 }

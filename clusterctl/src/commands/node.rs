@@ -11,6 +11,7 @@ use super::tasks;
 use crate::client::Client;
 use crate::names;
 use crate::output::{self, Format, FormatArg, JsonArg, short_id};
+use crate::screen;
 use crate::time::clock_offset;
 use anyhow::{Result, bail};
 use api::model::{Availability, NodeState, Role};
@@ -207,7 +208,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 };
                 let removed = client.control().remove_node(request).await;
                 for note in removed.iter().flat_map(|reply| &reply.get_ref().notes) {
-                    eprintln!("Warning: {note}");
+                    screen::remark(format_args!("Warning: {note}"));
                 }
                 errors.add(removed.map_err(Into::into).and_then(|_| output::line(node)));
             }

@@ -5,6 +5,7 @@ use super::service;
 use crate::client::Client;
 use crate::follow;
 use crate::output::{self, Format, FormatArg, few, plural};
+use crate::screen;
 use anyhow::{Result, bail};
 use api::model::Reason;
 use api::proto::{ListServicesRequest, RebalanceRequest};
@@ -51,7 +52,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     };
     let reply = client.control().rebalance(request).await?.into_inner();
     for note in &reply.notes {
-        eprintln!("{note}");
+        screen::remark(note);
     }
     let rows = reply.moves.into_iter().map(|step| Row {
         task: format!("{}.{}", step.service, step.slot),

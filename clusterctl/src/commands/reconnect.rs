@@ -1,7 +1,7 @@
 //! Opens a stream of replies again, after clusterd was restarted or another manager has become the leader.
 
+use crate::screen;
 use anyhow::Result;
-use std::io::Write;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 use tonic::{Code, Response, Status, Streaming};
@@ -39,8 +39,7 @@ pub async fn reconnect<T>(
         if !is_reported && begin.elapsed() > NOTICE_AFTER {
             is_reported = true;
             let text = format!("clusterctl: {what} interrupted, because clusterd does not answer");
-            // A closed stderr is no reason to fail.
-            drop(writeln!(std::io::stderr().lock(), "{text}"));
+            screen::remark(text);
         }
     }
 }

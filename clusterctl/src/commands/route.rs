@@ -6,12 +6,12 @@ mod ls;
 
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
+use crate::screen::remark;
 use anyhow::{Result, anyhow};
 use api::model::{NO_ROUTE_NODE_NOTE, ROUTE_CA_NOTE};
 use api::proto::{GetRouteCaRequest, ListRoutesRequest, RetryCertificateRequest};
 use serde::Serialize;
 use std::collections::BTreeSet;
-use std::io::Write;
 use tonic::{Code, Status};
 
 /// Manage the URLs of services, and their certificates
@@ -120,12 +120,6 @@ fn explained(status: Status) -> anyhow::Error {
         ),
         _ => status.into(),
     }
-}
-
-/// Prints a line on stderr.
-pub(super) fn remark(text: impl std::fmt::Display) {
-    // A closed stderr is no reason to fail.
-    drop(writeln!(std::io::stderr().lock(), "{text}"));
 }
 
 /// Prints the URLs of a service on stderr, and the steps that are left to the user.

@@ -101,6 +101,9 @@ pub struct ServiceRow {
     /// Tasks that ended successfully and will not run again.
     pub completed: u32,
     pub networks: Vec<String>,
+    /// Absent unless it was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health: Option<api::model::Health>,
     /// Release that the configuration belongs to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<u32>,
@@ -140,6 +143,7 @@ impl TryFrom<proto::ServiceRow> for ServiceRow {
             running: row.running,
             wanted: row.wanted,
             completed: row.completed,
+            health: api::model::Health::of(row.health),
             release: row.release,
             running_releases: row.running_releases,
             networks: row.networks,

@@ -195,7 +195,7 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
                     await_update: false,
                     stack_rollback: None,
                     is_quiet: false,
-                    undo: "another `clusterctl service scale` undoes the change",
+                    undo: "",
                 };
                 wait::services_running(client, &filter, wait).await?;
                 schedule::print_next_runs(client, &filter).await?;
@@ -249,7 +249,15 @@ pub async fn ls(
     format: Format,
     quiet: bool,
 ) -> Result<()> {
-    let mut rows = fetch(client, filter).await?;
+    const HEALTH_COLUMN: usize = 4;
+    let mut rows = fetch(
+        client,
+        ListServicesRequest {
+            with_health: !quiet,
+            ..filter
+        },
+    )
+    .await?;
     rows.sort_by(|a, b| a.service.spec.name.cmp(&b.service.spec.name));
     if quiet {
         return rows.iter().try_for_each(|row| output::line(row.service.id));
@@ -265,6 +273,12 @@ pub async fn ls(
     if has_jobs {
         header.extend(["LAST RUN", "NEXT RUN"]);
     }
+    // Scripts count the columns.
+    let has_health = (crate::screen::is_brief() || crate::screen::is_verbose())
+        && rows.iter().any(|row| row.health.is_some());
+    if has_health {
+        header.insert(HEALTH_COLUMN, "HEALTH");
+    }
     let now = jiff::Timestamp::now();
     output::list(format, &rows, &header, |row| {
         let mut columns = vec![
@@ -276,6 +290,12 @@ pub async fn ls(
             output::join(&row.networks),
             row.ports(),
         ];
+        if has_health {
+            columns.insert(
+                HEALTH_COLUMN,
+                row.health.map_or("", |it| it.as_str()).into(),
+            );
+        }
         if has_releases {
             columns.push(api::model::releases_text(
                 &row.running_releases,

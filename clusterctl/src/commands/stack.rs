@@ -10,9 +10,9 @@ use super::rows::{StackRow, convert_rows};
 use super::{Errors, deploy, logs, service, tasks, wait};
 use crate::client::Client;
 use crate::output::{self, FormatArg};
+use crate::screen;
 use anyhow::{Result, bail};
 use api::proto::{ListServicesRequest, ListStacksRequest, ListTasksRequest, RemoveStackRequest};
-use std::io::Write;
 
 /// Manage stacks
 #[derive(Debug, clap::Args)]
@@ -166,9 +166,11 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 match client.control().remove_stack(request).await {
                     Ok(reply) => {
                         let reply = reply.into_inner();
-                        for name in &reply.removed {
-                            // A closed stderr is no reason to fail.
-                            drop(writeln!(std::io::stderr().lock(), "removing {name}"));
+                        let names = reply.removed.iter().map(String::as_str);
+                        match screen::is_brief() {
+                            true => screen::print(format_args!("Removing {}", output::few(names))),
+                            false => names
+                                .for_each(|name| screen::print(format_args!("removing {name}"))),
                         }
                         tasks.extend(reply.tasks);
                         removed.push(stack);
@@ -211,7 +213,7 @@ async fn check_exists(client: &Client, stack: &str) -> Result<()> {
         }
         false => bail!(
             "stack {stack:?} not found; existing stacks: {}",
-            names.join(", ")
+            output::few(names)
         ),
     }
 }

@@ -1,25 +1,28 @@
 //! `clusterctl status`
 
 pub mod findings;
-pub mod lines;
 mod report;
+pub mod summary;
 mod troubles;
 
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg, short_id};
+use crate::screen;
 use crate::time::ago;
 use anyhow::Result;
-use api::model::Finding;
+use api::model::{Finding, Severity};
 use api::proto::{ClusterStatus, DaemonInfo, GetInfoRequest, GetStatusRequest};
 use report::{Manager, Report};
 use tonic::Code;
 
-/// Display the cluster's health: quorum, managers, nodes, services and warnings
+/// Display the cluster's health, and the way out of each problem
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without a leader, this command displays what the local manager knows and how to recover, and its exit code is 1.
 
-With --check, the exit code is also 1 if there is a warning. Notes, such as of a service that is starting, don't count.
+A terminal gets one screen. A pipe and --verbose also get the managers and every problem.
+
+With --check, the exit code is also 1 if there is a fault or a warning. Notes, such as of a service that is starting, don't count.
 
 Examples:
   clusterctl status
@@ -106,6 +109,9 @@ fn print_this_node(info: &DaemonInfo, state: &str) -> Result<()> {
 fn show(report: &Report, format: Format) -> Result<()> {
     match format {
         Format::Json => output::json(report),
+        Format::Table if screen::is_brief() => output::text(&summary::short(report, |lines| {
+            screen::render(lines, true).split('\n').count()
+        })),
         Format::Table => print(report),
     }
 }
@@ -161,6 +167,7 @@ fn print(status: &Report) -> Result<()> {
                 .clone()
                 .unwrap_or_else(|| "none of the cluster's state; see `clusterctl backup`".into()),
         ),
+        ("Health", summary::health(status)),
     ];
     if status.stale {
         output::line(format!(
@@ -168,7 +175,8 @@ fn print(status: &Report) -> Result<()> {
             status.answered_by
         ))?;
     }
-    for (name, value) in lines {
+    let name = status.name.clone().map(|name| ("Name", name));
+    for (name, value) in lines.into_iter().chain(name) {
         output::line(format!("{:<12}{value}", format!("{name}:")))?;
     }
     output::line("")?;
@@ -184,10 +192,22 @@ fn print(status: &Report) -> Result<()> {
         "SNAPSHOT",
     ];
     output::list(Format::Table, &status.managers, &header, |m| row(m, now))?;
-    for paragraph in lines::paragraphs(&status.findings) {
-        output::line(format!("\n{paragraph}"))?;
+    let mut lines = summary::paragraphs(&status.findings, false);
+    // Scripts of earlier releases look for this word, which faults had too.
+    let has_fault = status
+        .findings
+        .iter()
+        .any(|it| it.severity == Severity::Fault);
+    if has_fault && !screen::is_verbose() {
+        lines.extend([
+            String::new(),
+            "Warning: the faults above need attention.".into(),
+        ]);
     }
-    Ok(())
+    match lines.is_empty() {
+        true => Ok(()),
+        false => output::text(&lines),
+    }
 }
 
 fn row(m: &Manager, now: jiff::Timestamp) -> Vec<String> {

@@ -23,6 +23,7 @@ use super::Errors;
 use super::filter::Filters;
 use crate::client::Client;
 use crate::output::{self, FormatArg, JsonArg};
+use crate::screen;
 use anyhow::{Result, bail};
 use api::proto::{ListVolumesRequest, RemoveVolumeRequest, SilentNode, VolumePlace};
 use rows::VolumeRow;
@@ -215,9 +216,9 @@ pub async fn fetch(
 /// Prints the nodes that did not answer.
 fn warn(silent: &[SilentNode]) {
     for node in silent {
-        eprintln!(
+        screen::remark(format_args!(
             "Warning: the volumes of node {} are shown as last reported: {}",
             node.hostname, node.trouble
-        );
+        ));
     }
 }

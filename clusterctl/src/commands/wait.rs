@@ -6,14 +6,15 @@ pub mod routes;
 mod slots;
 mod stall;
 
-use super::rows::{ServiceRow, convert_rows};
+use super::rows::{ServiceRow, TaskRow, convert_rows};
 use super::tasks::fetch;
 use crate::client::Client;
-use crate::exit::Interrupted;
+use crate::exit::{Failure, Interrupted};
 use crate::follow;
+use crate::output::{few, plural};
 use crate::progress::Progress;
 use anyhow::{Result, bail};
-use api::model::TaskId;
+use api::model::{Cure, TaskId};
 use api::proto::{ListServicesRequest, ListStacksRequest, ListTasksRequest};
 use monitor::Monitor;
 use stall::StallDetector;
@@ -24,6 +25,8 @@ use std::time::{Duration, Instant};
 const RUNNING_TIMEOUT: Duration = Duration::from_secs(300);
 /// Longest time to wait until removed tasks have stopped.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time for which a removal waits only for nodes that are down.
+const RETURN_TIME: Duration = Duration::from_secs(5);
 /// Longest time to wait for the removal of services after their release runs.
 const LEAVING_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest time to wait for the findings after a wait, which may have failed for lack of a leader.
@@ -55,10 +58,10 @@ pub struct WaitOptions<'a> {
     /// Also wait until all tasks have the current configuration, and have been watched for failures.
     pub await_update: bool,
     /// Command that rolls the whole stack back, if it has a release that worked.
-    pub stack_rollback: Option<&'a str>,
+    pub stack_rollback: Option<&'a Cure>,
     /// Print errors only.
     pub is_quiet: bool,
-    /// Advice for error messages: the command that undoes the change.
+    /// Sentence for errors about how to undo the change; may be empty.
     pub undo: &'a str,
 }
 
@@ -243,7 +246,7 @@ pub async fn node_vacated(client: &Client, node: &str, timeout: TimeoutArg) -> R
         let Some(first) = left.first() else {
             return Ok(Some(()));
         };
-        let names = crate::output::few(left.iter().map(|row| row.name.as_str()));
+        let names = few(left.iter().map(|row| row.name.as_str()));
         if begin.elapsed() >= limit {
             bail!(
                 "the node still runs {names}, whose successors are not ready after {} s; the drain continues: \
@@ -267,7 +270,7 @@ pub async fn tasks_removed(
     tasks: Vec<bytes::Bytes>,
     stacks: &[String],
 ) -> Result<()> {
-    let end = Instant::now() + REMOVAL_TIMEOUT;
+    let (end, mut hopeless_since) = (Instant::now() + REMOVAL_TIMEOUT, None::<Instant>);
     follow::until("the removal", async |progress| {
         let left = match tasks.is_empty() {
             true => Vec::new(),
@@ -308,22 +311,23 @@ pub async fn tasks_removed(
             1 => progress.show("stopping: 1 task left"),
             count => progress.show(&format!("stopping: {count} tasks left")),
         }
-        if Instant::now() >= end {
-            let names: Vec<String> = left
-                .iter()
-                .map(|r| {
-                    format!(
-                        "{} on {}",
-                        r.name,
-                        r.hostname.as_deref().unwrap_or("no node")
-                    )
-                })
-                .collect();
-            bail!(
-                "some tasks are not removed after {} s: {}",
-                REMOVAL_TIMEOUT.as_secs(),
-                names.join(", ")
-            );
+let (down, count) = (super::tasks::down_nodes(client).await?, left.len());
+        let is_on_down = |row: &TaskRow| row.task.node.is_some_and(|it| down.contains(&it));
+        // A node whose daemon restarts is down for a moment.
+        let is_hopeless = count > 0 && left.iter().all(is_on_down);
+        hopeless_since = is_hopeless.then(|| hopeless_since.unwrap_or_else(Instant::now));
+        if hopeless_since.is_some_and(|it| it.elapsed() >= RETURN_TIME) || Instant::now() >= end {
+            let nodes = BTreeSet::from_iter(left.iter().map(|it| it.hostname.as_deref().unwrap_or("no node")));
+            let (tasks, are) = (plural(count, "task", "tasks"), plural(nodes.len(), "is", "are"));
+            let (names, nodes) = (few(left.iter().map(|it| it.name.as_str())), few(nodes));
+            let facts = match is_hopeless {
+                true => vec![
+                    format!("the removal waits for {count} {tasks} on {nodes}, which {are} down"),
+                    "all other tasks are gone. The removal ends by itself when each node is back or removed".into(),
+                ],
+                false => vec![format!("some tasks are not removed after {} s: {names} on {nodes}", REMOVAL_TIMEOUT.as_secs())],
+            };
+            bail!(Failure { facts, cure: Cure::new("to see what the nodes need", "clusterctl status") });
         }
         Ok(None)
     })

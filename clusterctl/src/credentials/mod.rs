@@ -7,6 +7,7 @@ mod helper;
 
 pub use config_file::ConfigFile;
 
+use crate::screen;
 use anyhow::{Context, Result};
 use api::model::{RegistryAuth, ServiceSpec, registry_of};
 use data_encoding::BASE64URL;
@@ -91,6 +92,10 @@ fn encode(value: &impl serde::Serialize) -> String {
 
 fn or_warn<T>(result: Result<T>) -> Option<T> {
     result
-        .inspect_err(|error| eprintln!("warning: continuing without credentials: {error:#}"))
+        .inspect_err(|error| {
+            screen::remark(format_args!(
+                "warning: continuing without credentials: {error:#}"
+            ))
+        })
         .ok()
 }

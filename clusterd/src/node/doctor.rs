@@ -51,15 +51,9 @@ impl Node {
         let mut found = findings::of_machine(&object, &facts);
         let address_problem = self.address_problem.borrow().clone();
         if self.check_unlocked().is_err() {
-            found.push(object.finding(
-                Fault,
-                Kind::Locked,
-                "this manager is locked: its containers keep running, but it neither votes nor accepts tasks",
-                "run `clusterctl unlock` on it",
-            ));
+            found.push(api::findings::cures::locked(&object));
         } else if let Some(why) = address_problem {
-            let cure = "give the machine its address back, or choose one with `clusterctl node update --addr ADDRESS self`";
-            found.push(object.finding(Fault, Kind::NoAddress, why, cure));
+            found.push(api::findings::cures::no_address(&object, &why));
         } else if is_changing {
             found.push(object.not_checked(
                 "its ports and its session were not checked, because it is starting, joining or leaving",
@@ -92,7 +86,7 @@ impl Node {
                 Fault,
                 Kind::NoSession,
                 "it reaches the leader, but has no session with it, so it receives no tasks",
-                "see the reason in `journalctl -u clusterd`",
+                "to see the reason, log in to it and run `sudo journalctl -u clusterd`",
             ));
         }
         findings::of_clock(object, row?.clock_ahead_ms, "the leader")

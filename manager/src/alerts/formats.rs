@@ -25,6 +25,8 @@ const SUPPRESS_EMBEDS: u32 = 1 << 2;
 pub struct Sender {
     /// Id of the cluster.
     pub cluster: String,
+    /// Name of the cluster; empty if it has none.
+    pub name: String,
     /// Host name of the manager.
     pub manager: String,
     /// Name of the alert.
@@ -41,7 +43,12 @@ pub struct Request {
 
 pub fn request(kind: AlertType, message: &Message, sender: &Sender) -> Request {
     let id: String = sender.cluster.chars().take(12).collect();
-    let title = format!("Cluster {id}: {}", message.title());
+    let name = if sender.name.is_empty() {
+        &id
+    } else {
+        &sender.name
+    };
+    let title = format!("Cluster {name}: {}", message.title());
     match kind {
         AlertType::Json => generic(title, message, sender),
         AlertType::Slack => slack(&title, message),
@@ -72,6 +79,7 @@ fn generic(title: String, message: &Message, sender: &Sender) -> Request {
         title: String,
         text: String,
         cluster: &'a str,
+        cluster_name: &'a str,
         manager: &'a str,
         alert: &'a str,
         time: String,
@@ -99,6 +107,7 @@ fn generic(title: String, message: &Message, sender: &Sender) -> Request {
         title,
         text: message.text(JSON_TEXT_MAX, str::to_owned),
         cluster: &sender.cluster,
+        cluster_name: &sender.name,
         manager: &sender.manager,
         alert: &sender.alert,
         time: time(sender.at),
@@ -201,6 +210,7 @@ mod tests {
 
     fn render(kind: AlertType, items: Vec<Item>) -> Request {
         let sender = Sender {
+            name: String::new(),
             cluster: "0123456789abcdef".into(),
             manager: "node1".into(),
             alert: "ops".into(),
@@ -229,9 +239,12 @@ mod tests {
         let json = render(AlertType::Json, items);
         assert_eq!(
             field(&json, "/title"),
-            "Cluster 0123456789ab: 1 fault, 2 warnings"
+            "Cluster 0123456789ab: 1 fault, 1 warning"
         );
-        assert_eq!(field(&json, "/text"), "Fault: a; a\n  - b\nWarning: c; c");
+        assert_eq!(
+            field(&json, "/text"),
+            "Fault: a.\n  B.\n\n  A.\n\nWarning: c.\n  C."
+        );
         assert_eq!(field(&json, "/findings/0/caused_by"), "null");
         assert_eq!(field(&json, "/findings/1/caused_by"), "node2");
         assert_eq!(field(&json, "/findings/1/object/name"), "web");
@@ -255,7 +268,8 @@ mod tests {
         assert_eq!(field(&discord, "/content").matches('`').count(), 6);
         let ntfy = render(AlertType::Ntfy, items());
         assert!(!format!("{:?}", ntfy.headers).contains("Actions"));
-        assert_eq!(ntfy.body.unwrap().lines().count(), 1);
+        // The cause and the cure.
+        assert_eq!(ntfy.body.unwrap().lines().count(), 2);
     }
 
     #[test]

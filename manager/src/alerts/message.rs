@@ -1,14 +1,12 @@
 //! Content of a message, and its plain text. Pure.
 
-use api::findings::groups;
+use api::findings::{COMMAND_INDENT, Problem, counts, groups, problems};
 use api::model::{Finding, FindingKind, Severity, Timestamp};
 use serde::Serialize;
 use std::borrow::Borrow;
 
-/// Maximum size of a cause or a cure in the text, bytes.
+/// Maximum size of a line of the text, bytes.
 const PART_MAX: usize = 400;
-/// Maximum number of findings whose cure the text gives.
-const CURES_MAX: usize = 5;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -64,12 +62,7 @@ impl Message {
 
     /// Returns a summary such as "1 fault, 2 warnings". It is ASCII, and has no text of users.
     pub fn title(&self) -> String {
-        let parts = [Severity::Fault, Severity::Warning, Severity::Note].map(|severity| {
-            let items = self.items.iter();
-            let count = items.filter(|i| i.finding.severity == severity).count();
-            (count > 0).then(|| counted(count as u64, severity.as_str()))
-        });
-        let counts = parts.into_iter().flatten().collect::<Vec<_>>().join(", ");
+        let counts = counts(groups(&self.items).iter().map(|it| it.severity));
         match self.phase {
             Phase::Firing => counts,
             Phase::Resolved => format!("resolved: {counts}"),
@@ -77,56 +70,46 @@ impl Message {
         }
     }
 
-    /// Returns a line for each finding, within `bytes_max` after `escape`. The last line counts those that don't fit.
+    /// Returns a paragraph for each problem, within `bytes_max` after `escape`. The last line counts those that don't fit.
     pub fn text(&self, bytes_max: usize, escape: fn(&str) -> String) -> String {
         const LAST_LINE: usize = 32;
         if self.phase == Phase::Test {
             return "This is a test. The cluster sends its alerts here.".into();
         }
-        let mut lines: Vec<String> = Vec::new();
-        let mut bytes = LAST_LINE;
-        let rows = groups(&self.items).into_iter().flat_map(|group| {
-            let below = group.consequences.into_iter().map(|item| (item, None));
-            std::iter::once((group.head, Some(group.severity))).chain(below)
-        });
-        for (index, (item, severity)) in rows.enumerate() {
-            let mut whole = self.line(item, severity, index < CURES_MAX);
-            let mut line = escape(&whole);
-            // Escapes can make even the first line too long.
-            while index == 0 && bytes + line.len() >= bytes_max && whole.len() > 8 {
-                whole = shortened(&whole, whole.len() / 2);
-                line = escape(&whole);
-            }
-            bytes += line.len() + 1;
-            if bytes > bytes_max {
-                lines.push(format!("and {} more", self.items.len() - index));
-                break;
-            }
-            lines.push(line);
+        let (all, mut text) = (problems(&self.items, true), String::new());
+        for (index, problem) in all.iter().enumerate() {
+            let lines = self.lines(problem);
+            let within = |line_max| {
+                // A part of a command could be another command.
+                let whole = lines
+                    .iter()
+                    .filter(|it| !it.starts_with(COMMAND_INDENT) || it.len() <= line_max);
+                Vec::from_iter(whole.map(|it| escape(&shortened(it, line_max)))).join("\n")
+            };
+            let fits = |part: &String| text.len() + part.len() + LAST_LINE <= bytes_max;
+            // Escapes can make even the first problem too long.
+            let mut sizes =
+                (0..if index == 0 { 6 } else { 1 }).map(|halved| within(PART_MAX >> halved));
+            let Some(part) = sizes.find(fits) else {
+                return format!("{text}and {} more", all.len() - index);
+            };
+            text += &(part + "\n\n");
         }
-        lines.join("\n")
+        text.trim_end().into()
     }
 
-    /// Returns the line of a finding. `severity` is that of its group, and absent for a consequence.
-    fn line(&self, item: &Item, severity: Option<Severity>, has_cure: bool) -> String {
-        let Finding { cause, cure, .. } = &item.finding;
-        let part = |text: &str| shortened(&text.replace(char::is_control, " "), PART_MAX);
-        let label = match (severity, self.phase, item.until) {
-            (None, ..) => "  -".to_owned(),
-            (_, Phase::Resolved, Some(until)) => {
-                format!("Over after {}:", duration(until.since_ms(item.since)))
+    fn lines(&self, problem: &Problem<'_, Item>) -> Vec<String> {
+        let Item { since, until, .. } = problem.head;
+        let lines = match until.filter(|_| self.phase == Phase::Resolved) {
+            Some(until) => {
+                problem.facts(&format!("Over after {}:", duration(until.since_ms(*since))))
             }
-            (Some(severity), ..) => match severity {
-                Severity::Fault => "Fault:",
-                Severity::Warning => "Warning:",
-                Severity::Note => "Note:",
-            }
-            .to_owned(),
+            None => problem.lines(),
         };
-        match has_cure && severity.is_some() && self.phase == Phase::Firing && !cure.is_empty() {
-            true => format!("{label} {}; {}", part(cause), part(cure)),
-            false => format!("{label} {}", part(cause)),
-        }
+        lines
+            .iter()
+            .map(|line| line.replace(char::is_control, " "))
+            .collect()
     }
 }
 

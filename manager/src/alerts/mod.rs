@@ -126,7 +126,7 @@ pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
                 alert.delivery.error
             ),
             format!(
-                "repair the receiver and run `clusterctl alert test {name}`, or remove it with `clusterctl alert rm {name}`"
+                "repair the receiver, then test it: `clusterctl alert test {name}`; if you no longer need this alert, remove it: `clusterctl alert rm {name}`"
             ),
         )
     };

@@ -37,26 +37,11 @@ impl Loss {
             return None;
         }
         let peers: Vec<String> = down.iter().map(|voter| voter.name.clone()).collect();
-        let finding = finding(
-            &format!(
-                "the quorum is lost: manager {} reaches {} of {} managers and needs {needed} (no answer from {})",
-                own.name,
-                up.len(),
-                voters.len(),
-                peers.join(", ")
-            ),
-            "containers keep running, but nothing is deployed or replaced unless the other managers reach each other; \
-             bring a manager back, or see `clusterctl status` on this one",
-        );
         Some(Self {
-            finding: Finding { peers, ..finding },
+            finding: api::findings::cures::quorum(voters.len(), peers, &own.name)?,
             is_reporter: up.iter().all(|voter| voter.id >= me),
         })
     }
-}
-
-fn finding(cause: &str, cure: &str) -> Finding {
-    Subject::cluster().finding(Severity::Fault, FindingKind::Quorum, cause, cure)
 }
 
 #[derive(Debug)]
@@ -93,7 +78,12 @@ impl QuorumTracker {
                 (Phase::Firing, loss.finding.clone(), since.wall, None)
             }
             (None, Some(began)) if age >= settle_ms(&self.settings) => {
-                let finding = finding("the quorum is lost", "");
+                let finding = Subject::cluster().finding(
+                    Severity::Fault,
+                    FindingKind::Quorum,
+                    "the quorum is lost",
+                    "",
+                );
                 (Phase::Resolved, finding, began, Some(since.wall))
             }
             _ => return None,
@@ -159,6 +149,6 @@ mod tests {
     fn a_majority_is_no_loss() {
         assert_eq!((loss(1, 1, &[1]), loss(1, 3, &[1, 3])), (None, None));
         let cause = loss(1, 2, &[1]).unwrap().finding.cause;
-        assert!(cause.ends_with("1 of 2 managers and needs 2 (no answer from node2)"));
+        assert!(cause.contains("node1 reaches 1 of 2 managers, and 2 are needed"));
     }
 }

@@ -210,6 +210,10 @@ async fn deliver(leader: &Leader, target: &Target, message: &Message) -> Result<
         let manager = node.map(|node| node.description.hostname.clone());
         Sender {
             cluster: cluster.unwrap_or_default(),
+            name: state
+                .cluster()
+                .map(|it| it.spec.name.clone())
+                .unwrap_or_default(),
             manager: manager.unwrap_or_default(),
             alert: target.name.clone(),
             at: rpc::now(),

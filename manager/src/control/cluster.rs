@@ -64,6 +64,12 @@ pub async fn update(
             {
                 spec.docker_tuning.clone_from(tuning);
             }
+            if let Some(name) = &request.name {
+                if state.level() < api::model::LEVEL_0_4 {
+                    return Err(Refusal::first(OLD_MANAGER));
+                }
+                spec.name.clone_from(name);
+            }
             if let Some(list) = &request.closed_subnets {
                 spec.closed_subnets = super::open_ports::closed_subnets(state, &list.values)?;
             }

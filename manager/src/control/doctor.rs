@@ -88,6 +88,7 @@ pub async fn diagnose(control: &Control, _: DiagnoseRequest) -> Result<Diagnosis
     };
     let state = control.local.handle.read(State::clone);
     let survey = Survey {
+        now: rpc::now(),
         known: [super::findings::for_doctor(control, &state), of_names].concat(),
         state,
         examiner: control.local.id,

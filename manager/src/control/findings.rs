@@ -27,7 +27,7 @@ pub(super) fn for_doctor(control: &Control, state: &State) -> Vec<Finding> {
             ..ClusterStatus::default()
         };
         let mut found = of_status(&only_backups, now);
-        found.extend(of_workloads(control, state, now));
+        found.extend(of_workloads(&control.standbys, state, now));
         found.retain(|found| found.kind != FindingKind::Starting);
         found.extend(losses::of_nodes(state, now));
         found.extend(backups::unprotected_state(state));

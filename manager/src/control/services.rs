@@ -1,6 +1,7 @@
 //! Services: list, create, update, scale, roll back, remove.
 
 use super::{Change, Control, deploy, images, lookup, shortage, validate};
+use crate::findings::health::Severities;
 use crate::refusal::Refusal;
 use api::convert;
 use api::model::Reason;
@@ -37,7 +38,18 @@ pub async fn list(
                 chosen.retain(|service| service.spec.stack.as_ref() == Some(stack));
                 chosen.retain(|service| request.with_leaving || state.leaving(service).is_none());
             }
-            Ok::<_, Refusal>(chosen.iter().map(|service| row(state, service)).collect())
+            let of_all =
+                || Severities::for_services(state, chosen.iter().map(|it| &**it), rpc::now());
+            let severities = request
+                .with_health
+                .then(|| super::findings::sized(state, of_all));
+            let rows = chosen.iter().map(|service| ServiceRow {
+                health: severities
+                    .as_ref()
+                    .map_or(0, |it| api::proto::Health::from(it.health(service)).into()),
+                ..row(state, service)
+            });
+            Ok::<_, Refusal>(rows.collect())
         })
         .await??;
     Ok(ListServicesReply { services: rows })
@@ -60,6 +72,7 @@ fn row(state: &State, service: &api::model::Service) -> ServiceRow {
             .unwrap_or_default()
     };
     ServiceRow {
+        health: 0,
         service: Some(without_credentials(service)),
         running: u32::try_from(running).unwrap_or(u32::MAX),
         wanted: state.desired_tasks(service),

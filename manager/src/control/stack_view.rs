@@ -107,6 +107,7 @@ pub fn status(control: &Control, status: ClusterStatus) -> ClusterStatus {
         answered_by: status.answered_by,
         level: status.level,
         findings: status.findings,
+        healths: status.healths,
         ..ClusterStatus::default()
     }
 }

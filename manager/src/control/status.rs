@@ -2,6 +2,7 @@
 
 use super::{Change, Control, findings, lookup, managers, shortage};
 use crate::ca::{Tokens, new_secret};
+use crate::findings::health::Severities;
 use crate::refusal::Refusal;
 use api::convert;
 use api::model::{Finding, FindingKind as Kind, Node, NodeState, SubjectKind};
@@ -27,7 +28,12 @@ pub async fn get(control: &Control, _: GetStatusRequest) -> Result<ClusterStatus
         let mut facts = findings::facts(control, &state, managers);
         let found = findings::visible(control, &state, findings::all(control, &state, &facts));
         facts.troubles.truncate(TROUBLES);
+        let severities = Severities::of(&found);
+        let own = lookup::services(&state).filter(|it| control.sees(it.spec.stack.as_deref()));
         let status = ClusterStatus {
+            healths: own
+                .map(|it| api::proto::Health::from(severities.health(it)).into())
+                .collect(),
             stale: control.stale,
             answered_by: convert::id_bytes(control.local.id.0),
             ..summary(&state, facts)

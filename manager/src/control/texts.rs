@@ -130,11 +130,19 @@ impl<T: Texts> Texts for Option<T> {
     }
 }
 
+impl Texts for Finding {
+    fn texts(&mut self) -> Vec<&mut String> {
+        // A hidden value may be divided between two cures. Clients read the same from the text.
+        self.cures.clear();
+        vec![&mut self.cause, &mut self.cure]
+    }
+}
+
 texts! {
     ClusterStatus: it => [it.findings, it.services_short, it.data_warnings, it.job_warnings];
     ServiceTrouble: it => [it.message];
     Findings: it => [it.findings];
-    Finding: it => [it.cause, it.cure];
+
     ListReleasesReply: it => [it.releases];
     ReleaseRow: it => [it.reason];
     DeployStackReply: it => [it.notes];

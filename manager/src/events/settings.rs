@@ -31,6 +31,7 @@ pub(super) fn cluster(old: Option<&Cluster>, new: Option<&Cluster>) -> Option<Cl
             (a.address_pool, a.subnet_prefix, &a.more_address_pools)
                 != (b.address_pool, b.subnet_prefix, &b.more_address_pools),
         ),
+        ("name", a.name != b.name),
         ("heartbeat", a.heartbeat_ms != b.heartbeat_ms),
         ("dead-after", a.dead_after_ms != b.dead_after_ms),
         ("replace-after", a.replace_after_ms != b.replace_after_ms),

@@ -5,21 +5,20 @@ use crate::findings::volumes::Volumes;
 use crate::lookup;
 use api::convert;
 use api::model::{
-    BackupPolicy, ClusterVolume, CopyKind, Finding, FindingKind, LEVEL_0_2, LEVEL_0_3, NodeState,
-    PAUSE_MAX_MS, Repository, RestoreStep, STOPPED_MAX_MS, Severity, StackSpec, Subject,
-    SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
+    Advice, BackupPolicy, ClusterVolume, CopyKind, Cost, Cure, Finding, FindingKind, LEVEL_0_2,
+    LEVEL_0_3, NodeState, PAUSE_MAX_MS, Repository, RestoreStep, STOPPED_MAX_MS, Severity,
+    StackSpec, Subject, SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
 };
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
 use scheduler::volumes::backups::{self, Parts, Scheduled, current_copies};
 use scheduler::volumes::{
     Observed, copies, observe, plugin_refusal, policies, policies_of_stack, restores,
-    source_of_move,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A problem with backups, and its cure.
-type Problem = (String, String);
+type Problem = (String, Advice);
 
 /// Adds the last backup and the schedule to each row that has one.
 pub(crate) fn add_to_rows(state: &State, now: Timestamp, rows: &mut [VolumeRow]) {
@@ -94,18 +93,26 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
         })
     });
     let waiting = observed.volumes.values().filter_map(|volume| {
-        let cure = restore_wait(state, volume)?;
+        let cure = restore_wait(state, volume)?.into();
         let cause = format!("the restore of {} waits", data_title(&volume.name));
         Some(warning(&volume.name, FindingKind::Restore, (cause, cure)))
     });
-    let near = observed
-        .volumes
-        .values()
-        .flat_map(|volume| of_nodes(volumes, volume, by_name.get(volume.name.as_str()).copied()));
+    let near = observed.volumes.values().flat_map(|volume| {
+        of_nodes(
+            volumes,
+            volume,
+            by_name.get(volume.name.as_str()).copied(),
+            now,
+        )
+    });
     let awaited = observed.volumes.values().filter_map(|volume| {
         (volume.awaited_copies().next()).filter(|_| volume.restoring().is_none())?;
         let cause = format!("{} is not restored yet", data_title(&volume.name));
-        let cure = "run `clusterctl restore --resume`".into();
+        let cure = Cure::new(
+            "continue the restore of the cluster",
+            "clusterctl restore --resume",
+        )
+        .into();
         Some(warning(&volume.name, FindingKind::Restore, (cause, cure)))
     });
     let failed = observed.volumes.values().filter_map(|volume| {
@@ -113,9 +120,19 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
         let last = restores::failed_without_data(volume).filter(|_| !is_awaited)?;
         let (name, title) = (&volume.name, data_title(&volume.name));
         let cause = format!("the restore of {title} has failed: {}", last.message);
-        let cure = format!(
-            "repeat it, or let tasks start without that data with `clusterctl volume restore --cancel {name}`"
+        let word = api::text::shell_word(name);
+        let cancel = Cure::new(
+            "to let its tasks start without that data",
+            format!("clusterctl volume restore --cancel {word}"),
         );
+        let cure = vec![
+            Cure::new(
+                "correct the cause, and repeat it",
+                format!("clusterctl volume restore {word}"),
+            ),
+            cancel.costing(Cost::Data),
+        ]
+        .into();
         Some(warning(name, FindingKind::Restore, (cause, cure)))
     });
     let waiting = waiting.chain(awaited).chain(failed);
@@ -126,7 +143,7 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
             .and_then(|_| plugin_refusal(state, &name))
         {
             let cause = format!("x-backup can't reach {}", data_title(&name));
-            return Some(warning(&name, FindingKind::Backup, (cause, reason)));
+            return Some(warning(&name, FindingKind::Backup, (cause, reason.into())));
         }
         let mut nodes = state.nodes().values();
         let is_share = nodes.any(|node| node.description.shares.contains(&name));
@@ -156,7 +173,7 @@ fn of_repository(state: &State, repository: &Repository) -> Option<Finding> {
         (
             format!("repository {name} is a folder of node {hostname}, which was removed"),
             format!(
-                "name the node that has the folder now with `clusterctl repository update --node NODE {name}`, or remove it with `clusterctl repository rm {name}`"
+                "if another NODE has the folder now, name it: `clusterctl repository update --node NODE {name}`; if the folder is lost, remove the repository: `clusterctl repository rm {name}`"
             ),
         )
     } else if repository
@@ -167,7 +184,7 @@ fn of_repository(state: &State, repository: &Repository) -> Option<Finding> {
             format!(
                 "repository {name} with all its snapshots is a folder of node {hostname}, which is down"
             ),
-            "bring the node back; until then, its backups and restores fail".into(),
+            "bring the node back. Until then, its backups and restores fail".into(),
         )
     } else {
         let last = repository
@@ -180,7 +197,9 @@ fn of_repository(state: &State, repository: &Repository) -> Option<Finding> {
                 "the check of repository {name} has failed: {}",
                 last.failure
             ),
-            format!("`clusterctl repository check{option} {name}` repeats the check"),
+            format!(
+                "correct the cause, and repeat the check: `clusterctl repository check{option} {name}`"
+            ),
         )
     };
     let object = Subject::named(SubjectKind::Repository, name, None);
@@ -195,7 +214,9 @@ pub(crate) fn unprotected_state(state: &State) -> Option<Finding> {
     let recovery = &state.cluster()?.recovery;
     let has_backup = recovery.schedule.is_some() || recovery.by_hand.is_some();
     let cure = match state.repositories().keys().next() {
-        Some(name) => format!("run `clusterctl backup schedule --every 6h --keep 14 --to {name}`"),
+        Some(name) => format!(
+            "to back it up every 6 hours: `clusterctl backup schedule --every 6h --keep 14 --to {name}`"
+        ),
         None => "create a repository, and see `clusterctl backup schedule --help`".into(),
     };
     (!has_backup && !state.services().is_empty()).then(|| {
@@ -218,10 +239,14 @@ fn late(
     };
     let parts = || Parts::of(state, observed, name, copy.node, copy.policy.options.binds);
     let obstacle = || parts().obstacle(state, observed, copy.node);
-    let by_hand = format!("`clusterctl volume backup {name}` tries it now");
+
     if let Some(failure) = copy.failure() {
         let cause = format!("the backup of {title} has failed: {}", failure.message);
-        let cure = obstacle().unwrap_or_else(|| format!("it is repeated, and {by_hand}"));
+        let command = format!("clusterctl volume backup {}", api::text::shell_word(name));
+        let cure = obstacle().map_or_else(
+            || Cure::new("the cluster repeats it later. To try it now", command).into(),
+            Into::into,
+        );
         return Some((cause, cure));
     }
     let node = state.nodes().get(&copy.node);
@@ -231,18 +256,18 @@ fn late(
         LEVEL_0_3
     };
     if node.is_some_and(|node| node.description.feature_level() < level) {
-        return Some((format!("{title} gets no backups"), obstacle()?));
+        return Some((format!("{title} gets no backups"), obstacle()?.into()));
     }
     if copy.is_overdue(now) {
         let hours = now.since_ms(copy.open_since()?) / 3_600_000;
         let cause = format!("the backup of {title} is overdue by {hours} h");
         let cure = obstacle().unwrap_or_else(|| "it is still running, or waits for others".into());
-        return Some((cause, cure));
+        return Some((cause, cure.into()));
     }
     let last = copy.volume.backups_of(&copy.copy)?.last.as_ref()?;
     if !last.warning.is_empty() {
         let cause = format!("the last backup of {title} is complete, but has a warning");
-        return Some((cause, last.warning.clone()));
+        return Some((cause, last.warning.clone().into()));
     }
     let options = &copy.policy.options;
     let default_ms = if options.stop {
@@ -266,6 +291,7 @@ fn of_nodes(
     volumes: &Volumes<'_>,
     volume: &ClusterVolume,
     policy: Option<&BackupPolicy>,
+    now: Timestamp,
 ) -> Vec<Finding> {
     let (state, observed) = (volumes.state, &volumes.observed);
     let (name, title) = (&volume.name, data_title(&volume.name));
@@ -274,45 +300,14 @@ fn of_nodes(
         let ranked =
             copies::is_lost(state, on).then(|| copies::ranked(state, volume, on, |_| None).copies);
         let ranked = ranked.unwrap_or_default();
-        if let Some(best) = ranked
+        if ranked
             .iter()
-            .find(|it| matches!(it.kind, CopyKind::Snapshot | CopyKind::Dump))
+            .any(|it| matches!(it.kind, CopyKind::Snapshot | CopyKind::Dump))
         {
-            let at = jiff::Timestamp::from_millisecond(best.at.0).unwrap_or_default();
-            let cause = format!("{title} is out of reach on node {}", on.hostname);
-            let restore = match best.kind == CopyKind::Dump
-                || policy.is_some_and(|it| !it.options.dump.is_empty())
-            {
-                false => format!(
-                    "`clusterctl volume restore {name}` continues with the backup of {at:.0}"
-                ),
-                // The last backup has files if the service had no task then, so the cure names no snapshot.
-                true => format!(
-                    "start empty with `clusterctl volume forget {name}`, and pipe `clusterctl volume dump {name}` into the \
-                     database's client; the last backup is of {at:.0}"
-                ),
-            };
-            let restore = match source_of_move(volume, on.node) {
-                Some(source) => format!(
-                    "{restore}; node {} still has the files as they were at the last move, and `clusterctl volume forget {name}` continues with those",
-                    source.hostname
-                ),
-                None => restore,
-            };
-            let cure = match ranked
-                .first()
-                .is_some_and(|it| it.kind == CopyKind::Standby)
-            {
-                true => format!(
-                    "`clusterctl volume promote {name}` continues with its standby copy, which is usually newer; otherwise {restore}"
-                ),
-                false => format!("if it is lost for good, {restore}"),
-            };
-            let object = volumes.subject(name);
-            return volume.restoring().is_none().then(|| Finding {
-                peers: Vec::from_iter(down_node(state, on.node)),
-                ..object.finding(Severity::Fault, FindingKind::VolumeLost, cause, cure)
-            });
+            return volume
+                .restoring()
+                .is_none()
+                .then(|| super::recovery::lost(volumes, volume, on, now));
         }
         let to = policy
             .map(|it| &it.repository)
@@ -322,7 +317,7 @@ fn of_nodes(
                 "{title} and its repository {to} are both on node {}, and would be lost together",
                 on.hostname
             );
-            let cure = "use a bucket, or a folder of another node";
+            let cure = "back it up to a repository in an S3 bucket, or in a folder of another node";
             let object = volumes.subject(name);
             object.finding(Severity::Warning, FindingKind::Backup, cause, cure)
         })

@@ -2,12 +2,9 @@
 
 use super::{Survey, subject};
 use crate::dispatch::APART_MS;
-use api::model::{Finding, FindingKind, Severity, Subject};
+use api::findings::cures;
+use api::model::{Finding, FindingKind, Subject};
 use jiff::SignedDuration;
-
-/// Difference from which a clock is a fault, milliseconds. A node with such a clock can't join.
-const FAULT_MS: i64 = 5 * 60 * 1_000;
-pub(super) const CURE: &str = "correct the clock, for example with `timedatectl set-ntp true`";
 
 /// Compares each clock with the median, because the examiner's own may be the wrong one.
 pub(super) fn of_cluster(survey: &Survey) -> Vec<Finding> {
@@ -31,13 +28,17 @@ pub(super) fn of_cluster(survey: &Survey) -> Vec<Finding> {
 #[must_use]
 pub fn of_clock(object: &Subject, ahead_ms: i64, reference: &str) -> Option<Finding> {
     let apart = ahead_ms.saturating_abs();
-    let (severity, effect) = match apart {
-        ..=APART_MS => return None,
-        FAULT_MS.. => (Severity::Fault, "certificates may be refused"),
-        _ => (Severity::Warning, "the times of logs and events disagree"),
-    };
+    if apart <= APART_MS {
+        return None;
+    }
+    let (severity, effect) = cures::clock_effect(ahead_ms);
     let apart = SignedDuration::from_secs(apart.saturating_add(500) / 1_000);
     let direction = if ahead_ms < 0 { "behind" } else { "ahead of" };
     let cause = format!("its clock is {apart:#} {direction} that of {reference}, so {effect}");
-    Some(object.finding(severity, FindingKind::Clock, cause, CURE))
+    Some(object.finding(
+        severity,
+        FindingKind::Clock,
+        cause,
+        cures::set_clock(&object.name),
+    ))
 }

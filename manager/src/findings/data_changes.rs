@@ -48,7 +48,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
             Kind::Replaced if !is_folder(data) && !state.volumes().contains_key(data.as_str()) => "if you need them, undo the change".into(),
             Kind::Replaced | Kind::Unmounted if is_folder(data) => format!("if you need that data, mount {data} as before"),
             Kind::Replaced | Kind::Unmounted => {
-                format!("if you need that data, mount {data} as before; `clusterctl volume inspect {data}` shows its size")
+                format!("if you need that data, mount {data} as before; to see its size: `clusterctl volume inspect {data}`")
             }
             Kind::NoBackup => "give it x-backup in its Compose file, or `x-backup: false` if it needs no backup".into(),
             Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),

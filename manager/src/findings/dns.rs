@@ -72,7 +72,9 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
                 "the names of zone {name} don't lead to nodes without a public address: {}",
                 few(lacking.iter().copied())
             ),
-            &format!("for each, run `clusterctl node update --public-addr ADDRESS {first}`"),
+            &format!(
+                "give each node its public ADDRESS: `clusterctl node update --public-addr ADDRESS {first}`"
+            ),
         );
     }
     let is_forgotten = |node: &&Arc<Node>| {
@@ -90,7 +92,9 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
             format!(
                 "the names of zone {name} don't lead to node {node}, whose removal was not completed"
             ),
-            &format!("run `clusterctl node update --label-rm {OUT_OF_DNS_LABEL} {node}`"),
+            &format!(
+                "to let them lead to it again: `clusterctl node update --label-rm {OUT_OF_DNS_LABEL} {node}`"
+            ),
         );
     }
     let is_below = |host: &str| {
@@ -114,7 +118,7 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
             format!(
                 "a wildcard of zone {name} leads the dashboard's name {host} to workers, which don't serve it"
             ),
-            &format!("run `clusterctl dns add {name}{options}`"),
+            &format!("give that name its own records: `clusterctl dns add {name}{options}`"),
         );
     }
     let ttl = api::text::format_duration(published.ttl_s.into());

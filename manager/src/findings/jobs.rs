@@ -2,7 +2,7 @@
 
 use api::model::Severity::{Fault, Warning};
 use api::model::{
-    CLOCK_ERROR_MS, Finding, FindingKind as Kind, JobRunState, Service, Subject, Timestamp,
+    CLOCK_ERROR_MS, Cure, Finding, FindingKind as Kind, JobRunState, Service, Subject, Timestamp,
 };
 
 pub fn findings(service: &Service, now: Timestamp) -> Vec<Finding> {
@@ -18,7 +18,13 @@ pub fn findings(service: &Service, now: Timestamp) -> Vec<Finding> {
             Fault,
             Kind::JobFailed,
             format!("run {} of job {name} failed: {}", run.number, run.message),
-            format!("see `clusterctl service logs {name}`, and repeat it with `clusterctl service run {name}`"),
+            vec![
+                Cure::new(
+                    "to find the reason, read its output",
+                    format!("clusterctl service logs {name}"),
+                ),
+                Cure::new("to run it again", format!("clusterctl service run {name}")),
+            ],
         ));
     }
     if !runs.skipped.is_empty() {
@@ -26,7 +32,7 @@ pub fn findings(service: &Service, now: Timestamp) -> Vec<Finding> {
             Warning,
             Kind::JobSkipped,
             format!("job {name} skipped its last due time: {}", runs.skipped),
-            format!("see `clusterctl service ps {name}`"),
+            Cure::new("to see its runs", format!("clusterctl service ps {name}")),
         ));
     }
     let ahead_ms = runs.handled.since_ms(now);

@@ -78,7 +78,7 @@ impl<'a> Cluster<'a> {
             );
             clauses.push(format!("{noun} {} {verb}", few(stops.iter().copied())));
             if losses.data.is_empty() && state.nodes().len() > 1 {
-                losses.cures.insert("let a second node suit the service: `clusterctl node drain --plan` gives the reason".into());
+                losses.cures.insert(format!("let a second node suit the service. To see why none does: `clusterctl node drain --plan {}`", node.description.hostname));
             }
         }
         if !unsure.is_empty() {
@@ -91,7 +91,7 @@ impl<'a> Cluster<'a> {
                 few(unsure.iter().copied())
             ));
             losses.cures.insert(
-                "finish the update or roll it back: `clusterctl status` shows what it waits for"
+                "finish the update or roll it back. To see what it waits for: `clusterctl status`"
                     .into(),
             );
         }
@@ -113,7 +113,7 @@ impl<'a> Cluster<'a> {
             clauses.push("the managers lose their majority".into());
             losses
                 .cures
-                .insert("grow to three managers with `clusterctl machine add`".into());
+                .insert("grow to three managers, each with its address as NEW: `clusterctl machine add root@NEW`".into());
         }
         Some(Subject::node(node.id, &node.description.hostname).finding(
             Severity::Note,
@@ -188,7 +188,9 @@ impl<'a> Cluster<'a> {
                 Fate::Standby {
                     failover: Ok(Failover::Manual),
                     ..
-                } => "`failover: automatic` in x-standby spares you `clusterctl volume promote`",
+                } => {
+                    "with `failover: automatic` in x-standby, the standby copy takes over by itself"
+                }
                 Fate::Standby { .. } => {
                     losses
                         .continuing
@@ -203,7 +205,7 @@ impl<'a> Cluster<'a> {
                     .first()
                     .map(String::as_str)
                     .unwrap_or(
-                        "wait for the first standby copy, which `clusterctl volume ls` shows",
+                        "wait for the first standby copy. To see it: `clusterctl volume ls`",
                     ),
                 _ if state.nodes().len() > 1 => ADD_STANDBY,
                 Fate::Backup(_) if data.backup.is_some() => {
@@ -214,7 +216,7 @@ impl<'a> Cluster<'a> {
                         .backup
                         .is_some_and(|it| !self.is_on(&it.repository, node)) =>
                 {
-                    "wait for the first backup, which `clusterctl volume ls` shows"
+                    "wait for the first backup. To see it: `clusterctl volume ls`"
                 }
                 _ => ADD_BACKUP,
             };

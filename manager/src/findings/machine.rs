@@ -1,7 +1,7 @@
 //! Findings about a single machine: kernel, cgroups, firewall, ports and disk.
 
 use api::model::Severity::{Fault, Warning};
-use api::model::{Finding, FindingKind as Kind, Subject};
+use api::model::{Cure, Finding, FindingKind as Kind, Subject};
 use api::proto::{MachineFacts, PortUse, UsedPort};
 
 /// Oldest supported kernel.
@@ -24,7 +24,10 @@ pub fn of_machine(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
     found.extend(used.filter_map(|used| used_port(object, used)));
     found.extend(disk(object, facts));
     found.extend(facts.awaits_reboot.then(|| {
-        let cure = "run `clusterctl machine reboot --if-required`";
+        let cure = Cure::new(
+            "reboot the machines that need it, one after the other",
+            "clusterctl machine reboot --if-required",
+        );
         object.finding(
             api::model::Severity::Note,
             Kind::Reboot,
@@ -65,7 +68,7 @@ fn kernel(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
             Fault,
             Kind::Kernel,
             format!("the kernel has no {name}, so {effect}"),
-            format!("load it with `modprobe {module}`, or use a kernel with CONFIG_{option}"),
+            format!("use a kernel with CONFIG_{option}, or log in to the machine and load the module: `sudo modprobe {module}`"),
         )
     });
     let mut found: Vec<Finding> = missing.collect();
@@ -104,7 +107,7 @@ fn cgroups(object: &Subject, facts: &MachineFacts) -> Option<Finding> {
         (
             Fault,
             "no cgroups are mounted, so containers can't start".into(),
-            "mount them with `mount -t cgroup2 none /sys/fs/cgroup`",
+            "log in to the machine, and mount them: `sudo mount -t cgroup2 none /sys/fs/cgroup`",
         )
     } else if facts.cgroup_v1 && missing.iter().any(|name| name == "memory") {
         (
@@ -181,6 +184,6 @@ fn disk(object: &Subject, facts: &MachineFacts) -> Option<Finding> {
         }
         None => return None,
     };
-    let cure = "enlarge it, or remove what is not needed there, for example with `clusterctl image prune --all`";
+    let cure = api::findings::cures::free_disk(object);
     Some(object.finding(severity, Kind::DiskFull, cause, cure))
 }

@@ -5,6 +5,7 @@
 //! - From the survey of `clusterctl doctor`, which asks each node: `clocks`, `machine`, `nodes`, `paths` and `routes`.
 //! - `losses` says what a machine's loss would cost.
 //! - `causes` links the findings of either source.
+//! - `recovery` has the cures for lost volumes and nodes, and `health` derives the health of services.
 //!
 //! Invariants: a check of a survey that couldn't be made gives a note, never a fault and never silence. Kind, object
 //! and port of a finding stay the same while its problem lasts.
@@ -15,12 +16,14 @@ mod clocks;
 pub(crate) mod data_changes;
 pub(crate) mod data_path;
 pub(crate) mod dns;
+pub(crate) mod health;
 pub(crate) mod jobs;
 pub(crate) mod losses;
 mod machine;
 mod nodes;
 mod paths;
 pub(crate) mod proxies;
+pub(crate) mod recovery;
 mod routes;
 pub(crate) mod services;
 pub(crate) mod slots;
@@ -46,6 +49,7 @@ const NAMED: usize = 3;
 /// All facts of one diagnosis.
 pub(crate) struct Survey {
     pub state: State,
+    pub now: api::model::Timestamp,
     /// Findings that need no survey, and that none repeats.
     pub known: Vec<Finding>,
     /// Manager that has gathered the facts.
@@ -156,6 +160,7 @@ pub(crate) fn judge(survey: &Survey) -> Diagnosis {
     findings.extend(paths::of_cluster(survey));
     findings.extend(survey.known.iter().cloned());
     causes::link(&survey.state, &mut findings);
+    recovery::advise(&survey.state, &mut findings, survey.now);
     let checked = survey.each().filter(|(_, seen)| seen.facts().is_some());
     let names = checked.map(|(node, _)| subject(node).name).collect();
     diagnosis(names, paths::pairs(survey), findings)

@@ -1,14 +1,13 @@
 //! Findings about the state of nodes, the quorum and the versions.
 
-use super::{Answer, Observation, Survey, clocks, few, names, of_machine, subject};
+use super::{Answer, Observation, Survey, few, names, of_machine, subject};
+use api::findings::cures;
 use api::model::Severity::{Fault, Warning};
 use api::model::{Finding, FindingKind as Kind, Node, NodeState, Role, Subject};
 use api::model::{LEVEL_0_4, LINK_LOCAL};
 use api::proto::{MachineFacts, PortUse};
 use std::collections::BTreeMap;
 
-/// Duration of a disk sync above which a warning appears, microseconds. Every change waits for a sync.
-const SLOW_US: u64 = 100_000;
 /// Maximum number of published ports in use that are named for one node.
 const TAKEN_MAX: usize = 8;
 
@@ -33,7 +32,7 @@ fn metadata(survey: &Survey) -> Option<Finding> {
         api::model::Severity::Note,
         api::model::FindingKind::Firewall,
         "containers reach link-local addresses, at which a cloud gives out the credentials of the machine",
-        format!("unless a container needs those, run `clusterctl cluster update{}`", String::from_iter(options)),
+        format!("unless a container needs those addresses, close them: `clusterctl cluster update{}`", String::from_iter(options)),
     ))
 }
 
@@ -44,39 +43,9 @@ fn quorum(survey: &Survey) -> Option<Finding> {
     let is_lost = |seen: &Observation| !seen.is_reachable() && !seen.has_session;
     let lost = managers.iter().filter(|(_, seen)| is_lost(seen));
     let peers = names(lost.map(|(node, _)| *node));
-    let (all, needed) = (managers.len(), managers.len() / 2 + 1);
-    let (up, examiner, missing) = (all - peers.len(), survey.examiner_name(), few(&peers));
-    let (severity, cause, cure) = if up < needed && survey.stale {
-        (
-            Fault,
-            format!(
-                "{examiner} reaches {up} of {all} managers, and {needed} are needed, so no changes are possible; \
-                 containers keep running"
-            ),
-            format!(
-                "bring back {missing}; only if the missing managers are lost for good, run `clusterctl init \
-                 --force-new-cluster` on {examiner}"
-            ),
-        )
-    } else if up <= needed && up < all {
-        (
-            Warning,
-            format!(
-                "{up} of {all} managers can be reached: if one more fails, no changes are possible"
-            ),
-            format!("bring back {missing}"),
-        )
-    } else if all == 2 {
-        (
-            Warning,
-            "there are two managers: if either fails, no changes are possible".into(),
-            "add a third with `clusterctl node promote`, or demote one".into(),
-        )
-    } else {
-        return None;
-    };
-    let found = Subject::cluster().finding(severity, Kind::Quorum, cause, cure);
-    Some(Finding { peers, ..found })
+    let found = cures::quorum(managers.len(), peers, survey.examiner_name())?;
+    // A quorum has confirmed the state, so the missing managers only don't answer this one.
+    (found.severity != Fault || survey.stale).then_some(found)
 }
 
 fn versions(survey: &Survey) -> Option<Finding> {
@@ -97,9 +66,9 @@ fn versions(survey: &Survey) -> Option<Finding> {
         Kind::MixedVersions,
         format!(
             "the nodes run different versions, so newer features may be unavailable: {}",
-            groups.collect::<Vec<_>>().join("; ")
+            groups.collect::<Vec<_>>().join(", and ")
         ),
-        "bring all nodes to one version with `clusterctl machine upgrade`, or one by one, managers first",
+        "bring all nodes to one version: `clusterctl machine upgrade`",
     ))
 }
 
@@ -112,20 +81,10 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
             Fault,
             Kind::DuplicateIdentity,
             format!("another machine at {addr} uses its identity, as after copying a disk"),
-            "run `clusterctl leave --force` on the copy, then join it again",
+            format!("log in to the copy at {addr}, take it out of the cluster, and then let it join again: `sudo clusterctl leave --force`"),
         ));
     }
-    if seen.sync_p99_us > SLOW_US {
-        found.push(object.finding(
-            Warning,
-            Kind::DiskSlow,
-            format!(
-                "a sync of its disk takes up to {} ms, and each change of the cluster waits for one",
-                seen.sync_p99_us / 1_000
-            ),
-            "give this manager a faster disk, or move the tasks that write most to other nodes",
-        ));
-    }
+    found.extend(cures::slow_disk(&object, seen.sync_p99_us));
     let mut facts = match seen.facts() {
         Some(facts) => facts.clone(),
         // The last report of a node that is down may be out of date.
@@ -178,17 +137,17 @@ fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> 
         };
         let cause =
             "its clusterd runs, but has no session with the leader, so it receives no tasks";
-        let cure = format!("run `clusterctl doctor` on {name}, which shows the reason");
+        let cure = cures::examine_node(name);
         return Some(object.finding(severity, Kind::NoSession, cause, cure));
     };
     if let Answer::ClocksDiffer(_) = seen.answer {
         let cause = format!("from {examiner}, {why}");
-        let cure = format!("compare `date -u` on both machines, and {}", clocks::CURE);
+        let cure = cures::set_clock("the one of both whose `date -u` is wrong");
         return Some(object.finding(Fault, Kind::Clock, cause, cure));
     }
     if seen.has_session {
         let cause = format!(
-            "it sends heartbeats, but from {examiner}, {why}; so logs, exec and images fail"
+            "it sends heartbeats, but from {examiner}, {why}, so logs, exec and images fail"
         );
         let cure = format!("open {port} in the firewalls of {name} and of its provider");
         let found = object.finding(Fault, Kind::PortClosed, cause, cure);
@@ -199,20 +158,9 @@ fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> 
             ..found
         });
     }
-    let unlock = match node.cert.role {
-        Role::Manager => ", unlock it if it is locked",
-        Role::Worker => "",
-    };
-    let cure = format!(
-        "start the machine and its clusterd{unlock}, run `clusterctl doctor` there, and check that {port} is open; if it is lost \
-         for good, run `clusterctl machine replace {name} NEW` or `clusterctl node rm --force {name}`"
-    );
-    Some(object.finding(
-        Fault,
-        Kind::NodeDown,
-        format!("from {examiner}, {why}"),
-        cure,
-    ))
+    let cause =
+        format!("node {name} is down, or its port {port} is closed: from {examiner}, {why}");
+    Some(object.finding(Fault, Kind::NodeDown, cause, cures::start_node(name)))
 }
 
 /// Returns the note about a node that has sent no facts.
@@ -222,11 +170,11 @@ fn left_out(node: &Node, seen: &Observation) -> Option<Finding> {
         Answer::EarlierRelease => ("it runs an earlier release".into(), "upgrade it"),
         Answer::Failed(why) => (
             format!("the call failed ({why})"),
-            "run `clusterctl doctor` on it",
+            "log in to it, and run `sudo clusterctl doctor`",
         ),
         Answer::Unreachable(_) | Answer::ClocksDiffer(_) => (
             "it can't be reached".into(),
-            "repeat this command when it can",
+            "repeat this command when it is back",
         ),
     };
     let cause = format!("its machine and its UDP ports were not checked, because {cause}");

@@ -81,7 +81,7 @@ pub(super) fn of_cluster(survey: &Survey) -> Vec<Finding> {
     {
         found.push(Subject::cluster().not_checked(
             format!("ports were checked only within groups of up to {PROBE_GROUP_MAX} nodes"),
-            "see `clusterctl status`, which names lost packets of VXLAN between all nodes",
+            "to see lost packets of VXLAN between all nodes: `clusterctl status`",
         ));
     }
     found
@@ -189,7 +189,7 @@ fn narrow(node: &Node, udp: &UdpPort, paths: &[&Path], mtu: u32) -> Option<Findi
         _ => (
             format!("those of {fits} bytes"),
             format!(
-                "run `ip link set INTERFACE mtu {fits}` on {name} and make it permanent; all networks follow within 30 s"
+                "log in to {name}, lower the MTU of its INTERFACE, and make that permanent. All networks follow within 30 s: `sudo ip link set INTERFACE mtu {fits}`"
             ),
         ),
     };

@@ -28,7 +28,7 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
         let lacking = routed.find(|network| network.proxies.iter().all(|proxy| proxy.node != node.id))?;
         Some(fault(
             format!("node {name} doesn't serve all routes: its proxy has no address on network {}", lacking.spec.name),
-            "if that lasts, the subnet is full: use a larger one, or fewer nodes (`clusterctl cluster update --route-constraint`)",
+            "if that lasts, the subnet is full: use a larger one, or let fewer nodes serve routes: `clusterctl cluster update --route-constraint CONSTRAINT`",
         ))
     });
     let old = state.nodes().values().filter(|node| {
@@ -70,18 +70,19 @@ fn failing(state: &State, serving: &[Arc<Node>]) -> Vec<Finding> {
             &spec.name,
             spec.routes.iter().find(|route| route.url() == url)?.port,
         );
-        let logs =
-            format!("see `clusterctl service logs {name}` and `clusterctl route logs {name}`");
+        let logs = format!(
+            "to find the reason, read its output: `clusterctl service logs {name}`; to see the requests: `clusterctl route logs {name}`"
+        );
         let (symptom, cure) = match failure {
             RouteFailure::NoConnection => (
                 format!("accepts no connection on port {port}"),
-                "give the route the port on which the program listens at 0.0.0.0; if it has that, run `clusterctl doctor`".into(),
+                "give the route the port on which the program listens at 0.0.0.0; if the port is right, check the network: `clusterctl doctor`".into(),
             ),
             RouteFailure::NoResponse => (format!("sends no valid HTTP response in time on port {port}"), logs),
             RouteFailure::ServerError => ("answers with a status of 5xx".into(), logs),
             RouteFailure::PlainRelay => (
                 "is behind a CDN or balancer that passes HTTPS on as plain HTTP, so browsers are redirected in a loop".into(),
-                "let that connect by HTTPS (Cloudflare's mode Full), or name its addresses with `clusterctl cluster update --trusted-proxy`".into(),
+                "let that connect by HTTPS (Cloudflare's mode Full), or name its addresses: `clusterctl cluster update --trusted-proxy SUBNET`".into(),
             ),
             RouteFailure::SelfRedirect => (
                 "redirects HTTPS requests to their own URL, in a loop".into(),
@@ -114,7 +115,7 @@ fn of_cluster(state: &State, serving: &[Arc<Node>]) -> Option<Finding> {
         }
         Some(_) => return None,
     };
-    let cure = "start a node that meets the constraints of `clusterctl cluster inspect`, or change them with `clusterctl \
-                cluster update --route-constraint`";
+    let cure = "start a node that meets the constraints for routes. To see them: `clusterctl cluster inspect`; to change them: \
+                `clusterctl cluster update --route-constraint CONSTRAINT`";
     Some(Subject::cluster().finding(Severity::Fault, FindingKind::Route, cause, cure))
 }

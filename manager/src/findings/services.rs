@@ -15,7 +15,7 @@ use super::down_node;
 use super::slots::{slots, trouble};
 use api::findings::{START_TIME_MS, has_no_node, is_slow_start, of_update, tasks_missing};
 use api::model::{
-    CRASH_LOOP_MS, Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState,
+    CRASH_LOOP_MS, Cure, Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState,
     Timestamp,
 };
 use api::state::State;
@@ -61,6 +61,7 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
     }
     let (mut running, mut completed) = (0_u32, 0_u32);
     let (mut restarted, mut starting, mut broken) = (Vec::new(), Vec::new(), Vec::new());
+    let mut blocked = BTreeSet::new();
     let (mut has_failed, mut peers) = (false, BTreeSet::new());
     let mut unready_since = Vec::new();
     for mut tasks in slots(state, service).into_values() {
@@ -80,6 +81,7 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
             Some(Slot::Blocked(task)) if is_global && desired > 0 && task.node.is_some() => {}
             Some(Slot::Blocked(task)) => {
                 peers.extend(tasks.iter().filter_map(|task| down_node(state, task.node?)));
+                blocked.insert(task.id);
                 broken.push(task);
             }
             Some(Slot::Failed(task)) => {
@@ -110,8 +112,15 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
     } else {
         &broken
     };
-    let reason = named.iter().filter_map(|task| reason(state, task)).min();
-    let reason = reason.map(|(_, text)| text).unwrap_or_default();
+    let reasons = named
+        .iter()
+        .filter_map(|task| Some((reason(state, task)?, blocked.contains(&task.id))));
+    let ((_, text), is_blocked) = reasons.min().unwrap_or_default();
+    // Only the scheduler's reasons have cures. Others may have the output of a program.
+    let (reason, advice) = text
+        .split_once("; ")
+        .filter(|it| is_blocked && it.1.contains('`'))
+        .unwrap_or((&text, ""));
     let (severity, kind) = if broken.is_empty() && !is_slow {
         (Severity::Note, Kind::Starting)
     } else if running == 0 || has_failed {
@@ -120,11 +129,27 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
         (Severity::Warning, Kind::TasksMissing)
     };
     let object = Subject::service(service);
+    let mut found = tasks_missing(&object, severity, (running, wanted), reason);
+    if !advice.is_empty() {
+        found.advise(advice);
+    } else if broken
+        .iter()
+        .any(|task| task.has_exited() || task.status.unhealthy)
+    {
+        found.advise(read_output(service));
+    }
     Some(Finding {
         kind,
         peers: peers.into_iter().collect(),
-        ..tasks_missing(&object, severity, (running, wanted), &reason)
+        ..found
     })
+}
+
+fn read_output(service: &Service) -> Cure {
+    Cure::new(
+        "to find the reason, read its output",
+        format!("clusterctl service logs {}", service.spec.name),
+    )
 }
 
 /// Returns the time for which a service may be without a ready task while nothing fails.
@@ -211,7 +236,7 @@ fn crash_loop(service: &Service, ended: &Task) -> Finding {
             ),
         ),
     };
-    let cure = format!("see `clusterctl service logs {name}`");
+    let cure = read_output(service);
     Subject::service(service).finding(severity, Kind::TasksMissing, cause, cure)
 }
 

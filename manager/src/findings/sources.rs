@@ -49,7 +49,7 @@ pub(crate) fn findings(state: &State) -> impl Iterator<Item = Finding> {
                 }
                 (
                     format!("commit {} of stack {stack} has failed: {}", run.title(), printable_within(&run.reason, 300)),
-                    format!("push a commit that works; `clusterctl stack source {stack} --output {}` shows the deploy", run.number),
+                    format!("read the output of its deploy, then push a commit that works: `clusterctl stack source {stack} --output {}`", run.number),
                 )
             }
         };

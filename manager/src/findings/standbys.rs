@@ -6,16 +6,14 @@ use crate::jobs::standbys::{StandbyProgress, rows};
 use crate::lookup;
 use api::findings::{event_severity, of_text};
 use api::model::{
-    Availability, ClusterVolume, CopyState, Failover, Finding, FindingKind as Kind, MountSource,
-    MoveStep, NodeState, PAUSE_MAX_MS, Role, Severity, StackSpec, StandbyPolicy, StandbyState,
-    Task, Timestamp, aside_origin, instant_text, is_folder, seconds_text, split_slot, unnamed_slot,
+    Availability, ClusterVolume, CopyState, Cure, Failover, Finding, FindingKind as Kind,
+    MountSource, MoveStep, NodeState, PAUSE_MAX_MS, Role, Severity, StackSpec, StandbyPolicy,
+    StandbyState, Task, Timestamp, aside_origin, is_folder, seconds_text, split_slot, unnamed_slot,
 };
 use api::state::State;
 use scheduler::volumes::protection::{Obstacle, obstacles};
 use scheduler::volumes::standby::{Set, is_used, promote, sets};
-use scheduler::volumes::{
-    Observed, SlotRef, loss_cure, observe, plugin_refusal, policies, replicas_share,
-};
+use scheduler::volumes::{Observed, SlotRef, observe, plugin_refusal, policies, replicas_share};
 use std::collections::BTreeMap;
 
 /// A standby is overdue after this number of intervals and [`OVERDUE_MS`].
@@ -39,7 +37,7 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
             continue;
         }
         notes.push(format!(
-            "volume {name}: a standby copy every {}; a failover loses the changes since the last copy",
+            "volume {name}: is copied to another node every {}, so a failover loses up to that much",
             seconds_text(policy.every_ms)
         ));
         if others < policy.copies as usize {
@@ -57,7 +55,7 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
             };
             if let Some(lease_ms) = spec.template.disconnect.lease_ms() {
                 notes.push(format!(
-                    "service {}: is exclusive because of x-standby, so it stops after {} without a majority of the managers, and starts when they are back",
+                    "service {}: so that it never runs twice with x-standby, it pauses when its node can't reach most managers for {}",
                     spec.name,
                     seconds_text(lease_ms)
                 ));
@@ -83,7 +81,7 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
             }
             notes.extend(slot.data().filter(|data| is_folder(&data.name)).map(|data| {
                 format!(
-                    "Warning: if {} is a folder, it holds service {} to its node and prevents a failover; use a named volume, or add :ro",
+                    "Warning: if {} is a folder, it keeps service {} on its node and prevents a failover; use a named volume, or add :ro",
                     data.name, spec.name
                 )
             }));
@@ -144,7 +142,10 @@ fn of_standby(volumes: &Volumes<'_>, name: &str, text: &str) -> Finding {
         text,
     );
     if found.cure.is_empty() {
-        found.cure = "correct the cause; `clusterctl volume ls` shows the standby copies".into();
+        found.advise(Cure::new(
+            "correct the cause, then check the standby copies",
+            "clusterctl volume ls",
+        ));
     }
     found
 }
@@ -155,15 +156,19 @@ fn promoted(volumes: &Volumes<'_>, volume: &ClusterVolume, now: Timestamp) -> Op
     let promotion = last.promotion.as_ref()?;
     let severity = event_severity(promotion.at, now)?;
     let cause = format!(
-        "volume {} has failed over from node {} to node {}, with the copy from {}; later changes are not in it",
+        "volume {} has failed over from node {} to node {}, and lacks at most the last {} of changes",
         volume.name,
         promotion.from,
         volume.copy_on(last.to)?.hostname,
-        promotion.instant()
+        seconds_text(promotion.at.since_ms(promotion.taken_at))
     );
     let cure = match volumes.state.nodes().contains_key(&last.from) {
-        true => "if you need them, export the copy that the former node sets aside when it is back",
-        false => "if you need them, get them from the disk of the former node, which was removed",
+        true => {
+            "if you need those changes, start the former node. It then keeps its copy under another name"
+        }
+        false => {
+            "if you need those changes, get them from the disk of the former node, which was removed"
+        }
     };
     let object = volumes.subject(&volume.name);
     Some(Finding {
@@ -213,11 +218,11 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
                 Severity::Warning,
                 Kind::UnusedCopy,
                 format!("files that service {} had in a volume without a name are set aside as {name} on node {node}", split_slot(slot).0),
-                format!(
-                    "a rollback brings them back, and `clusterctl volume restore --as VOLUME {option}{name}` makes them a named \
-                     volume; if you don't need them, run `clusterctl volume rm {option}{name}`"
-                ),
-            ));
+                vec![
+                    Cure::new("a rollback brings them back. To make them a volume with a new NAME instead", format!("clusterctl volume restore --as NAME {option}{name}")),
+                    Cure::new("if you don't need them, delete them", format!("clusterctl volume rm {option}{name}")),
+                ],
+));
         }
         let subject = match copies.len() {
             1 => format!("a copy of volume {origin} is set aside as"),
@@ -229,7 +234,7 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
             Severity::Warning,
             Kind::UnusedCopy,
             format!("{subject} {name} on node {node}"),
-            format!("save it with `clusterctl volume export {option}-o {name}.tar {name}`, or remove it with `clusterctl volume rm {option}{name}`"),
+            super::volumes::save_or_remove(&option, name),
         ))
     });
     found.collect()
@@ -248,7 +253,7 @@ pub fn why_no_rounds(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> S
             "was emptied or replaced; `clusterctl volume sync --overwrite {name}` gives up the earlier data in its standby copies"
         )
     } else {
-        "has no standby copy that can receive a round now; see `clusterctl status`".into()
+        "has no standby copy that can be updated now; see `clusterctl status`".into()
     }
 }
 
@@ -275,15 +280,17 @@ impl SetNotes<'_, '_> {
             return Vec::new();
         }
         if let Some(loss) = set.loss(state, observed) {
-            return vec![Finding {
-                severity: Severity::Fault,
-                kind: Kind::VolumeLost,
-                peers: Vec::from_iter(down_node(state, set.home)),
-                ..of_standby(volumes, &volume.name, &self.lost(volume, &loss))
-            }];
+            return Vec::from_iter(self.lost(volumes, volume, &loss));
         }
         let standbys = volume.standbys.iter();
-        let peers = Vec::from_iter(standbys.filter_map(|standby| down_node(state, standby.node)));
+        let mut peers =
+            Vec::from_iter(standbys.filter_map(|standby| down_node(state, standby.node)));
+        if set
+            .policy
+            .is_some_and(|it| self.too_few(volume, it).is_some())
+        {
+            peers = Vec::from_iter(state.nodes().keys().filter_map(|id| down_node(state, *id)));
+        }
         let finding = |text: String| Finding {
             peers: peers.clone(),
             ..of_standby(volumes, &volume.name, &text)
@@ -331,54 +338,52 @@ impl SetNotes<'_, '_> {
         row.taken_at.map(Timestamp)
     }
 
-    /// Returns a text such as `the standby copy on node node2 from 2026-01-02T03:04:05Z (5s old)`.
+    /// Returns a text such as `the standby copy on node node2 (5s old)`.
     fn title(&self, volume: &ClusterVolume, standby: &api::model::Standby) -> String {
         let taken_at = self.taken_at(volume, standby);
         // Before its own first round, a leader has only the stored time, which lags.
         let rounds = self.progress.rounds(&volume.name, standby.node);
         let bound = match rounds.and_then(|rounds| rounds.taken_at) {
             Some(_) => "",
-            None => " or later",
+            None => "at most ",
         };
-        let instant = taken_at.map(|at| format!(" from {}{bound}", instant_text(at, self.now)));
+        let instant =
+            taken_at.map(|at| format!(" ({bound}{} old)", seconds_text(self.now.since_ms(at))));
         let (node, instant) = (&standby.hostname, instant.unwrap_or_default());
         format!("the standby copy on node {node}{instant}")
     }
 
-    fn lost(&self, volume: &ClusterVolume, loss: &str) -> String {
-        let name = &volume.name;
+    /// Returns the loss of a volume, with the outlook for its failover. `loss` is the reason.
+    fn lost(&self, volumes: &Volumes<'_>, volume: &ClusterVolume, loss: &str) -> Option<Finding> {
+        let home = volume.copy_on(self.set.home)?;
+        let mut found = super::recovery::lost(volumes, volume, home, self.now);
+        // Another volume of its services may be the lost one.
+        if !scheduler::volumes::copies::is_lost(self.state, home) {
+            found.cause = format!("volume {}: {loss}", volume.name);
+        }
         let whole = volume.standbys.iter().filter(|own| own.source.is_some());
         let Some(best) = whole.max_by_key(|standby| self.taken_at(volume, standby)) else {
-            return format!("volume {name}: {loss}, and no standby copy is complete");
+            found.cause += "; no standby copy is complete";
+            return Some(found);
         };
         let title = self.title(volume, best);
-        let home = volume.copy_on(self.set.home);
-        if home.is_some_and(|home| volume.line(home).start.is_continued)
-            && !best.has_data_of(self.set.id(volume))
-        {
-            return format!(
-                "volume {name}: {loss}, and {title} is from before the volume was restored or replaced; bring the node back, or {}",
-                loss_cure(self.state, name)
-            );
-        }
-        let waits = self.progress.results().failovers.get(name).cloned();
+        let waits = self.progress.results().failovers.get(&volume.name).cloned();
         let is_automatic = self.set.policy.map(|it| it.failover) == Some(Failover::Automatic)
             && self.set.is_wanted();
-        match (promote::blocker(self.state, self.observed, self.set), waits) {
-            (Some(reason), _) => format!("volume {name}: {loss}, and it can't fail over: {reason}"),
-            (None, Some(reason)) if down_node(self.state, best.node).is_none() => format!(
-                "{loss}, and {reason}; bring the node back, or continue with {title} by `clusterctl volume promote {name}`"
-            ),
-            (None, Some(reason)) => format!(
-                "{loss}, and {reason}; bring the node back, or see `clusterctl volume promote --help`"
-            ),
-            (None, None) if is_automatic => format!(
-                "volume {name}: {loss}; it fails over to {title} once its tasks have surely stopped"
-            ),
-            (None, None) => format!(
-                "volume {name}: {loss}; `clusterctl volume promote {name}` continues with {title}"
-            ),
-        }
+        let outlook = match (promote::blocker(self.state, self.observed, self.set), waits) {
+            _ if volume.line(home).start.is_continued && !best.has_data_of(self.set.id(volume)) => {
+                format!("{title} is from before the volume was restored or replaced")
+            }
+            (Some(reason), _) => format!("it can't fail over: {reason}"),
+            (None, Some(reason)) => reason,
+            (None, None) if is_automatic => {
+                found.advise("no action is needed");
+                format!("it fails over to {title} once its tasks have surely stopped")
+            }
+            (None, None) => format!("it can continue with {title}"),
+        };
+        found.cause += &format!("; {outlook}");
+        Some(found)
     }
 
     fn held(&self, volume: &ClusterVolume) -> Vec<String> {
@@ -389,8 +394,9 @@ impl SetNotes<'_, '_> {
         });
         let warning = |standby| {
             format!(
-                "volume {name} was emptied, replaced or restored, so {} receives no changes; continue with that copy by `clusterctl volume \
-                 promote --force {name}`, or give it up with `clusterctl volume sync --overwrite {name}`",
+                "volume {name} was emptied, replaced or restored, so {} receives no changes; if that was a mistake, continue with the \
+                 standby copy: `clusterctl volume promote --force {name}`; if the volume's present data is right, overwrite the \
+                 standby copy with it: `clusterctl volume sync --overwrite {name}`",
                 self.title(volume, standby)
             )
         };
@@ -403,7 +409,7 @@ impl SetNotes<'_, '_> {
         let pause_ms = rounds.map(|rounds| rounds.pause_ms).max()?;
         (pause_ms >= PAUSE_MAX_MS / 2).then(|| {
             format!(
-                "volume {}: a round of its standby pauses its services for {}, and fails at {}; use the database's own \
+                "volume {}: each copy to its standby pauses its services for {}, and copying fails at {}; use the database's own \
                  replication in place of x-standby, and dump in x-backup",
                 volume.name,
                 seconds_text(pause_ms),

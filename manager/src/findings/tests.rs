@@ -1,5 +1,7 @@
 //! Findings for states that a lab can't make, or only slowly.
 
+mod catalogue;
+
 use super::*;
 use crate::testing::{network, node, state_of};
 use api::model::{NodeState, Role};
@@ -41,6 +43,7 @@ fn survey_with(more: Vec<Op>, change: impl Fn(&mut Node)) -> Survey {
     };
     Survey {
         known: Vec::new(),
+        now: api::model::Timestamp(0),
         state: state_of((1..=3).map(create).chain(more).collect()),
         examiner: NodeId(1),
         stale: false,
@@ -183,7 +186,7 @@ fn an_earlier_release_is_judged_by_its_own_reports() {
     assert_eq!(survey.summary(), expected);
     let cause = &judge(&survey).findings[2].cause;
     assert!(
-        cause.ends_with("0.1.0 on node3; 0.2.0 on node1, node2"),
+        cause.ends_with("0.1.0 on node3, and 0.2.0 on node1, node2"),
         "{cause}"
     );
 }

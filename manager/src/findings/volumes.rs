@@ -1,11 +1,12 @@
 //! Volumes as objects of findings, and the findings about their copies.
 
 use api::model::{
-    CopyState, Finding, FindingKind, Severity, Subject, SubjectKind, data_title, is_folder,
+    CopyState, Cure, Finding, FindingKind, Severity, Subject, SubjectKind, Timestamp, data_title,
+    is_folder,
 };
 use api::state::State;
 use scheduler::volumes::standby::Set;
-use scheduler::volumes::{Observed, hidden_data, loss_cure, observe};
+use scheduler::volumes::{Observed, hidden_data, observe};
 use std::collections::BTreeMap;
 
 /// The volumes of a state, observed once for all rules.
@@ -45,7 +46,7 @@ impl<'a> Volumes<'a> {
 }
 
 /// Returns the findings about missing and unused copies.
-pub fn findings(volumes: &Volumes<'_>) -> Vec<Finding> {
+pub fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
     let (state, observed) = (volumes.state, &volumes.observed);
     let mut found = Vec::new();
     for volume in observed.volumes.values() {
@@ -67,28 +68,7 @@ pub fn findings(volumes: &Volumes<'_>) -> Vec<Finding> {
             let has_standby =
                 || !volume.standbys.is_empty() && Set::of(state, observed, volume).is_ok();
             if copy.state == CopyState::Missing && !has_standby() {
-                let place = if state.nodes().contains_key(&copy.node) {
-                    "has disappeared from"
-                } else {
-                    "is on the removed"
-                };
-                let cure = match volume
-                    .copies
-                    .iter()
-                    .find(|other| other.state == CopyState::Present && volume.is_stale(other.node))
-                {
-                    Some(other) => format!(
-                        "run `clusterctl volume forget {name}` to continue with the copy on node {}",
-                        other.hostname
-                    ),
-                    None => loss_cure(state, name),
-                };
-                found.push(volumes.subject(name).finding(
-                    Severity::Fault,
-                    FindingKind::VolumeLost,
-                    format!("{title} {place} node {node}"),
-                    format!("bring it back, or {cure}"),
-                ));
+                found.push(super::recovery::lost(volumes, volume, copy, now));
             } else if let Some((cause, cure)) = hidden() {
                 let object = volumes.subject(name);
                 found.push(object.finding(
@@ -102,12 +82,24 @@ pub fn findings(volumes: &Volumes<'_>) -> Vec<Finding> {
                     Severity::Warning,
                     FindingKind::UnusedCopy,
                     format!("{title} has another copy on node {node}, which no task uses"),
-                    format!(
-                        "save it with `clusterctl volume export --node {node} -o {name}.tar {name}`, or remove it with `clusterctl volume rm --node {node} {name}`"
-                    ),
+                    save_or_remove(&format!("--node {} ", api::text::shell_word(node)), name),
                 ));
             }
         }
     }
     found
+}
+
+/// Returns the cures for a copy that nothing uses. `option` selects its node, and ends with a space.
+pub fn save_or_remove(option: &str, name: &str) -> Vec<Cure> {
+    vec![
+        Cure::new(
+            "if you may need its files, save them first",
+            format!("clusterctl volume export {option}-o {name}.tar {name}"),
+        ),
+        Cure::new(
+            "to delete this copy and free its space",
+            format!("clusterctl volume rm {option}{name}"),
+        ),
+    ]
 }

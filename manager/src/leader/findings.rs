@@ -6,6 +6,7 @@ use crate::findings::volumes::{self, Volumes};
 use crate::findings::{
     backups, causes, data_changes, data_path, dns, jobs, proxies, services, sources, standbys,
 };
+use crate::jobs::standbys::StandbyProgress;
 use crate::{backup, lookup};
 use api::convert;
 use api::findings::{of_status, settle};
@@ -87,12 +88,16 @@ pub fn all(leader: &Leader, state: &State, facts: &ClusterStatus) -> Vec<Finding
     let now = now();
     let mut found = of_status(facts, now);
     found.extend(data_path::findings(state, &leader.overview.session_ages()));
-    found.extend(of_workloads(leader, state, now));
+    found.extend(of_workloads(&leader.standbys, state, now));
     found
 }
 
 /// Returns the findings about services, volumes, routes and alerts.
-pub fn of_workloads(leader: &Leader, state: &State, now: Timestamp) -> Vec<Finding> {
+pub(crate) fn of_workloads(
+    progress: &StandbyProgress,
+    state: &State,
+    now: Timestamp,
+) -> Vec<Finding> {
     let mut found = Vec::new();
     // The caller of a one-off command receives its result.
     for service in lookup::services(state).filter(|it| it.spec.template.one_off.is_none()) {
@@ -100,9 +105,9 @@ pub fn of_workloads(leader: &Leader, state: &State, now: Timestamp) -> Vec<Findi
         found.extend(jobs::findings(service, now));
     }
     let data = Volumes::of(state);
-    found.extend(standbys::findings(&leader.standbys, &data, now));
+    found.extend(standbys::findings(progress, &data, now));
     found.extend(backups::findings(&data, now));
-    found.extend(volumes::findings(&data));
+    found.extend(volumes::findings(&data, now));
     found.extend(data_changes::findings(state, now));
     found.extend(proxies::findings(state));
     found.extend(dns::findings(state));
@@ -115,6 +120,7 @@ pub fn of_workloads(leader: &Leader, state: &State, now: Timestamp) -> Vec<Findi
 pub fn linked(state: &State, found: Vec<Finding>) -> Vec<Finding> {
     let mut found = settle(found);
     causes::link(state, &mut found);
+    crate::findings::recovery::advise(state, &mut found, now());
     found
 }
 

@@ -49,7 +49,7 @@ fn a_task_leaves_its_folder_only_after_a_drain_and_only_for_a_node_with_content(
     assert!(
         cluster
             .message(service, 1)
-            .contains("is drained and holds the data of folder /srv/data")
+            .contains("is drained and has the data of folder /srv/data")
     );
     report(&mut cluster, [Missing, Folder, Folder]);
     assert_eq!(cluster.nodes_of(service), [2]);

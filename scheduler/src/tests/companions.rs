@@ -60,7 +60,7 @@ fn a_service_returns_to_the_node_with_its_companions_volumes() {
     assert!(
         cluster
             .message(host, 1)
-            .starts_with("waits for node1, which is drained and holds")
+            .starts_with("waits for node1, which is drained and has")
     );
     cluster.set_availability(NodeId(1), Availability::Active);
     cluster.settle();

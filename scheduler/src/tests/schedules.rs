@@ -381,6 +381,6 @@ fn each_run_returns_to_the_data_of_the_last() {
     assert!(
         cluster
             .message(JOB, 1)
-            .contains("holds the data of volume data")
+            .contains("has the data of volume data")
     );
 }

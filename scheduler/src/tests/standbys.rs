@@ -549,7 +549,7 @@ fn no_failover_is_automatic_if_it_could_do_harm() {
     report_standbys(&mut cluster, 4, HOME);
     let claimed = instants(&cluster, 1);
     let refused = begin(&mut cluster, Request::AUTOMATIC, [(4, claimed)]);
-    assert_refused(refused, "no known round");
+    assert_refused(refused, "unknown origin");
 
     // The state is from a backup, and the volume has continued on node3 since.
     cluster.apply(after_recovery(&cluster.state));

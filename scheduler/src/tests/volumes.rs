@@ -69,7 +69,7 @@ fn up(cluster: &mut TestCluster, node: u128) {
     cluster.settle();
 }
 
-const WAITS: &str = "waits for node1, which is down and holds the data of volume data; \
+const WAITS: &str = "waits for node1, which is down and has the data of volume data; \
                      bring the node back, or if it is lost for good, \
                      run `clusterctl volume forget data` to start without that data";
 
@@ -119,7 +119,7 @@ fn a_drained_or_removed_node_is_waited_for_until_its_volume_is_forgotten() {
     cluster.settle();
     assert_eq!(
         cluster.message(service, 1),
-        "waits for node1, which is drained and holds the data of volume data; move it with `clusterctl volume move data NODE`"
+        "waits for node1, which is drained and has the data of volume data; move it with `clusterctl volume move data NODE`"
     );
     cluster.set_availability(NodeId(1), Availability::Active);
     cluster.settle();

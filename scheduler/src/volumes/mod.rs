@@ -70,12 +70,15 @@ pub fn waits_for(state: &State, hostname: &str, clause: &str, name: &str) -> Str
             format!("copy the folder to another node, or {}", forget_cure(name))
         }
         (_, true) => {
-            format!("copy the folder to another node, then run `clusterctl volume forget {name}`")
+            format!(
+                "copy the folder to another node, then run `clusterctl volume forget {}`",
+                api::text::shell_word(name)
+            )
         }
         (_, false) => format!("move it with `clusterctl volume move {name} NODE`"),
     };
     format!(
-        "waits for {hostname}, which {clause} and holds the data of {}; {cure}",
+        "waits for {hostname}, which {clause} and has the data of {}; {cure}",
         data_title(name)
     )
 }
@@ -96,22 +99,25 @@ pub fn loss_cure(state: &State, name: &str) -> String {
             .into_iter()
             .next()
     });
-    match best.map(|copy| copy.kind) {
-        Some(CopyKind::Standby) => {
-            format!("run `clusterctl volume promote {name}` to continue with its standby copy")
+    let Some(copy) = best else {
+        return forget_cure(name);
+    };
+    let purpose = match copy.kind {
+        CopyKind::Standby => "continue with its standby copy",
+        CopyKind::Snapshot => "continue with its backup",
+        CopyKind::Dump => {
+            "save its dump and start empty, then load that file with the database's client"
         }
-        Some(CopyKind::Snapshot) => {
-            format!("run `clusterctl volume restore {name}` to continue with its backup")
-        }
-        Some(CopyKind::Dump) => format!(
-            "start empty with `clusterctl volume forget {name}`, and pipe `clusterctl volume dump {name}` into the database's client"
-        ),
-        Some(CopyKind::Aside) | None => forget_cure(name),
-    }
+        CopyKind::Aside => "continue with the copy that was set aside",
+    };
+    format!("run `{}` to {purpose}", copy.continuation(name))
 }
 
 /// Returns the advice for starting without the data of a volume.
 #[must_use]
 pub fn forget_cure(name: &str) -> String {
-    format!("run `clusterctl volume forget {name}` to start without that data")
+    format!(
+        "run `clusterctl volume forget {}` to start without that data",
+        api::text::shell_word(name)
+    )
 }

@@ -74,7 +74,7 @@ fn refusal(plugin: &str, name: &str) -> String {
 pub fn waits_for_plugin(state: &State, hostname: &str, clause: &str, name: &str) -> Option<String> {
     let plugin = plugin_of(state, name)?;
     Some(format!(
-        "waits for {hostname}, which {clause} and may hold the data of volume {name}, because the plugin {plugin} has the \
+        "waits for {hostname}, which {clause} and may have the data of volume {name}, because the plugin {plugin} has the \
          scope local; if all nodes reach the same files, give the volume `x-shared: true` or the label {SHARED_LABEL}=true; \
          otherwise wait, or {}",
         forget_cure(name)

@@ -114,6 +114,16 @@ impl<'a> Cluster<'a> {
         Ok(output)
     }
 
+    /// Does the same as [`Self::attempt`] on another node than the entry.
+    pub fn attempt_elsewhere(&self, line: &str) -> Result<Output> {
+        let is_other =
+            |node: &Node<'_>| node.name() != self.entry().name() && self.away != Some(node.name());
+        let other = (2..=3).map(|number| self.lab.node(number)).find(is_other);
+        let output = clusterctl(other.unwrap_or(self.entry()), line)?;
+        self.log(line, &output);
+        Ok(output)
+    }
+
     /// Runs and prints a command that must succeed.
     pub fn ok(&self, line: &str) -> Result<String> {
         Ok(self.attempt(line)?.checked()?.stdout)

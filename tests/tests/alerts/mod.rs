@@ -56,7 +56,7 @@ fn a_lost_node_and_its_services_are_one_message_for_each_receiver() {
         );
         contains(&hook.request("busy", 2)?.body, &["plain_text", "s_a"])?;
         let ntfy = hook.request("ntfy", 1)?;
-        contains(&ntfy.head, &["priority: high", "3 faults"])?;
+        contains(&ntfy.head, &["priority: high", "1 fault"])?;
         contains(&ntfy.body, &["Fault: ", "node2"])?;
         hook.request("mute", 1)?;
         one.ok("c alert rm mute")?;

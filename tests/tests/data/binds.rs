@@ -55,7 +55,7 @@ fn a_writable_folder_is_created_once_and_holds_its_task() {
         let said = manager.deploy("services: {db: {<<: *idle, volumes: ['./data:/data'], deploy: {placement: {constraints: [node.role==worker]}}}}")?;
         contains(
             &said,
-            &["./data is data", "folder /srv/data holds each task"],
+            &["./data is data", "the node that has folder /srv/data"],
         )?;
         manager.ok(
             "c exec s_db sh -c 'echo row >>/data/rows'; c node update --availability active node3",
@@ -77,7 +77,7 @@ fn a_writable_folder_is_created_once_and_holds_its_task() {
         )?;
         manager.waits(
             "s_db",
-            "node2, which is drained and holds the data of folder /srv/data",
+            "node2, which is drained and has the data of folder /srv/data",
         )?;
         third.ok("mkdir new; echo copied >new/rows; mv new data")?;
         manager.prints_soon(READ, "copied")?;

@@ -14,7 +14,7 @@ fn unnamed_data_that_a_release_leaves_behind_is_set_aside_and_comes_back() {
         node.prints("c deploy s | head -1", set_aside)?;
 
         node.prints_soon("c volume ls", "s_queue.1.unnamed_data.aside-")?;
-        node.prints("c status", "a rollback brings them back")?;
+        node.prints("c status", "A rollback brings them back")?;
 
         node.ok("c stack rollback s")?;
         node.prints("c exec s_queue cat /data/table", "rows")?;
@@ -36,7 +36,7 @@ fn each_command_that_gives_a_service_other_data_warns() {
             "Warning: service s_db no longer has its data at /data; that stays in volume s_db";
         node.prints("c stack rollback --plan s", left)?;
         node.prints("c stack rollback s", left)?;
-        node.prints("c status", &left["Warning: ".len()..])?;
+        node.prints("c status", &left.replace("; that", ".\n  That"))?;
 
         node.ok("c exec s_db sh -c 'echo two >>/data/table'")?;
         contains(

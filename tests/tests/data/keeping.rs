@@ -11,7 +11,7 @@ fn database(manager: Shell<'_>) -> Result<()> {
     manager.ok("c volume create --node node2 s_data")?;
     contains(
         &manager.deploy(DB)?,
-        &["service s_db: volume s_data holds each task to node2"],
+        &["service s_db: each task stays on the node that has volume s_data (now node2)"],
     )?;
     manager
         .ok("c exec s_db sh -c 'echo precious >/data/rows'")
@@ -132,7 +132,7 @@ fn the_volume_of_an_image_outlives_its_task_and_the_image_its_node() {
         contains(
             &said,
             &[
-                "writes to /data reach the next task only on the same node; only a named volume holds",
+                "writes to /data reach the next task only on the same node; only a named volume keeps",
             ],
         )?;
         manager.ok("c node update --availability active node1; c exec s_db sh -c 'echo precious >/data/rows'")?;

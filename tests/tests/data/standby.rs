@@ -37,7 +37,7 @@ fn a_standby_follows_moves_and_takes_over_from_a_lost_node() {
         let notes = manager.deploy(&stack("{every: 1h, failover: automatic}"))?;
         contains(
             &notes,
-            &["stops after 3s without a majority", "fewer than 3 managers"],
+            &["can't reach most managers for 3s", "fewer than 3 managers"],
         )?;
         manager.prints_soon(STANDBYS, "[node3 ready]")?;
         third.prints_soon("docker image ls", "busybox")?;
@@ -68,9 +68,14 @@ fn a_standby_follows_moves_and_takes_over_from_a_lost_node() {
         third.prints("echo [$(docker ps -q)]", "[]")?;
         check_instant(manager)?;
         manager.ok("c exec s_db sh -c 'test -e /data/kept -a ! -e /data/late'")?;
-        for command in ["c status || true", "c events --filter type=volume"] {
-            manager.prints(command, &format!("with the copy from {instant} ("))?;
-        }
+        manager.prints(
+            "c status || true",
+            "to node node2, and lacks at most the last ",
+        )?;
+        manager.prints(
+            "c events --filter type=volume",
+            &format!("with the copy from {instant} ("),
+        )?;
 
         third.0.heal()?;
         manager.prints_soon(STANDBYS, "[node3 ready]")?;
@@ -200,7 +205,7 @@ mod long {
                 "node1",
             )?;
             leader.0.power_off()?;
-            user.prints_soon("c status || true", " old) or later")
+            user.prints_soon("c status || true", "(at most ")
         });
     }
 

@@ -71,7 +71,7 @@ fn services(node: Shell<'_>) -> Result<()> {
     contains(
         &node.ok("c status")?,
         &[
-            "Warning: service s_nowhere runs 0 of 1 task: no suitable node",
+            "Fault: service s_nowhere runs 0 of 1 task: no suitable node",
             "Warning: the update of service s_web waits",
         ],
     )?;
@@ -112,19 +112,13 @@ fn managers([first, second, third]: [Shell<'_>; 3]) -> Result<()> {
         "warning manager_unreachable /node3",
     ];
     wait_for_findings(second, &expected)?;
-    let below = [
-        "\n  - warning: if one more manager fails",
-        "\n  - warning: manager node3",
-    ];
+    let below = ["\n  If one more manager fails", "Fault: node node3"];
     contains(&second.ok("c status")?, &below)?;
-    second.fails("c doctor", "\n  - warning: cluster: 2 of 3 managers")?;
+    second.fails("c doctor", "\n  If one more manager fails")?;
     third.fails("c status --check", "clusterd")?;
 
     second.0.kill()?;
-    first.fails(
-        "c status --check --stale",
-        "Warning: the quorum is lost: 1 of 3",
-    )
+    first.fails("c status --check --stale", "reaches 1 of 3 managers")
 }
 
 #[test]

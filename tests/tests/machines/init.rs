@@ -55,6 +55,10 @@ fn a_sudo_user_gets_three_managers_on_the_private_network() {
             report["context"] == "shop" && !report["doctor"].is_null(),
             "{report}"
         );
+        same(
+            client.ok("clusterctl status | sed -n 's/^Name: *//p'")?,
+            "shop",
+        )?;
         // The context works without sudo.
         same(nodes(client, "/status/state")?, "ready ready ready")?;
         // sudo logs each command line.

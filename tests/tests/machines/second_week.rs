@@ -340,7 +340,9 @@ fn a_rolling_reboot_loses_no_write_and_no_request() {
             Ok(!written().is_empty())
         })?;
 
-        let reboot = "clusterctl machine reboot --run 'touch /etc/was-run' 2>messages || { cat messages >&2; false; }";
+        // A dumb terminal gets only the lines that stay.
+        let reboot = "TERM=dumb script -qec \"stty cols 80; clusterctl machine reboot --run 'touch /etc/was-run'\" /dev/null >messages </dev/null \
+            || { cat messages >&2; false; }";
         let (rebooted, requests) = thread::scope(|scope| {
             let is_over = &is_over;
             let threads = Vec::from_iter(
@@ -355,7 +357,9 @@ fn a_rolling_reboot_loses_no_write_and_no_request() {
                 Vec::from_iter(threads.into_iter().map(|it| it.join().expect("a panic"))),
             )
         });
-        println!("{}\n{}", client.ok("cat messages")?, rebooted?);
+        let screen = rebooted.and_then(|_| client.ok("cat messages"))?;
+        println!("{screen}");
+        ensure!(screen.lines().count() <= 15 && screen.matches("rebooted").count() == 3);
         for outcome in requests {
             let (sent, failures) = outcome?;
             println!("{} of {sent} requests have failed", failures.len());

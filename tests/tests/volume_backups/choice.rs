@@ -55,7 +55,8 @@ fn after_an_empty_start_the_earlier_data_is_offered() {
         manager.deploy(&dump(3))?;
         manager.prints_soon("c volume dump s_data >out; cat out", "header\n1")?;
         worker.0.power_off()?;
-        manager.prints_soon("c status", "out of reach")?;
+        manager.prints_soon("c status", "with its dump of")?;
+        let cure = manager.ok("c status | grep '^    clusterctl volume' | head -1")?;
 
         let asked = answer(manager, "clusterctl volume forget s_data", "n")?;
         contains(
@@ -66,6 +67,10 @@ fn after_an_empty_start_the_earlier_data_is_offered() {
                 "nothing was changed",
             ],
         )?;
+        // The printed command saves the dump before it drops anything.
+        let (save, forget) = cure.split_once(" && ").unwrap_or_default();
+        manager.prints(&format!("{save}; cat dump-*"), "header\n1")?;
+        contains(forget, &["clusterctl volume forget --yes s_data"])?;
         manager.prints(
             "c volume forget s_data",
             "Warning: the tasks would start without the data",

@@ -65,10 +65,7 @@ fn scenario(lab: &Lab) -> Result<()> {
     ensure!(!shown.contains(PASSPHRASE) && !shown.contains(SECRET_KEY));
 
     worker.0.power_off()?;
-    manager.prints_soon(
-        "c status",
-        "`clusterctl volume restore s_mysql-data` continues",
-    )?;
+    manager.prints_soon("c status", "    clusterctl volume restore s_mysql-data")?;
     let said = manager.ok("c volume restore --from offsite s_mysql-data")?;
     contains(
         &said,

@@ -2,11 +2,11 @@
 
 use super::files::Stack;
 use crate::output::{self, Format, plural};
+use crate::screen;
 use anyhow::Result;
 use api::model::StackSpec;
 use compose::{ComposeError, Position, Warning};
 use serde::Serialize;
-use std::io::Write;
 use std::path::Path;
 
 /// An error or a warning in `--check --format json`.
@@ -77,8 +77,7 @@ fn row<'a>(
 /// Prints warnings on stderr.
 pub fn warn(warnings: &[Warning]) {
     for warning in warnings {
-        // A closed stderr is no reason to fail.
-        drop(writeln!(std::io::stderr().lock(), "warning: {warning}"));
+        screen::remark(format_args!("warning: {warning}"));
     }
 }
 

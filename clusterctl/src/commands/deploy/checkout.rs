@@ -7,7 +7,7 @@
 use crate::client::Client;
 use crate::commands::{build, rows};
 use crate::credentials::ConfigFile;
-use crate::progress::Progress;
+use crate::screen;
 use anyhow::{Context, Result, anyhow, ensure};
 use api::model::{
     DEPLOY_BUILD_LABEL, MountSource, SOURCE_TAG, StackSpec, source_place, source_repository,
@@ -186,7 +186,7 @@ impl Checkout {
             .map(|spec| &spec.template.container)
             .filter(|old| old.image.starts_with(&format!("{tag}-")));
         if self.order.rebuilds || old.is_none_or(|old| old.image != name) {
-            Progress::start().print(&format!("building the image of {service}"));
+            screen::remark(format!("building the image of {service}"));
             image.labels.insert(DEPLOY_BUILD_LABEL.into(), tag.clone());
             image.tags = vec![tag];
             let engine = client.engine(Some(&**builder).filter(|id| !id.is_empty()));

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::commands::stack::history;
 use crate::output::plural;
-use crate::progress::Progress;
+use crate::screen;
 use api::model::notice_digest;
 
 /// Notices of one command.
@@ -29,8 +29,8 @@ impl Notices {
     pub fn print(&mut self, notice: &str) {
         let digest = notice_digest(notice);
         self.own.push(digest);
-        if !self.known.contains(&digest) {
-            Progress::start().print(notice);
+        if !self.known.contains(&digest) || screen::is_verbose() {
+            screen::remark(notice);
         }
     }
 
@@ -43,12 +43,13 @@ impl Notices {
     /// Prints the number of notices that were left out.
     pub fn finish(self) {
         let count = self.own.iter().filter(|it| self.known.contains(it)).count();
-        if count > 0 {
+        // A person has read them.
+        if count > 0 && !screen::is_brief() && !screen::is_verbose() {
             let (noun, pronoun) = (
                 plural(count, "notice", "notices"),
                 plural(count, "it", "them"),
             );
-            Progress::start().print(&format!(
+            screen::remark(format!(
                 "{count} {noun} as in the last deploy; `clusterctl deploy --plan` shows {pronoun}"
             ));
         }

@@ -43,7 +43,11 @@ pub fn show(changes: &[StackChange], format: Format) -> Result<()> {
     if format == Format::Json {
         return output::json(&changes.iter().map(row).collect::<Vec<_>>());
     }
-    output::lines(&text(changes))
+    let is_shown = |line: &&String| !line.starts_with('=') || !crate::screen::is_brief();
+    text(changes)
+        .iter()
+        .filter(is_shown)
+        .try_for_each(output::line)
 }
 
 /// Prints the differences between two releases, without a summary.

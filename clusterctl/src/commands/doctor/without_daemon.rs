@@ -17,38 +17,35 @@ pub async fn diagnose(name: &str, host: &Host, error: &anyhow::Error) -> Diagnos
             ErrorKind::NotFound | ErrorKind::ConnectionRefused
         )
     };
-    let (object, cause, cure, checked) = match host {
+    let unreachable = |object: Subject, cure: &str| {
+        let fault = object.finding(
+            Severity::Fault,
+            FindingKind::DaemonUnreachable,
+            one_line(error),
+            cure,
+        );
+        (fault, Err(anyhow::anyhow!("clusterd can't be reached")))
+    };
+    let (fault, checked) = match host {
         Host::Socket(path) if UnixStream::connect(path).is_err_and(is_absent) => (
-            this_machine(),
-            format!(
-                "clusterd is not running: nothing listens on {}",
-                path.display()
-            ),
-            "start it with `systemctl start clusterd`; if it ends again, `journalctl -u clusterd` has the reason",
+            api::findings::cures::stopped_daemon(&this_machine(), &path.display().to_string()),
             check().await,
         ),
         // The daemon may run, and its ports would count as taken.
-        Host::Socket(_) => (
-            this_machine(),
-            one_line(error),
-            "run `sudo clusterctl doctor`",
-            Err(anyhow::anyhow!("clusterd can't be reached")),
-        ),
-        Host::Ssh(_) => (
+        Host::Socket(_) => unreachable(this_machine(), "run `sudo clusterctl doctor`"),
+        Host::Ssh(_) => unreachable(
             Subject::machine(name),
-            one_line(error),
-            "log in with ssh, and run `clusterctl doctor` on that machine",
-            Err(anyhow::anyhow!("clusterd can't be reached")),
+            "log in to that machine, and run `sudo clusterctl doctor`",
         ),
     };
     let mut diagnosis = checked.unwrap_or_else(|error| Diagnosis {
-        findings: vec![object.not_checked(
+        findings: vec![fault.object.not_checked(
             format!("the machine was not checked: {}", one_line(&error)),
             "repeat this command when clusterd can be reached",
         )],
         ..Diagnosis::default()
     });
-    let fault = object.finding(Severity::Fault, FindingKind::DaemonUnreachable, cause, cure);
+
     diagnosis.findings.insert(0, fault);
     diagnosis.findings.push(Subject::cluster().not_checked(
         "other nodes and the network to them were not checked: clusterd can't be reached",

@@ -1,17 +1,11 @@
 //! Progress on stderr: one line for each machine on a terminal, one line per change elsewhere.
 
-use indicatif::{MultiProgress, ProgressBar, ProgressFinish, ProgressStyle};
+use crate::screen::BOARD;
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use std::cell::{OnceCell, RefCell};
-use std::io::{IsTerminal, Write};
-use std::sync::LazyLock;
+use std::io::IsTerminal;
 
-static BOARD: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
-
-/// Prints a line that stays above those of the machines.
-pub fn print(text: impl std::fmt::Display) {
-    // A closed stderr is no reason to fail.
-    BOARD.suspend(|| drop(writeln!(std::io::stderr().lock(), "{text}")));
-}
+pub use crate::screen::remark as print;
 
 /// The status of one machine. It takes no room before its first text, so that ssh can ask its questions.
 pub struct Line {

@@ -102,7 +102,7 @@ pub fn resuming(machines: &[&Facts], nodes: &[NodeRow]) -> Option<String> {
     let first = &machines.first()?.name;
     Some(format!(
         "{first} already belongs to a cluster with other nodes, such as {}; add machines to that cluster with `clusterctl -H \
-         ssh://{first} machine add`",
+         ssh://{first} machine add HOST`",
         other.node.description.hostname
     ))
 }

@@ -12,11 +12,11 @@ use crate::commands::cluster::Workers;
 use crate::commands::rows::NodeRow;
 use crate::commands::unlock_key;
 use crate::contexts::{Contexts, Reach};
-use crate::output::{self, Format, FormatArg};
+use crate::output::{self, FormatArg};
 use crate::ssh::Destination;
 use anyhow::{Context, Result, ensure};
-use api::model::ClusterId;
-use api::proto::{GetUnlockKeyRequest, InitRequest, InspectClusterRequest};
+use api::model::{ClusterId, Diagnosis};
+use api::proto::{GetUnlockKeyRequest, InitRequest, InspectClusterRequest, UpdateClusterRequest};
 use ipnet::Ipv4Net;
 
 /// Install clusterd on machines, and make them a cluster
@@ -31,7 +31,7 @@ Examples:
   clusterctl machine init --name production admin@web1 admin@web2 admin@web3
   clusterctl machine init --advertise-addr eth1 --packages target/packages web1 web2 web3")]
 pub struct Args {
-    /// Name of the context [default: the first machine's host name]
+    /// Name of the cluster and of its context [default: the first machine's host name]
     #[arg(long)]
     name: Option<String>,
     /// Number of managers, which are the first machines [default: 3, or 1 with fewer than three machines]
@@ -119,23 +119,17 @@ pub async fn run(args: Args) -> Result<u8> {
     }
     report.nodes = growth.join(&manager, cluster).await?;
     report.context = Some(context.clone());
+    give_name(&manager, &context, args.name.is_some()).await;
     Contexts::load()?
         .target(&context, Reach::Any)?
         .learn(&manager)
         .await;
 
     let format = args.format.format;
-    let (findings, is_healthy) = doctor(first, format).await?;
+    report.doctor = Some(doctor(first).await?);
     drop(machines);
-    if format == Format::Json {
-        report.doctor = serde_json::from_str(&findings).ok();
-    }
     report.print(format)?;
-    if format == Format::Table {
-        output::line(format!(
-            "\nThe context {context} leads to this cluster, and is the current one.\n\n{findings}"
-        ))?;
-    }
+    let is_healthy = report.is_healthy();
     note_overridden_context();
     if !is_healthy {
         output::note(
@@ -143,6 +137,30 @@ pub async fn run(args: Args) -> Result<u8> {
         );
     }
     Ok(u8::from(!is_healthy))
+}
+
+/// Names the cluster, unless it has a name and the user has chosen none. The cluster works without one.
+async fn give_name(manager: &Client, name: &str, is_chosen: bool) {
+    let give = async {
+        let info = manager
+            .control()
+            .inspect_cluster(InspectClusterRequest {})
+            .await?;
+        if is_chosen || info.into_inner().spec.is_some_and(|it| it.name.is_empty()) {
+            let request = UpdateClusterRequest {
+                name: Some(name.into()),
+                ..UpdateClusterRequest::default()
+            };
+            manager.control().update_cluster(request).await?;
+        }
+        Ok(())
+    };
+    if let Err(error) = give.await {
+        let reason = crate::exit::one_line(&error);
+        board::print(format_args!(
+            "Warning: the cluster has no name: {reason}; give it one with `clusterctl cluster update --name NAME`"
+        ));
+    }
 }
 
 /// Warns if later commands won't use the current context.
@@ -230,23 +248,16 @@ async fn create(
     }
 }
 
-/// Runs the manager's `clusterctl doctor`, which is of the cluster's release. Returns its output, and whether it found no fault.
-pub async fn doctor(manager: &Machine, format: Format) -> Result<(String, bool)> {
+/// Runs the manager's `clusterctl doctor`, which is of the cluster's release.
+pub async fn doctor(manager: &Machine) -> Result<Diagnosis> {
     let session = &manager.session;
     session.line.show("checking the cluster");
-    let option = if format == Format::Json {
-        " --format json"
-    } else {
-        ""
-    };
+    // A fault gives the exit code 1.
     let script = format!(
-        r#"code=0; out=$({} doctor{option}) || code=$?; [ -n "$out" ]; echo $code; printf %s "$out""#,
+        r#"out=$({} doctor --format json) || [ -n "$out" ]; printf %s "$out""#,
         session.clusterctl()
     );
-    let output = session
-        .run(&script)
-        .await
-        .context("all is done, but `clusterctl doctor` has failed")?;
-    let (code, findings) = output.split_once('\n').unwrap_or_default();
-    Ok((findings.to_owned(), code == "0"))
+    let read = async { anyhow::Ok(serde_json::from_str(&session.run(&script).await?)?) };
+    read.await
+        .context("all is done, but `clusterctl doctor` has failed")
 }

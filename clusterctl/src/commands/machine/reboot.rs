@@ -275,7 +275,11 @@ async fn take_turn(
             quote(&switch.volume),
             quote(&switch.to)
         );
-        manager.machine.session.follow_clusterctl(&words).await?;
+        manager
+            .machine
+            .session
+            .follow_clusterctl(&words, Some(line))
+            .await?;
     }
     // Tasks that can't move shall not wait for the command.
     if !effects(&manager.client, row).await?.pauses.is_empty() {
@@ -288,7 +292,7 @@ async fn take_turn(
         manager
             .machine
             .session
-            .follow_clusterctl(&format!("node drain {id}"))
+            .follow_clusterctl(&format!("node drain {id}"), Some(line))
             .await?;
     }
     run_command(member, command).await?;
@@ -304,7 +308,7 @@ async fn take_turn(
     if let Err(error) = fleet.members[0]
         .machine
         .session
-        .follow_clusterctl("rebalance")
+        .follow_clusterctl("rebalance", Some(line))
         .await
     {
         board::print(format_args!(
@@ -323,7 +327,10 @@ async fn run_command(member: &Member, command: Option<&str>) -> Result<()> {
     };
     session.line.show("running the command");
     let script = format!("DEBIAN_FRONTEND=noninteractive sh -c {}", quote(command));
-    session.follow(&script).await.context("--run has failed")
+    session
+        .follow(&script, |line| crate::screen::print(line))
+        .await
+        .context("--run has failed")
 }
 
 /// Reboots a machine, and connects to it again.

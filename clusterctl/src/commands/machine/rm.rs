@@ -118,7 +118,7 @@ pub async fn remove(
     }
     machine.session.line.show("moving its volumes and tasks");
     let drain = format!("node drain --move-volumes {id}{options}");
-    let drained = manager.session.follow_clusterctl(&drain).await;
+    let drained = manager.session.follow_clusterctl(&drain, None).await;
     drained.with_context(|| {
         let promoted = successor.map_or_else(String::new, |row| {
             let other = &row.node.description.hostname;

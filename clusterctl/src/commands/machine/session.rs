@@ -179,8 +179,8 @@ impl Session {
         finish(child, &stderr).await.map(|()| stdout)
     }
 
-    /// Runs one command, and prints its output on stderr. The command gets a Ctrl-C if this program ends.
-    pub async fn follow(&self, command: &str) -> Result<()> {
+    /// Runs one command, and passes on each line of its output. The command gets a Ctrl-C if this program ends.
+    pub async fn follow(&self, command: &str, mut show: impl FnMut(&str)) -> Result<()> {
         let mut child = self.start(&format!(
             "exec 3<&0; {command} 2>&1 & job=$!; (cat <&3; kill -INT $job) >/dev/null 2>&1 & \
              code=0; wait $job || code=$?; kill $!; exit $code"
@@ -190,14 +190,25 @@ impl Session {
         let messages = tokio::spawn(read_all(child.stderr.take()));
         let mut lines = BufReader::new(stdout).split(b'\n');
         while let Some(line) = lines.next_segment().await? {
-            board::print(String::from_utf8_lossy(&line));
+            show(&String::from_utf8_lossy(&line));
         }
         finish(child, &messages.await?).await
     }
 
-    /// Follows a command of the machine's `clusterctl`, which is of the cluster's release.
-    pub async fn follow_clusterctl(&self, words: &str) -> Result<()> {
-        self.follow(&format!("{} {words}", self.clusterctl())).await
+    /// Follows a command of the machine's `clusterctl`, which is of the cluster's release. A terminal keeps its warnings and
+    /// errors. It shows the other lines in `status`, or without one keeps the results, which are sentences.
+    pub async fn follow_clusterctl(&self, words: &str, status: Option<&board::Line>) -> Result<()> {
+        let show = |text: &str| {
+            let stays = ["Warning:", "warning:", "Fault:", "clusterctl:", "  "]
+                .iter()
+                .any(|it| text.starts_with(it));
+            match stays || !crate::screen::is_brief() || (status.is_none() && text.ends_with('.')) {
+                true => board::print(text),
+                false => status.unwrap_or(&self.line).show_on_terminal(text),
+            }
+        };
+        self.follow(&format!("{} {words}", self.clusterctl()), show)
+            .await
     }
 
     /// Starts a script that prints one line and then reads its standard input, which ends when the child is dropped.

@@ -5,6 +5,7 @@ use crate::commands::volume::relocate;
 use crate::commands::wait;
 use crate::exit::{self, Interrupted};
 use crate::output;
+use crate::screen;
 use anyhow::{Result, bail};
 use api::model::Availability;
 use api::proto::{self, DrainPlan, PlanDrainRequest, UpdateNodeRequest, VolumePlace};
@@ -80,7 +81,7 @@ async fn plan(client: &Client, node: &str) -> Result<DrainPlan> {
 /// Names the tasks that a drain will stop. Prints nothing if the leader can't say: an earlier release, for example.
 pub async fn announce(client: &Client, node: &str) {
     for line in plan(client, node).await.unwrap_or_default().stops {
-        eprintln!("Warning: {line}");
+        screen::remark(format_args!("Warning: {line}"));
     }
 }
 

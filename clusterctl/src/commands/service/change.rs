@@ -296,9 +296,7 @@ pub async fn restart(client: &Client, args: Restart) -> Result<()> {
         output::line(&name)?;
         names.push(name);
     }
-    args.common
-        .wait(client, names, "the cluster keeps trying")
-        .await
+    args.common.wait(client, names, "").await
 }
 
 pub async fn rollback(client: &Client, args: Rollback) -> Result<()> {

@@ -4,6 +4,7 @@ use super::fetch;
 use crate::client::Client;
 use crate::follow;
 use crate::output;
+use crate::screen;
 use crate::time::{ago, format_duration, format_timestamp, parse_interval_ms};
 use anyhow::{Context, Result, bail};
 use api::model::{JobRun, JobRunState, Overlap, Schedule, Service, ServiceSpec};
@@ -187,7 +188,7 @@ pub fn note(service: &Service) -> Option<String> {
 pub async fn print_next_runs(client: &Client, filter: &ListServicesRequest) -> Result<()> {
     for row in fetch(client, filter.clone()).await? {
         if let Some(note) = note(&row.service) {
-            eprintln!("{note}");
+            screen::remark(note);
         }
     }
     Ok(())

@@ -3,10 +3,10 @@
 use super::source;
 use crate::client::Client;
 use crate::commands::deploy::check::error_text;
-use crate::commands::route::remark;
 use crate::commands::{level, payload};
 use crate::credentials::ConfigFile;
 use crate::output;
+use crate::screen::remark;
 use crate::time::parse_interval_ms;
 use anyhow::{Context, Result, anyhow, ensure};
 use api::proto::{Confidential, LinkStackRequest, SyncStackRequest};

@@ -2,9 +2,10 @@
 
 use super::history::explained;
 use crate::client::Client;
-use crate::commands::deploy::{self, notices::Notices, plan};
+use crate::commands::deploy::{self, notices::Notices, plan, report::Report};
 use crate::commands::wait::TimeoutArg;
 use crate::output::{self, Format};
+use crate::screen;
 use anyhow::Result;
 use api::proto::RollbackStackRequest;
 
@@ -53,20 +54,22 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         message: args.message.unwrap_or_default(),
         show_values: args.show_values,
     };
+    let report = Report::begin(client, name).await;
     let done = client.control().rollback_stack(request).await;
     let done = done.map_err(explained)?.into_inner();
     let number = done.restores.unwrap_or_default();
     if args.plan {
         eprintln!("Rollback of stack {name} to release {number}:");
-        done.notes.iter().for_each(|note| eprintln!("{note}"));
+        done.notes.iter().for_each(|note| screen::remark(note));
         return plan::show(&done.changes, args.format.unwrap_or_default());
     }
-    deploy::report(&done, &[], notices);
+    report.changes(&done, &[], notices).await;
     if args.detach {
         return output::line(format!("Stack {name} is returning to release {number}."));
     }
     deploy::wait_for_stack(client, name, &done, args.timeout, false).await?;
-    output::line(format!(
-        "Stack {name} is back at release {number}: all tasks run."
-    ))
+    report.success(
+        &done,
+        format!("Stack {name} is back at release {number}: all tasks run."),
+    )
 }

@@ -1,11 +1,10 @@
 //! The report of `clusterctl status`, built from clusterd's replies.
 
-use super::lines::lines;
 use super::troubles::{NodeProblem, ServiceShortage};
 use crate::commands::backup::ls;
 use anyhow::Result;
 use api::convert;
-use api::model::Finding;
+use api::model::{Finding, Health as ServiceHealth};
 use api::proto::{ClusterStatus, DaemonInfo, ManagerStatus};
 use serde::Serialize;
 use std::fmt;
@@ -14,6 +13,8 @@ use std::fmt;
 #[derive(Serialize)]
 pub struct Report {
     pub cluster: String,
+    /// Name that the user has given the cluster.
+    pub name: Option<String>,
     pub node: String,
     pub hostname: String,
     pub role: String,
@@ -40,6 +41,11 @@ pub struct Report {
     pub services_short_count: u32,
     /// Time and place of the last backup, and the time of the next one.
     pub last_backup: Option<String>,
+    #[serde(skip)]
+    pub last_backup_at: Option<i64>,
+    /// Empty if the leader runs an earlier release.
+    #[serde(skip)]
+    pub healths: Vec<ServiceHealth>,
     /// The state is that of one manager and may be out of date.
     pub stale: bool,
     /// Hostname of the manager that answered.
@@ -198,7 +204,21 @@ impl Report {
             revision: cluster.revision,
             level: cluster.level,
             last_backup: ls::summary(&backups),
-            warnings: lines(&findings, Finding::needs_attention),
+            last_backup_at: backups
+                .rows
+                .first()
+                .and_then(|row| Some(row.note.as_ref()?.at)),
+            healths: cluster
+                .healths
+                .iter()
+                .filter_map(|it| ServiceHealth::of(*it))
+                .collect(),
+            name: cluster.spec.map(|it| it.name).filter(|it| !it.is_empty()),
+            warnings: findings
+                .iter()
+                .filter(|it| it.needs_attention())
+                .map(Finding::text)
+                .collect(),
             findings,
             managers,
             nodes: cluster.nodes,

@@ -5,6 +5,7 @@ use super::snapshots::Row;
 use crate::client::Client;
 use crate::commands::repository::reports;
 use crate::output::{self, Format, FormatArg};
+use crate::screen;
 use crate::time;
 use anyhow::{Context, Result};
 use api::model::short_snapshot;
@@ -69,7 +70,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let saved = saved.context("clusterd sent no result")?;
     saved.notes.iter().for_each(output::note);
     for warning in &saved.warnings {
-        eprintln!("Warning: {warning}");
+        screen::remark(format_args!("Warning: {warning}"));
     }
     let mut row = Row::from(saved.snapshot.unwrap_or_default());
     row.repository = saved.repository;

@@ -12,8 +12,8 @@ use serde::Serialize;
 /// Continue with a standby copy of a volume whose node is lost
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Waits until the tasks on the lost node have surely stopped, and starts them with the latest standby copy. Changes after that \
-copy's instant are not in it. The services' other volumes fail over too. When the node returns, its data is set aside as \
+Waits until the tasks on the lost node have surely stopped, and starts them with the latest standby copy. Later changes \
+are not in it. The services' other volumes fail over too. When the node returns, its data is set aside as \
 VOLUME.aside-DATE-TIME. Ctrl-C before the switch undoes the promotion.
 
 To leave a node that works, use `clusterctl volume move`, which loses nothing.
@@ -22,7 +22,7 @@ Examples:
   clusterctl volume promote shop_db
   clusterctl volume promote --node node3 --format json shop_db")]
 pub struct Args {
-    /// Node of the standby copy, instead of the one with the latest instant
+    /// Node of the standby copy, instead of the newest one
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
     /// Continue with the standby copy although the volume's node works, and set that node's data aside

@@ -5,6 +5,7 @@ use crate::client::Client;
 use crate::commands::Errors;
 use crate::commands::filter::Filters;
 use crate::output::{self, bytes, plural};
+use crate::screen;
 use anyhow::Result;
 use api::proto::RemoveVolumeRequest;
 use std::io::{self, Write};
@@ -42,10 +43,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let (mut rows, silent) = fetch(client, Vec::new()).await?;
     rows.retain(|row| row.matches(&filters));
     for node in silent {
-        eprintln!(
+        screen::remark(format_args!(
             "Warning: the volumes of node {} are kept: {}",
             node.hostname, node.trouble
-        );
+        ));
     }
     let unused: Vec<Unused> = rows
         .into_iter()

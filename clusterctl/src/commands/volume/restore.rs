@@ -153,7 +153,9 @@ pub async fn follow(
     first: RestoreStatus,
     timeout: wait::TimeoutArg,
 ) -> Result<RestoreStatus> {
-    eprintln!("{}", outcome(&first));
+    if !crate::screen::is_brief() {
+        crate::screen::print(outcome(&first));
+    }
     first.notes.iter().for_each(output::note);
     let place = VolumePlace {
         name: name.to_owned(),

@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::commands::rows::{ServiceRow, convert_rows};
 use crate::commands::status::findings::of_status;
-use crate::commands::status::lines::lines;
+use crate::screen;
 use anyhow::Result;
 use api::model::{Finding, FindingKind as Kind, SubjectKind};
 use api::proto::{GetStatusRequest, ListServicesRequest};
@@ -20,7 +20,7 @@ pub async fn show(
     failure: Option<&str>,
 ) -> Result<()> {
     let status = client.control().get_status(GetStatusRequest {}).await?;
-    let found = of_status(status.get_ref())?;
+    let mut found = of_status(status.get_ref())?;
     if !found.iter().any(Finding::needs_attention) {
         return Ok(());
     }
@@ -50,10 +50,18 @@ pub async fn show(
                 && stacks.contains(found.object.stack.as_str())
         }
     };
-    for line in lines(&found, |found| {
-        found.needs_attention() && is_relevant(found)
-    }) {
-        eprintln!("warning: {line}");
+    found.retain(|found| found.needs_attention() && is_relevant(found));
+    // The error that follows ends with the one command.
+    for problem in api::findings::problems(&found, true) {
+        let lines = if has_failed {
+            problem.facts(problem.severity.label())
+        } else {
+            problem.lines()
+        };
+        screen::print(screen::render(
+            &lines,
+            std::io::IsTerminal::is_terminal(&std::io::stderr()),
+        ));
     }
     Ok(())
 }

@@ -5,11 +5,12 @@ use super::slots::{ended_for_good, failed_for_good, newest};
 use crate::client::Client;
 use crate::commands::rows::{ServiceRow, TaskRow};
 use crate::commands::tasks::{down_nodes, error_text, fetch};
+use crate::exit::Failure;
 use crate::output::few;
 use crate::progress::Progress;
 use anyhow::{Result, bail};
 use api::findings::update_effect;
-use api::model::Reason;
+use api::model::{Cure, Reason};
 use api::model::{DependencyCondition, FailureAction, TaskId, TaskState, UpdateState};
 use api::proto::{ListTasksRequest, LogsRequest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,8 @@ use std::time::{Duration, Instant};
 
 /// Largest number of services that are shown one by one.
 const SHOWN_MAX: usize = 8;
+/// Largest number of reasons in an error.
+const REASONS_MAX: usize = 6;
 /// Number of lines that are shown of a failed task's output.
 const LOG_LINES: u64 = 10;
 /// Longest time to wait for the output of a failed task.
@@ -56,8 +59,8 @@ pub struct Monitor<'c> {
     paused: BTreeMap<String, Instant>,
     /// The last error of each slot.
     errors: BTreeMap<String, String>,
-    /// Services for which the advice to read their logs is printed.
-    logs_advised: BTreeSet<String>,
+    /// Services with a task whose program has failed.
+    crashed: BTreeSet<String>,
     /// Global services for which the reason why they run nowhere is printed.
     idle: BTreeSet<String>,
     /// Services for which the change to stop-first is printed.
@@ -100,7 +103,7 @@ impl<'c> Monitor<'c> {
             updating: BTreeSet::new(),
             paused: BTreeMap::new(),
             errors: BTreeMap::new(),
-            logs_advised: BTreeSet::new(),
+            crashed: BTreeSet::new(),
             idle: BTreeSet::new(),
             reordered: BTreeSet::new(),
             failing_jobs: BTreeMap::new(),
@@ -164,7 +167,7 @@ impl<'c> Monitor<'c> {
             };
             counts.push(format!("{name} {}{stopping}", row.replicas()));
         }
-        self.progress.show(&match counts.len() {
+        let status = match counts.len() {
             _ if poll.is_watched && poll.waiting.is_empty() && running >= wanted => {
                 "watching the new tasks for failures".to_owned()
             }
@@ -174,7 +177,13 @@ impl<'c> Monitor<'c> {
                 let waiting = poll.waiting.iter().map(String::as_str);
                 format!("{running}/{wanted} tasks run, waiting for {}", few(waiting))
             }
-        });
+        };
+        self.progress.show(&status);
+        if !self.errors.is_empty() {
+            self.progress.show_on_terminal(&format!(
+                "still trying (Ctrl-C only stops the wait): {status}"
+            ));
+        }
         Ok(poll)
     }
 
@@ -203,9 +212,12 @@ impl<'c> Monitor<'c> {
             UpdateState::RollingBack | UpdateState::RolledBack | UpdateState::RollbackPaused
                 if self.updating.contains(name) =>
             {
-                bail!(
-                    "the update of {name} has failed, and its configuration before is in use again: {why}"
-                )
+                // The tasks that have failed are outdated by now.
+                self.failed = self
+                    .last_failure(row, true)
+                    .await?
+                    .map(|last| (last.name, last.task.id));
+                bail!(self.failure(name, false, vec![format!("the update of {name} has failed, and its configuration before is in use again: {why}")]))
             }
             _ => {}
         }
@@ -221,9 +233,14 @@ impl<'c> Monitor<'c> {
         };
         let effect = update_effect(service, self.outdated.contains(name));
         let text = format!("the {change} of {name} {effect}: {why}");
-        let rollback = self.rollback(name);
+
         if !self.paused.contains_key(name) && !service.may_return_all() {
-            self.progress.print(&format!("{text}; {rollback}"));
+            let cure = api::model::Advice::from(self.failure(name, true, Vec::new()).cure).text;
+            // The error repeats it.
+            match crate::screen::is_brief() {
+                true => self.progress.show(&text),
+                false => self.progress.print(&format!("{text}; {cure}")),
+            }
         }
         let since = self.paused.entry(name.clone()).or_insert_with(Instant::now);
         let is_over = service.is_halted() && (service.spec.job || row.running >= row.wanted);
@@ -231,31 +248,37 @@ impl<'c> Monitor<'c> {
         if !is_over && since.elapsed() < super::stall::TIMEOUT {
             return Ok(());
         }
-        let failed = self.last_failure(row).await?;
+        let failed = self.last_failure(row, false).await?;
         self.failed = failed.map(|last| (last.name, last.task.id));
-        match service.previous.is_some() || self.options.stack_rollback.is_some() {
-            true => bail!("{text}; correct the cause and deploy again, or {rollback}"),
-            false => bail!("{text}; correct the cause and deploy again"),
+        let facts = vec![text, "correct the cause and deploy again".into()];
+        bail!(self.failure(name, service.previous.is_some(), facts))
+    }
+
+    /// Returns an error that ends with the way back, or else with the way to the reason. `has_previous`: the service has an
+    /// earlier configuration that it isn't using.
+    fn failure(&self, service: &str, has_previous: bool, facts: Vec<String>) -> Failure {
+        let (purpose, verb) = match has_previous {
+            true => ("to go back to its earlier configuration", "rollback"),
+            false if self.failed.is_some() || self.crashed.contains(service) => {
+                ("to read all its output", "logs")
+            }
+            false => ("to see its tasks", "ps"),
+        };
+        let own = || Cure::new(purpose, format!("clusterctl service {verb} {service}"));
+        Failure {
+            facts,
+            cure: self.options.stack_rollback.cloned().unwrap_or_else(own),
         }
     }
 
-    /// Returns the advice to undo a service's update.
-    fn rollback(&self, service: &str) -> String {
-        let own = format!("clusterctl service rollback {service}");
-        format!(
-            "go back with `{}`",
-            self.options.stack_rollback.unwrap_or(&own)
-        )
-    }
-
-    /// Returns a task with a service's current configuration whose program has ended.
-    async fn last_failure(&self, row: &ServiceRow) -> Result<Option<TaskRow>> {
+    /// Returns a task with a service's current or earlier configuration whose program has ended.
+    async fn last_failure(&self, row: &ServiceRow, is_outdated: bool) -> Result<Option<TaskRow>> {
         let request = ListTasksRequest {
             service: Some(row.service.id.to_string()),
             ..ListTasksRequest::default()
         };
         let has_failed = |it: &TaskRow| {
-            it.outdated != Some(true)
+            (it.outdated == Some(true)) == is_outdated
                 && it.task.has_exited()
                 && (it.task.status.state == TaskState::Failed || !row.service.spec.job)
         };
@@ -266,7 +289,7 @@ impl<'c> Monitor<'c> {
     /// Fails if a job that others wait for keeps failing. Its first failures are tolerated: its database may still be starting.
     async fn check_job(&mut self, row: &ServiceRow) -> Result<()> {
         let name = &row.service.spec.name;
-        let Some(last) = self.last_failure(row).await? else {
+        let Some(last) = self.last_failure(row, false).await? else {
             return Ok(());
         };
         let is_new = self
@@ -279,11 +302,12 @@ impl<'c> Monitor<'c> {
             .entry(name.clone())
             .or_insert_with(Instant::now);
         if since.elapsed() >= super::stall::TIMEOUT && (is_new || row.running == 0) {
-            bail!(
-                "job {name} keeps failing: {}; services that wait for it keep their current tasks, if they have any; the cluster \
-                 keeps trying until you correct the job and deploy again",
-                error_text(&last.task)
-            );
+            let facts = vec![
+                format!("job {name} keeps failing: {}", error_text(&last.task)),
+                "services that wait for it keep their current tasks, if they have any".into(),
+                "the cluster keeps trying until you correct the job and deploy again".into(),
+            ];
+            bail!(self.failure(name, false, facts));
         }
         Ok(())
     }
@@ -303,7 +327,10 @@ impl<'c> Monitor<'c> {
             let mut stream = self.client.control().logs(request).await?.into_inner();
             while let Some(record) = stream.message().await? {
                 if record.notice.is_empty() {
-                    lines.push(format!("  {}", String::from_utf8_lossy(&record.line)));
+                    lines.push(format!(
+                        "    | {}",
+                        api::text::printable(&String::from_utf8_lossy(&record.line)).trim_end()
+                    ));
                 }
             }
             Ok::<_, tonic::Status>(lines)
@@ -312,8 +339,12 @@ impl<'c> Monitor<'c> {
         if let Ok(Ok(lines)) = tokio::time::timeout(LOG_TIMEOUT, read).await
             && !lines.is_empty()
         {
-            self.progress
-                .print(&format!("last output of {name}:\n{}", lines.join("\n")));
+            if !self.options.is_quiet {
+                crate::screen::print(format_args!(
+                    "  last output of {name}:\n{}",
+                    lines.join("\n")
+                ));
+            }
         }
     }
 
@@ -383,9 +414,7 @@ impl<'c> Monitor<'c> {
         let goes_on = service.spec.update.failure_action == FailureAction::Continue;
         // Otherwise the failure ends the update, and the slot returns.
         if let Some(task) = failed.filter(|_| service.proven.is_none() || goes_on) {
-            let undo = self.options.stack_rollback.map(|_| self.rollback(""));
-            let undo = undo.map(|undo| format!(", or {undo}")).unwrap_or_default();
-            bail!("{}{undo}", failed_for_good(task));
+            bail!(self.failure(&service.spec.name, false, vec![failed_for_good(task)]));
         }
         let running = newest.iter().filter(|it| it.task.is_ready()).count();
         let down = match running > row.running as usize {
@@ -435,17 +464,10 @@ impl<'c> Monitor<'c> {
                 let text = format!("{place} {}: {why}", state.as_str());
                 self.progress.print(&text);
             }
-            if self.errors.is_empty() {
-                self.progress
-                    .print("(still waiting; press Ctrl-C to stop waiting, the cluster continues)");
-            }
             self.errors.insert(row.name.clone(), why);
         }
-        let has_crashed = newest.iter().any(|row| row.task.status.state == Failed);
-        if has_crashed && self.logs_advised.insert(service.to_owned()) {
-            self.progress.print(&format!(
-                "(for the output of {service}, run `clusterctl service logs {service}`)"
-            ));
+        if newest.iter().any(|row| row.task.status.state == Failed) {
+            self.crashed.insert(service.to_owned());
         }
     }
 
@@ -465,29 +487,47 @@ impl<'c> Monitor<'c> {
             waiting.extend(services.map(|(service, _)| service.to_owned()));
             waiting.dedup();
         }
-        let mut reasons = by_reason(&self.errors);
+        // The reasons of the scheduler have their own advice, which `status` puts in order.
+        let mut errors = self.errors.clone();
+        let pending = poll
+            .slots
+            .iter()
+            .filter(|it| it.1 == TaskState::Pending && it.2.contains('`'));
+        let advised =
+            Vec::from_iter(pending.filter_map(|(name, _, why)| {
+                Some((name.clone(), why.split_once("; ")?.0.to_owned()))
+            }));
+        let is_advised = !advised.is_empty();
+        errors.extend(advised);
+        let mut reasons = by_reason(&errors);
         reasons.extend(poll.stopping);
         if !self.outdated.is_empty() {
             let names = few(self.outdated.iter().map(String::as_str));
             reasons.push(format!("the earlier tasks of {names} keep running"));
         }
-        let undo = match (self.outdated.first(), self.options.stack_rollback) {
-            (None, None) => self.options.undo.to_owned(),
-            (name, _) => format!("or {}", self.rollback(name.map_or("", String::as_str))),
-        };
-        let example = waiting.first().map_or("SERVICE", String::as_str);
-        let logs = match self.logs_advised.is_empty() {
-            true => String::new(),
-            false => format!("`clusterctl service logs {example}` their output, "),
-        };
-        bail!(
-            "some services are not ready after {} s: {}{}{}; the cluster keeps trying: `clusterctl service ps {example}` shows \
-             the tasks, {logs}{undo}",
-            after.as_secs(),
-            few(waiting.iter().map(String::as_str)),
-            if reasons.is_empty() { "" } else { " — " },
-            reasons.join("; "),
+        let names = few(waiting.iter().map(String::as_str));
+        let mut facts = vec![format!(
+            "some services are not ready after {} s: {names}",
+            after.as_secs()
+        )];
+        facts.extend(reasons.into_iter().take(REASONS_MAX));
+        facts.push("the cluster keeps trying".into());
+        facts.extend(
+            (self.outdated.is_empty() && !self.options.undo.is_empty())
+                .then(|| self.options.undo.into()),
         );
+        if is_advised {
+            bail!(Failure {
+                facts,
+                cure: Cure::new("to see the ways out", "clusterctl status")
+            });
+        }
+        let service = self
+            .outdated
+            .first()
+            .or(waiting.first())
+            .map_or("SERVICE", String::as_str);
+        bail!(self.failure(service, !self.outdated.is_empty(), facts));
     }
 }
 

@@ -3,11 +3,13 @@
 use super::WaitOptions;
 use crate::client::Client;
 use crate::commands::rows::{ServiceRow, convert_rows};
+use crate::exit::Failure;
 use crate::follow;
 use crate::output::{few, join, plural};
 use crate::progress::Progress;
 use anyhow::{Result, bail};
 use api::findings::START_TIME_MS;
+use api::model::Cure;
 use api::proto::{ListRoutesRequest, ListServicesRequest, RouteRow};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -15,18 +17,12 @@ use std::time::{Duration, Instant};
 /// Time after which the reason for the wait is shown. Most programs listen sooner.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Error of a wait for a route.
-#[derive(Debug, thiserror::Error)]
-#[error("{cause}; {cure}")]
-pub struct Unanswered {
-    pub cause: String,
-    cure: String,
-}
-
 /// A route that doesn't answer yet.
 struct Obstacle {
     cause: String,
+    /// Advice without a command; may be empty.
     cure: String,
+    service: String,
     /// Time that the task has had to open its port.
     age: Duration,
 }
@@ -72,8 +68,15 @@ pub async fn answer(
             .iter()
             .filter_map(|row| Some((&row.url, obstacle(row)?)));
         let (urls, obstacles): (Vec<_>, Vec<_>) = obstacles.unzip();
-        let Some((url, Obstacle { cause, cure, age })) =
-            urls.iter().zip(obstacles).max_by_key(|(_, it)| it.age)
+        let Some((
+            url,
+            Obstacle {
+                cause,
+                cure,
+                age,
+                service,
+            },
+        )) = urls.iter().zip(obstacles).max_by_key(|(_, it)| it.age)
         else {
             for reason in untried(&rows) {
                 progress.print(&format!(
@@ -91,13 +94,15 @@ pub async fn answer(
                 true => others,
                 false => format!(" (nor {} {others})", plural(urls.len() - 1, "does", "do")),
             };
-            let back = wait
-                .stack_rollback
-                .map(|command| format!(", or go back with `{command}`"));
-            let back = back.unwrap_or_default();
-            bail!(Unanswered {
-                cause: format!("route {url} doesn't answer{others}: {cause}"),
-                cure: cure + &back,
+            let mut facts = vec![format!("route {url} doesn't answer{others}: {cause}"), cure];
+            facts.retain(|it| !it.is_empty());
+            let logs = Cure::new(
+                "to read its output",
+                format!("clusterctl service logs {service}"),
+            );
+            bail!(Failure {
+                facts,
+                cure: wait.stack_rollback.cloned().unwrap_or(logs)
             });
         }
         if begin.elapsed() >= PATIENCE {
@@ -109,12 +114,13 @@ pub async fn answer(
 }
 
 fn obstacle(row: &RouteRow) -> Option<Obstacle> {
-    let (trial, service) = (row.trial.as_ref()?, &row.service);
+    let (trial, service) = (row.trial.as_ref()?, row.service.clone());
     let Some(closed) = &trial.closed else {
         // A program may end before it listens.
         return (row.ready_tasks == 0 && row.wanted_tasks > 0).then(|| Obstacle {
             cause: format!("service {service} has no ready task"),
-            cure: format!("see `clusterctl service ps {service}`"),
+            cure: String::new(),
+            service,
             age: Duration::ZERO,
         });
     };
@@ -130,9 +136,7 @@ fn obstacle(row: &RouteRow) -> Option<Obstacle> {
     } else if open.is_empty() {
         (
             format!("task {task} listens neither on port {port} nor on another"),
-            format!(
-                "see `clusterctl service logs {service}`; if the program needs more time, give it a health check, or use --timeout"
-            ),
+            "if the program needs more time, give it a health check, or use --timeout".to_owned(),
         )
     } else {
         (
@@ -145,7 +149,12 @@ fn obstacle(row: &RouteRow) -> Option<Obstacle> {
         )
     };
     let age = Duration::from_millis(trial.ready_ms);
-    Some(Obstacle { cause, cure, age })
+    Some(Obstacle {
+        cause,
+        cure,
+        age,
+        service,
+    })
 }
 
 /// Returns the reasons for which tasks were not tried.

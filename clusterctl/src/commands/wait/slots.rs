@@ -51,11 +51,10 @@ pub fn ended_for_good<'a>(
 
 /// Returns the error for a task that has failed and will not be restarted.
 pub fn failed_for_good(row: &TaskRow) -> String {
-    let (name, service) = (&row.name, &row.task.service_name);
+    let name = &row.name;
     let why = error_text(&row.task);
     format!(
-        "task {name} has {} and its restart_policy allows no restart: {why}; for its output, run \
-         `clusterctl service logs {service}`; change the Compose file and deploy again",
+        "task {name} has {} and its restart_policy allows no restart: {why}",
         row.task.status.state.as_str()
     )
 }

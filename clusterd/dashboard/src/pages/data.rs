@@ -2,7 +2,7 @@
 
 use crate::session::{Session, unreadable};
 use crate::view::parts::Tone;
-use api::model::{Availability, Finding, Node, NodeId, NodeState, Service, Task};
+use api::model::{Availability, Finding, Health, Node, NodeId, NodeState, Service, Task};
 use api::proto::{
     ListFindingsRequest, ListNodesRequest, ListReleasesReply, ListReleasesRequest,
     ListServicesRequest, ListTasksRequest,
@@ -24,6 +24,8 @@ pub struct ServiceView {
     pub running: u32,
     pub wanted: u32,
     pub completed: u32,
+    /// Absent if the leader runs an earlier release.
+    pub health: Option<Health>,
     /// Release that runs, with the wanted one if that differs. Empty without releases.
     pub releases: String,
     pub networks: Vec<String>,
@@ -151,7 +153,10 @@ impl Session {
     pub async fn services(&self, request: ListServicesRequest) -> Result<Vec<ServiceView>, Status> {
         let rows = self
             .read()
-            .list_services(request)
+            .list_services(ListServicesRequest {
+                with_health: true,
+                ..request
+            })
             .await?
             .into_inner()
             .services;
@@ -161,6 +166,7 @@ impl Session {
                 running: row.running,
                 wanted: row.wanted,
                 completed: row.completed,
+                health: Health::of(row.health),
                 releases: api::model::releases_text(&row.running_releases, row.release),
                 networks: row.networks,
             })

@@ -5,10 +5,10 @@ use super::data::{NodeView, ServiceView, TaskView};
 use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{findings, services, tasks, text};
-use api::model::{Finding, NodeId, NodeState, Role, SubjectKind};
+use api::model::{NodeId, NodeState, Role};
 use api::proto::{ListServicesRequest, ListTasksRequest};
 use maud::{Markup, html};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use tonic::Status;
 
 pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
@@ -37,7 +37,7 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
         } @else {
             (parts::notice(Tone::Warn, "The leader runs an earlier release; `clusterctl status` shows what needs attention."))
         }
-        (totals(&nodes.all, &services, found.as_deref().unwrap_or_default()))
+        (totals(&nodes.all, &services))
         section id="nodes" {
             h2 { "Nodes" }
             div.nodes {
@@ -56,12 +56,7 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
     })
 }
 
-fn totals(nodes: &[NodeView], all: &[ServiceView], found: &[Finding]) -> Markup {
-    // A service in a crash loop runs now and then, and keeps its finding.
-    let troubled = found
-        .iter()
-        .filter(|finding| finding.needs_attention() && finding.object.kind == SubjectKind::Service);
-    let troubled: BTreeSet<&String> = troubled.map(|finding| &finding.object.name).collect();
+fn totals(nodes: &[NodeView], all: &[ServiceView]) -> Markup {
     let is_ready = |view: &&NodeView| view.state().0 > Tone::Warn;
     let managers = || {
         nodes
@@ -69,7 +64,10 @@ fn totals(nodes: &[NodeView], all: &[ServiceView], found: &[Finding]) -> Markup 
             .filter(|view| view.node.cert.role == Role::Manager)
     };
     let healthy = all.iter().filter(|view| {
-        services::state(view).0 > Tone::Warn && !troubled.contains(&view.service.spec.name)
+        view.health.map_or_else(
+            || services::state(view).0 > Tone::Warn,
+            api::model::Health::is_up,
+        )
     });
     let lasting = || all.iter().filter(|view| !view.service.spec.job);
     let running: usize = lasting()
@@ -89,7 +87,7 @@ fn totals(nodes: &[NodeView], all: &[ServiceView], found: &[Finding]) -> Markup 
             managers().filter(is_ready).count(),
             managers().count(),
         ),
-        ("Services healthy", healthy.count(), all.len()),
+        ("Services up", healthy.count(), all.len()),
         ("Tasks running", running, wanted),
     ];
     html! {

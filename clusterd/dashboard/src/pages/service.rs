@@ -21,9 +21,13 @@ pub(super) async fn main(session: &Session, address: &Address) -> Result<Markup,
             ..ListTasksRequest::default()
         }),
         session.nodes(Vec::new()),
-        session
-            .findings(|finding| finding.object.kind == SubjectKind::Service
-                && finding.object.name == name),
+        session.findings(|finding| match finding.object.kind {
+            SubjectKind::Route => spec
+                .routes
+                .iter()
+                .any(|it| [&it.url(), &it.host].contains(&&finding.object.name)),
+            kind => kind == SubjectKind::Service && finding.object.name == name,
+        }),
     )?;
     let parent = match &spec.stack {
         Some(stack) => (stack.as_str(), Page::Stack.url_of(stack)),

@@ -2,8 +2,8 @@
 
 use super::parts::{self, Tone};
 use crate::pages::Page;
-use api::findings::{Group, groups};
-use api::model::{Finding, Severity, SubjectKind};
+use api::findings::{Group, groups, sentence, titled};
+use api::model::{Cure, Finding, Severity, SubjectKind};
 use maud::{Markup, html};
 
 /// Findings that are visible without a click.
@@ -37,12 +37,12 @@ pub fn card(findings: &[Finding]) -> Markup {
 
 fn group(group: &Group<'_>) -> Markup {
     html! {
-        li { (item(group.head, group.severity)) }
-        @for finding in &group.consequences { li.consequence { (item(finding, finding.severity)) } }
+        li { (item(group.head, group.severity, &group.cures())) }
+        @for finding in group.effects() { li.consequence { (item(finding, finding.severity, &[])) } }
     }
 }
 
-fn item(finding: &Finding, severity: Severity) -> Markup {
+fn item(finding: &Finding, severity: Severity, cures: &[Cure]) -> Markup {
     let object = &finding.object;
     let tone = match severity {
         Severity::Fault => Tone::Bad,
@@ -59,8 +59,11 @@ fn item(finding: &Finding, severity: Severity) -> Markup {
     html! {
         (parts::badge(tone, severity.as_str()))
         div {
-            p { (parts::prose(&finding.cause)) }
-            @if !finding.cure.is_empty() { p.muted { (parts::prose(&finding.cure)) } }
+            @for fact in api::text::clauses(&titled(finding), "; ") { p { (parts::prose(&sentence(fact, '.'))) } }
+            @for cure in cures {
+                p.muted { (parts::prose(&sentence(&cure.purpose, if cure.command.is_empty() { '.' } else { ':' }))) }
+                @if !cure.command.is_empty() { p.command { code { (cure.command) } } }
+            }
         }
         @if let Some(url) = url { a href=(url) { (object.name) } }
     }

@@ -3,7 +3,7 @@
 use super::parts::{self, Tone};
 use crate::pages::Page;
 use crate::pages::data::ServiceView;
-use api::model::{JobRunState, ServiceSpec, UpdateState};
+use api::model::{Health, JobRunState, ServiceSpec, UpdateState};
 use maud::{Markup, html};
 
 pub fn run_tone(state: JobRunState) -> Tone {
@@ -15,8 +15,24 @@ pub fn run_tone(state: JobRunState) -> Tone {
     }
 }
 
-/// Returns the state of a service in a word.
+/// Returns the state of a service in a word, with the tone of its health.
 pub fn state(view: &ServiceView) -> (Tone, &'static str) {
+    match (view.health, activity(view)) {
+        (Some(health @ Health::Fault), (Tone::Good | Tone::Idle, _)) => {
+            (Tone::Bad, health.as_str())
+        }
+        (Some(Health::Fault), (_, word)) => (Tone::Bad, word),
+        (Some(health @ Health::Warning), (Tone::Good | Tone::Idle, _)) => {
+            (Tone::Warn, health.as_str())
+        }
+        (Some(health @ Health::Starting), (Tone::Bad | Tone::Warn, _)) => {
+            (Tone::Busy, health.as_str())
+        }
+        (_, activity) => activity,
+    }
+}
+
+fn activity(view: &ServiceView) -> (Tone, &'static str) {
     let (service, spec) = (&view.service, &view.service.spec);
     if spec.schedule.is_some() {
         return match service.runs.as_ref().and_then(|runs| runs.list.first()) {

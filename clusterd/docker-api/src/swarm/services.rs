@@ -313,6 +313,7 @@ async fn remove_stack_if_empty(api: &Api, stack: String) -> tonic::Result<()> {
     let request = ListServicesRequest {
         services: Vec::new(),
         stack: Some(stack.clone()),
+        with_health: false,
         with_leaving: true,
     };
     if api

@@ -330,7 +330,7 @@ fn notes(before: &State, after: &State) -> Vec<String> {
         ));
         if after.records::<api::model::Account>().next().is_none() {
             notes.push(
-                "Nobody can log in until you add a user with `clusterctl user add NAME`".into(),
+                "Nobody can log in until you add a user with `clusterctl user add NAME --role admin`".into(),
             );
         }
         notes.extend(deploy::route_notes(after, &[dashboard]));

@@ -136,7 +136,7 @@ fn check_stopped(state: &State, service: &Service) -> Result<(), Refusal> {
         .any(|it| may_run(state, it));
     if service.spec.mode.replicas() != Some(0) || has_task {
         return Err(Refusal::first(format!(
-            "service {name} is exclusive, so no command may run beside its task; use `clusterctl exec {name}`, or run \
+            "service {name} is exclusive, so no command may run beside its task; use `clusterctl exec {name} COMMAND`, or run \
              `clusterctl service scale {name}=0` first"
         )));
     }

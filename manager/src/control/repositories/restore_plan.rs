@@ -392,14 +392,14 @@ impl<'a> Planner<'a> {
         for other in others.extract_if(.., comes_along) {
             sources.insert(other.to_owned(), other.to_owned());
             notes.push(format!(
-                "{} goes back to the same instant, because it is used together with {name}; --only leaves it as it is",
+                "{} goes back to the same moment, because it is used together with {name}; --only leaves it as it is",
                 data_title(other)
             ));
         }
         let id = short_snapshot(&snapshot.id);
         notes.extend(others.iter().map(|other| {
             format!(
-                "the snapshot also has {} at the same instant, which is not restored; `clusterctl volume restore --only \
+                "the snapshot also has {} from the same moment, which is not restored; `clusterctl volume restore --only \
                  --snapshot {id} {other}` does that",
                 data_title(other)
             )

@@ -144,17 +144,17 @@ fn held(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<S
     let title = match &data.mount.source {
         MountSource::Volume(name) | MountSource::Bind(name) if data.is_template => data_title(name),
         MountSource::Bind(path) if nodes.is_empty() && !data.mount.project_kind().is_data() => {
-            format!("{path}, if it is a folder,")
+            format!("{path}, if that is a folder")
         }
         _ => data_title(&data.name),
     };
     let place = if nodes.is_empty() {
-        "its node".into()
+        String::new()
     } else {
-        nodes.join(" or ")
+        format!(" (now {})", nodes.join(" or "))
     };
     Some(format!(
-        "service {}: {title} holds each task to {place}",
+        "service {}: each task stays on the node that has {title}{place}",
         service.spec.name
     ))
 }

@@ -36,7 +36,7 @@ pub(super) fn notes(state: &State, service: &Service) -> Vec<String> {
         let is_held = service.spec.mode.replicas().is_some() && !template.placement.ignore_volumes;
         if is_held && !is_shared_by_plugin(state, mount) {
             notes.push(format!(
-                "service {name}: volume {volume} holds each task to its node, because the plugin {plugin} has the scope \
+                "service {name}: each task stays on the node that has volume {volume}, because the plugin {plugin} has the scope \
                  local; if all nodes reach the same files, give the volume `x-shared: true`"
             ));
         }

@@ -73,7 +73,7 @@ impl Backup {
         }
         let copy = parts.copies.remove(name).ok_or_else(|| {
             refuse(
-                "no task uses that copy; read it with `clusterctl volume export --node NODE`"
+                "no task uses that copy; read it with `clusterctl volume export --node NODE -o FILE VOLUME`"
                     .into(),
             )
         })?;

@@ -323,7 +323,7 @@ impl<'c> Candidate<'c> {
                 return Err(format!("has no whole copy of volume {name}"));
             };
             if *taken_at.get_or_insert(*at) != *at {
-                return Err(format!("has volume {name} from another instant"));
+                return Err(format!("has volume {name} from another moment"));
             }
             // The node's answer may be later than its last report.
             let is_reported = standby.source == Some(*source);
@@ -354,7 +354,7 @@ impl<'c> Candidate<'c> {
                 StandbyState::Active => {}
                 StandbyState::Spare if standby.taken_at.is_some() => {}
                 // A node's own claim doesn't earn it the services.
-                StandbyState::Spare => return Err("has a copy that no known round has made".into()),
+                StandbyState::Spare => return Err("has a copy of unknown origin".into()),
                 _ => return Err("is removing its copy".into()),
             }
         }

@@ -1,4 +1,5 @@
-//! The command that a finding or an error prints as its cure works as printed, and ends the finding.
+//! The first command that a finding or an error prints as its cure works as printed, also on another node than the one that
+//! has printed it, and ends the finding. It drops no data of which a copy exists.
 
 use anyhow::{Result, ensure};
 use api::model::FindingKind;
@@ -9,8 +10,8 @@ use crate::operate::{
     stack::Store,
 };
 
-/// Beginnings of the cures that the operator follows. Others only show something, or give up a node or data for good.
-const FOLLOWED: [&str; 13] = [
+/// Beginnings of the cures that the operator follows. Others only show something, or need a new machine.
+const FOLLOWED: [&str; 14] = [
     "node update --availability active ",
     "repository prune --damaged ",
     "service restart ",
@@ -19,6 +20,7 @@ const FOLLOWED: [&str; 13] = [
     "service run ",
     "stack rollback ",
     "volume backup ",
+    "volume forget ",
     "volume move --cancel ",
     "volume promote shop_",
     "volume restore --cancel ",
@@ -79,6 +81,15 @@ pub fn follow(cluster: &mut Cluster<'_>, text: &str) -> Result<Option<crate::Out
     };
     cluster.may_fail_over |= line.starts_with("volume promote");
     for store in Store::ALL {
+        if line == format!("volume forget {}", store.name()) {
+            let snapshots = cluster.snapshots(store).unwrap_or_default();
+            if !snapshots.is_empty() {
+                return Check::Cures.fail(format!(
+                    "the first cure drops a volume that has a snapshot: {text}"
+                ));
+            }
+            cluster.allow_loss(store, 0);
+        }
         if line == format!("volume restore {}", store.name())
             && let Some(latest) = cluster.snapshots(store)?.pop()
         {
@@ -93,7 +104,7 @@ pub fn follow(cluster: &mut Cluster<'_>, text: &str) -> Result<Option<crate::Out
             );
         }
     }
-    cluster.attempt(line).map(Some)
+    cluster.attempt_elsewhere(line).map(Some)
 }
 
 fn cure_in(text: &str) -> Option<&str> {

@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::commands::rows::NodeRow;
 use crate::commands::{Errors, volume};
 use crate::contexts::Target;
-use crate::output::{self, Format, FormatArg};
+use crate::output::{Format, FormatArg};
 use crate::ssh::{Destination, quote};
 use crate::terminal;
 use anyhow::{Context, Result, bail, ensure};
@@ -360,12 +360,13 @@ async fn continue_volumes(
             Source::Standby { node, .. } => format!("promote --node {}", quote(node)),
             Source::Backup { repository, .. } => format!("restore --from {}", quote(repository)),
             Source::Nothing => "forget".into(),
-            Source::Unused => continue,
+            // The diagnosis has the steps for a dump.
+            Source::Dump { .. } | Source::Unused => continue,
         };
         if cluster::retry(cluster::CHANGE_TIMEOUT, &is_lost).await? {
             let outcome = manager
                 .session
-                .follow_clusterctl(&format!("volume {verb} {}", quote(name)))
+                .follow_clusterctl(&format!("volume {verb} {}", quote(name)), None)
                 .await;
             if outcome.is_err() && cluster::retry(cluster::CHANGE_TIMEOUT, &is_lost).await? {
                 errors.add(outcome.with_context(|| format!("`clusterctl volume {verb} {name}`")));
@@ -400,16 +401,13 @@ async fn finish(
             .iter()
             .map(|row| Row::new(row, change(row))),
     );
-    let (findings, is_healthy) = init::doctor(&manager, format).await?;
+    let doctor = Some(init::doctor(&manager).await?);
     drop(manager);
     let report = Report {
         nodes,
-        doctor: serde_json::from_str(&findings).ok(),
+        doctor,
         ..Report::default()
     };
     report.print(format)?;
-    if format == Format::Table {
-        output::line(format!("\n{findings}"))?;
-    }
-    Ok(u8::from(!is_healthy))
+    Ok(u8::from(!report.is_healthy()))
 }

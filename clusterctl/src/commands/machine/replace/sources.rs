@@ -17,6 +17,10 @@ pub enum Source {
         repository: String,
         taken_at: i64,
     },
+    /// Only the database's client can load it.
+    Dump {
+        taken_at: i64,
+    },
     Nothing,
     /// No service uses the volume.
     Unused,
@@ -43,6 +47,11 @@ impl fmt::Display for Source {
                     ago(taken_at)
                 )
             }
+            Self::Dump { taken_at } => write!(
+                f,
+                "has only a dump, taken {}. Its services wait until you load it",
+                ago(taken_at)
+            ),
             Self::Nothing => {
                 f.write_str("has neither a standby copy nor a backup, and STARTS EMPTY")
             }
@@ -108,7 +117,8 @@ fn source(on: &OnNode, lost: &[String]) -> Source {
             node: best.hostname.clone(),
             taken_at: best.at,
         },
-        CopyKind::Snapshot | CopyKind::Dump => Source::Backup {
+        CopyKind::Dump => Source::Dump { taken_at: best.at },
+        CopyKind::Snapshot => Source::Backup {
             repository: best.repository.clone(),
             taken_at: best.at,
         },

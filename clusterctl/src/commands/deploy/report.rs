@@ -1,0 +1,204 @@
+//! The output of a deploy or a rollback: what changes, and whether the site is up afterwards.
+
+use super::notices::Notices;
+use crate::client::Client;
+use crate::commands::rows::ServiceRow;
+use crate::commands::{service, stack::history};
+use crate::exit::Failure;
+use crate::output::{self, few, plural};
+use crate::screen;
+use anyhow::Result;
+use api::model::Health;
+use api::proto::{DeployStackReply, ListServicesRequest, ReleaseResult};
+use std::time::Instant;
+
+/// Largest number of changed services that have a line each.
+const SHOWN_MAX: usize = 12;
+
+pub struct Report<'a> {
+    client: &'a Client,
+    stack: &'a str,
+    /// The services before the change; only for a terminal.
+    before: Vec<ServiceRow>,
+    begun: Instant,
+}
+
+/// Returns the services of a stack, or none if it is new. The outcome of a deploy stands without them.
+async fn services(client: &Client, stack: &str) -> Vec<ServiceRow> {
+    let request = ListServicesRequest {
+        stack: Some(stack.into()),
+        with_health: true,
+        ..ListServicesRequest::default()
+    };
+    service::fetch(client, request).await.unwrap_or_default()
+}
+
+impl<'a> Report<'a> {
+    pub async fn begin(client: &'a Client, stack: &'a str) -> Self {
+        let before = match screen::is_brief() {
+            true => services(client, stack).await,
+            false => Vec::new(),
+        };
+        Self {
+            client,
+            stack,
+            before,
+            begun: Instant::now(),
+        }
+    }
+
+    /// Prints the changes and the remarks. `own` are the client's remarks.
+    pub async fn changes(&self, done: &DeployStackReply, own: &[String], mut notices: Notices) {
+        let lines = match screen::is_brief() {
+            true => self.summary(done, &services(self.client, self.stack).await),
+            false => each_object(done),
+        };
+        lines.iter().for_each(screen::remark);
+        own.iter()
+            .chain(&done.notes)
+            .for_each(|note| notices.print(note));
+        notices.finish();
+    }
+
+    fn summary(&self, done: &DeployStackReply, after: &[ServiceRow]) -> Vec<String> {
+        let image = |rows: &[ServiceRow], name: &str| {
+            let spec = &rows
+                .iter()
+                .find(|it| it.service.spec.name == name)?
+                .service
+                .spec;
+            Some(spec.template.container.image.clone())
+        };
+        let (mut rows, mut others) = (Vec::new(), Vec::new());
+        for (verb, objects) in [
+            ("created", &done.created),
+            ("updated", &done.updated),
+            ("removed", &done.removed),
+        ] {
+            for name in objects.iter().filter_map(|it| it.strip_prefix("service ")) {
+                rows.push((
+                    name,
+                    match (image(&self.before, name), image(after, name)) {
+                        (Some(old), Some(new)) if old != new => format!("{old} -> {new}"),
+                        (None, Some(new)) => format!("{verb} from {new}"),
+                        _ => verb.into(),
+                    },
+                ));
+            }
+            let rest = few(objects
+                .iter()
+                .map(String::as_str)
+                .filter(|it| !it.starts_with("service ")));
+            others.extend((!rest.is_empty()).then(|| format!("  Also {verb}: {rest}")));
+        }
+        let stack = self.stack;
+        let mut lines = match (done.release, done.restores) {
+            (_, Some(earlier)) => vec![format!("Rolling {stack} back to release {earlier}")],
+            (Some(number), _) => vec![format!("Deploying {stack}, release {number}")],
+            _ if rows.is_empty() && others.is_empty() => {
+                return vec![format!("Nothing in {stack} has changed.")];
+            }
+            _ => vec![format!("Deploying {stack}")],
+        };
+        let more = rows.split_off(rows.len().min(SHOWN_MAX)).len();
+        let width = rows.iter().map(|row| row.0.len()).max().unwrap_or(0);
+        lines.extend(
+            rows.iter()
+                .map(|(name, change)| format!("  {name:width$}   {change}")),
+        );
+        lines.extend((more > 0).then(|| format!("  and {more} more")));
+        lines.extend(others);
+        let same = done
+            .unchanged
+            .iter()
+            .filter(|it| it.starts_with("service "))
+            .count();
+        lines.extend((same > 0).then(|| {
+            format!(
+                "  {same} {} unchanged.",
+                plural(same, "service is", "services are")
+            )
+        }));
+        lines
+    }
+
+    /// Prints the result of a change that works. `line` is the one that scripts read.
+    pub fn success(&self, done: &DeployStackReply, line: String) -> Result<()> {
+        let Some(number) = done
+            .restores
+            .or(done.release)
+            .filter(|_| screen::is_brief())
+        else {
+            return output::line(line);
+        };
+        let place = match few(done.urls.iter().map(String::as_str)) {
+            urls if urls.is_empty() => urls,
+            urls => format!(" at {urls}"),
+        };
+        let seconds = self.begun.elapsed().as_secs().max(1);
+        output::line(format!(
+            "Release {number} is live{place} after {seconds} s."
+        ))
+    }
+}
+
+fn each_object(done: &DeployStackReply) -> Vec<String> {
+    let lists = [
+        ("created", &done.created),
+        ("updated", &done.updated),
+        ("removed", &done.removed),
+        ("unchanged", &done.unchanged),
+        ("Route:", &done.urls),
+    ];
+    let lines = lists
+        .into_iter()
+        .flat_map(|(word, all)| all.iter().map(move |it| format!("{word} {it}")));
+    lines
+        .chain(done.release.map(|number| format!("Release: {number}")))
+        .collect()
+}
+
+/// Begins the error of a wait with the state of the release and of the site. `is_closed`: a route doesn't answer.
+pub async fn explain(client: &Client, stack: &str, failure: &mut Failure, is_closed: bool) {
+    let (rows, history) = (
+        services(client, stack).await,
+        history::fetch(client, stack).await,
+    );
+    let release = match history.unwrap_or_default().releases.first() {
+        Some(newest) if newest.result() == ReleaseResult::Failed => {
+            format!("release {} has failed", newest.number)
+        }
+        _ => format!("stack {stack} is not ready"),
+    };
+    let lasting = || {
+        rows.iter()
+            .filter(|it| !it.service.spec.job && it.wanted > it.completed)
+    };
+    // Visitors see the routes, so the services are named only without any.
+    let names = |is_chosen: &dyn Fn(&ServiceRow) -> bool| {
+        let chosen = || {
+            lasting()
+                .filter(|it| is_chosen(it))
+                .map(|it| &it.service.spec)
+        };
+        let routes = chosen()
+            .flat_map(|it| &it.routes)
+            .filter(|it| it.redirect.is_none());
+        let mut names = Vec::from_iter(routes.map(|it| it.url()));
+        if names.is_empty() {
+            names.extend(chosen().map(|it| it.name.clone()));
+        }
+        let verb = plural(names.len(), "is", "are");
+        (!names.is_empty()).then(|| format!("{} {verb}", few(names.iter().map(String::as_str))))
+    };
+    let site = (names(&|it| it.running == 0).map(|it| format!("{it} down")))
+        .or_else(|| {
+            names(&|it| it.health == Some(Health::Fault))
+                .map(|it| format!("{it} partly or wholly down"))
+        })
+        .or_else(|| names(&|_| !is_closed).map(|it| format!("{it} still up")));
+    match site.filter(|_| !is_closed) {
+        Some(site) => failure.facts.insert(0, format!("{release}, and {site}")),
+        None => failure.facts[0] = format!("{release}, and {}", failure.facts[0]),
+    }
+}

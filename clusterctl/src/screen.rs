@@ -1,0 +1,209 @@
+//! The one way in which remarks, warnings, errors and findings reach a person.
+//!
+//! A pipe gets each as one line. A terminal gets one fact on a line, within its width, and each command on a line of its own.
+
+use api::findings::{COMMAND_INDENT, cure_lines};
+use api::model::Cure;
+use api::text::{clauses, shell_word};
+use clap::Parser;
+use clap::error::ErrorKind::{DisplayHelpOnMissingArgumentOrSubcommand, MissingRequiredArgument};
+use indicatif::MultiProgress;
+use std::io::{IsTerminal, Write, stderr, stdout};
+use std::sync::{LazyLock, OnceLock};
+
+/// All lines of progress. Other output appears above them.
+pub static BOARD: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
+static INVOCATION: OnceLock<Invocation> = OnceLock::new();
+/// Longer lines are hard to read, even if the terminal is wider.
+const COLUMNS_MAX: usize = 120;
+/// Labels with the parameters of their colours.
+const COLOURS: [(&str, &str); 3] = [("error:", "1;31"), ("Fault:", "1;31"), ("Warning:", "1;33")];
+
+#[derive(Default)]
+struct Invocation {
+    is_verbose: bool,
+    /// Option with which this command has chosen its cluster, and a space; or empty.
+    cluster: String,
+}
+
+/// Takes over the global options. A command that is printed needs them too, or it would change another cluster.
+pub fn set_up(cli: &crate::cli::Cli) {
+    let inherited = std::env::var("CLUSTERCTL_HOST").ok();
+    let cluster = match (&cli.context_name, &cli.host) {
+        (Some(name), _) => format!("--context {} ", shell_word(name)),
+        (_, Some(host)) if cli.host != inherited && host.starts_with("ssh:") => {
+            format!("-H {} ", shell_word(host))
+        }
+        _ => String::new(),
+    };
+    INVOCATION.get_or_init(|| Invocation {
+        is_verbose: cli.verbose,
+        cluster,
+    });
+}
+
+/// Returns true with `--verbose`.
+pub fn is_verbose() -> bool {
+    INVOCATION.get().is_some_and(|it| it.is_verbose)
+}
+
+/// Returns true if only a person reads the output, so that the lines for scripts can be left out.
+pub fn is_brief() -> bool {
+    stdout().is_terminal() && stderr().is_terminal() && !is_verbose()
+}
+
+/// Prints a text on stderr as it is.
+pub fn print(text: impl std::fmt::Display) {
+    // A closed stderr is no reason to fail.
+    BOARD.suspend(|| drop(writeln!(stderr().lock(), "{text}")));
+}
+
+/// Prints a remark on stderr. One that begins with `Warning:` or `error:` may have cures.
+pub fn remark(text: impl std::fmt::Display) {
+    let text = text.to_string();
+    match stderr().is_terminal() {
+        true => print(render(&divide(&text), true)),
+        false => print(addressed(&text, "`")),
+    }
+}
+
+/// Returns the lines of a remark: its first clause, and then the others with their commands.
+fn divide(text: &str) -> Vec<String> {
+    let text = text
+        .strip_prefix("warning:")
+        .map_or(text.into(), |rest| format!("Warning:{rest}"));
+    let (first, rest) = text.split_once('\n').unwrap_or((&text, ""));
+    let has_label = COLOURS.iter().any(|it| first.starts_with(it.0));
+    let cause = clauses(first, "; ")
+        .first()
+        .copied()
+        .filter(|_| has_label)
+        .unwrap_or(first);
+    let mut cures = Cure::all_in(first[cause.len()..].trim_start_matches("; "));
+    // A sentence may name a command without its arguments. What stands on a line of its own has to work.
+    for cure in cures
+        .iter_mut()
+        .filter(|it| it.command.starts_with("clusterctl "))
+    {
+        let error = crate::cli::Cli::try_parse_from(cure.command.split(' ')).err();
+        if error.is_some_and(|it| {
+            matches!(
+                it.kind(),
+                MissingRequiredArgument | DisplayHelpOnMissingArgumentOrSubcommand
+            )
+        }) {
+            cure.command += " --help";
+        }
+    }
+    let lines = std::iter::once(cause.to_owned()).chain(cure_lines(&cures));
+    lines.chain(rest.lines().map(Into::into)).collect()
+}
+
+/// Joins lines. For a terminal, it wraps and colours them.
+pub fn render(lines: &[String], is_terminal: bool) -> String {
+    let columns = usize::try_from(crate::terminal::size().columns).unwrap_or(0);
+    let has_colour = std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty())
+        && std::env::var_os("TERM").is_some_and(|it| it != "dumb");
+    let rendered = lines.iter().map(|line| {
+        if line.starts_with(COMMAND_INDENT) {
+            // The second form is the later command of a line.
+            return addressed(&addressed(line, COMMAND_INDENT), "&& ");
+        }
+        let line = addressed(line, "`");
+        let line = if is_terminal && columns > 0 {
+            wrap(&line, columns.min(COLUMNS_MAX), "  ")
+        } else {
+            line
+        };
+        match COLOURS
+            .iter()
+            .find(|it| is_terminal && has_colour && line.starts_with(it.0))
+        {
+            Some((label, colour)) => {
+                format!("\x1b[{colour}m{label}\x1b[0m{}", &line[label.len()..])
+            }
+            None => line,
+        }
+    });
+    Vec::from_iter(rendered).join("\n")
+}
+
+/// Adds the option that chooses the cluster to each command after `mark`.
+fn addressed(text: &str, mark: &str) -> String {
+    let (start, option) = (
+        format!("{mark}clusterctl "),
+        INVOCATION.get().map_or("", |it| &it.cluster),
+    );
+    let mut parts = text.split(&start);
+    let mut all = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        // These have their own target, or are for another machine.
+        let is_other = [
+            "-",
+            "context",
+            "machine init",
+            "init",
+            "join ",
+            "join`",
+            "leave",
+            "unlock`",
+        ]
+        .iter()
+        .any(|it| part.starts_with(it));
+        all += &format!("{start}{}{part}", if is_other { "" } else { option });
+    }
+    all
+}
+
+/// Breaks a line at spaces outside of backticks. Further lines begin with `indent`.
+pub fn wrap(line: &str, columns: usize, indent: &str) -> String {
+    let (mut text, mut used, mut word) = (String::new(), 0, String::new());
+    for part in line.split_inclusive(' ') {
+        word += part;
+        if word.matches('`').count() % 2 == 1 {
+            continue;
+        }
+        if used > 2 && used + word.trim_end().chars().count() > columns {
+            text.truncate(text.trim_end().len());
+            (text, used) = (text + "\n" + indent, indent.len());
+        }
+        used += word.chars().count();
+        text += &std::mem::take(&mut word);
+    }
+    text + &word
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_has_one_fact_on_a_line_and_its_command_on_another() {
+        assert_eq!(
+            divide(
+                "error: no stack \"a; b\"; nothing was changed; deploy one with `clusterctl deploy`"
+            ),
+            [
+                "error: no stack \"a; b\"",
+                "  Nothing was changed.",
+                "  Deploy one with:",
+                "    clusterctl deploy"
+            ]
+        );
+        assert_eq!(divide("warning: a\n  b; c"), ["Warning: a", "  b; c"]);
+        assert_eq!(divide("a; b"), ["a; b"]);
+        assert_eq!(
+            divide("error: a; use `clusterctl stack rm`")[2],
+            "    clusterctl stack rm --help"
+        );
+    }
+
+    #[test]
+    fn a_long_line_is_wrapped_outside_of_its_command() {
+        assert_eq!(
+            wrap("one two three `a b c` four", 16, "  "),
+            "one two three\n  `a b c` four"
+        );
+        assert_eq!(wrap("  short", 16, "  "), "  short");
+    }
+}

@@ -76,6 +76,11 @@ pub fn printable_within(text: &str, chars_max: usize) -> String {
     text.chars().take(chars_max).map(shown).collect()
 }
 
+/// Returns the output of a program in a form that no reader of a message takes for a clause or a command of ours.
+pub fn inert(output: &str) -> String {
+    output.replace('`', "'").replace("; ", ", ")
+}
+
 /// Divides a text at each `separator` that is outside of double quotes, backticks and parentheses. Leaves out empty parts.
 pub fn clauses<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
     let (mut parts, mut start) = (Vec::new(), 0);

@@ -77,9 +77,9 @@ fn timed_out(limit: Duration, output: &[u8]) -> String {
 fn shown(output: &[u8]) -> String {
     let text = String::from_utf8_lossy(output);
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    let line = lines.collect::<Vec<_>>().join("; ");
+    let line = lines.collect::<Vec<_>>().join(", ");
     let printable = line.chars().filter(|c| !c.is_control());
-    printable.take(SHOWN_MAX).collect()
+    api::text::inert(&String::from_iter(printable.take(SHOWN_MAX)))
 }
 
 #[cfg(test)]
@@ -88,7 +88,8 @@ mod tests {
 
     #[test]
     fn the_output_becomes_one_line() {
-        assert_eq!(shown(b"\n a\x1b[31m b \r\n\nc\n"), "a[31m b; c");
+        assert_eq!(shown(b"\n a\x1b[31m b \r\n\nc\n"), "a[31m b, c");
+        assert_eq!(shown(b"a; run `clusterctl x`"), "a, run 'clusterctl x'");
         assert_eq!(shown(&[b'x'; 1000]).len(), SHOWN_MAX);
     }
 }

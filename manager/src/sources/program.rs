@@ -97,7 +97,9 @@ pub(crate) async fn output(
         Ok((_, _, errors)) => Vec::from_iter(errors.split_whitespace()).join(" "),
         Err(_) => format!("no result within {} s", time.as_secs()),
     };
-    Err(explain(&api::text::printable_within(&words, 300)))
+    Err(explain(&api::text::inert(&api::text::printable_within(
+        &words, 300,
+    ))))
 }
 
 /// A file in memory for programs of [`User::Nobody`].

@@ -166,7 +166,7 @@ pub(super) fn forget_pending(dir: &Path) {
 
 /// Returns the end of the output as a suffix for a message, in one line.
 fn shown(output: &[u8]) -> String {
-    let text = String::from_utf8_lossy(output).replace(char::is_control, " ");
+    let text = api::text::inert(&String::from_utf8_lossy(output).replace(char::is_control, " "));
     let text = text.trim();
     let start = text.char_indices().rev().take(SHOWN_MAX).last();
     start.map_or_else(String::new, |(start, _)| format!(": {}", &text[start..]))

@@ -31,7 +31,7 @@ pub fn set_up(cli: &crate::cli::Cli) {
     let inherited = std::env::var("CLUSTERCTL_HOST").ok();
     let cluster = match (&cli.context_name, &cli.host) {
         (Some(name), _) => format!("--context {} ", shell_word(name)),
-        (_, Some(host)) if cli.host != inherited && host.starts_with("ssh:") => {
+        (_, Some(host)) if cli.host != inherited && host != crate::host::DEFAULT_HOST => {
             format!("-H {} ", shell_word(host))
         }
         _ => String::new(),

@@ -55,11 +55,12 @@ pub fn quorum(voters: usize, peers: Vec<String>, reporter: &str) -> Option<Findi
     Some(Finding { peers, ..found })
 }
 
-/// Returns the cure for a node that is down, if it isn't lost.
+/// Returns the cure for a node that is down, if it isn't lost. `effect` is a sentence about its data, or empty.
 #[must_use]
-pub fn start_node(name: &str) -> Cure {
+pub fn start_node(name: &str, effect: &str) -> Cure {
+    let dot = if effect.is_empty() { "" } else { ". " };
     Cure::by_hand(format!(
-        "if {name} can come back, start the machine and its clusterd. Then no data is lost"
+        "if {name} can come back, start the machine and its clusterd{dot}{effect}"
     ))
 }
 
@@ -85,7 +86,9 @@ pub fn free_disk(object: &Subject) -> Vec<Cure> {
     };
     vec![
         Cure::new(
-            format!("remove the images that nothing uses on {name}"),
+            format!(
+                "remove the images on {name} that no container, service or kept release uses. Any that were built or loaded only there are lost"
+            ),
             format!("clusterctl image prune --all{option}"),
         ),
         Cure::by_hand("if that frees too little, delete other files there or enlarge the disk"),

@@ -44,7 +44,7 @@ fn not_ready(node: &NodeTrouble, now: Timestamp) -> Option<Finding> {
     let now = jiff::Timestamp::from_millisecond(now.0).unwrap_or_default();
     let cause = format!("{title} went down {}", ago(status.since.0, now));
     let cures = vec![
-        cures::start_node(&node.hostname),
+        cures::start_node(&node.hostname, ""),
         cures::replace_node(&node.hostname, ""),
     ];
     Some(object.finding(Fault, Kind::NodeDown, cause, cures))

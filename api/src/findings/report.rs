@@ -1,15 +1,17 @@
 //! Findings as people read them, in a terminal and in a chat: the problem, its effects, and the ways out.
 
 use super::{Group, groups};
-use crate::model::{Cure, Finding, FindingKind as Kind, Severity, SubjectKind, cheapest_first};
+use crate::model::{
+    Cost, Cure, Finding, FindingKind as Kind, Severity, SubjectKind, cheapest_first,
+};
 use crate::text::{clauses, few, plural};
 use std::borrow::Borrow;
 
 /// Indentation of a line that is a command, and that must not be wrapped.
 pub const COMMAND_INDENT: &str = "    ";
-/// Most effects and cures of a problem in a short report.
+/// Most effects of a problem in a short report, and most volumes that have a command there.
 const EFFECTS_MAX: usize = 5;
-const CURES_MAX: usize = 4;
+const VOLUMES_MAX: usize = 2;
 
 /// A cause with its effects, or several that differ only in their objects.
 #[derive(Debug)]
@@ -63,25 +65,18 @@ fn problem<'a, T: Borrow<Finding>>(set: &[Group<'a, T>], is_short: bool) -> Prob
         let faults = group.effects().filter(|it| it.severity == Severity::Fault);
         (faults.count(), group.effects().count())
     };
-    let mut cures = set
-        .iter()
-        .rev()
-        .max_by_key(weight)
-        .map(Group::cures)
-        .unwrap_or_default();
-    if is_short {
-        cures.truncate(CURES_MAX);
-        if effects.len() > EFFECTS_MAX + 1 {
-            let more = effects.split_off(EFFECTS_MAX).len();
-            effects.push(format!("it has {more} more effects"));
-        }
+    let worst = set.iter().rev().max_by_key(weight);
+    let cures = worst.map(|it| it.cures(if is_short { VOLUMES_MAX } else { usize::MAX }));
+    if is_short && effects.len() > EFFECTS_MAX + 1 {
+        let more = effects.split_off(EFFECTS_MAX).len();
+        effects.push(format!("it has {more} more effects"));
     }
     Problem {
         severity: set[0].severity,
         head: set[0].head,
         title,
         effects,
-        cures,
+        cures: cures.unwrap_or_default(),
     }
 }
 
@@ -141,12 +136,25 @@ impl<'a, T: Borrow<Finding>> Group<'a, T> {
         })
     }
 
-    /// Returns the cures of the cause, and the best one for each volume that is lost with it.
-    pub fn cures(&self) -> Vec<Cure> {
+    /// Returns the cures of the cause, and the best one for each volume that is lost with it. Those that a service waits for
+    /// come first.
+    pub fn cures(&self, volumes_max: usize) -> Vec<Cure> {
         let all = self.consequences.iter().map(|it| T::borrow(*it));
-        let lost = all.filter(|it| it.kind == Kind::VolumeLost);
-        let best = lost.filter_map(|it| it.cures().into_iter().find(|it| !it.command.is_empty()));
-        cheapest_first(self.head.borrow().cures().into_iter().chain(best))
+        let mut lost = Vec::from_iter(all.filter(|it| it.kind == Kind::VolumeLost));
+        let unawaited = Vec::from_iter(self.effects().map(|it| &it.object));
+        lost.sort_by_key(|it| unawaited.contains(&&it.object));
+        let best = lost
+            .iter()
+            .filter_map(|it| it.cures().into_iter().find(|it| it.cost > Cost::None));
+        let mut best = Vec::from_iter(best);
+        let more = best.split_off(best.len().min(volumes_max)).len();
+        let mut cures = cheapest_first(self.head.borrow().cures().into_iter().chain(best));
+        let purpose = format!(
+            "to see the commands for {more} more {}",
+            plural(more, "volume", "volumes")
+        );
+        cures.extend((more > 0).then(|| Cure::new(purpose, "clusterctl status --verbose")));
+        cures
     }
 }
 

@@ -200,15 +200,20 @@ impl DataCopy {
     }
 
     /// Returns the shortest command that continues a lost volume with the best copy of this kind. It asks if that may be the
-    /// wrong one. The volume starts empty only once its dump is in a file.
+    /// wrong one. The volume starts empty only once its dump is in a file. `among_others` has the lost copy's name and node, if the
+    /// volume has several.
     #[must_use]
-    pub fn continuation(&self, name: &str) -> String {
+    pub fn continuation(&self, name: &str, among_others: Option<(&str, &str)>) -> String {
+        let option = |key, value| format!("--{key} {} ", crate::text::shell_word(value));
+        let (copy, node) = among_others
+            .map(|(copy, node)| (option("copy", copy), option("node", node)))
+            .unwrap_or_default();
         let (word, id) = (crate::text::shell_word(name), short_snapshot(&self.id));
         match self.kind {
-            CopyKind::Snapshot => format!("clusterctl volume restore {word}"),
+            CopyKind::Snapshot => format!("clusterctl volume restore {copy}{word}"),
             CopyKind::Standby => format!("clusterctl volume promote {word}"),
             CopyKind::Dump => format!(
-                "clusterctl volume dump --snapshot {id} {word} >dump-{id} && clusterctl volume forget --yes {word}"
+                "clusterctl volume dump --snapshot {id} {word} >dump-{id} && clusterctl volume forget --yes {node}{word}"
             ),
             CopyKind::Aside => self.command(name),
         }

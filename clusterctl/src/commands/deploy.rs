@@ -262,7 +262,7 @@ pub(super) async fn wait_for_stack(
     let is_suspect = done.release.is_some() || newest != Some(ReleaseResult::Succeeded);
     let rollback = history.rollback_to.filter(|_| is_suspect);
     let rollback = rollback.map(|number| {
-        let purpose = format!("to go back to release {number}");
+        let purpose = format!("to take the whole stack back to release {number}");
         api::model::Cure::new(purpose, format!("clusterctl stack rollback {name}"))
     });
     let wait = wait::WaitOptions {

@@ -286,7 +286,10 @@ pub async fn ls(
             row.service.spec.name.clone(),
             row.mode().into(),
             row.replicas(),
-            row.image(),
+            match crate::screen::is_brief() {
+                true => row.service.spec.template.container.image.clone(),
+                false => row.image(),
+            },
             output::join(&row.networks),
             row.ports(),
         ];

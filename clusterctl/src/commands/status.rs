@@ -109,9 +109,14 @@ fn print_this_node(info: &DaemonInfo, state: &str) -> Result<()> {
 fn show(report: &Report, format: Format) -> Result<()> {
     match format {
         Format::Json => output::json(report),
-        Format::Table if screen::is_brief() => output::text(&summary::short(report, |lines| {
-            screen::render(lines, true).split('\n').count()
-        })),
+        Format::Table if screen::is_brief() => {
+            let height = usize::try_from(crate::terminal::size().rows)
+                .unwrap_or(0)
+                .max(24);
+            output::text(&summary::short(report, height, |lines| {
+                screen::render(lines, true).split('\n').count()
+            }))
+        }
         Format::Table => print(report),
     }
 }

@@ -137,7 +137,7 @@ fn unreachable(state: &State, spec: &ServiceSpec, reason: &str) -> String {
             "Warning: service {name} uses the cluster's copy of {image}, which may be old: {reason}"
         ),
         (None, true) => format!(
-            "Warning: service {name} keeps its current tasks until a node has {image}: {reason}"
+            "Warning: service {name} keeps its current tasks until a node has {image}, and the cluster keeps trying to get it: {reason}"
         ),
         (None, false) => {
             format!("Warning: service {name} can't start until a node has {image}: {reason}")

@@ -50,7 +50,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
             Kind::Replaced | Kind::Unmounted => {
                 format!("if you need that data, mount {data} as before; to see its size: `clusterctl volume inspect {data}`")
             }
-            Kind::NoBackup => "give it x-backup in its Compose file, or `x-backup: false` if it needs no backup".into(),
+            Kind::NoBackup => "its earlier backups are kept. For new ones, give the volume `x-backup: {to: REPOSITORY, schedule: '@daily'}` in its Compose file, or `x-backup: false` if it needs none".into(),
             Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),
             Kind::NoFailover => "if that is a mistake, undo the change".into(),
         };

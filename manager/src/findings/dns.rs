@@ -45,7 +45,7 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
         let (cause, cure) = zone
             .failure
             .rsplit_once("; ")
-            .unwrap_or((&zone.failure, "the cluster tries again"));
+            .unwrap_or((&zone.failure, "correct the cause, and the cluster tries again. To give it another token: `clusterctl dns add --help`"));
         return finding(
             severity,
             format!("the records of zone {name} can't be changed: {cause}"),

@@ -143,7 +143,7 @@ fn used_port(object: &Subject, used: &UsedPort) -> Option<Finding> {
             Fault,
             "udp",
             "networks and published ports don't reach other nodes",
-            ", or create the cluster with another --data-path-port",
+            ". Only a new cluster can use another port, with --data-path-port",
         ),
         PortUse::Encrypted => (Warning, "udp", "encrypted networks can't be used", ""),
         PortUse::Unspecified => return None,

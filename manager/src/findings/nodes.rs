@@ -81,7 +81,7 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
             Fault,
             Kind::DuplicateIdentity,
             format!("another machine at {addr} uses its identity, as after copying a disk"),
-            format!("log in to the copy at {addr}, take it out of the cluster, and then let it join again: `sudo clusterctl leave --force`"),
+            format!("log in to the copy at {addr}, and take it out of the cluster. That deletes no volume: `sudo clusterctl leave --force`"),
         ));
     }
     found.extend(cures::slow_disk(&object, seen.sync_p99_us));
@@ -160,7 +160,7 @@ fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> 
     }
     let cause =
         format!("node {name} is down, or its port {port} is closed: from {examiner}, {why}");
-    Some(object.finding(Fault, Kind::NodeDown, cause, cures::start_node(name)))
+    Some(object.finding(Fault, Kind::NodeDown, cause, cures::start_node(name, "")))
 }
 
 /// Returns the note about a node that has sent no facts.

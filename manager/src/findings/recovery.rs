@@ -10,7 +10,7 @@ use api::model::{
 use api::state::State;
 use api::text::{ago, few, plural, shell_word};
 use scheduler::volumes::backups::current_copies;
-use scheduler::volumes::{copies, plugin_of, source_of_move};
+use scheduler::volumes::{copies, plugin_of, restores, source_of_move};
 
 /// Returns a copy with its age, such as `its backup of 2 minutes ago`.
 fn title(copy: &DataCopy, now: Timestamp) -> String {
@@ -41,7 +41,7 @@ pub fn lost(
         down_node(state, on.node),
     );
     let (place, first) = match &down {
-        Some(node) => ("is out of reach on", start_node(node)),
+        Some(node) => ("is out of reach on", start_node(node, "")),
         None if state.nodes().contains_key(&on.node) => (
             "has disappeared from",
             Cure::by_hand(
@@ -57,22 +57,41 @@ pub fn lost(
     if volume.awaited_copies().next().is_some() {
         cures.push(Cure::new("get its backup", "clusterctl restore --resume"));
     }
+    let current = current_copies(&volumes.observed, volume);
+    let own = current
+        .iter()
+        .find(|it| it.1.node == on.node && current.len() > 1);
+    let among_others = own.map(|it| (it.0.as_str(), node.as_str()));
+    // Data on a node that its service can't use would keep it down, even after the return of its own.
+    let services = volumes.observed.demand.services(name);
+    let has_place = state.nodes().values().any(|it| {
+        let is_free = it.id == on.node || current.iter().all(|copy| copy.1.node != it.id);
+        is_free
+            && down_node(state, it.id).is_none()
+            && restores::obstacle(state, services, it).is_none()
+    });
     for copy in copies::ranked(state, volume, on, |_| None).copies {
-        let then = match copy.kind {
-            CopyKind::Dump => {
-                ". This command saves the dump in a file and starts the database empty. Then load the file with the database's client"
-            }
-            _ => ". Later changes are lost",
-        };
-        let purpose = format!(
-            "if you can't wait for that, continue {data} with {}{then}",
-            title(&copy, now)
-        );
-        cures.push(Cure::new(purpose, copy.continuation(name)));
+        let (from, command) = (title(&copy, now), copy.continuation(name, among_others));
+        cures.push(match copy.kind {
+            CopyKind::Standby => Cure::new(format!("to run again now, switch {data} to {from}. Later changes are lost"), command),
+            _ if !has_place => Cure::by_hand(format!(
+                "{data} could be restored from {from}, but no other node is free and suits its service. Add a node, or change the service's constraints"
+            ))
+            .costing(Cost::Changes),
+            CopyKind::Dump => Cure::new(
+                format!("to run again now, use {from}. This command saves that in a file and starts {data} empty. Then load the file with the database's client"),
+                command,
+            ),
+            _ => Cure::new(format!("to run again now, restore {data} from {from}. Later changes are lost"), command),
+        });
     }
     let is_spare = |it: &&VolumeCopy| it.state == CopyState::Present && volume.is_stale(it.node);
     let other = source_of_move(volume, on.node).or_else(|| volume.copies.iter().find(is_spare));
-    let forget = format!("clusterctl volume forget {word}");
+    let option = among_others.map(|it| format!("--node {} ", shell_word(it.1)));
+    let forget = format!(
+        "clusterctl volume forget {}{word}",
+        option.unwrap_or_default()
+    );
     match other {
         Some(other) => {
             let purpose = format!(
@@ -109,6 +128,8 @@ pub fn advise(state: &State, findings: &mut [Finding], now: Timestamp) {
         .filter(|it| it.kind == FindingKind::NodeDown)
     {
         let (mut kept, mut dumped, mut empty) = (Vec::new(), Vec::new(), Vec::new());
+        // Volumes that wait for the node, and those that have continued without their last changes on it.
+        let (mut waiting, mut left) = (Vec::new(), Vec::new());
         for volume in observed
             .volumes
             .values()
@@ -116,9 +137,21 @@ pub fn advise(state: &State, findings: &mut [Finding], now: Timestamp) {
         {
             let mut own = current_copies(&observed, volume).into_iter().map(|it| it.1);
             let Some(on) = own.find(|on| on.node.to_string() == found.object.id) else {
+                let is_left = |it: &VolumeCopy| {
+                    it.node.to_string() == found.object.id && it.state != CopyState::Obsolete
+                };
+                left.extend(
+                    volume
+                        .copies
+                        .iter()
+                        .any(is_left)
+                        .then_some(volume.name.as_str()),
+                );
                 continue;
             };
             let name = volume.name.as_str();
+            // A standby copy may take over at any moment.
+            waiting.extend(volume.standbys.is_empty().then_some(name));
             match copies::ranked(state, volume, on, |_| None).copies.first() {
                 Some(best) if best.kind == CopyKind::Dump => dumped.push(name),
                 Some(best) if best.kind != CopyKind::Aside => kept.push((name, title(best, now))),
@@ -127,9 +160,11 @@ pub fn advise(state: &State, findings: &mut [Finding], now: Timestamp) {
         }
         let mut effects = match &kept[..] {
             [] => Vec::new(),
-            [(name, copy)] => vec![format!("Then {name} continues with {copy}")],
+            [(name, copy)] => vec![format!(
+                "Then {name} continues with {copy}, without later changes"
+            )],
             many => vec![format!(
-                "Then {} continue with their newest copies",
+                "Then {} continue with their newest copies, without later changes",
                 few(many.iter().map(|it| it.0))
             )],
         };
@@ -154,6 +189,23 @@ pub fn advise(state: &State, findings: &mut [Finding], now: Timestamp) {
                     .then(|| format!("{noun} {} {fate}", few(names.iter().copied()))),
             );
         }
+        let (waiting, left) = (few(waiting), few(left));
+        effects.extend(
+            (!left.is_empty())
+                .then(|| format!("The last changes of {left}, which only its disk has, are lost")),
+        );
+        let back = [
+            (&waiting, format!("Then no data of {waiting} is lost")),
+            (
+                &left,
+                format!("It then offers its former copy of {left} under another name"),
+            ),
+        ];
+        let back = Vec::from_iter(
+            back.into_iter()
+                .filter(|it| !it.0.is_empty())
+                .map(|it| it.1),
+        );
         let mut repositories = state.repositories().values();
         let repository =
             repositories.find(|it| it.node.is_some_and(|id| id.to_string() == found.object.id));
@@ -166,7 +218,7 @@ pub fn advise(state: &State, findings: &mut [Finding], now: Timestamp) {
         };
         let name = &found.object.name;
         let mut cures = vec![
-            start_node(name),
+            start_node(name, &back.join(". ")),
             replace_node(name, &effects.join(". ")).costing(cost),
         ];
         if cost == Cost::None {

@@ -466,7 +466,10 @@ impl SetNotes<'_, '_> {
             };
             let problem = match self.set.obstacle(self.state, self.observed, node) {
                 Some(clause) => format!("can't take over: the node {clause}"),
-                None if !standby.trouble.is_empty() => format!("fails: {}", standby.trouble),
+                None if !standby.trouble.is_empty() => format!(
+                    "is no longer updated, because copying fails: {}",
+                    standby.trouble
+                ),
                 None if is_overdue && standby.source.is_none() => "is not complete yet".into(),
                 None if is_overdue => {
                     "is overdue; raise `every` or `bandwidth` in x-standby".into()

@@ -99,6 +99,17 @@ pub fn loss_cure(state: &State, name: &str) -> String {
             .into_iter()
             .next()
     });
+    // Only the findings know which of several copies a command has to name.
+    let has_several = volume.is_some_and(|it| {
+        it.copies
+            .iter()
+            .filter(|copy| copy.state.holds_data() && !it.is_stale(copy.node))
+            .count()
+            > 1
+    });
+    if has_several && best.is_some() {
+        return "run `clusterctl status` to see the copies that can replace it".into();
+    }
     let Some(copy) = best else {
         return forget_cure(name);
     };
@@ -110,7 +121,7 @@ pub fn loss_cure(state: &State, name: &str) -> String {
         }
         CopyKind::Aside => "continue with the copy that was set aside",
     };
-    format!("run `{}` to {purpose}", copy.continuation(name))
+    format!("run `{}` to {purpose}", copy.continuation(name, None))
 }
 
 /// Returns the advice for starting without the data of a volume.

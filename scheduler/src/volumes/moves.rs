@@ -226,8 +226,8 @@ fn check_nodes(
                 .is_some_and(|folder| folder.copy_on(from.id).is_some());
         if is_written && from.spec.availability != api::model::Availability::Drain {
             return Err(format!(
-                "its services also write the folder {path}, which doesn't move; drain node {source}, copy the folder to \
-                 node {target}, and try again"
+                "its services also write the folder {path}, and only volumes can move; stop those services with `clusterctl node update \
+                 --availability drain {source}`; then copy the folder to node {target} yourself, and repeat this command"
             ));
         }
         if (is_written || has_content(from)) && !has_content(to) {

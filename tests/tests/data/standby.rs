@@ -225,7 +225,7 @@ mod long {
             second.ok(&format!(
                 "head -c 20000000 /dev/urandom >large; mv large {VOLUMES}/s_data/_data"
             ))?;
-            manager.prints_soon("c status || true", "fails: node node3")?;
+            manager.prints_soon("c status || true", "copying fails: node node3")?;
             manager.prints(STANDBYS, "[node3 ready]")?;
             manager.ok("c node update --availability active node1")?;
             manager.prints_soon(STANDBYS, "[node1 ready]")?;

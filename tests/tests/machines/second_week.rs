@@ -340,8 +340,7 @@ fn a_rolling_reboot_loses_no_write_and_no_request() {
             Ok(!written().is_empty())
         })?;
 
-        // A dumb terminal gets only the lines that stay.
-        let reboot = "TERM=dumb script -qec \"stty cols 80; clusterctl machine reboot --run 'touch /etc/was-run'\" /dev/null >messages </dev/null \
+        let reboot = "TERM=xterm script -fqec \"stty cols 80; clusterctl machine reboot --run 'touch /etc/was-run'\" /dev/null >messages </dev/null \
             || { cat messages >&2; false; }";
         let (rebooted, requests) = thread::scope(|scope| {
             let is_over = &is_over;
@@ -358,8 +357,17 @@ fn a_rolling_reboot_loses_no_write_and_no_request() {
             )
         });
         let screen = rebooted.and_then(|_| client.ok("cat messages"))?;
-        println!("{screen}");
-        ensure!(screen.lines().count() <= 15 && screen.matches("rebooted").count() == 3);
+        // The status of a machine is erased before anything else is printed.
+        let lines = screen
+            .lines()
+            .filter_map(|it| it.rsplit("\x1b[2K").next())
+            .map(str::trim);
+        let is_status = |line: &str| {
+            line.starts_with("node") && line.get(5..6) == Some(":") || line.contains('\x1b')
+        };
+        let stay = Vec::from_iter(lines.filter(|it| !it.is_empty() && !is_status(it)));
+        println!("{}", stay.join("\n"));
+        ensure!(stay.len() <= 15 && stay.iter().filter(|it| it.ends_with("rebooted")).count() == 3);
         for outcome in requests {
             let (sent, failures) = outcome?;
             println!("{} of {sent} requests have failed", failures.len());

@@ -114,7 +114,7 @@ fn check(text: &str, asked: &str, is_limited: bool, what: &str) -> Result<()> {
     };
     let names_other = rest.contains("zebra") || rest.contains("leaked");
     ensure!(
-        !text.contains(PLANTED) && !(is_limited && names_other),
+        !(text.contains(PLANTED) || is_limited && names_other),
         "{what} with {asked:?}: {text}"
     );
     Ok(())

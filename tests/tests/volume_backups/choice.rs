@@ -55,7 +55,7 @@ fn after_an_empty_start_the_earlier_data_is_offered() {
         manager.deploy(&dump(3))?;
         manager.prints_soon("c volume dump s_data >out; cat out", "header\n1")?;
         worker.0.power_off()?;
-        manager.prints_soon("c status", "with its dump of")?;
+        manager.prints_soon("c status", "use its dump of")?;
         let cure = manager.ok("c status | grep '^    clusterctl volume' | head -1")?;
 
         let asked = answer(manager, "clusterctl volume forget s_data", "n")?;

@@ -43,7 +43,12 @@ pub fn show(changes: &[StackChange], format: Format) -> Result<()> {
     if format == Format::Json {
         return output::json(&changes.iter().map(row).collect::<Vec<_>>());
     }
-    let is_shown = |line: &&String| !line.starts_with('=') || !crate::screen::is_brief();
+    // A person needs neither what stays nor the defaults of a new policy.
+    let is_default = |line: &str| {
+        line.starts_with("    + backup.") && (line.ends_with(": ") || line.ends_with(": false"))
+    };
+    let is_shown =
+        |line: &&String| !crate::screen::is_brief() || !(line.starts_with('=') || is_default(line));
     text(changes)
         .iter()
         .filter(is_shown)

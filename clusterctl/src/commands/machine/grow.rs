@@ -218,7 +218,7 @@ impl Growth<'_> {
             .filter(|row| row.voter && row.node.status.state == NodeState::Down)
         {
             board::print(format_args!(
-                "Warning: manager {0} is down, and its vote still counts; if it is lost for good, run `clusterctl machine replace {0} {1}`",
+                "Warning: manager {0} is down, so one manager less may fail; if it is lost for good, run `clusterctl machine replace {0} {1}`",
                 row.node.description.hostname, self.machines[0].facts.name
             ));
         }

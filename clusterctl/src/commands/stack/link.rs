@@ -140,7 +140,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let shown = output::join(&reply.host_keys);
     let row = reply.source.with_context(|| {
         format!(
-            "the SSH server has none of the trusted keys, so nothing was changed; it shows {shown}"
+            "the Git server's host key isn't one that you have trusted, so nothing was changed; its fingerprints are {shown}"
         )
     })?;
     let mut row = source::Row::try_from(row)?;

@@ -60,7 +60,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     let number = done.restores.unwrap_or_default();
     if args.plan {
         eprintln!("Rollback of stack {name} to release {number}:");
-        done.notes.iter().for_each(|note| screen::remark(note));
+        done.notes.iter().for_each(screen::remark);
         return plan::show(&done.changes, args.format.unwrap_or_default());
     }
     report.changes(&done, &[], notices).await;

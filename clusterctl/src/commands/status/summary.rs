@@ -5,8 +5,6 @@ use api::findings::{counts, groups, problems};
 use api::model::{Finding, Health, Severity};
 use api::text::plural;
 
-/// Lines that a terminal shows at once, apart from the prompt.
-pub const SCREEN_LINES: usize = 22;
 /// Most notes in a short status.
 const NOTES_MAX: usize = 2;
 
@@ -47,8 +45,8 @@ pub fn health(report: &Report) -> String {
     text + "."
 }
 
-/// Returns the status that fits one screen. `rows` returns the number of a terminal's rows that some lines take.
-pub fn short(report: &Report, rows: impl Fn(&[String]) -> usize) -> Vec<String> {
+/// Returns the status that fits a screen of this height. `rows` returns the number of a terminal's rows that some lines take.
+pub fn short(report: &Report, height: usize, rows: impl Fn(&[String]) -> usize) -> Vec<String> {
     let name = report
         .name
         .clone()
@@ -70,7 +68,7 @@ pub fn short(report: &Report, rows: impl Fn(&[String]) -> usize) -> Vec<String> 
             problem.lines(),
             problem.facts(problem.severity.label())[..1].to_vec(),
         ];
-        let fits = |form: &Vec<String>| index == 0 || rows(&lines) + rows(form) + 2 <= SCREEN_LINES;
+        let fits = |form: &Vec<String>| index == 0 || rows(&lines) + rows(form) + 4 <= height;
         match forms.into_iter().enumerate().find(|it| fits(&it.1)) {
             Some((cut, form)) => {
                 lines.extend([String::new()].into_iter().chain(form));

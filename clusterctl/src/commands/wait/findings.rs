@@ -9,6 +9,9 @@ use api::model::{Finding, FindingKind as Kind, SubjectKind};
 use api::proto::{GetStatusRequest, ListServicesRequest};
 use std::collections::BTreeSet;
 
+/// Most warnings in a pipe.
+const LINES_MAX: usize = 20;
+
 /// Prints the problems of the services, of their stack's volumes and of the nodes that the wait hasn't shown itself.
 /// `failure` is the error of a wait that has failed.
 ///
@@ -51,17 +54,21 @@ pub async fn show(
         }
     };
     found.retain(|found| found.needs_attention() && is_relevant(found));
-    // The error that follows ends with the one command.
+    if !screen::is_brief() {
+        found
+            .iter()
+            .take(LINES_MAX)
+            .for_each(|it| screen::remark(format_args!("warning: {}", it.text())));
+        return Ok(());
+    }
     for problem in api::findings::problems(&found, true) {
+        // The error that follows ends with the one command.
         let lines = if has_failed {
             problem.facts(problem.severity.label())
         } else {
             problem.lines()
         };
-        screen::print(screen::render(
-            &lines,
-            std::io::IsTerminal::is_terminal(&std::io::stderr()),
-        ));
+        screen::print(screen::render(&lines, true));
     }
     Ok(())
 }

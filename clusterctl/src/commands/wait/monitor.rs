@@ -179,9 +179,10 @@ impl<'c> Monitor<'c> {
             }
         };
         self.progress.show(&status);
-        if !self.errors.is_empty() {
+        if !self.errors.is_empty() && !poll.waiting.is_empty() {
             self.progress.show_on_terminal(&format!(
-                "still trying (Ctrl-C only stops the wait): {status}"
+                "waiting for {} (Ctrl-C only stops the wait)",
+                few(poll.waiting.iter().map(String::as_str))
             ));
         }
         Ok(poll)
@@ -338,13 +339,12 @@ impl<'c> Monitor<'c> {
         // The output only helps to understand the error, which follows in any case.
         if let Ok(Ok(lines)) = tokio::time::timeout(LOG_TIMEOUT, read).await
             && !lines.is_empty()
+            && !self.options.is_quiet
         {
-            if !self.options.is_quiet {
-                crate::screen::print(format_args!(
-                    "  last output of {name}:\n{}",
-                    lines.join("\n")
-                ));
-            }
+            crate::screen::print(format_args!(
+                "  last output of {name}:\n{}",
+                lines.join("\n")
+            ));
         }
     }
 

@@ -37,7 +37,7 @@ pub fn card(findings: &[Finding]) -> Markup {
 
 fn group(group: &Group<'_>) -> Markup {
     html! {
-        li { (item(group.head, group.severity, &group.cures())) }
+        li { (item(group.head, group.severity, &group.cures(usize::MAX))) }
         @for finding in group.effects() { li.consequence { (item(finding, finding.severity, &[])) } }
     }
 }

@@ -469,7 +469,7 @@ impl<'a> Planner<'a> {
                     )
                 });
                 best.ok_or_else(|| {
-                    Refusal::first("no node is free for the copy; choose one with --node")
+                    Refusal::first("no node is free for the copy, because each one that works has its own copy of the volume; add a node, and try again")
                 })?
             }
         };

@@ -182,7 +182,7 @@ fn losses() -> Scenes {
             source: Some(CopyId(7)),
             follows: Some(CopyId(7)),
             is_outdated: false,
-            taken_at: Some(EARLIER),
+            taken_at: Some(Timestamp(EARLIER.0 + 30_000)),
             trouble: String::new(),
             is_full: false,
         }];
@@ -199,6 +199,39 @@ fn losses() -> Scenes {
                 standby(it);
                 it.back_up(false);
                 it.down(1)
+            }),
+        ),
+        (
+            "No other node suits its service",
+            lost(|it| {
+                it.back_up(false);
+                it.node(2).spec.availability = Availability::Drain;
+                it.node(3).spec.availability = Availability::Drain;
+            }),
+        ),
+        (
+            "It has one of two replicas' copies",
+            lost(|it| {
+                Arc::make_mut(&mut it.0.services[0]).spec.mode.scale(2);
+                let mut state = State::from_tables(it.0.clone());
+                running(&mut state, 3, 1, 2, 2);
+                it.0 = state.tables();
+                it.node(2).description.volumes.extend(["crm_data".into()]);
+                it.back_up(false);
+                it.volume().backups[0].copy = "crm_db.1".into();
+            }),
+        ),
+        (
+            "It has failed over already",
+            status(|it| {
+                let first = it.volume().copies[0].clone();
+                it.volume().copies.push(VolumeCopy {
+                    node: NodeId(3),
+                    hostname: "web3".into(),
+                    state: CopyState::Superseded,
+                    ..first
+                });
+                it.down(3);
             }),
         ),
         ("It has no copy", lost(|_| {})),
@@ -439,7 +472,7 @@ fn workloads() -> Scenes {
                 it.record(
                     "example.com",
                     DnsZone {
-                        failure: "the provider refuses the token; create a new one".into(),
+                        failure: "the provider answers with the status 403".into(),
                         ..DnsZone::default()
                     },
                 );

@@ -84,7 +84,7 @@ impl Fleet {
             let node = cluster::find(&client, name).await?.node;
             ensure!(
                 node.spec.role == Role::Worker,
-                "node {name} is a manager, and all managers must be healthy and no older than the workers; to skip it, demote it first"
+                "--skip can't leave out node {name}, because it is a manager, and managers must not run an earlier version than workers; to skip it, make it a worker first: `clusterctl node demote {name}`"
             );
             skipped.insert(node.id);
         }

@@ -72,7 +72,7 @@ pub async fn run(target: &Target, args: Args, signals: &Signals) -> Result<()> {
         .cancel(3, upgrade.on_manager(dead_after::restore))
         .await;
     errors.add(restored.context(
-        "the cluster's --dead-after may still be raised; run this command again to put it back",
+        "the upgrade has given nodes more time before they count as down, and could not undo that. Until you run this command again, the cluster notices a lost node later",
     ));
     errors.into_result()?;
 

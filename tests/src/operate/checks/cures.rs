@@ -11,7 +11,8 @@ use crate::operate::{
 };
 
 /// Beginnings of the cures that the operator follows. Others only show something, or need a new machine.
-const FOLLOWED: [&str; 14] = [
+const FOLLOWED: [&str; 15] = [
+    "image prune ",
     "node update --availability active ",
     "repository prune --damaged ",
     "service restart ",
@@ -52,6 +53,8 @@ pub fn check(cluster: &mut Cluster<'_>) -> Result<()> {
         }
         let cure = output.command.clone();
         let ended = match output.success() {
+            // No image fills the disk. The later checks show that no service has lost its own.
+            true if cure.contains("image prune") => Ok(()),
             true => poll(&format!("`{cure}` has ended the finding"), || {
                 // Several copies of a volume have findings with one key, and a cure each.
                 let lasts = current(cluster)?.is_some_and(|it| it.cure == finding.cure);
@@ -104,7 +107,15 @@ pub fn follow(cluster: &mut Cluster<'_>, text: &str) -> Result<Option<crate::Out
             );
         }
     }
-    cluster.attempt_elsewhere(line).map(Some)
+    // The option answers its question.
+    let answer = if line.starts_with("image prune ") {
+        " --force"
+    } else {
+        ""
+    };
+    cluster
+        .attempt_elsewhere(&format!("{line}{answer}"))
+        .map(Some)
 }
 
 fn cure_in(text: &str) -> Option<&str> {

@@ -33,8 +33,11 @@ pub fn check(cluster: &Cluster<'_>) -> Result<bool> {
                 let status = clusterctl(cluster.entry(), "status --check")?;
                 let mut warnings = status.stdout.lines().chain(status.stderr.lines());
                 // A service on a lost node is listed below that node.
-                let is_finding =
-                    |line: &str| line.starts_with("Warning:") || line.starts_with("  - fault:");
+                let is_finding = |line: &str| {
+                    ["Fault:", "Warning:", "  Service "]
+                        .iter()
+                        .any(|it| line.starts_with(it))
+                };
                 let names = |line: &str| is_finding(line) && line.contains(&service);
                 ensure!(
                     !status.success() && warnings.any(names),

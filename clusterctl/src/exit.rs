@@ -54,6 +54,7 @@ pub fn report(error: &anyhow::Error) -> ExitCode {
             .split("\nclusterctl: ")
             .for_each(|it| screen::remark(format_args!("error: {it}"))),
     }
+    screen::flush();
     if error.downcast_ref::<Interrupted>().is_some() {
         ExitCode::from(130)
     } else {

@@ -37,6 +37,7 @@ fn main() -> std::process::ExitCode {
     let outcome = runtime.block_on(commands::run(cli));
     // A thread may still be blocked reading standard input: exit without waiting for it.
     runtime.shutdown_background();
+    screen::flush();
     match outcome {
         Ok(code) => code.into(),
         Err(error) => exit::report(&error),

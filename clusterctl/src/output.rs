@@ -44,6 +44,7 @@ pub fn list<T: Serialize>(
     match format {
         Format::Json => json(&rows),
         Format::Table => {
+            crate::screen::flush();
             let mut table = Table::new();
             table
                 .load_style(presets::NOTHING)
@@ -78,6 +79,7 @@ pub fn json<T: Serialize>(value: &T) -> Result<()> {
 /// # Errors
 /// If stdout can't be written.
 pub fn line(text: impl std::fmt::Display) -> Result<()> {
+    crate::screen::flush();
     let mut text = text.to_string();
     // Sentences are for people. Other lines are values, which a line break would spoil.
     if text.ends_with('.') && text.contains(' ') && std::io::stdout().is_terminal() {
@@ -109,6 +111,7 @@ pub fn lines<T: std::fmt::Display>(texts: &[T]) -> Result<()> {
 /// # Errors
 /// If stdout can't be written.
 pub fn text(lines: &[String]) -> Result<()> {
+    crate::screen::flush();
     let text = crate::screen::render(lines, std::io::stdout().is_terminal());
     Ok(writeln!(std::io::stdout().lock(), "{text}")?)
 }

@@ -4,16 +4,20 @@
 
 use api::findings::{COMMAND_INDENT, cure_lines};
 use api::model::Cure;
-use api::text::{clauses, shell_word};
+use api::text::{clauses, few, shell_word};
 use clap::Parser;
 use clap::error::ErrorKind::{DisplayHelpOnMissingArgumentOrSubcommand, MissingRequiredArgument};
 use indicatif::MultiProgress;
 use std::io::{IsTerminal, Write, stderr, stdout};
-use std::sync::{LazyLock, OnceLock};
+use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
 
 /// All lines of progress. Other output appears above them.
 pub static BOARD: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 static INVOCATION: OnceLock<Invocation> = OnceLock::new();
+static RUN: Mutex<Run> = Mutex::new(Run {
+    first: String::new(),
+    others: Vec::new(),
+});
 /// Longer lines are hard to read, even if the terminal is wider.
 const COLUMNS_MAX: usize = 120;
 /// Labels with the parameters of their colours.
@@ -24,6 +28,46 @@ struct Invocation {
     is_verbose: bool,
     /// Option with which this command has chosen its cluster, and a space; or empty.
     cluster: String,
+}
+
+/// Consecutive remarks that differ only in their objects.
+#[derive(Default)]
+struct Run {
+    first: String,
+    /// The object of each further one. Only the first of these is printed whole.
+    others: Vec<String>,
+}
+
+impl Run {
+    /// Returns the first word in which a remark differs from the run's, if the two are alike.
+    fn object_of(&self, text: &str) -> Option<String> {
+        let (own, other) = (
+            Vec::from_iter(self.first.split(' ')),
+            Vec::from_iter(text.split(' ')),
+        );
+        let differing = Vec::from_iter(other.iter().zip(&own).filter(|(a, b)| a != b));
+        // An indented line is an item of a list, on which a question may follow.
+        let is_alike =
+            own.len() == other.len() && differing.len() * 4 <= own.len() && !text.starts_with(' ');
+        let word = differing.first().filter(|_| is_alike)?.0;
+        Some(word.trim_end_matches([':', ',', ';']).into())
+    }
+}
+
+/// Names the objects of the remarks that were left out. Other output and the end of the program call this.
+pub fn flush() {
+    let run = std::mem::take(&mut *RUN.lock().unwrap_or_else(PoisonError::into_inner));
+    if let [_, left_out @ ..] = &run.others[..]
+        && !left_out.is_empty()
+    {
+        print(render(
+            &[format!(
+                "  The same goes for {}.",
+                few(left_out.iter().map(String::as_str))
+            )],
+            true,
+        ));
+    }
 }
 
 /// Takes over the global options. A command that is printed needs them too, or it would change another cluster.
@@ -54,16 +98,35 @@ pub fn is_brief() -> bool {
 
 /// Prints a text on stderr as it is.
 pub fn print(text: impl std::fmt::Display) {
+    flush();
+    write(text);
+}
+
+fn write(text: impl std::fmt::Display) {
     // A closed stderr is no reason to fail.
     BOARD.suspend(|| drop(writeln!(stderr().lock(), "{text}")));
 }
 
-/// Prints a remark on stderr. One that begins with `Warning:` or `error:` may have cures.
+/// Prints a remark on stderr. One that begins with `Warning:` or `error:` may have cures. Of many that are alike, a terminal
+/// gets two, and the objects of the others.
 pub fn remark(text: impl std::fmt::Display) {
     let text = text.to_string();
-    match stderr().is_terminal() {
-        true => print(render(&divide(&text), true)),
-        false => print(addressed(&text, "`")),
+    if !stderr().is_terminal() {
+        return write(addressed(&text, "`"));
+    }
+    let mut run = RUN.lock().unwrap_or_else(PoisonError::into_inner);
+    match run.object_of(&text).filter(|_| !is_verbose()) {
+        Some(object) => {
+            run.others.push(object);
+            if run.others.len() == 1 {
+                write(render(&divide(&text), true));
+            }
+        }
+        None => {
+            drop(run);
+            print(render(&divide(&text), true));
+            RUN.lock().unwrap_or_else(PoisonError::into_inner).first = text;
+        }
     }
 }
 
@@ -196,6 +259,23 @@ mod tests {
             divide("error: a; use `clusterctl stack rm`")[2],
             "    clusterctl stack rm --help"
         );
+    }
+
+    #[test]
+    fn remarks_are_alike_if_few_words_differ() {
+        let run = Run {
+            first: "node a is down: its containers are not listed".into(),
+            others: Vec::new(),
+        };
+        assert_eq!(
+            run.object_of("node b is down: its containers are not listed"),
+            Some("b".into())
+        );
+        assert_eq!(
+            run.object_of("node b is full: its volumes were all deleted"),
+            None
+        );
+        assert_eq!(run.object_of(&run.first), None);
     }
 
     #[test]

@@ -11,6 +11,9 @@ use api::model::{Diagnosis, Finding, FindingKind, Severity, Subject};
 use api::proto::{DaemonInfo, DiagnoseRequest, GetInfoRequest};
 use tonic::{Code, Status};
 
+/// A terminal gets notes until there are this many problems.
+const PROBLEMS_MAX: usize = 4;
+
 /// Check the machines and the network between them, and show the way out of each problem
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -135,8 +138,29 @@ fn first_line(status: &Status) -> String {
 /// Returns the findings and a summary as text.
 pub fn render(diagnosis: &Diagnosis) -> Vec<String> {
     let groups = api::findings::groups(&diagnosis.findings);
-    let mut lines =
-        super::status::summary::paragraphs(&diagnosis.findings, crate::screen::is_brief());
+    let is_brief = crate::screen::is_brief();
+    let mut problems = api::findings::problems(&diagnosis.findings, is_brief);
+    let urgent = problems
+        .iter()
+        .filter(|it| it.severity != Severity::Note)
+        .count();
+    let more = problems
+        .split_off(problems.len().min(if is_brief {
+            urgent.max(PROBLEMS_MAX)
+        } else {
+            usize::MAX
+        }))
+        .len();
+    let mut lines = super::status::summary::paragraphs(&problems);
+    if more > 0 {
+        lines.extend([
+            String::new(),
+            format!(
+                "For {more} more {}: `clusterctl doctor --verbose`",
+                plural(more, "note", "notes")
+            ),
+        ]);
+    }
     // The first empty line moves before the summary.
     let first = lines.len().min(1);
     lines.rotate_left(first);

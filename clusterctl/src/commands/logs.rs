@@ -218,12 +218,7 @@ impl Printer {
         self.is_complete &= record.delayed;
         // Several tasks on one node cause the same notice: print it once.
         if self.notice != record.notice {
-            // A closed stderr is no reason to fail.
-            drop(writeln!(
-                std::io::stderr().lock(),
-                "clusterctl: {}",
-                record.notice
-            ));
+            crate::output::note(&record.notice);
             self.notice = record.notice;
         }
         Ok(())

@@ -197,7 +197,7 @@ fn print(status: &Report) -> Result<()> {
         "SNAPSHOT",
     ];
     output::list(Format::Table, &status.managers, &header, |m| row(m, now))?;
-    let mut lines = summary::paragraphs(&status.findings, false);
+    let mut lines = summary::paragraphs(&api::findings::problems(&status.findings, false));
     // Scripts of earlier releases look for this word, which faults had too.
     let has_fault = status
         .findings

@@ -1,8 +1,8 @@
 //! The text of `clusterctl status` and `doctor` for people. Pure.
 
 use super::report::Report;
-use api::findings::{counts, groups, problems};
-use api::model::{Finding, Health, Severity};
+use api::findings::{Problem, counts, groups, problems};
+use api::model::{Health, Severity};
 use api::text::plural;
 
 /// Most notes in a short status.
@@ -112,8 +112,8 @@ pub fn short(report: &Report, height: usize, rows: impl Fn(&[String]) -> usize) 
 }
 
 /// Returns all problems, each after an empty line.
-pub fn paragraphs(findings: &[Finding], is_short: bool) -> Vec<String> {
-    let all = problems(findings, is_short).into_iter();
+pub fn paragraphs(problems: &[Problem<'_>]) -> Vec<String> {
+    let all = problems.iter();
     all.flat_map(|it| [String::new()].into_iter().chain(it.lines()))
         .collect()
 }

@@ -198,7 +198,7 @@ pub fn advise(state: &State, findings: &mut [Finding], now: Timestamp) {
             (&waiting, format!("Then no data of {waiting} is lost")),
             (
                 &left,
-                format!("It then offers its former copy of {left} under another name"),
+                format!("Then you can save its former copy of {left}"),
             ),
         ];
         let back = Vec::from_iter(

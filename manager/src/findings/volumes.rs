@@ -53,8 +53,10 @@ pub fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
         let (name, title) = (&volume.name, data_title(&volume.name));
         for copy in &volume.copies {
             let node = &copy.hostname;
+            // A node that is down can neither export nor remove its copy.
             let is_unused = || {
                 !is_folder(name)
+                    && super::down_node(state, copy.node).is_none()
                     && copy.state != CopyState::Missing
                     && !copy.state.is_transient()
                     && volume.is_stale(copy.node)

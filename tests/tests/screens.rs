@@ -1,4 +1,4 @@
-//! What a person sees in a terminal when things work and when they fail, and what a script still gets in a pipe.
+//! Checks the output of commands in a terminal, after successes and failures, and the lines that scripts get in a pipe.
 
 use crate::alerts::webhook::Webhook;
 use crate::shell::{LIMIT, Shell, contains};

@@ -4,7 +4,8 @@ use crate::agent_service::AgentService;
 use crate::data_collector;
 use crate::data_path::{self, DataPathEnd, PathTester};
 use crate::data_service::DataService;
-use crate::history::{History, TaskMeters};
+use crate::disk_usage::DiskMeter;
+use crate::history::{History, Recorder, TaskMeters};
 use crate::known_managers::KnownManagers;
 use crate::lease::LeaseHolder;
 use crate::node_context::NodeContext;
@@ -56,6 +57,8 @@ pub struct Config {
     pub observer: Arc<dyn TaskObserver>,
     /// Records the use of resources for charts.
     pub keeps_history: bool,
+    /// Returns true while the node builds an image, whose load is no finding.
+    pub is_building: Box<dyn Fn() -> bool + Send + Sync>,
     /// Opens connections to managers.
     pub connect: Connect,
     /// Creates the first message of a session.
@@ -143,6 +146,11 @@ impl Agent {
             observer: task_meters.observer(config.observer),
             task_meters: task_meters.clone(),
             history: History::new(&config.state_dir),
+            disk: DiskMeter::new(
+                config.state_dir.clone(),
+                volumes.clone(),
+                task_meters.clone(),
+            ),
             start_queue: StartQueue::new(),
             attach_requests: Default::default(),
             payloads: Default::default(),
@@ -160,8 +168,17 @@ impl Agent {
         )
         .await;
 
+        let (strains_tx, strains) = watch::channel(Vec::new());
         if config.keeps_history {
-            node.history.start(task_meters, config.data_path.local);
+            node.history.start(Recorder {
+                tasks: task_meters,
+                addr: config.data_path.local,
+                state_dir: config.state_dir.clone(),
+                proxy: node.overlay.proxy(),
+                is_building: config.is_building,
+                strains: strains_tx,
+                runtime: tokio::runtime::Handle::current(),
+            });
         }
 
         let mut managers = saved_state.managers();
@@ -209,10 +226,11 @@ impl Agent {
             findings_tx,
         )));
         tokio::spawn(node_report::run(
-            volumes,
+            node.clone(),
             config.state_dir,
             network,
             findings,
+            strains,
             report_tx,
             stop.clone(),
         ));

@@ -27,6 +27,7 @@ mod data_collector;
 mod data_path;
 mod data_service;
 pub mod decisions;
+mod disk_usage;
 mod ended_logs;
 mod history;
 mod image_pull;

@@ -34,6 +34,7 @@ pub(crate) struct NodeContext {
     pub observer: Arc<dyn TaskObserver>,
     pub task_meters: crate::history::TaskMeters,
     pub history: crate::history::History,
+    pub disk: crate::disk_usage::DiskMeter,
     pub start_queue: StartQueue,
     pub attach_requests: AttachRequests,
     pub payloads: Payloads,

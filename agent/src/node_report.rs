@@ -1,15 +1,19 @@
 //! Volumes, devices, free disk space and network of this node, which the managers receive with its description.
 
 use crate::data_path::Findings;
+use crate::disk_usage::DiskMeter;
+use crate::node_context::NodeContext;
 use crate::overlay_view;
 use crate::volumes::{SlotDir, Volumes, path_kinds};
 use api::convert::id_bytes;
 use api::model::{
-    CopyId, PathKind, REPORTED_VOLUMES_MAX, SlotFiles, StandbyReport, VolumePlugin, VolumeReport,
+    CopyId, DiskUser, PathKind, REPORTED_VOLUMES_MAX, SlotFiles, StandbyReport, Strain, StrainKind,
+    VolumePlugin, VolumeReport,
 };
 use api::proto::{self, NodeDescription, TakenPort};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -42,6 +46,8 @@ pub struct NodeReport {
     devices: Vec<String>,
     paths: BTreeMap<String, PathKind>,
     low_disk_bytes: Option<u64>,
+    largest_on_disk: Option<DiskUser>,
+    strains: Vec<Strain>,
     is_stopping: bool,
     public_addresses: Vec<String>,
     network: overlay::Report,
@@ -75,11 +81,8 @@ impl NodeReport {
             );
             names.truncate(REPORTED_VOLUMES_MAX);
         }
-        let low_disk_bytes = match nix::sys::statvfs::statvfs(state_dir) {
-            Ok(stat) => {
-                let bytes = |blocks: u64| stat.fragment_size().saturating_mul(blocks);
-                low_disk_bytes(bytes(stat.blocks_available()), bytes(stat.blocks()))
-            }
+        let low_disk_bytes = match crate::disk_usage::space(state_dir) {
+            Ok(space) => low_disk_bytes(space.free_bytes, space.size_bytes),
             Err(error) => {
                 tracing::warn!(dir = %state_dir.display(), %error, "can't read the free disk space");
                 None
@@ -116,6 +119,8 @@ impl NodeReport {
                 .collect(),
             devices: crate::cdi::Registry::read().names(),
             low_disk_bytes,
+            largest_on_disk: None,
+            strains: Vec::new(),
             public_addresses: public_addresses(),
             is_stopping: volumes.retention().is_stopping.load(Ordering::Relaxed),
             network,
@@ -152,6 +157,8 @@ impl NodeReport {
         description.plugin_volumes.clone_from(&self.plugin_volumes);
         description.devices.clone_from(&self.devices);
         description.low_disk_bytes = self.low_disk_bytes;
+        description.largest_on_disk = self.largest_on_disk.as_ref().map(Into::into);
+        description.strains = self.strains.iter().map(Into::into).collect();
         description.is_stopping = self.is_stopping;
         description
             .public_addresses
@@ -203,15 +210,35 @@ pub fn low_disk_bytes(free: u64, size: u64) -> Option<u64> {
     (free < wanted).then_some(free / STEP_BYTES * STEP_BYTES)
 }
 
+/// Keeps the disk measured, and returns its largest user. `known` is the last result, or `None` if the disk had room.
+fn largest_on_disk(disk: &DiskMeter, known: Option<DiskUser>) -> Option<DiskUser> {
+    let report = disk.ask(&proto::MeasureDisksRequest {
+        patience_s: u32::MAX,
+        ..Default::default()
+    });
+    let Some(usage) = report.usage.filter(|_| report.files_counted.is_none()) else {
+        return known;
+    };
+    let largest = usage.users().next()?;
+    // Each written file would otherwise change the description.
+    let is_same = |it: &DiskUser| {
+        (it.kind, &it.name) == (largest.kind, &largest.name)
+            && it.bytes.abs_diff(largest.bytes) < it.bytes / 10
+    };
+    Some(known.filter(is_same).unwrap_or(largest))
+}
+
 /// Keeps the report current until `stop` is cancelled.
 pub(crate) async fn run(
-    volumes: Volumes,
+    node: Arc<NodeContext>,
     state_dir: PathBuf,
     mut network: watch::Receiver<overlay::Report>,
     mut findings: watch::Receiver<Findings>,
+    mut strains: watch::Receiver<Vec<Strain>>,
     report: watch::Sender<NodeReport>,
     stop: CancellationToken,
 ) {
+    let (volumes, mut measured) = (&node.volumes, node.disk.watch());
     let mut retained = volumes.retention().watch();
     loop {
         let paths: Vec<String> = report.borrow().paths.keys().cloned().collect();
@@ -227,6 +254,8 @@ pub(crate) async fn run(
             () = volumes.changed() => {}
             Ok(()) = network.changed() => {}
             Ok(()) = findings.changed() => {}
+            Ok(()) = strains.changed() => {}
+            Ok(()) = measured.changed() => {}
             () = tokio::time::sleep(interval) => {}
         }
         let (volumes, state_dir) = (volumes.clone(), state_dir.clone());
@@ -236,6 +265,16 @@ pub(crate) async fn run(
             continue;
         };
         now.data_path = findings.borrow_and_update().clone();
+        now.strains = strains.borrow_and_update().clone();
+        if now.low_disk_bytes.is_some()
+            || now
+                .strains
+                .iter()
+                .any(|it| it.kind == StrainKind::DiskFilling)
+        {
+            let known = report.borrow().largest_on_disk.clone();
+            now.largest_on_disk = largest_on_disk(&node.disk, known);
+        }
         report.send_if_modified(|known| {
             let is_new = *known != now;
             *known = now;

@@ -27,6 +27,7 @@ pub mod log_filter;
 pub mod log_options;
 pub mod model;
 pub mod proto;
+pub mod requests;
 #[cfg(feature = "sabotage")]
 pub mod sabotage;
 pub mod state;

@@ -2,7 +2,7 @@
 
 use crate::commands::{
     alert, backup, build, ca, cluster, completions, config, container, context, dashboard, deploy,
-    dial_stdio, dns, doctor, events, exec, image, init, join, join_token, leave, login, logout,
+    df, dial_stdio, dns, doctor, events, exec, image, init, join, join_token, leave, login, logout,
     machine, man, network, node, rebalance, repository, restore, route, secret, service, stack,
     status, unlock, unlock_key, user, volume,
 };
@@ -68,6 +68,7 @@ pub enum Command {
     Leave(leave::Args),
     Status(status::Args),
     Doctor(doctor::Args),
+    Df(df::Args),
     Dashboard(dashboard::Args),
     Alert(alert::Args),
     User(user::Args),

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &str); 9] = [
         "Cluster",
         "machine context cluster node rebalance ca unlock unlock-key",
     ),
-    ("Monitoring", "status doctor events alert dashboard user"),
+    ("Monitoring", "status doctor df events alert dashboard user"),
     ("Backup", "repository backup restore"),
     (
         "Container",

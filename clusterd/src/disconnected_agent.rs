@@ -115,6 +115,10 @@ async fn start_agent(
         volumes: local.engine.volumes().clone(),
         observer: local.engine.task_observer(),
         keeps_history: local.keeps_history,
+        is_building: Box::new({
+            let builder = local.docker.builder.clone();
+            move || builder.is_building()
+        }),
         images: local.images.clone(),
         overlay,
         data_path: agent::DataPathEnd {

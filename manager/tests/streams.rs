@@ -53,6 +53,13 @@ impl agent_server::Agent for Scripted {
         Err(Status::unimplemented("as in an earlier release"))
     }
 
+    async fn measure_disk(
+        &self,
+        _: Request<api::proto::MeasureDisksRequest>,
+    ) -> Result<Response<api::proto::DiskReport>, Status> {
+        Err(Status::unimplemented("no disk"))
+    }
+
     async fn read_history(
         &self,
         _: Request<AgentHistoryRequest>,

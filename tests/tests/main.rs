@@ -14,6 +14,7 @@ mod compose_files;
 mod cut_off;
 mod dashboard;
 mod data;
+mod disk_usage;
 mod docker_containers;
 mod docker_images;
 mod docker_networks;

@@ -100,6 +100,12 @@ impl Builder {
         })
     }
 
+    /// Returns true while a build runs.
+    #[must_use]
+    pub fn is_building(&self) -> bool {
+        Arc::strong_count(&self.0.running) > 1
+    }
+
     /// Lists the content of the cache.
     pub fn cache(&self) -> Vec<CacheRecord> {
         prune::records(&self.0)
@@ -115,6 +121,7 @@ impl Prepared {
     /// Builds and names the image. Finished steps stay in the cache if the build fails or is cancelled.
     pub fn run(self, host: &dyn Host, cancel: &CancellationToken) -> Result<Built> {
         let (workspace, options) = (&*self.workspace, &self.options);
+        let _running = workspace.running.clone();
         let unpacked = self.unpacked.as_ref();
         let unpacked = unpacked.map(|scratch| scratch.path().join(CONTEXT_FOLDER));
         let built = self.commit(&Build {

@@ -6,10 +6,11 @@
 use crate::error::{Error, Result};
 use images::Digest;
 use std::fs;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
+use support::disk_space;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) const DATA: &str = "data";
@@ -147,9 +148,13 @@ impl CacheFolders {
             Some(Usage {
                 name,
                 description: fs::read_to_string(dir.join(DESCRIPTION)).unwrap_or_default(),
-                bytes: size
-                    .and_then(|text| text.parse().ok())
-                    .unwrap_or_else(|| if is_in_use { 0 } else { disk_bytes(&dir) }),
+                bytes: size.and_then(|text| text.parse().ok()).unwrap_or_else(|| {
+                    if is_in_use {
+                        0
+                    } else {
+                        disk_space::total(&dir)
+                    }
+                }),
                 used_at: used_at.and_then(|meta| meta.modified()).ok()?,
                 is_in_use,
             })
@@ -192,7 +197,7 @@ impl Drop for Lease<'_> {
     fn drop(&mut self) {
         for own in &self.uses {
             let dir = self.folders.dir.join(own.name.hex());
-            let bytes = self.bytes.unwrap_or_else(|| disk_bytes(&dir));
+            let bytes = self.bytes.unwrap_or_else(|| disk_space::total(&dir));
             // Without the file, `list` measures the folder.
             let _ = fs::write(dir.join(SIZE), bytes.to_string());
             let mut uses = self.folders.uses();
@@ -202,21 +207,6 @@ impl Drop for Lease<'_> {
         }
         self.folders.released.notify_all();
     }
-}
-
-/// Returns the disk space of a folder that may be changing.
-fn disk_bytes(dir: &Path) -> u64 {
-    let (mut bytes, mut folders) = (0, vec![dir.to_owned()]);
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            let Ok(meta) = entry.metadata() else { continue };
-            bytes += meta.blocks() * 512;
-            if meta.is_dir() {
-                folders.push(entry.path());
-            }
-        }
-    }
-    bytes
 }
 
 #[cfg(test)]

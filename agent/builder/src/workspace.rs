@@ -25,6 +25,8 @@ pub(crate) struct Workspace {
     pub cache_mounts: CacheFolders,
     /// Copies of clients' folders.
     pub contexts: CacheFolders,
+    /// Each build that runs holds a clone.
+    pub running: std::sync::Arc<()>,
     /// Digests of files in images and in versions of contexts, which never change.
     digests: Mutex<BTreeMap<Digest, Digest>>,
     tmp: PathBuf,
@@ -45,6 +47,7 @@ impl Workspace {
             cache_mounts: CacheFolders::new(dir.join("mounts")),
             contexts: CacheFolders::new(dir.join("contexts")),
             digests: Mutex::default(),
+            running: Default::default(),
             tmp,
             // Names differ from those of folders that couldn't be removed.
             next_scratch: jiff::Timestamp::now()

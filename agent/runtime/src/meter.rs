@@ -7,7 +7,9 @@ use std::fs;
 use std::path::PathBuf;
 
 /// Files that a meter reads, each with its names in cgroup v1 and v2.
-const FILES: [[&str; 2]; 3] = [
+const FILES: [[&str; 2]; 5] = [
+    ["cpu.stat", "cpu.stat"],
+    ["memory.oom_control", "memory.events"],
     ["cpuacct.usage", "cpu.stat"],
     ["memory.usage_in_bytes", "memory.current"],
     ["memory.stat", "memory.stat"],
@@ -19,13 +21,17 @@ pub struct Meter {
     files: Vec<PathBuf>,
 }
 
-/// Values of a [`Meter`]. One that the kernel doesn't have is 0.
+/// Values of a [`Meter`]. A counter that the kernel doesn't have is 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Reading {
     /// Processor time since the container's start.
     pub cpu_ns: u64,
-    /// Memory without the inactive page cache, as in `docker stats`.
-    pub memory_bytes: u64,
+    /// Memory without the inactive page cache, as in `docker stats`. Absent if the kernel doesn't count it.
+    pub memory_bytes: Option<u64>,
+    /// Number of the periods of the limit of CPU in which the container has used up its time. A period has 100 ms by default.
+    pub throttled_periods: u64,
+    /// Number of processes that the kernel has killed for lack of memory.
+    pub oom_kills: u64,
 }
 
 impl Runtime {
@@ -47,9 +53,10 @@ impl Meter {
         let files = FILES
             .iter()
             .filter_map(|[v1, v2]| path(v1).or_else(|| path(v2)));
-        Self {
-            files: files.collect(),
-        }
+        let mut files = Vec::from_iter(files);
+        files.sort();
+        files.dedup();
+        Self { files }
     }
 
     /// Returns the current values, or `None` once the container's cgroups are removed.
@@ -64,9 +71,18 @@ impl Meter {
         let details = &usage.memory_details;
         let cache = details.get("total_inactive_file");
         let cache = cache.or(details.get("inactive_file")).copied();
+        let counter = |key: &str| {
+            let mut lines = texts.iter().flat_map(|(_, text)| text.lines());
+            lines
+                .find_map(|line| line.strip_prefix(key)?.parse().ok())
+                .unwrap_or(0)
+        };
+        let memory_bytes = usage.memory_bytes.saturating_sub(cache.unwrap_or(0));
         Some(Reading {
             cpu_ns: usage.cpu_ns,
-            memory_bytes: usage.memory_bytes.saturating_sub(cache.unwrap_or(0)),
+            memory_bytes: (!details.is_empty()).then_some(memory_bytes),
+            throttled_periods: counter("nr_throttled "),
+            oom_kills: counter("oom_kill "),
         })
     }
 }
@@ -79,12 +95,14 @@ mod tests {
     fn both_versions_of_cgroups_give_the_same_reading_until_they_are_removed() {
         let v1 = [
             ("cpuacct.usage", "30000\n"),
-            ("cpu.stat", "nr_periods 0\n"),
+            ("cpu.stat", "nr_throttled 7\n"),
+            ("memory.oom_control", "oom_kill_disable 0\noom_kill 2\n"),
             ("memory.usage_in_bytes", "4096\n"),
             ("memory.stat", "inactive_file 1\ntotal_inactive_file 96\n"),
         ];
         let v2 = [
-            ("cpu.stat", "usage_usec 30\n"),
+            ("cpu.stat", "usage_usec 30\nnr_throttled 7\n"),
+            ("memory.events", "oom 3\noom_kill 2\n"),
             ("memory.current", "4096\n"),
             ("memory.stat", "inactive_file 96\n"),
         ];
@@ -95,7 +113,11 @@ mod tests {
             }
             let meter = Meter::find(&[dir.path().to_owned()]);
             let reading = meter.read().unwrap();
-            assert_eq!((reading.cpu_ns, reading.memory_bytes), (30_000, 4_000));
+            assert_eq!(
+                (reading.cpu_ns, reading.memory_bytes),
+                (30_000, Some(4_000))
+            );
+            assert_eq!((reading.throttled_periods, reading.oom_kills), (7, 2));
             drop(dir);
             assert_eq!(meter.read(), None);
         }

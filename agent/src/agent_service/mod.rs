@@ -68,6 +68,15 @@ impl agent_server::Agent for AgentService {
         Ok(Response::new(history))
     }
 
+    async fn measure_disk(
+        &self,
+        request: Request<api::proto::MeasureDisksRequest>,
+    ) -> Result<Response<api::proto::DiskReport>, Status> {
+        Ok(Response::new(
+            self.node.disk.ask_and_wait(request.get_ref()).await,
+        ))
+    }
+
     async fn exec(
         &self,
         request: Request<Streaming<ExecInput>>,

@@ -71,17 +71,35 @@ pub async fn log(node: &NodeContext, request: ProxyLogRequest) -> Result<ProxyLo
 
 fn select(mut records: Vec<Record>, request: &ProxyLogRequest) -> ProxyLog {
     let position = records.last().map(|last| last.number).or(request.after);
-    let gap = records.first().zip(request.after);
-    let lost = gap.map_or(0, |(first, after)| {
-        first.number.saturating_sub(after.saturating_add(1))
+    let lost = position.zip(request.after).map_or(0, |(last, after)| {
+        last.saturating_sub(after)
+            .saturating_sub(records.len() as u64)
     });
+    // Before the last gap, the proxy has kept only slow and failed requests.
+    let gap = records
+        .windows(2)
+        .rposition(|pair| pair[0].number + 1 != pair[1].number);
+    let start = gap.map_or(0, |at| at + 1);
+    let oldest = records.get(start).filter(|oldest| oldest.number > 1);
+    let complete_since = oldest.map_or(0, |oldest| oldest.time_ms.try_into().unwrap_or_default());
+    let filter = request.filter.unwrap_or_default();
+    if filter.status_min == 0 && filter.duration_min_us == 0 {
+        records.drain(..start);
+    }
     records.retain(|record| matches(record, &request.target));
+    let mut requests = Vec::from_iter(
+        records
+            .into_iter()
+            .map(request_of)
+            .filter(|it| filter.accepts(it)),
+    );
     let tail = request.tail.map_or(usize::MAX, |tail| tail as usize);
-    let skipped = records.len().saturating_sub(tail);
+    requests.drain(..requests.len().saturating_sub(tail));
     ProxyLog {
-        requests: records.into_iter().skip(skipped).map(request_of).collect(),
+        requests,
         position: position.unwrap_or(0),
         lost,
+        complete_since,
     }
 }
 
@@ -134,9 +152,40 @@ mod tests {
             target: "a.test".into(),
             after: Some(2),
             tail: Some(2),
+            filter: None,
         };
         let log = select((6..=11).map(record).collect(), &request);
         let paths: Vec<_> = log.requests.iter().map(|request| &*request.path).collect();
         assert_eq!((paths, log.position, log.lost), (vec!["/8", "/10"], 11, 3));
+    }
+
+    #[test]
+    fn only_a_search_for_slow_or_failed_requests_shows_those_from_before_a_gap() {
+        let record = |number: u64| Record {
+            number,
+            time_ms: number * 1_000,
+            status: 500 + (number % 2) as u16,
+            ..Record::default()
+        };
+        let found = |since, status_min| {
+            let filter = Some(api::proto::RequestFilter {
+                since,
+                status_min,
+                ..Default::default()
+            });
+            let log = select(
+                [1, 3, 8, 9].map(record).into(),
+                &ProxyLogRequest {
+                    filter,
+                    ..Default::default()
+                },
+            );
+            assert_eq!(log.complete_since, 8_000);
+            Vec::from_iter(log.requests.iter().map(|it| it.at / 1_000))
+        };
+        assert_eq!(
+            [found(0, 0), found(0, 501), found(2_000, 501)],
+            [vec![8, 9], vec![1, 3, 9], vec![3, 9]]
+        );
     }
 }

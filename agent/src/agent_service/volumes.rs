@@ -24,7 +24,10 @@ pub(super) async fn list(
         false => volumes.list(&request.names),
     })
     .await;
-    let listed = listed.map_err(|error| Status::internal(error.to_string()))?;
+    let mut listed = listed.map_err(|error| Status::internal(error.to_string()))?;
+    for volume in &mut listed {
+        volume.size = volume.size.or_else(|| node.disk.volume_bytes(&volume.name));
+    }
     Ok(AgentVolumesReply {
         volumes: listed.into_iter().map(convert).collect(),
     })

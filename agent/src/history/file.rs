@@ -31,13 +31,16 @@ const READ_BLOCKS: u32 = 128;
 pub(super) type Key = u64;
 /// Key of the node. It is the lowest, and therefore in the first layer.
 pub(super) const NODE: Key = 1;
+/// Key of the free bytes on the node's disk.
+pub(super) const DISK: Key = 2;
 
 /// Returns the key of a service. Ids are random, so half of their bits suffice.
 pub(super) fn service_key(service: ServiceId) -> Key {
-    (service.0 as u64).max(NODE + 1)
+    (service.0 as u64).max(DISK + 1)
 }
 
-/// Thousandths of a processor, bytes of memory, received and sent bytes per second.
+/// Values of a series in one step. Those of a node or a service are thousandths of a processor, bytes of memory, and received
+/// and sent bytes per second. NaN stands for a value that can't be measured.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(super) struct Values(pub [f32; 4]);
 
@@ -97,17 +100,18 @@ impl Ring {
         Ok(())
     }
 
-    /// Returns the stored values of a series by step, and `None` for steps in which only other series were measured. The range
-    /// must not be longer than the ring.
+    /// Calls `visit` with each stored value of some steps. The range must not be longer than the ring. Keys up to `key_max` are
+    /// needed.
     pub fn read(
         self,
         file: &File,
-        key: Key,
+        key_max: Key,
         steps: RangeInclusive<u32>,
-    ) -> BTreeMap<u32, Option<Values>> {
+        mut visit: impl FnMut(u32, Key, Values),
+    ) {
         let len = file.metadata().map_or(0, |meta| meta.len());
-        let layers = if key == NODE { 1 } else { LAYERS_MAX };
-        let mut found = BTreeMap::new();
+        let layers = if key_max <= DISK { 1 } else { LAYERS_MAX };
+        let mut last_keys: BTreeMap<u32, Key> = BTreeMap::new();
         let mut buffer = vec![0; READ_BLOCKS as usize * BLOCK_LEN];
         for layer in (0..layers).take_while(|layer| self.offset(*layer, 0) < len) {
             let mut first = *steps.start();
@@ -119,15 +123,19 @@ impl Ring {
                 let read = file.read_at(part, self.offset(layer, first)).unwrap_or(0);
                 for (block, step) in part[..read].chunks_exact(BLOCK_LEN).zip(first..) {
                     if is_valid(block, step) {
-                        // Higher layers may remain from an earlier write of the step.
-                        let values: &mut Option<Values> = found.entry(step).or_default();
-                        *values = values.or_else(|| find(block, key));
+                        let last = last_keys.entry(step).or_default();
+                        for (key, values) in entries(block) {
+                            // Higher layers may remain from an earlier write of the step.
+                            if key > *last {
+                                *last = key;
+                                visit(step, key, values);
+                            }
+                        }
                     }
                 }
                 first += count;
             }
         }
-        found
     }
 }
 
@@ -149,11 +157,13 @@ fn is_valid(block: &[u8], step: u32) -> bool {
         && block[..4] == crc32fast::hash(&block[4..]).to_le_bytes()
 }
 
-fn find(block: &[u8], key: Key) -> Option<Values> {
-    let mut entries = block[HEAD_LEN..].chunks_exact(ENTRY_LEN);
-    let entry = entries.find_map(|entry| entry.strip_prefix(&key.to_le_bytes()))?;
-    let (numbers, _) = entry.as_chunks::<4>();
-    Some(Values(std::array::from_fn(|at| {
-        f32::from_le_bytes(numbers[at])
-    })))
+fn entries(block: &[u8]) -> impl Iterator<Item = (Key, Values)> {
+    block[HEAD_LEN..]
+        .chunks_exact(ENTRY_LEN)
+        .filter_map(|entry| {
+            let (key, values) = entry.split_first_chunk()?;
+            let (numbers, _) = values.as_chunks::<4>();
+            let values = std::array::from_fn(|at| f32::from_le_bytes(numbers[at]));
+            Some((Key::from_le_bytes(*key), Values(values)))
+        })
 }

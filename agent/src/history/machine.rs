@@ -11,6 +11,8 @@ pub struct MachineUsage {
     pub cpus: usize,
     /// Busy time of all processors since the boot.
     pub cpu_ns: u64,
+    /// Part of that time in which they ran programs of a lower priority, such as backups.
+    pub nice_ns: u64,
     /// Memory that is not available to new programs.
     pub memory_bytes: u64,
     /// Size of the memory.
@@ -36,10 +38,18 @@ impl MachineUsage {
         Self {
             cpus: rows.count(),
             cpu_ns: ticks.saturating_mul(runtime::TICK_NS),
+            nice_ns: column(all, 2).saturating_mul(runtime::TICK_NS),
             memory_bytes: bytes("MemTotal:").saturating_sub(bytes("MemAvailable:")),
             memory_bytes_max: bytes("MemTotal:"),
         }
     }
+}
+
+/// Returns the microseconds since the boot in which some process has waited for `cpu` or `memory`; 0 if the kernel has no such
+/// figures.
+pub(super) fn pressure_us(resource: &str) -> u64 {
+    let table = text(&format!("/proc/pressure/{resource}"));
+    column(table.split_once("total=").unwrap_or_default().1, 0)
 }
 
 /// Counters of network interfaces.

@@ -1,8 +1,10 @@
-//! Use of processors, memory and network by this node and its services: now, and during the last week.
+//! Use of processors, memory, network and disk by this node and its services, and the requests of routes: now, and during the
+//! last week.
 //!
 //! ```text
-//! tasks, machine ──► rates ──► store ──► file
-//!    counters      every 10 s    └──► points for the leader
+//! tasks, machine ──► rates ─────┬──► store ──► file
+//! proxy ───────────► requests ──┤      └──► points for the leader
+//!    counters       every 10 s  └──► strains ──► the node's description
 //! ```
 //!
 //! One thread measures and writes. It sleeps in between, and no other part of the node waits for it or for its file.
@@ -10,36 +12,43 @@
 mod file;
 mod machine;
 mod rates;
+mod recorder;
+mod requests;
 mod store;
+#[cfg(test)]
+mod strain_tests;
+mod strains;
 mod tasks;
 #[cfg(test)]
 mod tests;
 
 pub use machine::{MachineUsage, Traffic};
+pub(crate) use recorder::Recorder;
 pub use tasks::{TaskMeters, TaskUsage};
 
 use api::convert;
 use api::proto::{AgentHistory, AgentHistoryRequest};
-use file::{FINE, NODE, service_key};
-use rates::Counters;
-use std::net::Ipv4Addr;
+use file::{NODE, service_key};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::mpsc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
 use store::{Query, Store};
 use tonic::Status;
 
-/// Name of the file in the state directory.
+/// Names of the files in the state directory.
 const FILE: &str = "history";
-/// Shortest time between two measurements. A shorter one would give imprecise rates.
-const INTERVAL_MIN_MS: i64 = 1_000;
+const REQUESTS_FILE: &str = "request-history";
+
+struct Stores {
+    usage: Store,
+    requests: Store,
+}
 
 /// History of this node.
 pub(crate) struct History {
-    path: PathBuf,
-    store: Arc<Mutex<Store>>,
+    state_dir: PathBuf,
+    stores: Arc<Mutex<Stores>>,
     /// The thread ends when the sender is dropped.
     thread: Mutex<Option<(mpsc::Sender<()>, JoinHandle<()>)>>,
 }
@@ -49,22 +58,25 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl History {
-    /// Uses the file of an earlier daemon, if there is one.
+    /// Uses the files of an earlier daemon, if there are any.
     pub fn new(state_dir: &Path) -> Self {
-        let path = state_dir.join(FILE);
+        let stores = Stores {
+            usage: Store::new(state_dir.join(FILE)),
+            requests: Store::of_counts(state_dir.join(REQUESTS_FILE)),
+        };
         Self {
-            store: Arc::new(Mutex::new(Store::new(path.clone()))),
-            path,
+            stores: Arc::new(Mutex::new(stores)),
+            state_dir: state_dir.to_owned(),
             thread: Mutex::default(),
         }
     }
 
-    /// Starts to measure. `addr` is the address of the interface that leads to the other nodes.
-    pub fn start(&self, tasks: TaskMeters, addr: Ipv4Addr) {
+    /// Starts to measure.
+    pub fn start(&self, recorder: Recorder) {
         let (stop, stopped) = mpsc::channel();
-        let store = self.store.clone();
+        let stores = self.stores.clone();
         let thread = std::thread::Builder::new().name("history".into());
-        match thread.spawn(move || record(&store, &tasks, addr, &stopped)) {
+        match thread.spawn(move || recorder.run(&stores, &stopped)) {
             Ok(thread) => *lock(&self.thread) = Some((stop, thread)),
             Err(error) => tracing::warn!(%error, "can't start the thread that records the history"),
         }
@@ -82,14 +94,16 @@ impl History {
         }
     }
 
-    /// Stops measuring, and deletes the file.
+    /// Stops measuring, and deletes the files.
     pub async fn remove(&self) {
         self.stop().await;
-        // There is no file before the first write.
-        let _ = std::fs::remove_file(&self.path);
+        for name in [FILE, REQUESTS_FILE] {
+            // There is no file before the first write.
+            let _ = std::fs::remove_file(self.state_dir.join(name));
+        }
     }
 
-    /// Returns the points of this node or of a service.
+    /// Returns the points of this node, of a service, or of routes.
     pub async fn read(&self, request: AgentHistoryRequest) -> Result<AgentHistory, Status> {
         if lock(&self.thread).is_none() {
             return Err(Status::failed_precondition("this node keeps no history"));
@@ -100,46 +114,34 @@ impl History {
                 .map(service_key)
                 .map_err(|error| Status::invalid_argument(error.to_string()))?,
         };
-        let query = Query::new(key, &request, rpc::now())
+        let query = Query::new(&request, rpc::now())
             .ok_or_else(|| Status::invalid_argument("the times of the history are out of range"))?;
-        let store = self.store.clone();
+        let stores = self.stores.clone();
         let read = tokio::task::spawn_blocking(move || {
-            let points = lock(&store).points(&query);
+            if !request.routes.is_empty() {
+                let requests = Some(requests::read(
+                    &lock(&stores).requests,
+                    &query,
+                    &request.routes,
+                ));
+                return AgentHistory {
+                    requests,
+                    ..AgentHistory::default()
+                };
+            }
+            let points = lock(&stores).usage.points(key, &query);
             let disks = if key == NODE {
                 machine::disks()
             } else {
                 Vec::new()
             };
-            AgentHistory { points, disks }
+            AgentHistory {
+                points,
+                disks,
+                requests: None,
+            }
         });
         read.await
             .map_err(|error| Status::internal(error.to_string()))
     }
-}
-
-/// Measures at each multiple of the step by the wall clock, so that the points of all nodes show the same times. Rates are
-/// computed with the monotonic clock.
-fn record(store: &Mutex<Store>, tasks: &TaskMeters, addr: Ipv4Addr, stopped: &mpsc::Receiver<()>) {
-    let measure = || Counters {
-        at: Instant::now(),
-        wall: rpc::now(),
-        machine: MachineUsage::read(),
-        links: machine::outer_links(addr),
-        tasks: tasks.read(),
-    };
-    let mut before = measure();
-    while stopped.recv_timeout(pause(rpc::now().0)) == Err(RecvTimeoutError::Timeout) {
-        // The middle of the step that has just ended, even if the thread wakes a little early or late.
-        let at_ms = rpc::now().0 - FINE.step_ms / 2;
-        let now = measure();
-        lock(store).add(at_ms, now.rates_since(&before));
-        before = now;
-    }
-    lock(store).flush();
-}
-
-/// Returns the time until the next measurement.
-fn pause(now_ms: i64) -> Duration {
-    let left_ms = FINE.step_ms - (now_ms + INTERVAL_MIN_MS).rem_euclid(FINE.step_ms);
-    Duration::from_millis((left_ms + INTERVAL_MIN_MS).unsigned_abs())
 }

@@ -1,9 +1,9 @@
 //! Collects measurements in memory, writes them in batches, and computes points from both places.
 
-use super::file::{COARSE, FINE, Key, Ring, SERIES_MAX, Values};
+use super::file::{COARSE, DISK, FINE, Key, NODE, Ring, SERIES_MAX, Values};
 use api::model::Timestamp;
 use api::proto::{AgentHistoryRequest, HistoryPoint};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::OpenOptionsExt;
@@ -34,9 +34,8 @@ struct Sums {
     series: BTreeMap<Key, Values>,
 }
 
-/// The checked request for a series.
+/// The checked times of a request.
 pub(super) struct Query {
-    key: Key,
     first_ms: i64,
     last_ms: i64,
     step_ms: i64,
@@ -46,17 +45,26 @@ pub(super) struct Query {
 
 impl Query {
     /// Returns `None` if a time is out of range.
-    pub fn new(key: Key, request: &AgentHistoryRequest, now: Timestamp) -> Option<Self> {
+    pub fn new(request: &AgentHistoryRequest, now: Timestamp) -> Option<Self> {
         let times = [request.first_at, request.last_at, request.now, now.0];
         let is_valid = request.step_s > 0 && times.iter().all(|at| (0..AT_MS_MAX).contains(at));
         is_valid.then(|| Self {
-            key,
             first_ms: request.first_at,
             last_ms: request.last_at,
             step_ms: i64::from(request.step_s) * 1_000,
             ahead_ms: (now.0 - request.now + FINE.step_ms / 2).div_euclid(FINE.step_ms)
                 * FINE.step_ms,
         })
+    }
+
+    /// Returns the query for the last `count` periods of one length.
+    pub fn last(count: i64, step_ms: i64, now: Timestamp) -> Self {
+        Self {
+            first_ms: now.0 - count * step_ms,
+            last_ms: now.0 - 1,
+            step_ms,
+            ahead_ms: 0,
+        }
     }
 }
 
@@ -69,6 +77,8 @@ pub(super) struct Store {
     /// Number of measurements since the last attempt to write.
     batch: usize,
     has_failed: bool,
+    /// A coarse step has the sums of its fine steps, not their means.
+    has_counts: bool,
 }
 
 impl Store {
@@ -79,13 +89,23 @@ impl Store {
             sums: Sums::default(),
             batch: 0,
             has_failed: false,
+            has_counts: false,
+        }
+    }
+
+    /// Returns a store whose values are counts of events.
+    pub fn of_counts(path: PathBuf) -> Self {
+        Self {
+            has_counts: true,
+            ..Self::new(path)
         }
     }
 
     /// Adds the measurement of the fine step that contains `at_ms`.
     pub fn add(&mut self, at_ms: i64, rates: BTreeMap<Key, Values>) {
         let series: Vec<_> = rates.into_iter().take(SERIES_MAX).collect();
-        let batch = if series.len() > 1 { BATCH } else { BATCH_IDLE };
+        let is_idle = series.iter().all(|(key, _)| *key <= DISK);
+        let batch = if is_idle { BATCH_IDLE } else { BATCH };
 
         let step = COARSE.step_at(at_ms);
         if self.sums.step != step {
@@ -100,7 +120,8 @@ impl Store {
         }
         // A service counts as 0 while it has no task here. So the sum of the nodes stays right when a task moves.
         let means = self.sums.series.iter().take(SERIES_MAX);
-        let means = means.map(|(key, sum)| (*key, sum.mean(self.sums.count)));
+        let count = if self.has_counts { 1 } else { self.sums.count };
+        let means = means.map(|(key, sum)| (*key, sum.mean(count)));
         let means = means.collect();
         self.put(COARSE, step, means);
         self.put(FINE, FINE.step_at(at_ms), series);
@@ -147,8 +168,9 @@ impl Store {
         Ok(())
     }
 
-    /// Returns the means of a series, the oldest first. Times without a measurement of the series have no point.
-    pub fn points(&self, query: &Query) -> Vec<HistoryPoint> {
+    /// Calls `visit` with each value within the times of a query, and with the start of its point. Keys up to `key_max` are
+    /// needed.
+    pub fn read(&self, query: &Query, key_max: Key, mut visit: impl FnMut(i64, Key, Values)) {
         let is_short = query.last_ms - query.first_ms < FINE.step_ms * i64::from(FINE.steps);
         let ring = if is_short { FINE } else { COARSE };
         let last = ring
@@ -157,32 +179,57 @@ impl Store {
         let first = ring.step_at(query.first_ms + query.ahead_ms);
         let steps = first.max(last.saturating_sub(ring.steps - 1))..=last;
 
-        let mut found = match File::open(&self.path) {
-            Ok(file) => ring.read(&file, query.key, steps.clone()),
-            Err(_) => BTreeMap::new(),
-        };
-        for row in &self.unwritten {
-            if row.ring == ring && steps.contains(&row.step) {
-                let index = row.series.binary_search_by_key(&query.key, |(key, _)| *key);
-                found.insert(row.step, index.ok().map(|index| row.series[index].1));
-            }
-        }
-
-        // The number of measured steps, and the sum of the series, by the start of the point.
-        let mut sums: BTreeMap<i64, (u32, Option<Values>)> = BTreeMap::new();
-        for (step, values) in found {
+        let mut visit = |step: u32, key, values| {
             let offset_ms = i64::from(step) * ring.step_ms - query.ahead_ms - query.first_ms;
-            let at = query.first_ms + offset_ms.max(0) / query.step_ms * query.step_ms;
-            let (count, sum) = sums.entry(at).or_default();
-            *count += 1;
-            if let Some(values) = values {
-                *sum.get_or_insert_default() += values;
-            }
+            visit(
+                query.first_ms + offset_ms.max(0) / query.step_ms * query.step_ms,
+                key,
+                values,
+            );
+        };
+        let mut newer = BTreeSet::new();
+        for row in self
+            .unwritten
+            .iter()
+            .filter(|row| row.ring == ring && steps.contains(&row.step))
+        {
+            newer.insert(row.step);
+            row.series
+                .iter()
+                .for_each(|(key, values)| visit(row.step, *key, *values));
         }
-        let points = sums.into_iter();
-        points
-            .filter_map(|(at, (count, sum))| Some(point(at, sum?.mean(count))))
+        if let Ok(file) = File::open(&self.path) {
+            ring.read(&file, key_max, steps, |step, key, values| {
+                if !newer.contains(&step) {
+                    visit(step, key, values);
+                }
+            });
+        }
+    }
+
+    /// Returns the means of a series by the start of their point. Times without a measurement of the series have none.
+    pub fn means(&self, key: Key, query: &Query) -> BTreeMap<i64, Values> {
+        // The number of measured steps, and the sum of the series. A service counts as 0 while it has no task here.
+        let mut sums: BTreeMap<i64, (u32, Option<Values>)> = BTreeMap::new();
+        let counted = if key == DISK { DISK } else { NODE };
+        self.read(query, key, |at, found, values| {
+            if found == counted {
+                sums.entry(at).or_default().0 += 1;
+            }
+            if found == key {
+                *sums.entry(at).or_default().1.get_or_insert_default() += values;
+            }
+        });
+        let means = sums.into_iter();
+        means
+            .filter_map(|(at, (count, sum))| Some((at, sum?.mean(count))))
             .collect()
+    }
+
+    /// Returns the use of the node or of a service, the oldest first.
+    pub fn points(&self, key: Key, query: &Query) -> Vec<HistoryPoint> {
+        let means = self.means(key, query).into_iter();
+        means.map(|(at, values)| point(at, values)).collect()
     }
 }
 
@@ -199,5 +246,7 @@ fn point(at: i64, values: Values) -> HistoryPoint {
         memory_bytes,
         received_bytes_per_s,
         sent_bytes_per_s,
+        lacks_memory: values.0[1].is_nan(),
+        lacks_network: values.0[2].is_nan(),
     }
 }

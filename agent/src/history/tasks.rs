@@ -9,6 +9,9 @@ use runtime::{Meter, Runtime};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
 
+/// Maximum number of killed tasks that wait for the next measurement.
+const KILLED_MAX: usize = 64;
+
 /// Current counters of a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskUsage {
@@ -26,12 +29,25 @@ pub struct TaskUsage {
     pub started_at: Timestamp,
     /// Processor time since the start.
     pub cpu_ns: u64,
-    /// Memory without the inactive page cache.
-    pub memory_bytes: u64,
+    /// Memory without the inactive page cache. Absent if the kernel doesn't count it.
+    pub memory_bytes: Option<u64>,
+    /// Configuration of the task.
+    pub template_revision: u64,
+    /// See [`runtime::Reading`].
+    pub throttled_periods: u64,
+    /// See [`runtime::Reading`].
+    pub oom_kills: u64,
     /// Limit of the memory.
     pub memory_bytes_max: Option<u64>,
     /// Absent for a task that uses the network of its node or of another task.
     pub traffic: Option<Traffic>,
+}
+
+impl TaskUsage {
+    /// Returns the name of the task, such as `shop_web.1`.
+    pub(crate) fn name(&self) -> String {
+        format!("{}.{}", self.service_name, self.slot)
+    }
 }
 
 struct Entry {
@@ -47,6 +63,8 @@ struct Entry {
 pub struct TaskMeters {
     runtime: Runtime,
     entries: Arc<Mutex<BTreeMap<TaskId, Arc<Entry>>>>,
+    /// Tasks that have ended for lack of memory since the last measurement.
+    killed: Arc<Mutex<Vec<TaskUsage>>>,
 }
 
 impl TaskMeters {
@@ -54,6 +72,7 @@ impl TaskMeters {
         Self {
             runtime,
             entries: Arc::default(),
+            killed: Arc::default(),
         }
     }
 
@@ -73,6 +92,19 @@ impl TaskMeters {
             .collect()
     }
 
+    /// Returns the tasks without their counters.
+    pub(crate) fn list(&self) -> Vec<TaskUsage> {
+        lock(&self.entries)
+            .values()
+            .map(|it| it.usage.clone())
+            .collect()
+    }
+
+    /// Returns the tasks that have ended for lack of memory since the last call.
+    pub(super) fn take_killed(&self) -> Vec<TaskUsage> {
+        std::mem::take(&mut lock(&self.killed))
+    }
+
     /// Returns `None` if the container has ended.
     fn usage(&self, entry: &Entry) -> Option<TaskUsage> {
         let meter = match entry.meter.get() {
@@ -87,6 +119,8 @@ impl TaskMeters {
         Some(TaskUsage {
             cpu_ns: reading.cpu_ns,
             memory_bytes: reading.memory_bytes,
+            throttled_periods: reading.throttled_periods,
+            oom_kills: reading.oom_kills,
             traffic: traffic.and_then(|_| Traffic::of_process(entry.pid)),
             ..entry.usage.clone()
         })
@@ -106,7 +140,10 @@ impl TaskMeters {
             stack: running.stack.clone(),
             started_at: Timestamp(running.started.at_ms),
             cpu_ns: 0,
-            memory_bytes: 0,
+            memory_bytes: None,
+            template_revision: task.template_revision,
+            throttled_periods: 0,
+            oom_kills: 0,
             memory_bytes_max: template.container.resources.memory_bytes_max,
             traffic: has_own_network.then(Traffic::default),
         };
@@ -143,7 +180,16 @@ impl TaskObserver for Observer {
     }
 
     fn ended(&self, task: TaskId, exit: Option<runtime::ExitStatus>) {
-        lock(&self.meters.entries).remove(&task);
+        let entry = lock(&self.meters.entries).remove(&task);
+        // With another code, the kernel has killed one of its processes, which the counters show.
+        if exit
+            .as_ref()
+            .is_some_and(|exit| exit.oom_killed && exit.code == 137)
+        {
+            let mut killed = lock(&self.meters.killed);
+            killed.extend(entry.map(|it| it.usage.clone()));
+            killed.truncate(KILLED_MAX);
+        }
         self.next.ended(task, exit);
     }
 

@@ -3,9 +3,11 @@
 use super::file::{Key, NODE, SERIES_MAX, Values};
 use super::store::UNWRITTEN_MAX;
 use super::*;
+use super::{rates::Counters, recorder::pause};
 use api::model::{ServiceId, TaskId, Timestamp};
 use std::collections::BTreeMap;
 use std::fs;
+use std::time::{Duration, Instant};
 
 const HOUR_S: i64 = 3_600;
 const WEEK_S: i64 = 7 * 24 * HOUR_S;
@@ -41,8 +43,8 @@ fn read_as(
         now: ms(last),
         ..AgentHistoryRequest::default()
     };
-    let query = Query::new(key, &request, Timestamp(ms(last + behind_s))).unwrap();
-    let points = store.points(&query).into_iter();
+    let query = Query::new(&request, Timestamp(ms(last + behind_s))).unwrap();
+    let points = store.points(key, &query).into_iter();
     points
         .map(|it| (it.at / 1_000 - START_S, it.memory_bytes))
         .collect()
@@ -165,7 +167,7 @@ fn wrong_clocks_keep_the_other_steps() {
         step_s: 10,
         ..AgentHistoryRequest::default()
     };
-    assert!(Query::new(NODE, &request, Timestamp(0)).is_none());
+    assert!(Query::new(&request, Timestamp(0)).is_none());
 }
 
 #[test]
@@ -188,7 +190,10 @@ fn rates_sum_the_tasks_of_a_service_and_skip_the_past_of_adopted_ones() {
         stack: None,
         started_at: Timestamp(started_ms),
         cpu_ns: cpu_s * 1_000_000_000,
-        memory_bytes: 100,
+        memory_bytes: Some(100),
+        template_revision: 1,
+        throttled_periods: cpu_s * 10,
+        oom_kills: 0,
         memory_bytes_max: None,
         traffic: Some(traffic(cpu_s * 100)),
     };
@@ -198,6 +203,8 @@ fn rates_sum_the_tasks_of_a_service_and_skip_the_past_of_adopted_ones() {
         machine: MachineUsage::default(),
         links: BTreeMap::from([("eth0".into(), traffic(1_000))]),
         tasks: vec![task(1, 0, 50), task(2, 0, 50)],
+        pressure_us: [0; 2],
+        free_bytes: None,
     };
     let now = Counters {
         at: before.at + Duration::from_secs(10),
@@ -212,8 +219,15 @@ fn rates_sum_the_tasks_of_a_service_and_skip_the_past_of_adopted_ones() {
         ]),
         // A task that goes on, a new one and an adopted one.
         tasks: vec![task(1, 0, 54), task(3, 5_000, 1), task(4, 0, 9_999)],
+        pressure_us: [5_000_000, 0],
+        free_bytes: None,
     };
-    let rates = now.rates_since(&before);
+    let (rates, step) = now.since(&before);
+    assert_eq!((step.cpu_wait_percent, step.milli_cpus), (50, 900));
+    assert_eq!(
+        Vec::from_iter(step.tasks.iter().map(|it| it.throttled_percent)),
+        [40, 10, 0]
+    );
     assert_eq!(now.machine.cpus, 2);
     assert_eq!(
         rates[&NODE].0.map(f32::round),

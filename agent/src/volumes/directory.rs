@@ -89,28 +89,10 @@ pub(super) fn remove_all(name: &str, path: &Path) -> Result<(), VolumeError> {
 }
 
 /// Returns the disk space of a directory in bytes, or `None` if it has too many files to count them quickly.
-pub fn size(dir: &Path) -> Option<u64> {
-    let device = fs::symlink_metadata(dir).ok()?.dev();
-    let (mut bytes, mut count) = (0, 0);
-    let mut left = vec![dir.to_owned()];
-    while let Some(dir) = left.pop() {
-        for entry in fs::read_dir(&dir).ok()? {
-            count += 1;
-            if count > SIZE_FILES_MAX {
-                return None;
-            }
-            // A file that has just been removed counts nothing.
-            let Some(meta) = entry.ok().and_then(|entry| {
-                let meta = entry.metadata().ok()?;
-                if meta.is_dir() && meta.dev() == device {
-                    left.push(entry.path());
-                }
-                Some(meta)
-            }) else {
-                continue;
-            };
-            bytes += meta.blocks() * 512 / meta.nlink().max(1);
-        }
-    }
-    Some(bytes)
+pub(super) fn size(dir: &Path) -> Option<u64> {
+    let mut count = 0;
+    support::disk_space::walk(dir, |_, _| {
+        count += 1;
+        count <= SIZE_FILES_MAX
+    })
 }

@@ -38,7 +38,6 @@ pub(crate) mod standby;
 mod tmpfs;
 mod users;
 
-pub use directory::size as directory_size;
 pub use docker_folders::is_docker_installed;
 pub(crate) use docker_folders::notice as docker_folder_notice;
 pub use error::VolumeError;

@@ -373,6 +373,12 @@ pub enum FindingKind {
     DiskFull,
     DiskReadOnly,
     DiskSlow,
+    /// The CPU or the memory of a node stays exhausted.
+    Overloaded,
+    /// A service is repeatedly killed or throttled at its limit.
+    AtLimit,
+    /// A route answers much more slowly than usual.
+    SlowRoute,
     /// A route of a node overlaps a subnet of containers.
     RouteOverlap,
     /// Volumes have neither a backup nor a standby copy.
@@ -452,6 +458,9 @@ impl FindingKind {
             Self::DiskFull => "disk_full",
             Self::DiskReadOnly => "disk_read_only",
             Self::DiskSlow => "disk_slow",
+            Self::Overloaded => "overloaded",
+            Self::AtLimit => "at_limit",
+            Self::SlowRoute => "slow_route",
             Self::RouteOverlap => "route_overlap",
             Self::UnprotectedData => "unprotected_data",
             Self::DataChange => "data_change",

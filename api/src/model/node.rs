@@ -147,6 +147,12 @@ pub struct NodeDescription {
     /// Routes whose requests keep failing at this node. Up to a limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing_routes: Vec<super::FailingRoute>,
+    /// Lasting load. Up to a limit.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub strains: Vec<super::Strain>,
+    /// Largest user of the disk, while that is almost full or fills up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub largest_on_disk: Option<super::DiskUser>,
     /// The daemon is ending in an orderly way, or has done so. The node's volumes then don't fail over by themselves.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_stopping: bool,

@@ -310,6 +310,8 @@ pub struct Retained {
     /// Host name of a node with the data, by the name of each volume that this node lacks. Only the first
     /// [`REPORTED_VOLUMES_MAX`](super::REPORTED_VOLUMES_MAX).
     pub elsewhere: BTreeMap<String, String>,
+    /// Folders of the repositories on this node, by their names.
+    pub repositories: BTreeMap<String, String>,
 }
 
 /// Rules for a node's copy of a volume.

@@ -32,12 +32,20 @@ pub enum User<'a> {
     Nobody(Option<&'a Path>),
 }
 
-/// Applies the limits to this process, which has one thread. A limit that is refused stays as it was. Safe after a fork.
-pub fn limit_self() {
-    // SAFETY: each pointer is to a local value or a literal, of the size that the call expects.
+/// Lets other work go before that of this thread, on processors and disks.
+pub fn lower_priority() {
+    // SAFETY: the calls take no pointers.
     unsafe {
         libc::setpriority(libc::PRIO_PROCESS, 0, NICENESS);
         libc::syscall(libc::SYS_ioprio_set, 1, 0, IO_PRIORITY);
+    }
+}
+
+/// Applies the limits to this process, which has one thread. A limit that is refused stays as it was. Safe after a fork.
+pub fn limit_self() {
+    lower_priority();
+    // SAFETY: each pointer is to a local value or a literal, of the size that the call expects.
+    unsafe {
         let score = libc::open(
             c"/proc/self/oom_score_adj".as_ptr(),
             libc::O_WRONLY | libc::O_CLOEXEC,

@@ -4,5 +4,7 @@ pub mod atomic_file;
 mod backoff;
 #[cfg(target_os = "linux")]
 pub mod child;
+#[cfg(target_os = "linux")]
+pub mod disk_space;
 
 pub use backoff::Backoff;

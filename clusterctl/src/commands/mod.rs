@@ -11,6 +11,7 @@ pub mod container;
 pub mod context;
 pub mod dashboard;
 pub mod deploy;
+pub mod df;
 pub mod dial_stdio;
 pub mod dns;
 pub mod doctor;
@@ -132,6 +133,7 @@ pub async fn run(cli: Cli) -> Result<u8> {
         Command::JoinToken(args) => join_token::run(&client, args).await?,
         Command::Leave(args) => leave::run(&client, args).await?,
         Command::Status(args) => return status::run(&client, args).await,
+        Command::Df(args) => df::run(&client, args).await?,
         Command::Cluster(args) => cluster::run(&client, args).await?,
         Command::Ca(args) => ca::run(&client, args).await?,
         Command::Node(args) => node::run(&client, args).await?,

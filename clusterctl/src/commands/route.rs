@@ -3,6 +3,7 @@
 pub mod convert;
 mod logs;
 mod ls;
+mod stats;
 
 use crate::client::Client;
 use crate::output::{self, Format, FormatArg};
@@ -33,6 +34,7 @@ pub enum Command {
     #[command(visible_alias = "list")]
     Ls(ls::Args),
     Logs(logs::Args),
+    Stats(stats::Args),
     Convert(convert::Args),
     /// Print the certificate of the CA for private names, such as *.test and *.internal
     #[command(after_help = "\
@@ -75,6 +77,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     match args.command {
         Command::Ls(args) => ls::run(client, args).await,
         Command::Logs(args) => logs::run(client, args).await,
+        Command::Stats(args) => stats::run(client, args).await,
         Command::Convert(args) => convert::run(args),
         Command::Ca { format } => {
             let reply = client.control().get_route_ca(GetRouteCaRequest {}).await;
@@ -110,6 +113,14 @@ async fn retry(client: &Client, text: &str, force: bool, format: Format) -> Resu
             "The certificate of {host} is being ordered; `clusterctl route ls` shows the result."
         )),
     }
+}
+
+/// Returns a URL in the form that routes have, or a host name or service as it is.
+fn target(text: Option<String>) -> Result<String> {
+    Ok(match text.unwrap_or_default() {
+        url if url.contains("://") => api::syntax::route::url(&url)?.url(),
+        name => name,
+    })
 }
 
 /// Explains the refusal of a release without routes.

@@ -49,6 +49,7 @@ uses.
 
 Examples:
   clusterctl volume ls
+  clusterctl volume ls --size
   clusterctl volume ls -f dangling=true
   clusterctl volume ls --format json"
     )]
@@ -58,6 +59,9 @@ Examples:
         /// Only display names
         #[arg(short, long)]
         quiet: bool,
+        /// Count the files, and add the column SIZE
+        #[arg(short, long, conflicts_with = "quiet")]
+        size: bool,
         /// Only display volumes that match
         #[arg(short, long, value_name = "KEY=VALUE")]
         filter: Vec<String>,
@@ -128,24 +132,36 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         Command::Ls {
             format,
             quiet,
+            size,
             filter,
         } => {
             let filters = Filters::read(&filter, &FILTERS)?;
+            if size {
+                // Then the nodes also know the volumes that have too many files for a quick count.
+                super::df::measure(client, String::new()).await?;
+            }
             let (mut rows, silent) = fetch(client, Vec::new()).await?;
             rows.retain(|row| row.matches(&filters));
             warn(&silent);
             if quiet {
                 return rows.iter().try_for_each(|row| output::line(&row.name));
             }
-            let header = ["DRIVER", "VOLUME NAME", "NODES", "BACKUP", "STANDBY"];
+            let mut header = vec!["DRIVER", "VOLUME NAME", "NODES", "BACKUP", "STANDBY"];
+            header.extend(size.then_some("SIZE"));
             output::list(format.format, &rows, &header, |row| {
-                vec![
+                let sizes = row
+                    .nodes
+                    .iter()
+                    .map(|on| on.size.map_or("-".into(), output::bytes));
+                let mut cells = vec![
                     row.driver.clone(),
                     row.name.clone(),
                     row.nodes_text(),
                     backup::column(&row.nodes),
                     row.standbys_text(),
-                ]
+                ];
+                cells.extend(size.then(|| output::join(sizes)));
+                cells
             })
         }
         Command::Inspect { volumes, json: _ } => {

@@ -26,10 +26,16 @@ function relative(at) {
 
 const fullTime = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
 const clockTime = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
+// By the class of a time.
+const formats = {
+  clock: clockTime,
+  minute: new Intl.DateTimeFormat(undefined, { timeStyle: "short", hourCycle: "h23" }),
+  day: new Intl.DateTimeFormat(undefined, { weekday: "short", hour: "2-digit", minute: "2-digit", hourCycle: "h23" }),
+};
 
 function showTime(time) {
   const at = Date.parse(time.dateTime);
-  const text = time.className === "ago" ? relative(at) : clockTime.format(at);
+  const text = time.className === "ago" ? relative(at) : formats[time.className].format(at);
   if (time.textContent !== text) time.textContent = text;
   time.title ||= fullTime.format(at);
 }
@@ -37,9 +43,6 @@ function showTime(time) {
 // Adds what depends on the browser: times, and the names of columns, which narrow screens show in each cell.
 function complete(root) {
   root.querySelectorAll("time").forEach(showTime);
-  for (const mark of root.querySelectorAll("rect[data-at]")) {
-    mark.firstChild.prepend(`${fullTime.format(Number(mark.dataset.at))}: `);
-  }
   for (const table of root.querySelectorAll("table")) {
     const names = [...table.tHead.rows[0].cells].map((cell) => cell.textContent);
     for (const cell of table.querySelectorAll("td")) cell.dataset.label = names[cell.cellIndex];
@@ -102,6 +105,17 @@ function update(region, markup) {
   morphChildren(region, parse(markup));
   // Moving a node takes its focus.
   if (focused?.isConnected && focused !== document.activeElement) focused.focus({ preventScroll: true });
+}
+
+// Shows the values of a chart under the pointer or the finger.
+function showValues({ target, clientX, clientY }) {
+  const { at, text } = target.closest?.(".plot [data-at]")?.dataset ?? {};
+  const tip = byId("tip") ?? document.body.appendChild(Object.assign(element("div", "card"), { id: "tip" }));
+  tip.hidden = !at;
+  if (!at) return;
+  tip.replaceChildren(element("strong", "", text), element("small", "", fullTime.format(Number(at))));
+  const left = Math.min(clientX - tip.offsetWidth / 2, document.documentElement.clientWidth - tip.offsetWidth - 8);
+  tip.style.translate = `${Math.max(8, left)}px ${clientY - tip.offsetHeight - 16}px`;
 }
 
 // ---- Live stream
@@ -286,6 +300,7 @@ function start() {
     if (keyOf(form) === "log-search") searchLog(form);
     else submit(form, event.submitter);
   });
+  for (const name of ["pointermove", "pointerdown", "scroll"]) document.addEventListener(name, showValues);
   document.addEventListener("visibilitychange", connect);
   setInterval(() => document.querySelectorAll("time.ago").forEach(showTime), 1000);
   complete(document);

@@ -1,4 +1,4 @@
-//! History of the use of resources, collected from the nodes that keep it.
+//! History of the use of resources and of the requests of routes, collected from the nodes that keep it.
 
 use super::permission::denied;
 use super::{Control, lookup};
@@ -9,9 +9,11 @@ use api::model::{Node, NodeState, Timestamp};
 use api::proto::agent_client::AgentClient;
 use api::proto::{
     AgentHistory, AgentHistoryRequest, History, HistoryPoint, HistoryRequest, HistorySeries,
+    ReleaseMark, Requests, RouteStats, RouteStatsRequest, RouteTotal,
 };
+use api::state::State;
 use futures_util::future::join_all;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::Status;
@@ -33,7 +35,7 @@ pub async fn get(control: &Control, request: HistoryRequest) -> Result<History, 
         return Err(denied(text).into());
     }
     let mut asked = times(&request, rpc::now())?;
-    let (service, mut nodes) = control
+    let (service, mut nodes, releases) = control
         .read_visible(|state| {
             let service = match request.service.as_str() {
                 "" => None,
@@ -44,7 +46,15 @@ pub async fn get(control: &Control, request: HistoryRequest) -> Result<History, 
                 "" => state.nodes().values().cloned().collect(),
                 name => vec![lookup::node(state, name)?],
             };
-            Ok::<_, Refusal>((service, nodes))
+            let releases = match &service {
+                Some(service) => releases(state, service.spec.stack.as_deref(), &asked),
+                None => releases(
+                    state,
+                    state.stacks().values().map(|it| it.name.as_str()),
+                    &asked,
+                ),
+            };
+            Ok::<_, Refusal>((service, nodes, releases))
         })
         .await??;
     nodes.sort_by_key(|node| lookup::name(node));
@@ -55,12 +65,13 @@ pub async fn get(control: &Control, request: HistoryRequest) -> Result<History, 
     let answers = join_all(nodes.iter().map(|node| ask(control, node, &asked))).await;
     let mut history = History {
         step_s: asked.step_s,
+        releases,
         ..History::default()
     };
     for (node, answer) in nodes.iter().zip(answers) {
         let name = lookup::name(node);
         match answer {
-            Some(AgentHistory { points, disks }) => history.series.push(HistorySeries {
+            Some(AgentHistory { points, disks, .. }) => history.series.push(HistorySeries {
                 name,
                 disks,
                 points: sum(&asked, points),
@@ -77,6 +88,107 @@ pub async fn get(control: &Control, request: HistoryRequest) -> Result<History, 
         }];
     }
     Ok(history)
+}
+
+pub async fn route_stats(
+    control: &Control,
+    request: RouteStatsRequest,
+) -> Result<RouteStats, Status> {
+    let RouteStatsRequest {
+        target,
+        span_s,
+        points_max,
+    } = request;
+    let mut asked = times(
+        &HistoryRequest {
+            span_s,
+            points_max,
+            ..HistoryRequest::default()
+        },
+        rpc::now(),
+    )?;
+    // The first point would begin after the requested time.
+    if asked.first_at > asked.now - i64::from(span_s) * 1_000 {
+        asked.first_at -= i64::from(asked.step_s) * 1_000;
+    }
+    let (mut stats, mut nodes) = control
+        .read_visible(|state| {
+            let target = super::routes::target(control, state, &target)?;
+            let (mut routes, mut stacks) = (Vec::new(), BTreeSet::new());
+            for (route, service) in state.routes() {
+                let stack = service.and_then(|it| it.spec.stack.as_deref());
+                let (url, service) = (
+                    route.url(),
+                    service.map(|it| it.spec.name.clone()).unwrap_or_default(),
+                );
+                if control.sees(stack)
+                    && (target.is_empty() || [&url, &route.host, &service].contains(&&target))
+                {
+                    stacks.extend(stack);
+                    routes.push(RouteTotal {
+                        url,
+                        service,
+                        requests: None,
+                    });
+                }
+            }
+            routes.sort_by(|a, b| a.url.cmp(&b.url));
+            let stats = RouteStats {
+                routes,
+                step_s: asked.step_s,
+                releases: releases(state, stacks, &asked),
+                ..RouteStats::default()
+            };
+            // Any node may have served routes during the span.
+            let nodes = state
+                .nodes()
+                .values()
+                .map(|node| (node.clone(), scheduler::routes::serves(state, node)));
+            Ok::<_, Refusal>((stats, Vec::from_iter(nodes)))
+        })
+        .await??;
+    asked.routes = stats.routes.iter().map(|it| it.url.clone()).collect();
+    nodes.retain(|_| !asked.routes.is_empty());
+    let answers = join_all(nodes.iter().map(|(node, _)| ask(control, node, &asked))).await;
+    let mut points: BTreeMap<i64, Requests> = BTreeMap::new();
+    for ((node, serves), answer) in nodes.iter().zip(answers) {
+        let Some(own) = answer.and_then(|it| it.requests) else {
+            stats.missing.extend(serves.then(|| lookup::name(node)));
+            continue;
+        };
+        for point in own.points.iter().filter(|it| is_asked(&asked, it.at)) {
+            points
+                .entry(point.at)
+                .or_insert_with(|| Requests {
+                    at: point.at,
+                    ..Requests::default()
+                })
+                .add(point);
+        }
+        for route in &mut stats.routes {
+            if let Some(requests) = own.routes.get(&route.url) {
+                route.requests.get_or_insert_default().add(requests);
+            }
+        }
+    }
+    stats.missing.sort();
+    stats.points = points.into_values().collect();
+    Ok(stats)
+}
+
+/// Returns the kept releases of some stacks from the first point on.
+fn releases<'a>(
+    state: &State,
+    stacks: impl IntoIterator<Item = &'a str>,
+    asked: &AgentHistoryRequest,
+) -> Vec<ReleaseMark> {
+    let all = stacks.into_iter().flat_map(|stack| state.releases(stack));
+    let marks = all.map(|it| ReleaseMark {
+        at: it.meta.created_at.0,
+        stack: it.content.stack.clone(),
+        number: it.content.number,
+    });
+    marks.filter(|it| it.at >= asked.first_at).collect()
 }
 
 /// Chooses the points. They begin at multiples of their step, so that a chart keeps its shape when it is read again.
@@ -127,15 +239,17 @@ async fn ask(control: &Control, node: &Node, asked: &AgentHistoryRequest) -> Opt
     }
 }
 
+fn is_asked(asked: &AgentHistoryRequest, at: i64) -> bool {
+    (asked.first_at..=asked.last_at).contains(&at) && at % (i64::from(asked.step_s) * 1_000) == 0
+}
+
 /// Adds up the points of equal times, and drops those of times that the request doesn't have.
 fn sum(
     asked: &AgentHistoryRequest,
     points: impl IntoIterator<Item = HistoryPoint>,
 ) -> Vec<HistoryPoint> {
-    let step_ms = i64::from(asked.step_s) * 1_000;
-    let is_asked = |at: i64| (asked.first_at..=asked.last_at).contains(&at) && at % step_ms == 0;
     let mut sums: BTreeMap<i64, HistoryPoint> = BTreeMap::new();
-    for point in points.into_iter().filter(|point| is_asked(point.at)) {
+    for point in points.into_iter().filter(|point| is_asked(asked, point.at)) {
         let sum = sums.entry(point.at).or_default();
         *sum = HistoryPoint {
             at: point.at,
@@ -145,6 +259,8 @@ fn sum(
                 .received_bytes_per_s
                 .saturating_add(point.received_bytes_per_s),
             sent_bytes_per_s: sum.sent_bytes_per_s.saturating_add(point.sent_bytes_per_s),
+            lacks_memory: sum.lacks_memory || point.lacks_memory,
+            lacks_network: sum.lacks_network || point.lacks_network,
         };
     }
     sums.into_values().collect()

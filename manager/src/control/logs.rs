@@ -52,14 +52,27 @@ pub async fn logs(
     let (scope, places) = control
         .read_visible(|state| resolve(state, &request))
         .await??;
+    let mut gaps = Vec::new();
     let past = match scope.as_ref().filter(|_| request.with_past_tasks) {
         Some(scope) => {
-            let services = control.local.handle.read(|state| scope.services(state));
+            let state = control.local.handle.read(State::clone);
+            let services = scope.services(&state);
+            let own = Vec::from_iter(
+                services
+                    .iter()
+                    .filter_map(|id| state.services().get(id).cloned()),
+            );
+            if request.resume.is_empty() {
+                gaps =
+                    super::log_gaps::notices(&control.events.past().0, &own, &request, rpc::now());
+            }
             past_logs::find(control, &services, &request).await
         }
         None => Vec::new(),
     };
     let (tx, rx) = mpsc::channel(QUEUE);
+    // The queue holds more of them than anyone reads.
+    gaps.into_iter().for_each(|gap| drop(tx.try_send(Ok(gap))));
     let gather = Gather {
         control: control.clone(),
         request,

@@ -2,7 +2,7 @@
 
 use super::{
     Control, alerts, backup_stream, backups, ca, caller::while_admitted, certificates, cluster,
-    container_addresses, dns, doctor, events, exec, findings, history, images, logins, logs,
+    container_addresses, disks, dns, doctor, events, exec, findings, history, images, logins, logs,
     networks, node_work, nodes, one_off, payloads, rebalance, redact, releases, repositories,
     restart, roles, routes, scheduled_jobs, services, sources, stack_view, stacks, status, tasks,
     texts, tunnel, users, volumes, worker_view,
@@ -189,4 +189,6 @@ delegate! {
     read_source_output(SourceOutputRequest) -> SourceOutput = sources::output,
     notify_source(NotifySourceRequest) -> SourceRow = sources::notify,
     get_history(HistoryRequest) -> History = history::get,
+    get_route_stats(RouteStatsRequest) -> RouteStats = history::route_stats,
+    measure_disks(MeasureDisksRequest) -> DiskReports = disks::measure,
 }

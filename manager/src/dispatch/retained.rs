@@ -42,6 +42,7 @@ impl RetainedLists {
         };
         match event {
             Event::Volume(..) | Event::Service(_, _, None) | Event::Stack(_, _, None) => true,
+            Event::Repository(..) => true,
             Event::Record(key, _, None) => key.kind == RecordKind::Release,
             Event::Stack(_, Some(old), Some(new)) => old.policies != new.policies,
             // The services of a removed stack count again when it returns.

@@ -5,6 +5,7 @@
 //! | a lost node | its other findings, those that have it as a peer, and the missing tasks of its services |
 //! | a lost volume | the missing tasks of its services |
 //! | a paused update | the missing tasks of its service |
+//! | a service at its limit | its slow routes |
 //! | a failed commit | the updates of its stack |
 //! | missing tasks | the failing routes of the service; the missing tasks and updates of the services that wait for it |
 
@@ -84,6 +85,10 @@ impl<'a> Causes<'a> {
                 let holder = self.state.route_holder(&object.name)?;
                 self.find(Kind::TasksMissing, &holder.spec.name)
             }
+            (_, Kind::SlowRoute) => self.find(
+                Kind::AtLimit,
+                &self.state.route_holder(&object.name)?.spec.name,
+            ),
             _ => by_peer(),
         }
     }

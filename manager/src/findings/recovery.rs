@@ -119,6 +119,7 @@ pub fn lost(
 
 /// Gives each node that is down the cures that fit its data.
 pub fn advise(state: &State, findings: &mut [Finding], now: Timestamp) {
+    super::load::explain_disks(state, findings);
     let has_quorum = !findings
         .iter()
         .any(|it| (it.kind, it.severity) == (FindingKind::Quorum, Severity::Fault));

@@ -4,7 +4,7 @@ use super::Leader;
 use crate::findings::troubles::troubles;
 use crate::findings::volumes::{self, Volumes};
 use crate::findings::{
-    backups, causes, data_changes, data_path, dns, jobs, proxies, services, sources, standbys,
+    backups, causes, data_changes, data_path, dns, jobs, load, proxies, services, sources, standbys,
 };
 use crate::jobs::standbys::StandbyProgress;
 use crate::{backup, lookup};
@@ -110,6 +110,7 @@ pub(crate) fn of_workloads(
     found.extend(volumes::findings(&data, now));
     found.extend(data_changes::findings(state, now));
     found.extend(proxies::findings(state));
+    found.extend(load::findings(state));
     found.extend(dns::findings(state));
     found.extend(sources::findings(state));
     found.extend(crate::certificates::findings(state, now));

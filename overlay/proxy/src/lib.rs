@@ -36,7 +36,9 @@ mod upload;
 pub use backend::{Connecting, Connector, Tcp};
 pub use failure::Failure;
 pub use limits::Limits;
-pub use metrics::{DURATION_BOUNDS_MS, LastError, Metrics, RouteMetrics};
+pub use metrics::{
+    DURATION_BOUNDS_MS, LATENCY_BUCKETS, LastError, Metrics, RouteMetrics, latency_bucket,
+};
 pub use records::Record;
 pub use rules::streak::Symptom;
 pub use server::{Listener, Proxy};

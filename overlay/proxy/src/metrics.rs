@@ -3,6 +3,7 @@
 use crate::{lock, peers::Gauge};
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeMap,
     sync::{
         Mutex,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
@@ -13,6 +14,15 @@ use std::{
 /// Upper bounds of the buckets in [`RouteMetrics::durations`].
 pub const DURATION_BOUNDS_MS: [u64; 11] = [1, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 10_000];
 const BUCKETS: usize = DURATION_BOUNDS_MS.len() + 1;
+/// Number of the buckets in [`RouteMetrics::latencies`]. The last one begins at 93 s and has no bound.
+pub const LATENCY_BUCKETS: u32 = 72;
+
+/// Returns the bucket of a latency. Bucket N ends at 0.5 ms * 2^(N/4).
+#[must_use]
+pub fn latency_bucket(latency: Duration) -> u32 {
+    let bucket = ((latency.as_secs_f32() * 2_000.0).log2() * 4.0).ceil();
+    (bucket as u32).min(LATENCY_BUCKETS - 1)
+}
 
 /// A snapshot of all counters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +54,9 @@ pub struct RouteMetrics {
     /// Requests by duration, not cumulative. The last bucket has no bound.
     pub durations: [u64; BUCKETS],
     pub duration_sum_us: u64,
+    /// Requests by the [`latency_bucket`] of the time until their response began, or until their client gave up. So a
+    /// download or a WebSocket doesn't count as slow.
+    pub latencies: BTreeMap<u32, u64>,
     pub request_bytes: u64,
     pub response_bytes: u64,
     /// Failed attempts at back ends, including those that a retry has hidden from the client.
@@ -102,6 +115,7 @@ pub(crate) struct RouteCounters {
     responses: [Counter; 5],
     durations: [Counter; BUCKETS],
     duration_sum_us: Counter,
+    latencies: [[Counter; 4]; LATENCY_BUCKETS as usize / 4],
     pub request_bytes: Counter,
     pub response_bytes: Counter,
     backend_errors: Counter,
@@ -114,7 +128,8 @@ impl RouteCounters {
         self.turn.fetch_add(1, Relaxed)
     }
 
-    pub fn count_response(&self, status: u16, duration: Duration) {
+    pub fn count_response(&self, status: u16, latency: Duration, duration: Duration) {
+        self.latencies.as_flattened()[latency_bucket(latency) as usize].add(1);
         let micros = duration.as_micros() as u64;
         let bucket = DURATION_BOUNDS_MS.partition_point(|bound| bound * 1000 < micros);
         self.responses[usize::from(status / 100).clamp(1, 5) - 1].add(1);
@@ -129,6 +144,7 @@ impl RouteCounters {
     }
 
     pub fn snapshot(&self, url: &str, service: &str, backends: usize) -> RouteMetrics {
+        let latencies = (0..).zip(self.latencies.as_flattened().iter().map(Counter::get));
         RouteMetrics {
             url: url.into(),
             service: service.into(),
@@ -137,6 +153,7 @@ impl RouteCounters {
             responses: self.responses.each_ref().map(Counter::get),
             durations: self.durations.each_ref().map(Counter::get),
             duration_sum_us: self.duration_sum_us.get(),
+            latencies: latencies.filter(|(_, count)| *count > 0).collect(),
             request_bytes: self.request_bytes.get(),
             response_bytes: self.response_bytes.get(),
             backend_errors: self.backend_errors.get(),

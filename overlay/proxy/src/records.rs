@@ -1,4 +1,5 @@
-//! A ring of the latest requests. Once it is full, a record reuses the memory of the one it replaces.
+//! A ring of the latest requests. Once it is full, a record reuses the memory of the one it replaces. Slow and failed
+//! requests then move to a second, smaller ring, so that a busy site doesn't displace them within seconds.
 
 use crate::{Failure, lock};
 use serde::{Deserialize, Serialize};
@@ -6,6 +7,8 @@ use std::{collections::VecDeque, net::IpAddr, sync::Mutex};
 
 /// Longest text in a record. Longer ones are cut.
 const TEXT_BYTES_MAX: usize = 256;
+/// Duration from which a request counts as slow, microseconds.
+const SLOW_US: u64 = 1_000_000;
 
 /// A request that has ended. Its query and headers may contain secrets, and are not recorded.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,16 +38,23 @@ pub struct Record {
     pub response_bytes: u64,
 }
 
+#[derive(Debug, Default)]
+struct Rings {
+    latest: VecDeque<Record>,
+    /// Slow and failed requests from before the latest.
+    notable: VecDeque<Record>,
+}
+
 #[derive(Debug)]
 pub(crate) struct Records {
-    ring: Mutex<VecDeque<Record>>,
+    rings: Mutex<Rings>,
     capacity: usize,
 }
 
 impl Records {
     pub fn new(capacity: usize) -> Self {
-        let ring = Mutex::default();
-        Self { ring, capacity }
+        let rings = Mutex::default();
+        Self { rings, capacity }
     }
 
     /// Adds a record. `fill` sets all fields but the number.
@@ -52,19 +62,26 @@ impl Records {
         if self.capacity == 0 {
             return;
         }
-        let mut ring = lock(&self.ring);
-        let number = ring.back().map_or(1, |last| last.number + 1);
-        let is_full = ring.len() >= self.capacity;
-        let mut record = ring.pop_front_if(|_| is_full).unwrap_or_default();
+        let Rings { latest, notable } = &mut *lock(&self.rings);
+        let number = latest.back().map_or(1, |last| last.number + 1);
+        let is_full = latest.len() >= self.capacity;
+        let mut record = latest.pop_front_if(|_| is_full).unwrap_or_default();
+        if record.status >= 500 || record.duration_us >= SLOW_US {
+            notable.push_back(record);
+            let is_full = notable.len() > self.capacity / 4;
+            record = notable.pop_front_if(|_| is_full).unwrap_or_default();
+        }
         record.number = number;
         fill(&mut record);
-        ring.push_back(record);
+        latest.push_back(record);
     }
 
     pub fn after(&self, number: u64) -> Vec<Record> {
-        let ring = lock(&self.ring);
-        let start = ring.partition_point(|record| record.number <= number);
-        ring.range(start..).cloned().collect()
+        let rings = lock(&self.rings);
+        let records = [&rings.notable, &rings.latest]
+            .into_iter()
+            .flat_map(|ring| ring.range(ring.partition_point(|record| record.number <= number)..));
+        records.cloned().collect()
     }
 }
 
@@ -91,6 +108,19 @@ mod tests {
         assert_eq!(numbers(0), [3, 4, 5]);
         assert_eq!(numbers(4), [5]);
         assert!(numbers(9).is_empty());
+    }
+
+    #[test]
+    fn the_latest_slow_and_failed_requests_outlast_the_others() {
+        let records = Records::new(8);
+        for (status, duration_us) in [(502, 0), (200, SLOW_US), (404, 0), (500, 0)]
+            .into_iter()
+            .chain([(200, 0); 20])
+        {
+            records.push(|record| (record.status, record.duration_us) = (status, duration_us));
+        }
+        let numbers = Vec::from_iter(records.after(0).iter().map(|r| r.number));
+        assert_eq!(numbers, [2, 4, 17, 18, 19, 20, 21, 22, 23, 24]);
     }
 
     #[test]

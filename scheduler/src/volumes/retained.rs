@@ -36,6 +36,7 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
         volumes: BTreeMap::new(),
         restores: Default::default(),
         elsewhere: BTreeMap::new(),
+        repositories: BTreeMap::new(),
         for_rollback: demand.for_rollback.clone(),
         needs_plugins: services()
             .any(|service| service.spec.template.plugin_mounts().next().is_some()),
@@ -66,6 +67,12 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
         common.volumes.insert(name.clone(), kept);
     }
     let mut lists: BTreeMap<NodeId, Retained> = nodes.map(|node| (node, common.clone())).collect();
+    for repository in state.repositories().values() {
+        if let Some(list) = repository.node.and_then(|node| lists.get_mut(&node)) {
+            list.repositories
+                .insert(repository.name.clone(), repository.location.clone());
+        }
+    }
     let sets = match standby::is_used(state) {
         true => standby::sets(state, &observed),
         false => Vec::new(),

@@ -194,6 +194,26 @@ fn a_backup_outlives_its_page(manager: Shell<'_>, browser: &mut Browser) -> Resu
     manager.prints_soon("c volume snapshots", "s_data")
 }
 
+fn charts_show_requests_and_the_node_its_disk(
+    manager: Shell<'_>,
+    browser: &mut Browser,
+) -> Result<()> {
+    manager.ok("c service create --name site --stop-signal KILL --route 'http://site.test -> 80' busybox:1 httpd -f -h /etc")?;
+    browser.open("./")?;
+    browser.shows("#sites", "http://site.test")?;
+    browser.open("route?name=http://site.test")?;
+    browser
+        .until("$('#requests rect') && /\\d\\d/.test(text('#requests .axis')) && $('#usage')")?;
+    browser.eval(
+        "$('#requests rect').dispatchEvent(new PointerEvent('pointermove', {bubbles: true}))",
+    )?;
+    browser.shows("#tip", "/s")?;
+    browser.open("node?name=node1")?;
+    browser.shows("#disk-usage", "images")?;
+    browser.until("$('#usage .release')")?;
+    manager.ok("c service rm site").map(drop)
+}
+
 fn tasks_move_on_the_screen(lab: &Lab, browser: &mut Browser) -> Result<()> {
     Shell(lab.node(1)).runs_on("s_web", "node2")?;
     browser.open("./")?;
@@ -220,6 +240,7 @@ fn the_link_opens_a_live_dashboard_once() {
         updates_keep_what_the_user_does(manager, &mut browser)?;
         a_stack_is_rolled_back_to_a_named_release(manager, &mut browser)?;
         a_backup_outlives_its_page(manager, &mut browser)?;
+        charts_show_requests_and_the_node_its_disk(manager, &mut browser)?;
         tasks_move_on_the_screen(lab, &mut browser)?;
         ensure!(browser.faults.is_empty(), "{:#?}", browser.faults);
 

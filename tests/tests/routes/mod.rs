@@ -4,6 +4,7 @@ mod changes;
 mod isolation;
 mod long;
 mod serving;
+mod stats;
 
 use crate::shell::{LIMIT, Shell};
 use anyhow::{Context, Result, ensure};

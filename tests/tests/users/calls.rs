@@ -128,11 +128,13 @@ impl Caller {
             list_networks(ListNetworksRequest),
             list_volumes(ListVolumesRequest),
             list_routes(ListRoutesRequest),
+            get_route_stats(RouteStatsRequest),
             list_findings(ListFindingsRequest),
             list_sources(SourceName),
         }
         if !self.principal.is_limited() {
             read! {
+                measure_disks(MeasureDisksRequest),
                 inspect_cluster(InspectClusterRequest),
                 get_ca(GetCaRequest),
                 list_backups(ListBackupsRequest),

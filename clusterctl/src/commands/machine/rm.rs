@@ -74,6 +74,13 @@ pub async fn run(target: &Target, args: Args) -> Result<()> {
     report.print(args.format.format)
 }
 
+/// Returns the remark that a node's logs end with it.
+pub fn logs_notice(name: &str) -> String {
+    format!(
+        "The logs on {name} don't move: once it is removed, `clusterctl logs` lacks their lines."
+    )
+}
+
 /// Refuses a removal that can't be completed, or without `force` one that leaves data behind.
 pub async fn check_removal(client: &Client, row: &NodeRow, force: bool) -> Result<()> {
     check(row, &cluster::nodes(client).await?)?;
@@ -116,6 +123,7 @@ pub async fn remove(
     if let Some(row) = successor.or((!stays.voter).then_some(stays)) {
         cluster::promote(client, row).await?;
     }
+    board::print(logs_notice(name));
     machine.session.line.show("moving its volumes and tasks");
     let drain = format!("node drain --move-volumes {id}{options}");
     let drained = manager.session.follow_clusterctl(&drain, None).await;

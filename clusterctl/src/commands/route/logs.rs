@@ -4,8 +4,8 @@ use super::explained;
 use crate::client::Client;
 use crate::commands::reconnect::reconnect;
 use crate::output::{self, Format};
-use anyhow::Result;
-use api::proto::{RouteLogsRequest, RouteRequest};
+use anyhow::{Context, Result};
+use api::proto::{RequestFilter, RouteLogsRequest, RouteRequest};
 use api::text::printable;
 use serde::Serialize;
 use tonic::Status;
@@ -13,12 +13,13 @@ use tonic::Status;
 /// Show the latest requests that the nodes have received
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Each node keeps its latest requests in memory, without their queries.
+Each node keeps its latest requests in memory, without their queries. It keeps slow and failed ones for longer.
 
 Examples:
   clusterctl route logs -n 20
   clusterctl route logs -f shop.example.com
-  clusterctl route logs --format json shop_web | jq 'select(.status >= 500)'")]
+  clusterctl route logs --since 1h --status 5xx shop_web
+  clusterctl route logs --since 10:00 --min-duration 2s")]
 pub struct Args {
     /// Follow new requests
     #[arg(short, long)]
@@ -26,12 +27,34 @@ pub struct Args {
     /// Number of the latest requests to show
     #[arg(short = 'n', long, value_name = "COUNT")]
     tail: Option<u32>,
+    /// Only requests since a time, such as 10m, 10:00 or 2026-01-02T03:04:05Z
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// Only requests with this status, such as 404, or of a class, such as 5xx
+    #[arg(long, value_name = "STATUS", value_parser = parse_status)]
+    status: Option<(u32, u32)>,
+    /// Only requests that took at least this long, such as 500ms or 2s
+    #[arg(long, value_name = "DURATION", value_parser = crate::time::parse_duration)]
+    min_duration: Option<std::time::Duration>,
     /// Format of the output; json prints one object per line
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     format: Format,
     /// URL of a route, host name or service; without it, all requests
     #[arg(value_name = "TARGET")]
     target: Option<String>,
+}
+
+/// Returns the lowest and the highest status of `404` or `4xx`.
+fn parse_status(text: &str) -> Result<(u32, u32)> {
+    let status = |digit| {
+        text.replace(['x', 'X'], digit)
+            .parse()
+            .ok()
+            .filter(|it| (100..600).contains(it))
+    };
+    status("0")
+        .zip(status("9"))
+        .context("write a status such as 404, or a class such as 5xx")
 }
 
 /// A request in `--format json`.
@@ -54,12 +77,24 @@ struct Row<'a> {
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
-    let target = match args.target.unwrap_or_default() {
-        url if url.contains("://") => api::syntax::route::url(&url)?.url(),
-        name => name,
+    let since = args
+        .since
+        .map(|text| crate::time::parse_time(&text, jiff::Timestamp::now()));
+    let (status_min, status_max) = args.status.unwrap_or_default();
+    let filter = RequestFilter {
+        since: since.transpose().context("--since")?.unwrap_or(0),
+        status_min,
+        status_max,
+        duration_min_us: args
+            .min_duration
+            .unwrap_or_default()
+            .as_micros()
+            .try_into()
+            .unwrap_or(u64::MAX),
     };
     let request = RouteLogsRequest {
-        target,
+        target: super::target(args.target)?,
+        filter: Some(filter),
         follow: args.follow,
         tail: args.tail,
     };
@@ -87,7 +122,9 @@ async fn print_all(client: &Client, mut request: RouteLogsRequest, format: Forma
                 continue;
             }
         };
-        for request in &batch.requests {
+        // Earlier releases ignore the filter.
+        let filter = request.filter.unwrap_or_default();
+        for request in batch.requests.iter().filter(|it| filter.accepts(it)) {
             output::line(match format {
                 Format::Json => serde_json::to_string(&row(request))?,
                 Format::Table => text(request),

@@ -34,7 +34,7 @@ pub struct OnNode {
     pub plugin: Option<String>,
     /// Options of the driver.
     pub options: BTreeMap<String, String>,
-    /// Size in bytes. `volume inspect` shows it, unless the volume has too many files.
+    /// Size in bytes. Absent if the volume has too many files, unless `volume ls --size` has counted them.
     pub size: Option<u64>,
     /// Tasks that use the volume, and services that will use it again.
     pub users: Vec<String>,

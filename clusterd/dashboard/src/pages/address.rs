@@ -16,13 +16,14 @@ pub enum Page {
     Node,
     Volumes,
     Routes,
+    Route,
     Jobs,
     Events,
     Deploy,
 }
 
 impl Page {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::Overview,
         Self::Services,
         Self::Stack,
@@ -31,6 +32,7 @@ impl Page {
         Self::Node,
         Self::Volumes,
         Self::Routes,
+        Self::Route,
         Self::Jobs,
         Self::Events,
         Self::Deploy,
@@ -46,6 +48,7 @@ impl Page {
             Self::Node => ("node", "Node"),
             Self::Volumes => ("volumes", "Volumes"),
             Self::Routes => ("routes", "Routes"),
+            Self::Route => ("route", "Route"),
             Self::Jobs => ("jobs", "Jobs"),
             Self::Events => ("events", "Events"),
             Self::Deploy => ("deploy", "Deploy"),
@@ -65,6 +68,7 @@ impl Page {
         match self {
             Self::Stack | Self::Run | Self::Service => Self::Services,
             Self::Node => Self::Overview,
+            Self::Route => Self::Routes,
             other => other,
         }
     }
@@ -78,7 +82,9 @@ impl Page {
     pub fn detail_interval(self) -> Option<Duration> {
         match self {
             Self::Routes | Self::Volumes | Self::Run => Some(Duration::from_secs(3)),
-            Self::Service | Self::Node | Self::Events => Some(Duration::from_secs(10)),
+            Self::Overview | Self::Service | Self::Node | Self::Route | Self::Events => {
+                Some(Duration::from_secs(10))
+            }
             _ => None,
         }
     }
@@ -115,7 +121,7 @@ impl Address {
 
     pub fn title(&self) -> &str {
         match self.page {
-            Page::Stack | Page::Service => self.name(),
+            Page::Stack | Page::Service | Page::Route => self.name(),
             page => page.title(),
         }
     }

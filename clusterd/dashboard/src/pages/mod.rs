@@ -5,6 +5,7 @@
 
 mod address;
 pub mod data;
+mod disk;
 mod events;
 mod jobs;
 mod node;
@@ -43,6 +44,7 @@ pub(crate) async fn main(session: &Session, address: &Address) -> Result<Markup,
             Page::Node => node::main(session, address).await,
             Page::Volumes => Ok(volumes::main(session)),
             Page::Routes => Ok(html! { (parts::title("Routes")) (parts::detail()) }),
+            Page::Route => routes::one(session, address).await,
             Page::Jobs => jobs::main(session).await,
             Page::Events => Ok(events::main(address)),
             Page::Deploy => actions::deploy::page(session, address),
@@ -60,7 +62,8 @@ pub(crate) async fn detail(session: &Session, address: &Address) -> Result<Marku
     let content = async {
         match address.page {
             Page::Run => source::detail(session, address).await,
-            Page::Service | Page::Node => usage::detail(session, address).await,
+            Page::Overview => Ok(routes::sites(session).await),
+            Page::Service | Page::Node | Page::Route => usage::detail(session, address).await,
             Page::Volumes => volumes::detail(session, address).await,
             Page::Routes => routes::detail(session, address).await,
             Page::Events => events::detail(session, address).await,

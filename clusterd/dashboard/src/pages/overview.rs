@@ -38,6 +38,7 @@ pub(super) async fn main(session: &Session) -> Result<Markup, Status> {
             (parts::notice(Tone::Warn, "The leader runs an earlier release; `clusterctl status` shows what needs attention."))
         }
         (totals(&nodes.all, &services))
+        @if services.iter().any(|it| !it.service.spec.routes.is_empty()) { (parts::detail()) }
         section id="nodes" {
             h2 { "Nodes" }
             div.nodes {

@@ -5,9 +5,78 @@ use crate::session::Session;
 use crate::view::parts::{self, Tone};
 use crate::view::{findings, services, text};
 use api::model::SubjectKind;
-use api::proto::{CertificateRow, ListRoutesRequest, RouteRow};
+use api::proto::{CertificateRow, ListRoutesRequest, RouteRow, RouteStatsRequest};
+use api::requests::{format_latency, rounded};
 use maud::{Markup, html};
 use tonic::Status;
+
+/// The overview shows the sites with the most requests of this many seconds.
+const SITES_SPAN_S: u32 = 60;
+const SITES_MAX: usize = 12;
+
+/// Returns the main region of one route's page.
+pub(super) async fn one(session: &Session, address: &Address) -> Result<Markup, Status> {
+    let url = address.name();
+    let found = session
+        .findings(|it| it.object.kind == SubjectKind::Route && it.object.name == url)
+        .await?;
+    let services = session.services(Default::default()).await?;
+    let holder = services
+        .iter()
+        .map(|it| &it.service.spec)
+        .find(|it| it.routes.iter().any(|it| it.url() == url));
+    let links = html! {
+        @if let Some(spec) = holder {
+            span { "Open " (services::route_link(url)) }
+            a.button href=(Page::Service.url_of(&spec.name)) { "Service " (spec.name) }
+        }
+    };
+    Ok(html! {
+        (parts::heading(Some(("Routes", Page::Routes.url_of(""))), url, &html! {}, &links))
+        (findings::card(&found.unwrap_or_default()))
+        (parts::detail())
+    })
+}
+
+/// Returns the rate and the latency of each site, for the overview.
+pub(super) async fn sites(session: &Session) -> Markup {
+    let request = RouteStatsRequest {
+        span_s: SITES_SPAN_S,
+        ..RouteStatsRequest::default()
+    };
+    // The main region reports a missing leader.
+    let stats = session
+        .read()
+        .get_route_stats(request)
+        .await
+        .map(tonic::Response::into_inner);
+    let mut routes = stats.unwrap_or_default().routes;
+    routes.retain(|it| !it.service.is_empty());
+    let more = routes.len().saturating_sub(SITES_MAX);
+    if more > 0 {
+        routes.sort_by_key(|it| std::cmp::Reverse(it.requests.as_ref().map(|it| it.count)));
+    }
+    let shown = |value: Option<String>| html! { td.number { (value.as_deref().unwrap_or("–")) } };
+    let rows = html! {
+        @for route in routes.iter().take(SITES_MAX) {
+            @let requests = route.requests.clone().unwrap_or_default();
+            tr id={ "site-" (route.url) } {
+                td { (parts::named(Page::Route, &route.url)) }
+                (shown(requests.per_second(requests.count).map(|it| format!("{}/s", rounded(it)))))
+                (shown((requests.measured_s > 0).then(|| requests.errors.to_string())))
+                @for percent in [50, 95] { (shown(requests.latency_us(percent).map(format_latency))) }
+            }
+        }
+    };
+    html! {
+        @if !routes.is_empty() {
+            section.card id="sites" {
+                header { h2 { "Sites" } span.muted { "last minute" @if more > 0 { ", without the " (more) " quietest" } } }
+                (parts::table(&["Site", "Requests", "Errors", "Median", "95th percentile"], &rows))
+            }
+        }
+    }
+}
 
 pub(super) async fn detail(session: &Session, address: &Address) -> Result<Markup, Status> {
     let reply = session
@@ -44,7 +113,7 @@ fn row(row: &RouteRow) -> Markup {
     };
     html! {
         tr id={ "route-" (row.url) } {
-            td { (services::route_link(&row.url)) }
+            td { (parts::named(Page::Route, &row.url)) }
             td {
                 @if let Some(redirect) = redirect { "redirect to " (redirect.to) }
                 @else if row.service.is_empty() { "dashboard" }

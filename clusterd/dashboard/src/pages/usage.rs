@@ -1,13 +1,12 @@
-//! The charts of a service or a node.
+//! The charts of a route, a service or a node.
 
-use super::{Address, Page};
+use super::{Address, Page, disk};
 use crate::session::Session;
 use crate::view::chart::{self, Window};
 use crate::view::parts::{self, Tone};
-use crate::view::text;
-use api::proto::HistoryRequest;
+use api::proto::{HistoryRequest, RouteStatsRequest};
 use maud::{Markup, html};
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Spans to choose from, in seconds. The first is the default.
 const SPANS: [(&str, u32); 4] = [("15m", 900), ("1h", 3_600), ("1d", 86_400), ("7d", 604_800)];
@@ -23,42 +22,91 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         points_max: POINTS_MAX,
         ..HistoryRequest::default()
     };
+    let mut target = address.name().to_owned();
     match address.page {
-        Page::Node => request.node = address.name().to_owned(),
-        _ => request.service = address.name().to_owned(),
+        Page::Node => request.node = std::mem::take(&mut target),
+        Page::Service => {
+            // The address may have the service's id.
+            target = session.service(&target).await?.service.spec.name;
+            request.service.clone_from(&target);
+        }
+        _ => {}
     }
-    let history = session.read().get_history(request).await?.into_inner();
-    let points = history
-        .series
-        .first()
-        .map_or(&[][..], |series| &series.points);
-    let window = Window {
+    let stats = match target.is_empty() {
+        true => None,
+        false => match session
+            .read()
+            .get_route_stats(RouteStatsRequest {
+                target,
+                span_s,
+                points_max: POINTS_MAX,
+            })
+            .await
+        {
+            // The service has no route, or the leader runs an earlier release.
+            Err(status)
+                if address.page == Page::Service
+                    && matches!(status.code(), Code::NotFound | Code::Unimplemented) =>
+            {
+                None
+            }
+            reply => Some(reply?.into_inner()),
+        },
+    };
+    if let Some(route) = stats
+        .as_ref()
+        .and_then(|it| it.routes.first())
+        .filter(|_| address.page == Page::Route)
+    {
+        request.service.clone_from(&route.service);
+    }
+    let history = match request.service.is_empty() && request.node.is_empty() {
+        true => None,
+        false => Some(
+            session
+                .read()
+                .get_history(request.clone())
+                .await?
+                .into_inner(),
+        ),
+    };
+    let window = |step_s: u32, releases| Window {
         end_ms: rpc::now().0,
         span_ms: i64::from(span_s) * 1000,
-        step_ms: i64::from(history.step_s) * 1000,
+        step_ms: i64::from(step_s) * 1000,
+        releases,
     };
-    Ok(html! {
-        section.card id="usage" {
-            header {
-                h2 { "Usage" }
-                nav.spans aria-label="Time span" {
-                    @for (name, _) in SPANS {
-                        a href={ (address.url_with("span", name)) "#detail" } aria-current=[(name == span).then_some("true")] { (name) }
+    let card = |id: &str, title: &str, missing: &[String], charts: Option<Markup>| {
+        html! {
+            section.card id=(id) {
+                header {
+                    h2 { (title) }
+                    nav.spans aria-label="Time span" {
+                        @for (name, _) in SPANS {
+                            a href={ (address.url_with("span", name)) "#detail" } aria-current=[(name == span).then_some("true")] { (name) }
+                        }
                     }
                 }
+                @if !missing.is_empty() { (parts::notice(Tone::Warn, &format!("The charts lack the data of {}.", missing.join(", ")))) }
+                (charts.unwrap_or_else(|| parts::empty("No measurements in this time", "")))
             }
-            @if !history.missing.is_empty() {
-                (parts::notice(Tone::Warn, &format!("The charts lack the data of {}.", history.missing.join(", "))))
-            }
-            @if points.is_empty() { (parts::empty("No measurements in this time", "")) } @else { (chart::all(points, window)) }
         }
-        @if let Some(series) = history.series.first().filter(|series| !series.disks.is_empty()) {
-            @let rows = html! {
-                @for disk in &series.disks {
-                    tr { td { (disk.path) } td { (text::bytes(disk.size_bytes)) } td { (text::bytes(disk.free_bytes)) } }
-                }
-            };
-            (parts::card("disks", "Disks", &parts::table(&["Mounted at", "Size", "Free"], &rows)))
+    };
+    let series = history.as_ref().and_then(|it| it.series.first());
+    let disks = match address.page {
+        Page::Node => disk::cards(session, &request.node, series.map_or(&[], |it| &it.disks)).await,
+        _ => html! {},
+    };
+    Ok(html! {
+        @if let Some(stats) = &stats {
+            @let charts = stats.points.first().map(|_| chart::requests(&stats.points, window(stats.step_s, &stats.releases)));
+            (card("requests", "Requests", &stats.missing, charts))
         }
+        @if let Some(history) = &history {
+            @let points = series.map(|it| &it.points).filter(|it| !it.is_empty());
+            @let title = if address.page == Page::Route { format!("Usage of {}", request.service) } else { "Usage".into() };
+            (card("usage", &title, &history.missing, points.map(|it| chart::usage(it, window(history.step_s, &history.releases)))))
+        }
+        (disks)
     })
 }

@@ -28,6 +28,21 @@ pub(super) async fn detail(session: &Session, address: &Address) -> Result<Marku
         .list_volumes(ListVolumesRequest::default())
         .await?
         .into_inner();
+    // A node that has measured its disk also knows the volumes that have too many files for a quick count.
+    let is_large = |it: &api::proto::Volume| {
+        it.size.is_none() && it.driver.is_empty() && it.options.is_empty()
+    };
+    let large = reply
+        .volumes
+        .iter()
+        .filter(|row| row.trouble.is_empty() && row.volume.as_ref().is_some_and(is_large));
+    let large = std::collections::BTreeSet::from_iter(large.map(|row| &row.node));
+    futures_util::future::join_all(
+        large
+            .into_iter()
+            .map(|node| super::disk::measure(session, node)),
+    )
+    .await;
     let nodes = session.nodes(Vec::new()).await?;
     let found = session
         .findings(|finding| finding.object.kind == SubjectKind::Volume)
@@ -86,7 +101,7 @@ fn row(row: &VolumeRow, moving: Option<&MoveStatus>, nodes: &Nodes, has_actions:
                 a href=(Page::Node.url_of(&node)) { (row.node) }
                 @if !row.trouble.is_empty() { " " (parts::badge(Tone::Warn, "no answer")) }
             }
-            td.number { @if let Some(size) = row.volume.as_ref().and_then(|volume| volume.size) { (text::bytes(size)) } }
+            td.number { @if let Some(size) = row.volume.as_ref().and_then(|volume| volume.size) { (text::bytes(size)) } @else { "–" } }
             td { @for user in &row.users { div { (user) } } }
             td.reason { @if let Some(state) = &row.backup { (backup(state)) } @else { span.muted { "none" } } }
             td.reason {

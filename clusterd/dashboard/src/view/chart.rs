@@ -1,87 +1,137 @@
-//! Charts of the use of resources, as SVG.
+//! Charts over time, as SVG.
 
 use super::text;
-use api::proto::HistoryPoint;
+use api::proto::{HistoryPoint, ReleaseMark, Requests};
+use api::requests::{format_latency, rounded};
 use maud::{Markup, html};
 use std::fmt::Write;
 
 /// Size of a chart in the units of its paths. The style sheet stretches it.
 const WIDTH: i64 = 1000;
 const HEIGHT: u64 = 100;
+const DAY_MS: i64 = 86_400_000;
 
 /// Time that the charts show.
 #[derive(Debug, Clone, Copy)]
-pub struct Window {
+pub struct Window<'a> {
     pub end_ms: i64,
     pub span_ms: i64,
     /// Time between two points. A longer gap interrupts the line.
     pub step_ms: i64,
+    pub releases: &'a [ReleaseMark],
 }
 
-impl Window {
+impl Window<'_> {
     fn x(self, at_ms: i64) -> i64 {
         let age_ms = self.end_ms.saturating_sub(at_ms).clamp(0, self.span_ms);
         WIDTH - age_ms * WIDTH / self.span_ms.max(1)
     }
 }
 
-/// Name of a line, and its value in a point.
-type Line = (&'static str, fn(&HistoryPoint) -> u64);
+/// Name of a line, and its value in a point, unless that wasn't measured.
+type Line<P> = (&'static str, fn(&P) -> Option<u64>);
+
+/// The points of several charts, and the function that returns the time of one.
+struct Series<'a, P>(&'a [P], fn(&P) -> i64, Window<'a>);
 
 /// Returns the charts of processor, memory and network.
-pub fn all(points: &[HistoryPoint], window: Window) -> Markup {
-    let cpu: [Line; 1] = [("", |point| point.milli_cpus)];
-    let memory: [Line; 1] = [("", |point| point.memory_bytes)];
-    let network: [Line; 2] = [
-        ("in ", |point| point.received_bytes_per_s),
-        ("out ", |point| point.sent_bytes_per_s),
+pub fn usage(points: &[HistoryPoint], window: Window<'_>) -> Markup {
+    let series = Series(points, |point| point.at, window);
+    let cpu = series.chart("CPU", &[("", |it| Some(it.milli_cpus))], |milli| {
+        format!("{} %", milli as f64 / 10.0)
+    });
+    let memory = series.chart(
+        "Memory",
+        &[("", |it| (!it.lacks_memory).then_some(it.memory_bytes))],
+        text::bytes,
+    );
+    let lines: [Line<HistoryPoint>; 2] = [
+        ("in ", |it| {
+            (!it.lacks_network).then_some(it.received_bytes_per_s)
+        }),
+        ("out ", |it| {
+            (!it.lacks_network).then_some(it.sent_bytes_per_s)
+        }),
     ];
-    html! {
-        div.charts {
-            (chart("CPU", points, window, &cpu, |milli| format!("{} %", milli as f64 / 10.0)))
-            (chart("Memory", points, window, &memory, text::bytes))
-            (chart("Network", points, window, &network, |count| format!("{}/s", text::bytes(count))))
-        }
-    }
+    let network = series.chart("Network", &lines, |count| {
+        format!("{}/s", text::bytes(count))
+    });
+    html! { div.charts { (cpu) (memory) (network) } }
 }
 
-fn chart(
-    title: &str,
-    points: &[HistoryPoint],
-    window: Window,
-    lines: &[Line],
-    unit: fn(u64) -> String,
-) -> Markup {
-    let values = lines.iter().flat_map(|(_, value)| points.iter().map(value));
-    let peak = values.max().unwrap_or(0);
-    let top = round_up(peak);
-    let label =
-        |(name, value): &Line, point: &HistoryPoint| format!("{name}{}", unit(value(point)));
-    let slot = (window.step_ms * WIDTH / window.span_ms.max(1)).max(1);
-    html! {
-        figure.chart {
-            figcaption {
-                span { (title) }
-                @if let Some(last) = points.last() {
-                    @for (index, line) in lines.iter().enumerate() { strong class={ "line" (index) } { (label(line, last)) } }
+/// Returns the charts of the rate, the errors and the latency of requests.
+pub fn requests(points: &[Requests], window: Window<'_>) -> Markup {
+    fn thousandths(requests: &Requests, count: u64) -> Option<u64> {
+        Some((requests.per_second(count)? * 1e3).ceil() as u64)
+    }
+    let series = Series(points, |point| point.at, window);
+    let rate = |thousandths| format!("{}/s", rounded(thousandths as f64 / 1e3));
+    let all = series.chart("Requests", &[("", |it| thousandths(it, it.count))], rate);
+    let errors = series.chart("Errors (5xx)", &[("", |it| Some(it.errors))], |count| {
+        count.to_string()
+    });
+    let lines: [Line<Requests>; 2] = [
+        ("median ", |it| it.latency_us(50)),
+        ("p95 ", |it| it.latency_us(95)),
+    ];
+    let latency = series.chart("Latency", &lines, format_latency);
+    html! { div.charts { (all) (errors) (latency) } }
+}
+
+impl<P> Series<'_, P> {
+    fn chart(&self, title: &str, lines: &[Line<P>], unit: fn(u64) -> String) -> Markup {
+        let Self(points, at, window) = *self;
+        let peak = lines
+            .iter()
+            .flat_map(|(_, value)| points.iter().filter_map(value))
+            .max();
+        let top = round_up(peak.unwrap_or(0));
+        let label = |(name, value): &Line<P>, point: &P| {
+            format!("{name}{}", value(point).map_or("–".into(), unit))
+        };
+        let slot = (window.step_ms * WIDTH / window.span_ms.max(1)).max(1);
+        let start_ms = window.end_ms - window.span_ms;
+        let time = |at_ms| {
+            text::time(
+                at_ms,
+                if window.span_ms < DAY_MS {
+                    "minute"
+                } else {
+                    "day"
+                },
+            )
+        };
+        html! {
+            figure.chart {
+                figcaption {
+                    span { (title) }
+                    @if let (Some(last), Some(_)) = (points.last(), peak) {
+                        @for (index, line) in lines.iter().enumerate() { strong class={ "line" (index) } { (label(line, last)) } }
+                    } @else { small { "not measured" } }
                 }
-            }
-            div.plot {
-                small { (unit(top)) }
-                svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label={ (title) ", at most " (unit(peak)) } {
-                    path.grid d={ "M0 0H" (WIDTH) "M0 " (HEIGHT / 2) "H" (WIDTH) "M0 " (HEIGHT) "H" (WIDTH) } {}
-                    @for (index, (_, value)) in lines.iter().enumerate() {
-                        @let (line, area) = paths(points, window, *value, top);
-                        g class={ "line" (index) } { path.area d=(area) {} path.curve d=(line) {} }
-                    }
-                    @for point in points {
-                        rect x=(window.x(point.at) - slot / 2) width=(slot) height=(HEIGHT) data-at=(point.at) {
-                            title { (lines.iter().map(|line| label(line, point)).collect::<Vec<_>>().join(", ")) }
+                div.plot {
+                    small { (peak.map_or("–".into(), |_| unit(top))) }
+                    svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img" aria-label={ (title) ", at most " (peak.map_or("–".into(), unit)) } {
+                        path.grid d={ "M0 0H" (WIDTH) "M0 " (HEIGHT / 2) "H" (WIDTH) "M0 " (HEIGHT) "H" (WIDTH) } {}
+                        @for (index, (_, value)) in lines.iter().enumerate() {
+                            @let values = Vec::from_iter(points.iter().filter_map(|point| Some((at(point), value(point)?))));
+                            @let (line, area) = paths(&values, window, top);
+                            g class={ "line" (index) } { path.area d=(area) {} path.curve d=(line) {} }
+                        }
+                        @for point in points {
+                            @let values = Vec::from_iter(lines.iter().map(|line| label(line, point))).join(", ");
+                            rect x=(window.x(at(point)) - slot / 2) width=(slot) height=(HEIGHT) data-at=(at(point)) data-text=(values) {}
+                        }
+                        @for release in window.releases.iter().filter(|it| it.at >= start_ms) {
+                            g.release data-at=(release.at) data-text={ "release " (release.number) " of " (release.stack) } {
+                                path.target d={ "M" (window.x(release.at)) " -6V" (HEIGHT / 5) } {}
+                                path d={ "M" (window.x(release.at)) " -6V" (HEIGHT) } {}
+                            }
                         }
                     }
                 }
+                div.axis { (time(start_ms)) (time(start_ms + window.span_ms / 2)) (time(window.end_ms)) }
             }
-            div.axis { (text::ago(window.end_ms - window.span_ms)) span { "now" } }
         }
     }
 }
@@ -95,24 +145,19 @@ fn round_up(value: u64) -> u64 {
         .unwrap_or(u64::MAX)
 }
 
-/// Returns the paths of a line and of the area below it. `top` is the value at the upper edge.
-fn paths(
-    points: &[HistoryPoint],
-    window: Window,
-    value: fn(&HistoryPoint) -> u64,
-    top: u64,
-) -> (String, String) {
+/// Returns the paths of a line and of the area below it. `values` have their times, and `top` is the value at the upper edge.
+fn paths(values: &[(i64, u64)], window: Window<'_>, top: u64) -> (String, String) {
     let (mut line, mut area) = (String::new(), String::new());
-    for run in points.chunk_by(|a, b| b.at.saturating_sub(a.at) <= window.step_ms * 2) {
+    for run in values.chunk_by(|a, b| b.0.saturating_sub(a.0) <= window.step_ms * 2) {
         let mut corners = String::new();
-        for point in run {
-            let y = HEIGHT as f64 * (1.0 - value(point) as f64 / top as f64);
+        for (at, value) in run {
+            let y = HEIGHT as f64 * (1.0 - *value as f64 / top as f64);
             // Writing to a string can't fail.
-            let _ = write!(corners, " {} {y:.1}", window.x(point.at));
+            let _ = write!(corners, " {} {y:.1}", window.x(*at));
         }
         // `h0` makes a single point a dot.
         let _ = write!(line, "M{corners}h0");
-        let _ = write!(area, "M{corners}V{HEIGHT}H{}Z", window.x(run[0].at));
+        let _ = write!(area, "M{corners}V{HEIGHT}H{}Z", window.x(run[0].0));
     }
     (line, area)
 }
@@ -121,34 +166,49 @@ fn paths(
 mod tests {
     use super::*;
 
-    const WINDOW: Window = Window {
+    const WINDOW: Window<'_> = Window {
         end_ms: 100_000,
         span_ms: 100_000,
         step_ms: 10_000,
+        releases: &[],
     };
-
-    fn point(at: i64, milli_cpus: u64) -> HistoryPoint {
-        HistoryPoint {
-            at,
-            milli_cpus,
-            ..HistoryPoint::default()
-        }
-    }
 
     #[test]
     fn a_time_without_measurements_is_a_gap() {
-        let points = [point(0, 0), point(10_000, 50), point(100_000, 100)];
-        let (line, _) = paths(&points, WINDOW, |point| point.milli_cpus, 100);
-        assert_eq!(line, "M 0 100.0 100 50.0h0M 1000 0.0h0");
+        let (line, _) = paths(&[(0, 0), (10_000, 5), (90_000, 10)], WINDOW, 10);
+        assert_eq!(line, "M 0 100.0 100 50.0h0M 900 0.0h0");
     }
 
     #[test]
     fn extreme_values_stay_inside_the_chart() {
         assert_eq!([0, 10, 11, 4_999].map(round_up), [10, 10, 20, 5_000]);
-        let html = all(&[point(i64::MIN, 0), point(i64::MAX, u64::MAX)], WINDOW).into_string();
+        let point = |at, milli_cpus| HistoryPoint {
+            at,
+            milli_cpus,
+            ..HistoryPoint::default()
+        };
+        let html = usage(&[point(i64::MIN, 0), point(i64::MAX, u64::MAX)], WINDOW).into_string();
         assert!(
             html.contains("M 0 100.0h0M 1000 0.0h0") && !html.contains("NaN"),
             "{html}"
         );
+    }
+
+    #[test]
+    fn a_missing_value_is_no_zero_and_a_release_has_a_mark() {
+        let point = HistoryPoint {
+            lacks_memory: true,
+            lacks_network: true,
+            ..HistoryPoint::default()
+        };
+        let releases = &[ReleaseMark {
+            at: 50_000,
+            stack: "shop".into(),
+            number: 2,
+        }];
+        let page = usage(&[point], Window { releases, ..WINDOW }).into_string();
+        assert!(!page.contains("0 B"), "{page}");
+        assert_eq!(page.matches("not measured").count(), 2);
+        assert_eq!(page.matches("release 2 of shop").count(), 3);
     }
 }

@@ -32,7 +32,8 @@ pub fn clock(at_ms: i64) -> Markup {
     time(at_ms, "clock")
 }
 
-fn time(at_ms: i64, class: &str) -> Markup {
+/// Returns a time that the script shows in the format of this class.
+pub fn time(at_ms: i64, class: &str) -> Markup {
     match jiff::Timestamp::from_millisecond(at_ms) {
         Ok(at) if at_ms > 0 => html! { time class=(class) datetime=(at.to_string()) {} },
         _ => html! { "–" },

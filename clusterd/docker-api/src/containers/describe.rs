@@ -175,7 +175,7 @@ pub(super) fn mounts(api: &Api, record: &Record) -> Vec<MountPoint> {
 
 /// Returns the size of a container's own files, and that with its image, in bytes. Blocks.
 pub(super) fn sizes(api: &Api, container: &Container) -> (u64, u64) {
-    let own = agent::shared::directory_size(&container.dir.upper()).unwrap_or(0);
+    let own = support::disk_space::total(&container.dir.upper());
     let image = api.images.describe(&container.record().image_id);
     (own, own + image.map_or(0, |image| image.size_bytes))
 }

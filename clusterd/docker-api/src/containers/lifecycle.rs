@@ -230,14 +230,13 @@ pub(super) async fn prune(engine: &Engine, request: Request) -> Result<Response>
         {
             continue;
         }
-        let size =
-            tokio::task::spawn_blocking(move || agent::shared::directory_size(&upper)).await?;
+        let size = tokio::task::spawn_blocking(move || support::disk_space::total(&upper)).await?;
         match engine.remove(&container, false, false).await {
             Err(engine::Error::Conflict(_) | engine::Error::Forbidden(_)) => continue,
             removed => removed?,
         }
         removed.push(record.id.clone());
-        bytes += size.unwrap_or(0);
+        bytes += size;
     }
     Ok(response::json(&ContainerPruneResponse {
         containers_deleted: Some(removed),

@@ -81,15 +81,18 @@ async fn disk_usage(api: &Arc<Api>, request: &Request) -> Result<DiskUsage> {
 /// Blocks.
 fn volume_usage(api: &Api) -> Vec<Volume> {
     let store = api.engine.volumes();
-    let volumes = store.list(&[]).into_iter().map(|volume| Volume {
-        usage_data: Some(VolumeUsageData {
-            size: volume
-                .size
-                .and_then(|size| size.try_into().ok())
-                .unwrap_or(-1),
-            ref_count: store.users(&volume.name).len().try_into().unwrap_or(-1),
-        }),
-        ..volumes::describe(&volume)
-    });
+    let volumes = store
+        .list_without_sizes(&[])
+        .into_iter()
+        .map(|volume| Volume {
+            usage_data: Some(VolumeUsageData {
+                size: (volume.record.is_plain())
+                    .then(|| support::disk_space::total(&volume.mountpoint))
+                    .and_then(|size| size.try_into().ok())
+                    .unwrap_or(-1),
+                ref_count: store.users(&volume.name).len().try_into().unwrap_or(-1),
+            }),
+            ..volumes::describe(&volume)
+        });
     volumes.collect()
 }

@@ -5,9 +5,11 @@ use crate::ReplyStream;
 use crate::control::Control;
 use crate::refusal::Refusal;
 use api::model::{Node, NodeId, NodeState};
-use api::proto::{ProxyLog, ProxyLogRequest, RouteLogsRequest, RouteRequest, RouteRequests};
+use api::proto::{
+    ProxyLog, ProxyLogRequest, RequestFilter, RouteLogsRequest, RouteRequest, RouteRequests,
+};
 use api::state::State;
-use api::text::printable;
+use api::text::{ago, printable};
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,6 +32,7 @@ pub async fn logs(
     let mut reader = Reader {
         control: control.clone(),
         target,
+        filter: request.filter,
         positions: BTreeMap::new(),
         silent: BTreeSet::new(),
     };
@@ -63,7 +66,7 @@ pub async fn logs(
 }
 
 /// Returns a URL, host name or service in the form that proxies record.
-fn target(control: &Control, state: &State, text: &str) -> Result<String, Refusal> {
+pub fn target(control: &Control, state: &State, text: &str) -> Result<String, Refusal> {
     if text.is_empty() {
         return Ok(String::new());
     }
@@ -85,6 +88,7 @@ fn target(control: &Control, state: &State, text: &str) -> Result<String, Refusa
 struct Reader {
     control: Control,
     target: String,
+    filter: Option<RequestFilter>,
     positions: BTreeMap<NodeId, u64>,
     /// Nodes whose failure has been reported.
     silent: BTreeSet<NodeId>,
@@ -102,7 +106,14 @@ impl Reader {
             match answer {
                 Ok(log) => {
                     self.silent.remove(&node.id);
-                    self.positions.insert(node.id, log.position);
+                    let is_first = self.positions.insert(node.id, log.position).is_none();
+                    let since = self.filter.map_or(0, |it| it.since);
+                    if is_first && since > 0 && since < log.complete_since {
+                        all.notices.push(printable(&format!(
+        "node {name} has all requests since {}, and of the time before only the latest slow and failed ones",
+        ago(log.complete_since, jiff::Timestamp::now())
+    )));
+                    }
                     if log.lost > 0 {
                         all.notices.push(printable(&format!(
                             "{} requests of node {name} are left out: they came too fast",
@@ -138,6 +149,7 @@ impl Reader {
         }
         let request = ProxyLogRequest {
             target: self.target.clone(),
+            filter: self.filter,
             after: self.positions.get(&node.id).copied(),
             tail,
         };

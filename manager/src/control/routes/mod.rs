@@ -4,7 +4,7 @@ mod logs;
 mod trials;
 
 use api::text::printable;
-pub use logs::logs;
+pub use logs::{logs, target};
 
 use super::{Control, lookup};
 use crate::certificates;

@@ -58,8 +58,11 @@ pub(super) fn storable<'a>(
         stored.to_mut().public_addresses.clear();
         stored.to_mut().is_stopping = false;
     }
-    if state.level() < LEVEL_0_4 && !description.slot_files.is_empty() {
-        stored.to_mut().slot_files.clear();
+    if state.level() < LEVEL_0_4 {
+        let stored = stored.to_mut();
+        stored.slot_files.clear();
+        stored.strains.clear();
+        stored.largest_on_disk = None;
     }
     stored
 }

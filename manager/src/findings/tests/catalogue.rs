@@ -72,6 +72,18 @@ impl Scene {
         &mut Arc::make_mut(&mut self.0.tasks[1]).status
     }
 
+    fn strain(&mut self, node: usize, kind: StrainKind, name: &str, [amount, reference]: [u64; 2]) {
+        let (name, template_revision) = (name.into(), self.web().template_revision);
+        self.node(node).description.strains.push(Strain {
+            kind,
+            name,
+            template_revision,
+            amount,
+            reference,
+            tasks: Vec::new(),
+        });
+    }
+
     fn down(&mut self, number: usize) {
         self.node(number).status = NodeStatus {
             state: NodeState::Down,
@@ -394,6 +406,71 @@ fn workloads() -> Scenes {
                     url: "http://blog.example.com".into(),
                     failure: RouteFailure::ServerError,
                 }];
+            }),
+        ),
+        (
+            "A site is slow",
+            status(|it| {
+                it.strain(
+                    2,
+                    StrainKind::SlowRoute,
+                    "http://blog.example.com",
+                    [7_500_000, 45_000],
+                )
+            }),
+        ),
+        (
+            "A site is slow, because its service is throttled",
+            status(|it| {
+                it.web().spec.template.container.resources.nano_cpus_max = Some(500_000_000);
+                it.strain(
+                    2,
+                    StrainKind::SlowRoute,
+                    "http://blog.example.com",
+                    [2_200_000, 45_000],
+                );
+                it.strain(2, StrainKind::Throttled, "blog_web", [0, 0]);
+            }),
+        ),
+        (
+            "A service runs out of memory on two nodes",
+            status(|it| {
+                it.web().spec.template.container.resources.memory_bytes_max = Some(256 << 20);
+                it.strain(1, StrainKind::Killed, "blog_web", [1, 0]);
+                it.strain(2, StrainKind::Killed, "blog_web", [2, 0]);
+            }),
+        ),
+        (
+            "A task exhausts the CPU, and another program the memory",
+            status(|it| {
+                it.strain(1, StrainKind::Memory, "", [35, 4_000_000_000]);
+                it.strain(2, StrainKind::Cpu, "", [82, 2_000]);
+                it.node(2).description.strains[0].tasks = vec![TaskShare {
+                    task: "blog_web.1".into(),
+                    amount: 1_850,
+                }];
+            }),
+        ),
+        (
+            "A task and a volume fill their disks",
+            status(|it| {
+                for (node, kind, name, folder) in [
+                    (1, DiskUse::Volume, "crm_data", ""),
+                    (2, DiskUse::Task, "blog_web.1", "/tmp"),
+                ] {
+                    it.strain(
+                        node,
+                        StrainKind::DiskFilling,
+                        "",
+                        [9_000_000_000, 12_000_000_000],
+                    );
+                    it.node(node).description.largest_on_disk = Some(DiskUser {
+                        kind,
+                        name: name.into(),
+                        bytes: 21_000_000_000,
+                        folder: folder.into(),
+                    });
+                }
             }),
         ),
         (

@@ -30,6 +30,8 @@ pub(super) struct Exchange {
     pub pool: Option<Arc<Pool>>,
     /// Absent until the response begins.
     pub status: Option<u16>,
+    /// Time at which the response began.
+    pub answered: Option<Instant>,
     pub failure: Option<Failure>,
     /// Reason why the latest attempt at a back end has failed the request.
     pub symptom: Option<Symptom>,
@@ -53,6 +55,7 @@ impl Exchange {
             route: None,
             pool: None,
             status: None,
+            answered: None,
             failure: None,
             symptom: None,
             tunnel_bytes: 0,
@@ -111,7 +114,10 @@ impl Drop for Exchange {
                 if let Some(symptom) = self.symptom {
                     route.health.note_failure(symptom, self.start);
                 }
-                route.counters.count_response(status, now - self.start);
+                let latency = self.answered.unwrap_or(now) - self.start;
+                route
+                    .counters
+                    .count_response(status, latency, now - self.start);
                 route.counters.request_bytes.add(request_bytes);
                 route.counters.response_bytes.add(self.response_bytes);
             }

@@ -60,6 +60,7 @@ pub(crate) async fn handle(
     let response = result.unwrap_or_else(|failure| reply::refusal(failure, &head, &exchange));
     let (mut parts, source) = response.into_parts();
     exchange.status = Some(parts.status.as_u16());
+    exchange.answered = Some(tokio::time::Instant::now());
     let mut gzip = None;
     if let Some(route) = &exchange.route {
         for (name, value) in &route.headers.set {

@@ -266,6 +266,7 @@ async fn confirm(
     volumes
         .chain(others)
         .for_each(|line| board::print(format_args!("  {line}")));
+    board::print(rm::logs_notice(name));
     if !is_given {
         eprint!("Give node {name} up? [y/N] ");
         let is_yes = tokio::task::spawn_blocking(terminal::read_yes).await??;

@@ -1,0 +1,308 @@
+//! Findings about slow routes, exhausted nodes, services at their limits, and what fills a disk.
+
+use super::subject;
+use api::model::Severity::Warning;
+use api::model::{
+    Cost, Cure, DiskUse, DiskUser, Finding, FindingKind as Kind, Node, NodeState, STRAIN_MINUTES,
+    Service, Strain, StrainKind, Subject, SubjectKind, is_folder,
+};
+use api::requests::{format_latency, rounded};
+use api::state::State;
+use api::text::{bytes, few, format_duration, inert, printable, shell_word};
+use std::collections::BTreeMap;
+
+/// Number of kills within a day from which a service has a finding.
+const KILLS_MIN: u64 = 3;
+
+/// Returns the findings about the strains that the ready nodes report.
+pub(crate) fn findings(state: &State) -> Vec<Finding> {
+    let mut found = Vec::new();
+    let mut shared: BTreeMap<(StrainKind, &str), Vec<(&Node, &Strain)>> = BTreeMap::new();
+    for node in state
+        .nodes()
+        .values()
+        .filter(|it| it.status.state == NodeState::Ready)
+    {
+        for strain in &node.description.strains {
+            match strain.kind {
+                StrainKind::Cpu | StrainKind::Memory => found.push(overloaded(node, strain)),
+                StrainKind::DiskFilling => found.extend(filling(node, strain)),
+                _ => shared
+                    .entry((strain.kind, &strain.name))
+                    .or_default()
+                    .push((node, strain)),
+            }
+        }
+    }
+    for ((kind, name), reports) in shared {
+        found.extend(match kind {
+            StrainKind::SlowRoute => slow_route(state, name, &reports),
+            _ => state
+                .service_by_name(name)
+                .and_then(|it| at_limit(it, kind, &reports)),
+        });
+    }
+    found
+}
+
+fn slow_route(state: &State, url: &str, reports: &[(&Node, &Strain)]) -> Option<Finding> {
+    let spec = &state.route_holder(url)?.spec;
+    let (_, worst) = reports.iter().max_by_key(|(_, it)| it.amount)?;
+    let (now, usual) = (
+        format_latency(worst.amount),
+        format_latency(worst.reference),
+    );
+    let object = Subject::named(SubjectKind::Route, url, spec.stack.as_deref());
+    let cure = Cure::new(
+        "to see which requests are slow",
+        format!(
+            "clusterctl route logs --min-duration 1s --tail 20 {}",
+            shell_word(url)
+        ),
+    );
+    let cause = format!(
+        "{url} is slow: service {} answers in {now}, and usually in {usual}",
+        spec.name
+    );
+    Some(object.finding(Warning, Kind::SlowRoute, cause, cure))
+}
+
+fn overloaded(node: &Node, strain: &Strain) -> Finding {
+    let object = subject(node);
+    let (resource, option, unit): (_, _, fn(u64) -> String) = match strain.kind {
+        StrainKind::Cpu => ("CPU", "--limit-cpu CPUS", |milli| {
+            format!("{} CPUs", rounded(milli as f64 / 1e3))
+        }),
+        _ => ("memory", "--limit-memory SIZE", bytes),
+    };
+    let shares = Vec::from_iter(
+        strain
+            .tasks
+            .iter()
+            .map(|it| format!("{} ({})", inert(&it.task), unit(it.amount))),
+    );
+    let of_tasks = strain
+        .tasks
+        .iter()
+        .fold(0, |sum, it| it.amount.saturating_add(sum));
+    let (name, mut cures) = (&object.name, Vec::new());
+    let users = match strain
+        .tasks
+        .first()
+        .filter(|_| of_tasks >= strain.reference / 3)
+    {
+        Some(first) => {
+            let service = shell_word(service_of(&first.task));
+            cures.push(
+                Cure::new(
+                    "to protect the other tasks, set a limit, and the same in the Compose file",
+                    format!("clusterctl service update {option} {service}"),
+                )
+                .costing(Cost::Pause),
+            );
+            format!("most is used by {}", few(shares.iter().map(String::as_str)))
+        }
+        None => {
+            cures.push(Cure::new(
+                format!("to see which programs use it, log in to {name}"),
+                "sudo top",
+            ));
+            "no single task uses much of it".to_owned()
+        }
+    };
+    cures.push(
+        Cure::by_hand("if the load is wanted, add a node or use a larger machine")
+            .costing(Cost::Pause),
+    );
+    let cause = format!(
+        "node {name} has been short of {resource} for at least {STRAIN_MINUTES} minutes: programs wait for it {} % of the time; {users}",
+        strain.amount.min(100)
+    );
+    object.finding(Warning, Kind::Overloaded, cause, cures)
+}
+
+fn at_limit(service: &Service, kind: StrainKind, reports: &[(&Node, &Strain)]) -> Option<Finding> {
+    // Another configuration may be the cure.
+    let current = reports
+        .iter()
+        .map(|(_, it)| it)
+        .filter(|it| it.template_revision == service.template_revision);
+    let count = current.map(|it| it.amount).reduce(u64::saturating_add)?;
+    let (spec, limits) = (&service.spec, &service.spec.template.container.resources);
+    let name = &spec.name;
+    let (cause, option) = match kind {
+        // A job may be meant to take its time.
+        StrainKind::Throttled if !spec.job => {
+            let cpus = limits.nano_cpus_max? as f64 / 1e9;
+            (
+                format!(
+                    "service {name} has been slowed down by its limit of {cpus} CPUs for at least {STRAIN_MINUTES} minutes"
+                ),
+                format!("--limit-cpu {}", 2.0 * cpus),
+            )
+        }
+        StrainKind::Killed if count >= KILLS_MIN => {
+            let cause =
+                format!("service {name} has run out of memory at least {count} times within a day");
+            let Some(mib) = limits.memory_bytes_max.map(|it| it >> 20) else {
+                let cause = format!("{cause}; it has no limit, so its node had no memory left");
+                return Some(Subject::service(service).finding(
+                    Warning,
+                    Kind::AtLimit,
+                    cause,
+                    Cure::new(
+                        "to see which containers use the memory",
+                        "clusterctl stats --no-stream",
+                    ),
+                ));
+            };
+            (
+                format!("{cause}, at its limit of {mib} MiB"),
+                format!("--limit-memory {}M", 2 * mib),
+            )
+        }
+        _ => return None,
+    };
+    let purpose = match spec.stack {
+        Some(_) => "raise the limit, and do the same in the Compose file",
+        None => "raise the limit",
+    };
+    let cure = Cure::new(
+        purpose,
+        format!("clusterctl service update {option} {name}"),
+    );
+    Some(Subject::service(service).finding(
+        Warning,
+        Kind::AtLimit,
+        cause,
+        cure.costing(Cost::Pause),
+    ))
+}
+
+fn filling(node: &Node, strain: &Strain) -> Option<Finding> {
+    // The finding about a disk that is almost full says more.
+    node.description.low_disk_bytes.is_none().then_some(())?;
+    let object = subject(node);
+    let hours = strain.reference.saturating_mul(24) / strain.amount.max(1);
+    let cause = format!(
+        "the disk of node {} will be full in about {}: it has {} free, and gets {} more each day",
+        object.name,
+        format_duration(hours.clamp(1, 72) as i64 * 3_600),
+        bytes(strain.reference),
+        bytes(strain.amount)
+    );
+    Some(object.finding(
+        Warning,
+        Kind::DiskFull,
+        cause,
+        api::findings::cures::free_disk(&object),
+    ))
+}
+
+/// Adds the largest user to each finding about a full disk, and the cures that free its space.
+pub(crate) fn explain_disks(state: &State, findings: &mut [Finding]) {
+    for found in findings.iter_mut().filter(|it| it.kind == Kind::DiskFull) {
+        let node = found
+            .object
+            .id
+            .parse::<api::model::NodeId>()
+            .ok()
+            .and_then(|id| state.nodes().get(&id));
+        let Some((node, user)) =
+            node.and_then(|it| Some((it, it.description.largest_on_disk.as_ref()?)))
+        else {
+            continue;
+        };
+        found.cause += &printable(&format!(
+            "; the largest part, {}, is taken by {}",
+            bytes(user.bytes),
+            user.title()
+        ));
+        found.advise(free_space(state, node, user));
+    }
+}
+
+fn free_space(state: &State, node: &Node, user: &DiskUser) -> Vec<Cure> {
+    let object = subject(node);
+    let (on, name) = (shell_word(&object.name), shell_word(&user.name));
+    let list = |purpose: &str| {
+        Cure::new(
+            format!("{purpose}. To see what else takes space"),
+            format!("clusterctl df {on}"),
+        )
+    };
+    let is_used = || {
+        !scheduler::volumes::observe(state)
+            .demand
+            .services(&user.name)
+            .is_empty()
+    };
+    let has_room = |other: &Node| {
+        other.id != node.id
+            && other.status.state == NodeState::Ready
+            && other.description.low_disk_bytes.is_none()
+    };
+    let remove = |command| {
+        vec![
+            Cure::new(
+                "to see what else takes space",
+                format!("clusterctl df {on}"),
+            ),
+            Cure::new("if nobody needs that data, delete it", command).costing(Cost::Data),
+        ]
+    };
+    match user.kind {
+        DiskUse::Task => vec![Cure::new(
+            "restart the service. That deletes all files that its tasks have written outside their volumes",
+            format!(
+                "clusterctl service restart {}",
+                shell_word(service_of(&user.name))
+            ),
+        )],
+        DiskUse::Container => remove(format!("clusterctl rm --force --node {on} {name}")),
+        DiskUse::Volume | DiskUse::SetAside if !is_folder(&user.name) && !is_used() => {
+            remove(format!("clusterctl volume rm --node {on} {name}"))
+        }
+        DiskUse::Volume
+            if !is_folder(&user.name) && state.nodes().values().any(|it| has_room(it)) =>
+        {
+            vec![Cure::new(
+                "enlarge the disk, or move the volume with its services to a node that has enough room",
+                format!("clusterctl volume move --from {on} {name} NODE"),
+            )]
+        }
+        DiskUse::Volume | DiskUse::UnnamedVolumes | DiskUse::SetAside => {
+            vec![list("delete data through its service, or enlarge the disk")]
+        }
+        DiskUse::Standby | DiskUse::LocalCopies => vec![list(
+            "x-standby and x-backup need that space, so enlarge the disk",
+        )],
+        DiskUse::Repository => vec![list(
+            "keep fewer snapshots with keep: in x-backup, or back up to an S3 bucket",
+        )],
+        DiskUse::State => vec![list("enlarge the disk")],
+        DiskUse::Log => vec![list(
+            "lower max-size in the service's logging options, and deploy again",
+        )],
+        DiskUse::Images => api::findings::cures::free_disk(&object),
+        DiskUse::BuildCache => vec![Cure::new(
+            format!("log in to {}, and empty the cache", object.name),
+            "sudo docker builder prune --all",
+        )],
+        DiskUse::Other => [Cure::new(
+            format!(
+                "log in to {}, find the large folders, and delete what isn't needed",
+                object.name
+            ),
+            "sudo du -xh -d3 / | sort -h | tail -20",
+        )]
+        .into_iter()
+        .chain(api::findings::cures::free_disk(&object).into_iter().take(1))
+        .collect(),
+    }
+}
+
+/// Returns the service of a task, such as `shop_web` for `shop_web.1`.
+fn service_of(task: &str) -> &str {
+    task.rsplit_once('.').map_or(task, |(service, _)| service)
+}

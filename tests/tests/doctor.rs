@@ -20,7 +20,10 @@ fn finds(node: &Node<'_>, expected: &[(&str, &str)]) -> Result<Diagnosis> {
     ensure!(output.code() == i32::from(has_fault), "{output:?}");
     // The machine that runs the tests is not the subject.
     diagnosis.findings.retain(|found| {
-        let is_of_host = matches!(found.kind, Kind::DiskFull | Kind::DiskSlow | Kind::Cgroups);
+        let is_of_host = matches!(
+            found.kind,
+            Kind::DiskFull | Kind::DiskSlow | Kind::Overloaded | Kind::Cgroups
+        );
         !is_of_host || found.severity == Severity::Fault
     });
     ensure!(

@@ -29,7 +29,12 @@ fn findings(node: Shell<'_>, command: &str, fails: fn(&Finding) -> bool) -> Resu
         output.code() == i32::from(findings.iter().any(fails)),
         "{output:?}"
     );
-    findings.retain(|found| !matches!(found.kind, Kind::DiskFull | Kind::DiskSlow | Kind::Cgroups));
+    findings.retain(|found| {
+        !matches!(
+            found.kind,
+            Kind::DiskFull | Kind::DiskSlow | Kind::Overloaded | Kind::Cgroups
+        )
+    });
     Ok(findings)
 }
 

@@ -210,9 +210,11 @@ pub fn low_disk_bytes(free: u64, size: u64) -> Option<u64> {
     (free < wanted).then_some(free / STEP_BYTES * STEP_BYTES)
 }
 
-/// Keeps the disk measured, and returns its largest user. `known` is the last result, or `None` if the disk had room.
-fn largest_on_disk(disk: &DiskMeter, known: Option<DiskUser>) -> Option<DiskUser> {
+/// Keeps the disk measured, and returns its largest user. `known` is the last result.
+fn largest_on_disk(disk: &DiskMeter, known: Option<DiskUser>, had_room: bool) -> Option<DiskUser> {
     let report = disk.ask(&proto::MeasureDisksRequest {
+        // A result from before the disk filled would name the wrong user.
+        restart: had_room,
         patience_s: u32::MAX,
         ..Default::default()
     });
@@ -239,6 +241,7 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let (volumes, mut measured) = (&node.volumes, node.disk.watch());
+    let mut had_room = true;
     let mut retained = volumes.retention().watch();
     loop {
         let paths: Vec<String> = report.borrow().paths.keys().cloned().collect();
@@ -273,7 +276,10 @@ pub(crate) async fn run(
                 .any(|it| it.kind == StrainKind::DiskFilling)
         {
             let known = report.borrow().largest_on_disk.clone();
-            now.largest_on_disk = largest_on_disk(&node.disk, known);
+            now.largest_on_disk = largest_on_disk(&node.disk, known, had_room);
+            had_room = false;
+        } else {
+            had_room = true;
         }
         report.send_if_modified(|known| {
             let is_new = *known != now;

@@ -66,7 +66,16 @@ pub async fn log(node: &NodeContext, request: ProxyLogRequest) -> Result<ProxyLo
             )));
         }
     };
-    Ok(select(records, &request))
+    let mut log = select(records, &request);
+    let started_at = node
+        .overlay
+        .proxy()
+        .started_at()
+        .and_then(|at| jiff::Timestamp::try_from(at).ok());
+    log.complete_since = log
+        .complete_since
+        .max(started_at.map_or(0, jiff::Timestamp::as_millisecond));
+    Ok(log)
 }
 
 fn select(mut records: Vec<Record>, request: &ProxyLogRequest) -> ProxyLog {

@@ -38,6 +38,8 @@ pub(crate) fn space(dir: &Path) -> nix::Result<DiskUsage> {
         size_bytes: bytes(stat.blocks()),
         used_bytes: bytes(stat.blocks().saturating_sub(stat.blocks_free())),
         free_bytes: bytes(stat.blocks_available()),
+        inodes_percent: (stat.files().saturating_sub(stat.files_available()) * 100
+            / stat.files().max(1)) as u32,
         ..DiskUsage::default()
     })
 }
@@ -201,11 +203,18 @@ impl Shared {
             })?;
             volumes.extend(is_volume.then(|| (name.clone(), bytes)));
             if is_on_disk {
+                let used_by = if is_volume {
+                    self.volumes.containers(&name)
+                } else {
+                    Vec::new()
+                };
+                let used_by = api::text::few(used_by.iter().map(String::as_str));
                 let user = users.entry((kind, name.clone())).or_insert(DiskUser {
                     kind,
                     name,
                     bytes: 0,
                     folder: folders.largest(bytes),
+                    used_by,
                 });
                 user.bytes += bytes;
             }

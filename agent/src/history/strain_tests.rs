@@ -242,7 +242,7 @@ fn counts_are_exact_in_both_rings() {
             .sum::<u64>()
     };
     for minutes in [10, 120] {
-        let query = Query::last(2, minutes as i64 * 30_000, node.now);
+        let query = Query::last(2, i64::try_from(minutes).unwrap() * 30_000, node.now);
         let found = requests::read(&node.stores.requests, &query, &[SHOP.into()]);
         let total = &found.routes[SHOP];
         assert_eq!(

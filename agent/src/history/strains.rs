@@ -275,7 +275,7 @@ impl Detector {
                     is_reported: false,
                 }
             });
-            let bar_us = SLOW_US.max(2 * percentile_us(&episode.usual, 95).unwrap_or(0));
+            let bar_us = SLOW_US.max(2 * percentile_us(&episode.usual, 75).unwrap_or(0));
             episode.is_reported = match episode.is_reported {
                 true => median(&minute) >= bar_us,
                 false => {

@@ -65,6 +65,8 @@ pub struct DiskUser {
     pub bytes: u64,
     /// Folder in a container that has most of these bytes; empty if none has.
     pub folder: String,
+    /// Containers that use a named volume now; empty if none does.
+    pub used_by: String,
 }
 
 /// Kinds of [`DiskUser`].
@@ -137,7 +139,8 @@ impl DiskUser {
         };
         match self.kind {
             DiskUse::Volume if super::is_folder(&name) => format!("folder {name}"),
-            DiskUse::Volume => format!("volume {name}"),
+            DiskUse::Volume if self.used_by.is_empty() => format!("volume {name}"),
+            DiskUse::Volume => format!("volume {name} of {}", inert(&self.used_by)),
             DiskUse::UnnamedVolumes => format!("the volumes without a name of {name}"),
             DiskUse::Standby => format!("the standby of volume {name}"),
             DiskUse::LocalCopies => "local copies for backups, standbys, moves and restores".into(),

@@ -27,6 +27,7 @@ Each node counts the files on the disk of its state directory, at a low priority
   SET ASIDE    data that a restore or a deploy has kept under another name
   IMAGES       images and the build cache
   CONTAINERS   files that containers have written outside their volumes
+  LOGS         the output of running and ended containers
   OTHER        the cluster's state, the system, and all other files
 
 Examples:
@@ -108,6 +109,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     })?;
     if args.format.format == Format::Table && !rows.is_empty() {
         print_largest(&rows)?;
+    }
+    for row in rows.iter().filter(|it| it.usage.inodes_percent >= 90) {
+        remark(format_args!(
+            "Warning: the disk of node {} has {} % of the files that it can hold (inodes); to find them, log in to it: `sudo du -x --inodes -d5 / | sort -n | tail -20`",
+            row.node, row.usage.inodes_percent
+        ));
     }
     for report in reports.iter().filter(|it| it.usage.is_none()) {
         let reason = Some(report.trouble.as_str()).filter(|it| !it.is_empty());

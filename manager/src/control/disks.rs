@@ -52,7 +52,9 @@ async fn ask(control: &Control, node: &Node, request: &MeasureDisksRequest) -> D
     });
     (report.node, report.trouble) = (lookup::name(node), printable(&report.trouble));
     for user in report.usage.iter_mut().flat_map(|it| &mut it.largest) {
-        (user.name, user.folder) = (printable(&user.name), printable(&user.folder));
+        for text in [&mut user.name, &mut user.folder, &mut user.used_by] {
+            *text = printable(text);
+        }
     }
     report
 }

@@ -187,7 +187,7 @@ fn filling(node: &Node, strain: &Strain) -> Option<Finding> {
     let cause = format!(
         "the disk of node {} will be full in about {}: it has {} free, and gets {} more each day",
         object.name,
-        format_duration(hours.clamp(1, 72) as i64 * 3_600),
+        format_duration(hours.clamp(1, 72).cast_signed() * 3_600),
         bytes(strain.reference),
         bytes(strain.amount)
     );
@@ -232,10 +232,17 @@ fn free_space(state: &State, node: &Node, user: &DiskUser) -> Vec<Cure> {
         )
     };
     let is_used = || {
-        !scheduler::volumes::observe(state)
-            .demand
-            .services(&user.name)
-            .is_empty()
+        let observed = scheduler::volumes::observe(state);
+        let copy = observed
+            .volumes
+            .get(&user.name)
+            .and_then(|it| Some((it, it.copy_on(node.id)?)));
+        copy.is_some_and(|(volume, copy)| !observed.demand.users(volume, copy).is_empty())
+    };
+    let is_job = || {
+        state
+            .service_by_name(service_of(&user.name))
+            .is_some_and(|it| it.spec.job)
     };
     let has_room = |other: &Node| {
         other.id != node.id
@@ -252,19 +259,17 @@ fn free_space(state: &State, node: &Node, user: &DiskUser) -> Vec<Cure> {
         ]
     };
     match user.kind {
-        DiskUse::Task => vec![Cure::new(
-            "restart the service. That deletes all files that its tasks have written outside their volumes",
-            format!(
-                "clusterctl service restart {}",
-                shell_word(service_of(&user.name))
-            ),
-        )],
-        DiskUse::Container => remove(format!("clusterctl rm --force --node {on} {name}")),
-        DiskUse::Volume | DiskUse::SetAside if !is_folder(&user.name) && !is_used() => {
+        DiskUse::Task if is_job() => vec![list("those files are deleted when the job ends")],
+DiskUse::Task => vec![Cure::new(
+    "if nobody needs those files, restart the service. That deletes what each of its tasks has written outside its volumes",
+    format!("clusterctl service restart {}", shell_word(service_of(&user.name))),
+).costing(Cost::Changes)],
+DiskUse::Container => remove(format!("clusterctl rm --force --node {on} {name}")),
+        DiskUse::Volume | DiskUse::SetAside if !is_folder(&user.name) && user.used_by.is_empty() && !is_used() => {
             remove(format!("clusterctl volume rm --node {on} {name}"))
         }
         DiskUse::Volume
-            if !is_folder(&user.name) && state.nodes().values().any(|it| has_room(it)) =>
+            if !is_folder(&user.name) && is_used() && state.nodes().values().any(|it| has_room(it)) =>
         {
             vec![Cure::new(
                 "enlarge the disk, or move the volume with its services to a node that has enough room",
@@ -272,7 +277,7 @@ fn free_space(state: &State, node: &Node, user: &DiskUser) -> Vec<Cure> {
             )]
         }
         DiskUse::Volume | DiskUse::UnnamedVolumes | DiskUse::SetAside => {
-            vec![list("delete data through its service, or enlarge the disk")]
+            vec![list("delete data through the program that writes it, or enlarge the disk")]
         }
         DiskUse::Standby | DiskUse::LocalCopies => vec![list(
             "x-standby and x-backup need that space, so enlarge the disk",
@@ -281,8 +286,9 @@ fn free_space(state: &State, node: &Node, user: &DiskUser) -> Vec<Cure> {
             "keep fewer snapshots with keep: in x-backup, or back up to an S3 bucket",
         )],
         DiskUse::State => vec![list("enlarge the disk")],
-        DiskUse::Log => vec![list(
-            "lower max-size in the service's logging options, and deploy again",
+        DiskUse::Log if user.name.is_empty() => vec![list("a node keeps at most 1 GiB of them, for a week, so enlarge the disk")],
+DiskUse::Log => vec![list(
+            "give its container a lower max-size in the logging options",
         )],
         DiskUse::Images => api::findings::cures::free_disk(&object),
         DiskUse::BuildCache => vec![Cure::new(

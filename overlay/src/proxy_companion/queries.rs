@@ -60,6 +60,12 @@ impl ProxyClient {
         &self.path
     }
 
+    /// Returns the time at which the proxy began to keep records.
+    #[must_use]
+    pub fn started_at(&self) -> Option<std::time::SystemTime> {
+        self.path.metadata().ok()?.modified().ok()
+    }
+
     /// Returns the properties of the current table.
     ///
     /// # Errors

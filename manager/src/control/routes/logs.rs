@@ -9,7 +9,7 @@ use api::proto::{
     ProxyLog, ProxyLogRequest, RequestFilter, RouteLogsRequest, RouteRequest, RouteRequests,
 };
 use api::state::State;
-use api::text::{ago, printable};
+use api::text::{format_timestamp, printable};
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -108,11 +108,19 @@ impl Reader {
                     self.silent.remove(&node.id);
                     let is_first = self.positions.insert(node.id, log.position).is_none();
                     let since = self.filter.map_or(0, |it| it.since);
-                    if is_first && since > 0 && since < log.complete_since {
+                    // A proxy starts a moment after the first route exists.
+                    let first_route = state
+                        .routed_services()
+                        .map(|it| it.meta.created_at.0 + 30_000)
+                        .min();
+                    if is_first
+                        && since > 0
+                        && first_route.is_some_and(|at| at.max(since) < log.complete_since)
+                    {
                         all.notices.push(printable(&format!(
-        "node {name} has all requests since {}, and of the time before only the latest slow and failed ones",
-        ago(log.complete_since, jiff::Timestamp::now())
-    )));
+                            "node {name} may lack requests that are older than {}",
+                            format_timestamp(log.complete_since)
+                        )));
                     }
                     if log.lost > 0 {
                         all.notices.push(printable(&format!(

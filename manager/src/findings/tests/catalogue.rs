@@ -469,6 +469,7 @@ fn workloads() -> Scenes {
                         name: name.into(),
                         bytes: 21_000_000_000,
                         folder: folder.into(),
+                        used_by: String::new(),
                     });
                 }
             }),

@@ -88,11 +88,13 @@ soak: ## Run the long tests for about 90 minutes: simulator, black box, crashes,
 	$(MAKE) blackbox SECONDS=600
 	$(MAKE) failovers
 
-failovers: ## Lose the node of PostgreSQL under pgbench, and check the database after each failover (root): LOSSES=50 SEED=n
+failovers: ## Lose the node of PostgreSQL under pgbench, with a standby and with Patroni, and check the data each time (root): LOSSES=n SEED=n
 	@tests/deps test
 	@tests/images/build
 	$(CARGO) build --workspace --bins
-	$(OUT)/debug/failovers --losses $(or $(LOSSES),50) $(if $(SEED),--seed $(SEED))
+	@tests/images/build-patroni
+	$(OUT)/debug/failovers $(if $(LOSSES),--losses $(LOSSES)) $(if $(SEED),--seed $(SEED))
+	$(OUT)/debug/failovers --patroni $(if $(LOSSES),--losses $(LOSSES)) $(if $(SEED),--seed $(SEED))
 
 operate: ## Apply random actions and faults to a cluster with data, and check it after each (root): SEED=n STEPS=20 REPLAY=steps COMMIT=id
 	@tests/deps test

@@ -3,17 +3,22 @@
 use std::{process::ExitCode, time::UNIX_EPOCH};
 
 use clap::Parser;
+use cluster_tests::failovers;
 
 /// Lose the node of PostgreSQL under pgbench, and check the database after each automatic failover
 #[derive(Parser)]
 #[command(
     after_help = "Each time, the database must open, its sums must agree, and it must have all transactions that were \
-                  committed before the instant that the cluster states.\n\nExamples:\n  failovers\n  failovers --losses 3 --seed 7"
+                  committed before the instant that the cluster states. With --patroni, it must have all confirmed \
+                  commits.\n\nExamples:\n  failovers\n  failovers --losses 3 --seed 7\n  failovers --patroni"
 )]
 struct Cli {
-    /// Number of node losses
-    #[arg(long, default_value_t = 50)]
-    losses: usize,
+    /// Run the example with Patroni instead of one server with a standby; also reboot, redeploy and measure throughput
+    #[arg(long)]
+    patroni: bool,
+    /// Number of node losses [default: 50, or 30 with --patroni]
+    #[arg(long)]
+    losses: Option<usize>,
     /// Seed of their moments and kinds [default: random]
     #[arg(long)]
     seed: Option<u64>,
@@ -23,12 +28,14 @@ fn main() -> ExitCode {
     let cli = Cli::parse();
     let clock = UNIX_EPOCH.elapsed().unwrap_or_default();
     let seed = cli.seed.unwrap_or(clock.as_secs() % 1_000_000);
-    match cluster_tests::failovers::run(cli.losses, seed, &|line| println!("{line}")) {
+    let losses = cli.losses.unwrap_or(if cli.patroni { 30 } else { 50 });
+    let run = match cli.patroni {
+        true => failovers::patroni::run,
+        false => failovers::run,
+    };
+    match run(losses, seed, &|line| println!("{line}")) {
         Ok(()) => {
-            println!(
-                "seed {seed}: the database was complete after {} losses",
-                cli.losses
-            );
+            println!("seed {seed}: the database was complete after {losses} losses");
             ExitCode::SUCCESS
         }
         Err(error) => {

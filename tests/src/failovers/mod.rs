@@ -3,6 +3,7 @@
 //! The database runs on one of three managers, so that some losses include the leader. The clients run on a worker. One of
 //! them records how many transactions were committed at which time; all nodes have the same clock.
 
+pub mod patroni;
 pub mod volume;
 
 use std::{

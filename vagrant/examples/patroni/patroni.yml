@@ -1,0 +1,29 @@
+scope: db
+etcd3: {hosts: "etcd-1:2379,etcd-2:2379,etcd-3:2379"}
+restapi: {listen: "0.0.0.0:8008"}
+
+postgresql:
+  listen: 0.0.0.0:5432
+  data_dir: /var/lib/postgresql/data/pgdata
+  authentication:
+    superuser: {username: postgres}
+    replication: {username: replicator}
+  pg_hba:
+    - local all all peer
+    - host all all all scram-sha-256
+    - host replication replicator all scram-sha-256
+
+# Applies to the first start only. Use `patronictl edit-config` afterwards.
+bootstrap:
+  initdb: [data-checksums, encoding: UTF8]
+  dcs:
+    # A commit waits for a replica, also while there is none. Only that replica can become the primary.
+    synchronous_mode: true
+    synchronous_mode_strict: true
+    ttl: 20
+    loop_wait: 2
+    retry_timeout: 9
+    postgresql:
+      use_pg_rewind: true
+      # hot_standby_feedback keeps vacuum on the primary from cancelling a replica's dump.
+      parameters: {wal_sender_timeout: 10s, hot_standby_feedback: "on"}

@@ -1,7 +1,7 @@
 //! Converts assignments to the types of the crate `overlay`. Pure.
 
 use crate::assignments::Desired;
-use crate::container::hostname;
+use crate::container::{hostname, short_id};
 use crate::route_view;
 use api::convert;
 use api::model::{IngressPort, NetworkMode, Protocol, Task, TaskTemplate};
@@ -352,7 +352,11 @@ fn add_endpoint(
     let (service, names) = match endpoint.names.is_empty() {
         true => (
             Some(service_id(&endpoint.service)?),
-            vec![name.clone(), format!("{name}.{id}")],
+            vec![
+                name.clone(),
+                format!("{name}.{id}"),
+                short_id(convert::task_id(&endpoint.task)?),
+            ],
         ),
         false => (None, endpoint.names.clone()),
     };
@@ -362,6 +366,7 @@ fn add_endpoint(
         service,
         names,
         aliases: Vec::new(),
+        hostname: Some(endpoint.hostname.clone()).filter(|it| !it.is_empty()),
         ready: endpoint.ready,
         stage: match (endpoint.was_ready, endpoint.starting) {
             (true, _) => overlay::Stage::Started,

@@ -79,6 +79,18 @@ impl TaskDir {
         self.0.join("begun")
     }
 
+    /// Returns the file with the state of the task's volumes before its start.
+    #[must_use]
+    pub fn data_stamp(&self) -> PathBuf {
+        self.0.join("data-stamp")
+    }
+
+    /// Returns the file that marks an ended task that has changed no file in its volumes.
+    #[must_use]
+    pub fn unchanged_marker(&self) -> PathBuf {
+        self.0.join("data-unchanged")
+    }
+
     /// Returns the file with the id of the task's image. While it exists, the image is in use.
     #[must_use]
     pub fn image_id(&self) -> PathBuf {

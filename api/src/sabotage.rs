@@ -49,6 +49,8 @@ pub enum Bug {
     HeldStandbyOverwritten,
     /// A switch that keeps failing holds the services down without a finding.
     FailedSwitchIsSilent,
+    /// An update stops a replica with its own data although another one is down.
+    UpdateIgnoresQuorum,
     /// A policy ends when its volume leaves the Compose file, or its stack is removed.
     PolicyLeavesWithFile,
     /// Only the reader of a Compose file makes services exclusive for `x-standby`.
@@ -81,7 +83,7 @@ impl Bug {
     ];
 
     /// Bugs that faults and timing show.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::AddressLeaked,
         Self::AddressLeasedTwice,
         Self::StatusMovesBack,
@@ -103,6 +105,7 @@ impl Bug {
         Self::FailedRestoreHoldsNothing,
         Self::HeldStandbyOverwritten,
         Self::FailedSwitchIsSilent,
+        Self::UpdateIgnoresQuorum,
     ];
 }
 

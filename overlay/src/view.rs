@@ -133,7 +133,10 @@ pub struct Endpoint {
     pub names: Vec<String>,
     /// Additional names of this task alone.
     pub aliases: Vec<String>,
-    /// Includes the endpoint in names and virtual addresses. Packets reach it either way.
+    /// Host name that the user has chosen. It replaces the first name in a reverse lookup.
+    #[serde(default)]
+    pub hostname: Option<String>,
+    /// Includes the endpoint in the names and virtual addresses of its service. Packets reach it either way.
     pub ready: bool,
     /// Progress of the task's start, which matters while the endpoint is not ready.
     #[serde(default)]

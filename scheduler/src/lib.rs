@@ -21,6 +21,7 @@ pub mod allocate;
 mod batch;
 mod companions;
 pub mod forecast;
+mod members;
 mod orchestrate;
 mod place;
 pub mod rebalance;
@@ -40,7 +41,8 @@ use place::Placer;
 use std::collections::BTreeSet;
 use view::ClusterView;
 
-pub use orchestrate::{rollback, run_now};
+pub use members::has_members;
+pub use orchestrate::{fail_update, rollback, run_now};
 
 /// Most changes in one transaction. Keeps log entries small, and limits what one refused transaction delays.
 const TRANSACTION_OPS_MAX: usize = 256;
@@ -183,9 +185,8 @@ pub struct Stopped {
     pub has_folder: bool,
 }
 
-/// Returns such tasks of replicated services.
-#[must_use]
-pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<Stopped> {
+/// Returns the state in which a node is drained.
+fn drained(state: &State, node: &api::model::Node) -> Option<State> {
     let mut spec = node.spec.clone();
     spec.availability = api::model::Availability::Drain;
     let ops = vec![Op::UpdateNode {
@@ -194,18 +195,36 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<Stopped> 
         at_revision: node.meta.revision,
     }];
     let mut drained = state.clone();
-    if drained
-        .apply(
-            state.revision() + 1,
-            Transaction {
-                ops,
-                ..Transaction::default()
-            },
-        )
-        .is_err()
-    {
+    let applied = drained.apply(
+        state.revision() + 1,
+        Transaction {
+            ops,
+            ..Transaction::default()
+        },
+    );
+    applied.ok().map(|_| drained)
+}
+
+/// Returns the tasks that a drain of their node would leave running for now, each with the reason.
+#[must_use]
+pub fn kept_by_drain(state: &State, node: &api::model::Node) -> Vec<String> {
+    let kept = drained(state, node).map(|it| ClusterView::new(&it).kept_in_drain);
+    let lines = kept.into_iter().flatten().filter_map(|(id, reason)| {
+        let task = state
+            .tasks()
+            .get(&id)
+            .filter(|it| it.node == Some(node.id))?;
+        Some(format!("the stop of {} {reason}", task.name()))
+    });
+    lines.collect()
+}
+
+/// Returns such tasks of replicated services.
+#[must_use]
+pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<Stopped> {
+    let Some(drained) = drained(state, node) else {
         return Vec::new();
-    }
+    };
     let view = ClusterView::new(&drained);
     let observed = volumes::observe(&drained);
     let with_folders = BTreeSet::from_iter(observed.writers_of_folders(node).map(|service| {

@@ -221,7 +221,9 @@ fn verdict(state: &State, spec: &ServiceSpec, deadline: Timestamp, now: Timestam
     };
     let works_at = tasks.iter().filter_map(works_at).min();
     let is_updated = service.update.iter().all(|it| it.state.has_ended());
-    if is_updated && works_at.is_some_and(|at| at <= now) {
+    let lacks_replica =
+        spec.mode.replicas().is_some() && tasks.iter().any(|task| has_no_node(task));
+    if is_updated && !lacks_replica && works_at.is_some_and(|at| at <= now) {
         return Verdict::Works;
     }
     let trouble = |task: &&Task| match task.status.state {

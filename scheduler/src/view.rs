@@ -141,6 +141,8 @@ pub(crate) struct ClusterView<'a> {
     pub removable: Vec<TaskId>,
     /// Tasks of removed services that may still run.
     pub ownerless: Vec<&'a Task>,
+    /// Tasks that stay on their drained node for now, with the reasons. Their condition is `Ready`.
+    pub kept_in_drain: Vec<(TaskId, String)>,
 }
 
 /// Returns true if a task should run and has not ended.
@@ -221,10 +223,34 @@ impl<'a> ClusterView<'a> {
             tasks,
             removable,
             ownerless,
+            kept_in_drain: Vec::new(),
         };
+        view.keep_members();
         view.detach_companions();
         view.give_up_last_tasks();
         view
+    }
+
+    fn keep_members(&mut self) {
+        if self
+            .nodes
+            .iter()
+            .all(|it| it.condition != Condition::Drained)
+        {
+            return;
+        }
+        let kept = Vec::from_iter(
+            self.services()
+                .flat_map(|it| crate::members::kept_in_drain(self.state, it)),
+        );
+        for view in self
+            .tasks
+            .iter_mut()
+            .filter(|it| kept.iter().any(|(id, _)| *id == it.task.id))
+        {
+            view.condition = Some(Condition::Ready);
+        }
+        self.kept_in_drain = kept;
     }
 
     /// Gives up the absent tasks of services that have no ready task left and write no files: waiting would only prolong

@@ -32,6 +32,7 @@ mod image_build;
 mod image_distribution;
 mod instant;
 mod lab;
+mod members;
 mod metrics;
 mod migrate;
 mod networks;

@@ -1,7 +1,7 @@
 //! Host name of containers.
 
 use super::input::ContainerError;
-use api::model::{ContainerSpec, NetworkMode, Task, TaskTemplate};
+use api::model::{ContainerSpec, NetworkMode, Task, TaskId, TaskTemplate};
 
 /// Maximum length of a host name in bytes, the limit of the kernel.
 const LENGTH_MAX: usize = 64;
@@ -14,8 +14,13 @@ pub(crate) fn hostname(task: &Task, template: &TaskTemplate, node: &str) -> Stri
     match &template.container.hostname {
         Some(name) if !name.is_empty() => name.clone(),
         _ if uses_nodes => node.to_owned(),
-        _ => task.id.container_id().chars().take(12).collect(),
+        _ => short_id(task.id),
     }
+}
+
+/// Returns the first 12 characters of the id of a task's container.
+pub(crate) fn short_id(task: TaskId) -> String {
+    task.container_id().chars().take(12).collect()
 }
 
 /// Checks the names of a container, after their placeholders were replaced.

@@ -48,7 +48,7 @@ pub(crate) use bind_mount::TmpfsMount;
 pub use capabilities::all_capabilities;
 pub use confinement::{MASKED_PATHS, READ_ONLY_PATHS};
 pub use health::probe as health_probe;
-pub(crate) use hostname::hostname;
+pub(crate) use hostname::{hostname, short_id};
 pub use input::ContainerError;
 pub(crate) use input::ContainerInput;
 pub use input::SharedNamespaces;

@@ -18,6 +18,8 @@ pub(crate) struct AssignedTask {
     pub is_awaited: bool,
     /// True if the service waits for others before it starts.
     pub has_dependencies: bool,
+    /// True if the task's revision has not worked yet, and an earlier one has.
+    pub is_on_trial: bool,
     /// False once the service or its stack is removed.
     pub keeps_logs: bool,
     /// Address on the link to this node, once the task is attached. Clones share it.
@@ -59,6 +61,7 @@ impl AssignedTask {
             endpoints: endpoints.collect(),
             is_awaited: sent.is_awaited,
             has_dependencies: sent.has_dependencies,
+            is_on_trial: sent.is_on_trial,
             keeps_logs: sent.keeps_logs,
             link_addr: Default::default(),
             task,

@@ -132,6 +132,8 @@ impl Driver {
                     let slot = node.slot_dir(&assigned.task);
                     status.slot_data = slot.targets();
                     status.has_inner_volume = slot.has_inner_volume();
+                    status.is_data_unchanged =
+                        status.state.is_ended() && node.task_dir(id).unchanged_marker().exists();
                     if status.state == TaskState::Running && status.message.is_empty() {
                         status.message = docker_folder_notice(&assigned.template.container.mounts)
                             .unwrap_or_default();
@@ -185,12 +187,18 @@ impl Driver {
                     None => tracing::error!(task = %id, "the task can't start: it is not prepared"),
                 },
                 Action::Watch => {
+                    let desired = self.desired.clone();
                     self.steps.spawn(async move {
                         let exit = container_end::wait(&node, &assigned).await;
                         if assigned.task.restarts > 0 {
                             mark_crash_loop(&node, id);
                         }
                         save_end(&node, id, &End::Exited(exit.clone()));
+                        // A task that the managers have stopped has not failed, and its successor waits.
+                        let is_wanted = *desired.borrow() <= TaskState::Running;
+                        if is_wanted {
+                            super::data_stamp::conclude(node.task_dir(id)).await;
+                        }
                         StepResult::Input(Input::Exited(exit))
                     });
                 }

@@ -10,6 +10,7 @@ mod adopt;
 mod assigned_task;
 mod cleanup;
 mod container_end;
+mod data_stamp;
 mod driver;
 mod health;
 mod link_addr;

@@ -1,6 +1,7 @@
 //! Start of a prepared container: waits for a client and a lease if the container needs them, and marks the task as started.
 
 use super::assigned_task::AssignedTask;
+use super::data_stamp;
 use super::prepare::Prepared;
 use super::saved_end::save_end;
 use super::task_state::{End, Input};
@@ -30,13 +31,26 @@ impl Start {
     /// Starts the container. Returns [`Input::Started`] or [`Input::StartFailed`].
     pub async fn run(self, prepared: Prepared) -> Input {
         let health = prepared.health.clone();
+        let dir = self.node.task_dir(self.assigned.task.id);
+        if self.assigned.is_on_trial {
+            let unnamed = self.node.slot_dir(&self.assigned.task).targets();
+            let sources = data_stamp::sources(&self.assigned.template, &unnamed, &prepared.config);
+            if let Some(sources) = sources.filter(|it| !it.is_empty()) {
+                let dir = dir.clone();
+                // After a panic, there is no stamp.
+                let _ = tokio::task::spawn_blocking(move || data_stamp::take(&dir, sources)).await;
+            }
+        }
         match self.try_run(prepared).await {
             Ok(started) => Input::Started {
                 pid: started.pid.unsigned_abs(),
                 since: Timestamp(started.at_ms),
                 health,
             },
-            Err(reason) => Input::StartFailed(reason),
+            Err(reason) => {
+                data_stamp::conclude(dir).await;
+                Input::StartFailed(reason)
+            }
         }
     }
 

@@ -31,6 +31,7 @@ pub(super) fn read(
             "schedule" => schedule = Some(key),
             "time_zone" => zone = Some(key),
             "keep" => backup.keep = keep(report, key),
+            "before_release" => backup.before_release = key.flag(report).unwrap_or_default(),
             "before" => options.before = command(report, key),
             "after" => options.after = command(report, key),
             "dump" => options.dump = command(report, key),

@@ -260,6 +260,7 @@ pub(super) const BACKUP: Keys = Keys::new(&[
     "schedule",
     "time_zone",
     "keep",
+    "before_release",
     "before",
     "after",
     "service",

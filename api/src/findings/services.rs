@@ -58,6 +58,20 @@ pub fn of_update(
         |task: &&Task| task.desired <= TaskState::Running && !task.status.state.is_ended();
     let live = tasks.iter().copied().filter(is_live);
     let (earlier, current): (Vec<&Task>, Vec<&Task>) = live.partition(|task| is_outdated(task));
+    if Reason::AwaitsReplicas.is_in(&update.message) && service.paused().is_none() {
+        let text = format!(
+            "the update of service {name} {}",
+            update
+                .message
+                .replacen("; ", "; once they run, the update goes on by itself; ", 1)
+        );
+        return Some(super::of_text(
+            &Subject::service(service),
+            Severity::Warning,
+            Kind::Update,
+            &text,
+        ));
+    }
     let obstacle = match service.paused().is_some() {
         true => Some(update.message.clone()),
         false if earlier.is_empty() || update.state.has_ended() => None,

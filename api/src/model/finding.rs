@@ -383,6 +383,8 @@ pub enum FindingKind {
     RouteOverlap,
     /// Volumes have neither a backup nor a standby copy.
     UnprotectedData,
+    /// All replicas of a service run on one node.
+    OneNode,
     /// A change has given a service other data, or has ended a backup or a standby copy.
     DataChange,
     /// A backup has failed or is overdue, or would be lost with its volume.
@@ -460,6 +462,7 @@ impl FindingKind {
             Self::DiskSlow => "disk_slow",
             Self::Overloaded => "overloaded",
             Self::AtLimit => "at_limit",
+            Self::OneNode => "one_node",
             Self::SlowRoute => "slow_route",
             Self::RouteOverlap => "route_overlap",
             Self::UnprotectedData => "unprotected_data",

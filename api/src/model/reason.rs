@@ -23,9 +23,13 @@ pub enum Reason {
     RollbackRequested,
     /// A user has undone a restore.
     RestoreCancelled,
+    /// An update or a drain waits until other replicas are up.
+    AwaitsReplicas,
+    /// The tasks of a release wait for the backup or the restore of a volume.
+    AwaitsData,
 }
 
-const TEXTS: [(Reason, &str); 8] = [
+const TEXTS: [(Reason, &str); 10] = [
     (
         Reason::AwaitsPaths,
         "waits for the nodes to report whether they have",
@@ -40,6 +44,8 @@ const TEXTS: [(Reason, &str); 8] = [
     (Reason::RebalanceStopped, "the rebalance was stopped"),
     (Reason::RollbackRequested, "a user asked for it"),
     (Reason::RestoreCancelled, "a user has cancelled it"),
+    (Reason::AwaitsReplicas, "waits for other replicas"),
+    (Reason::AwaitsData, "the release waits for the"),
 ];
 
 impl Reason {
@@ -66,7 +72,7 @@ impl Reason {
     pub fn is_turn(message: &str) -> bool {
         matches!(
             Self::of(message),
-            Some(Self::AwaitsPaths | Self::AwaitsService)
+            Some(Self::AwaitsPaths | Self::AwaitsService | Self::AwaitsData)
         )
     }
 }

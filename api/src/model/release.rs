@@ -41,6 +41,26 @@ pub struct Release {
     pub commit: String,
     /// Services that it removes once it has worked. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
     pub leaving: Vec<Leaving>,
+    /// Backups that are taken before its tasks start, or in a rollback those that are restored. Needs
+    /// [`LEVEL_0_4`](super::LEVEL_0_4).
+    pub data: Vec<ReleaseData>,
+}
+
+/// The backup of one copy of a volume that belongs to a release.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
+pub struct ReleaseData {
+    pub volume: String,
+    /// As in [`BackupRecord`](super::BackupRecord).
+    pub copy: String,
+    pub repository: String,
+    /// Id of the snapshot; empty until the backup has succeeded.
+    pub snapshot: String,
+    pub taken_at: super::Timestamp,
+    pub is_dump: bool,
+    /// Error of the backup, which is not repeated.
+    pub failure: String,
+    /// Id of the volume's last restore before the rollback.
+    pub earlier_restore: Option<super::CopyId>,
 }
 
 /// A service that runs until the release that removes it has worked.

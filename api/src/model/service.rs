@@ -45,6 +45,16 @@ pub struct Proven {
     /// Slots in which a later revision has started with write access to their data.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub written: BTreeSet<u32>,
+    /// Those of these slots in which only one such task has started. The slot leaves `written` if that task changes nothing.
+    #[serde(skip)]
+    pub only_writers: Vec<SlotWriter>,
+}
+
+/// A task that may have changed the data of its slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Proto)]
+pub struct SlotWriter {
+    pub slot: u32,
+    pub task: super::TaskId,
 }
 
 impl Service {
@@ -56,6 +66,12 @@ impl Service {
     /// Returns the current template, and the previous one if there is one.
     pub fn templates(&self) -> impl Iterator<Item = &TaskTemplate> {
         self.specs().map(|spec| &spec.template)
+    }
+
+    /// Returns the addresses that the user chose, and that a task has itself in place of a virtual address.
+    pub fn own_addresses(&self) -> impl Iterator<Item = &TaskAddress> {
+        let chosen = self.spec.addresses.iter();
+        chosen.filter(|it| !self.vips.contains_key(&it.network))
     }
 
     /// Returns the state of the update or rollback if that is paused.

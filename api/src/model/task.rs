@@ -151,6 +151,9 @@ pub struct TaskStatus {
     /// A named volume has the files of a volume that the image declares. A node with 0.2.0 would hide them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_inner_volume: bool,
+    /// The ended task has changed the content of no file in its volumes. Nodes check that only for a revision that has not worked yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_data_unchanged: bool,
 }
 
 /// State of a task, with the same names and order as Swarm's. It only moves forward.

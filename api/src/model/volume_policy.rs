@@ -49,6 +49,10 @@ pub struct BackupPolicy {
     pub keep: Option<BackupKeep>,
     /// Way in which the files are read.
     pub options: BackupOptions,
+    /// Also takes a backup before a release that changes a writer of the volume, or runs a job that others wait for. Needs
+    /// [`LEVEL_0_4`](super::LEVEL_0_4).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub before_release: bool,
 }
 
 /// Retention, as in `restic forget`: the newest snapshots, and the newest one in each of the last periods that have one.

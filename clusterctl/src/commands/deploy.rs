@@ -346,6 +346,9 @@ async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) 
 /// Refuses settings that a leader of an earlier release would drop without an error.
 async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<()> {
     let mut backups = stack.policies.values().filter_map(|it| it.backup.as_ref());
+    if backups.clone().any(|backup| backup.before_release) {
+        super::level::require(client, api::model::LEVEL_0_4, "before_release").await?;
+    }
     if backups.any(|backup| !backup.options.dump.is_empty()) {
         super::level::require(client, api::model::LEVEL_0_3, "dump in x-backup").await?;
     }

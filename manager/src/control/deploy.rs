@@ -472,7 +472,12 @@ impl Plan {
             spec.template.force = there.spec.template.force + 1;
             keep_proven_tasks(there, &mut spec);
         }
-        let is_other = |wanted: &TaskAddress| there.vips.get(&wanted.network) != Some(&wanted.addr);
+        let is_other = |wanted: &TaskAddress| {
+            there
+                .vips
+                .get(&wanted.network)
+                .is_some_and(|vip| *vip != wanted.addr)
+        };
         let note = match spec.addresses.iter().any(is_other) {
             true => {
                 " (keeps its address: another one applies once the stack is removed and deployed again)"
@@ -480,6 +485,13 @@ impl Plan {
             false => "",
         };
         let name = format!("{}{note}", spec.name);
+        if spec.addresses != there.spec.addresses
+            && there.own_addresses().next().is_some()
+            && spec.template == there.spec.template
+        {
+            // Only a new task gets the new address.
+            spec.template.force += 1;
+        }
         if let Err(problem) = ports::choose(&self.state, &mut spec, Some(&there.spec)) {
             self.problems.push(problem);
             return;

@@ -30,6 +30,7 @@ pub(super) fn for_doctor(control: &Control, state: &State) -> Vec<Finding> {
         found.extend(of_workloads(&control.standbys, state, now));
         found.retain(|found| found.kind != FindingKind::Starting);
         found.extend(losses::of_nodes(state, now));
+        found.extend(losses::of_crowded(state));
         found.extend(backups::unprotected_state(state));
         visible(control, state, found)
     })

@@ -121,7 +121,14 @@ pub async fn rollback(
         stack: &request.stack,
         to: request.to,
         show_values: request.show_values,
+        with_data: request.with_data,
     };
+    if request.with_data && !control.principal.may_call("RestoreVolume") {
+        return Err(super::permission::denied(
+            "--data replaces the data of volumes, which only an administrator may do",
+        )
+        .into());
+    }
     let target = |state: &State| {
         let release = lookup::rollback_target(state, rollback.stack, rollback.to)?;
         Ok::<_, Refusal>(release.services.clone())

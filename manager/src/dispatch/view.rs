@@ -2,11 +2,12 @@
 
 use api::convert;
 use api::model::{
-    Dependency, DependencyCondition, Network, NetworkId, NodeId, NodeState, Payload, PayloadId,
-    Service, Task, TaskState,
+    Dependency, DependencyCondition, Network, NetworkId, Node, NodeId, NodeState, Payload,
+    PayloadId, Service, Task, TaskState,
 };
 use api::proto::{AssignedPayload, AssignedTask, Endpoint, NetworkView, ServiceView};
 use api::state::{Holder, State};
+use api::template::TemplateValues;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::model::{ServiceId, TaskId};
@@ -45,6 +46,9 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
         stack,
         is_awaited,
         has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
+        is_on_trial: service
+            .and_then(|it| it.proven.as_ref())
+            .is_some_and(|it| task.template_revision > it.revision),
         keeps_logs: service.is_some_and(|service| state.removed_stack(service).is_none()),
     })
 }
@@ -113,7 +117,25 @@ pub fn endpoint(state: &State, network: NetworkId, task: &Task) -> Option<Endpoi
         was_ready: task.status.state == TaskState::Running,
         starting: task.is_starting() && node.status.state != NodeState::Down,
         names: Vec::new(),
+        hostname: hostname(state, task, node).unwrap_or_default(),
     })
+}
+
+/// Returns the host name that a task's template gives it.
+fn hostname(state: &State, task: &Task, node: &Node) -> Option<String> {
+    let name = state.template(task)?.container.hostname.as_ref()?;
+    let values = TemplateValues {
+        service_id: &task.service.to_string(),
+        service_name: &task.service_name,
+        task_id: &task.id.to_string(),
+        task_name: &task.name(),
+        task_slot: task.slot,
+        node_id: &node.id.to_string(),
+        node_hostname: &node.description.hostname,
+        node_os: &node.description.os,
+        node_arch: &node.description.arch,
+    };
+    api::template::expand(name, &values).ok()
 }
 
 /// Returns the endpoint of a proxy or of a container that is no task, if it is on the network.
@@ -134,6 +156,7 @@ pub fn container_endpoint(state: &State, network: NetworkId, id: TaskId) -> Opti
         starting: false,
         was_ready: true,
         names: container.names.clone(),
+        hostname: String::new(),
     })
 }
 

@@ -1,8 +1,8 @@
 //! What the loss of each machine would cost, for `doctor` and for the first deploy of a stack. Pure.
 
 use api::model::{
-    CopyState, Failover, Finding, FindingKind, Node, NodeState, PathKind, Role, Service, Severity,
-    Subject, Timestamp, data_title, is_folder, seconds_text,
+    CopyState, Cure, Failover, Finding, FindingKind, Node, NodeState, PathKind, Role, Service,
+    Severity, Subject, Timestamp, data_title, is_folder, seconds_text,
 };
 use api::state::State;
 use api::text::{ago, few, plural};
@@ -36,6 +36,49 @@ pub fn of_nodes(state: &State, now: Timestamp) -> Vec<Finding> {
     let nodes = state.nodes().values();
     let nodes = nodes.filter(|node| node.status.state != NodeState::Down);
     nodes.filter_map(|node| cluster.note(node)).collect()
+}
+
+/// Returns a note for each service whose replicas all run on one node, although others suit it.
+pub fn of_crowded(state: &State) -> impl Iterator<Item = Finding> {
+    state.services().values().filter_map(|service| {
+        let (spec, name) = (&service.spec, &service.spec.name);
+        let ready = Vec::from_iter(
+            state
+                .tasks_of_service(service.id)
+                .filter(|it| state.is_ready(it)),
+        );
+        let node = state.nodes().get(&ready.first()?.node?)?;
+        let suits = |other: &Node| {
+            other.id != node.id
+                && other.status.state == NodeState::Ready
+                && other.spec.availability == api::model::Availability::Active
+                && scheduler::meets_constraints(other, service)
+        };
+        let is_crowded = spec.mode.replicas() > Some(1)
+            && spec.mode.replicas() == u32::try_from(ready.len()).ok()
+            && !spec.job
+            && spec.template.host_service().is_none()
+            && ready.iter().all(|it| it.node == Some(node.id))
+            && state.nodes().values().any(|it| suits(it));
+        is_crowded.then(|| {
+            let cure = match scheduler::bound_volume(state, ready[ready.len() - 1]) {
+                Some(volume) if scheduler::has_members(service) && !is_folder(&volume) => {
+                    Cure::new(
+                        "move a replica with its volume",
+                        format!("clusterctl volume move {volume}"),
+                    )
+                }
+                Some(volume) => Cure::by_hand(format!("they stay with {}", data_title(&volume))),
+                None => Cure::new("spread them", format!("clusterctl rebalance {name}")),
+            };
+            let cause = format!(
+                "all {} replicas of service {name} run on node {}, and would stop together",
+                ready.len(),
+                node.description.hostname
+            );
+            Subject::service(service).finding(Severity::Note, FindingKind::OneNode, cause, cure)
+        })
+    })
 }
 
 struct Cluster<'a> {
@@ -175,6 +218,17 @@ impl<'a> Cluster<'a> {
             if is_elsewhere {
                 continue;
             }
+            if scheduler::has_members(writer.service) && data.standby.is_none() {
+                // A standby would bring a member back with an old state.
+                let fate = "its copy of the data".to_owned();
+                losses
+                    .data
+                    .entry(fate)
+                    .or_default()
+                    .push(format!("a replica of {}", writer.service.spec.name));
+                losses.cures.insert("if the replicas copy the data to each other, a new one gets it from the others".into());
+                continue;
+            }
             let set = self
                 .sets
                 .iter()
@@ -273,8 +327,10 @@ pub(crate) fn of_new_stack(state: &State, stack: &str) -> Option<String> {
             let is_local = !it.mount.has_plugin() && it.mount.options.driver_opts.is_empty();
             is_local && !it.mount.read_only && !is_folder(&it.name)
         }));
-        let is_held =
-            spec.mode.replicas().is_some() && !spec.job && !spec.template.placement.ignore_volumes;
+        let is_held = spec.mode.replicas().is_some()
+            && !spec.job
+            && !spec.template.placement.ignore_volumes
+            && !scheduler::has_members(service);
         // A policy covers the service's other volumes too.
         if is_held && !own.is_empty() && !own.iter().any(|it| policies.contains_key(&it.name)) {
             services.insert(spec.name.as_str());

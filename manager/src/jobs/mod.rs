@@ -10,7 +10,9 @@ mod dns;
 mod failure;
 pub mod moves;
 mod progress;
+mod release_backups;
 pub mod restores;
+mod route_watch;
 mod runner;
 pub(crate) mod sources;
 pub(crate) mod spares;
@@ -33,6 +35,8 @@ pub(crate) async fn run_all(leader: &Leader) {
         run::<moves::Job>(leader),
         run::<restores::Job>(leader),
         run::<backups::Job>(leader),
+        run::<release_backups::Job>(leader),
+        run::<route_watch::Job>(leader),
         run::<checks::Job>(leader),
         run::<standbys::Job>(leader),
         run::<spares::Job>(leader),

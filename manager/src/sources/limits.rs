@@ -294,7 +294,7 @@ impl Check<'_> {
 
     fn backup(&mut self, volume: &str, backup: &BackupPolicy) {
         #[rustfmt::skip]
-        let BackupPolicy { repository, options, schedule: _, keep: _ } = backup;
+        let BackupPolicy { before_release: _, repository, options, schedule: _, keep: _ } = backup;
         #[rustfmt::skip]
         let BackupOptions { service, before, after, dump, stop, timeout_ms: _, max_pause_ms: _, binds: _ } = options;
         let state = self.state;

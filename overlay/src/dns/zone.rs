@@ -2,11 +2,13 @@
 //!
 //! A task's own names come first, then its networks in order: the first network that has the name answers. If several
 //! services share a name, those of the client's own stack answer. `name.network` asks only that network. Case doesn't
-//! matter. Only ready endpoints have names, but a task always resolves its own, and is among the addresses of its service. A
-//! service without ready endpoints has the addresses of its starting ones.
+//! matter. The names of a service lead to its ready tasks, or else to its starting ones, and a task is among the addresses of
+//! its own service. The names of a task don't wait for readiness, because the members of a database need each other to become
+//! ready. Of several tasks with one name, those of the highest [`Rank`] answer.
 
 use crate::{
-    ContainerLink, ContainerNet, Network, NetworkId, Segment, Service, TaskNet, View, plan::ipv6_of,
+    ContainerLink, ContainerNet, Network, NetworkId, Segment, Service, Stage, TaskNet, View,
+    plan::ipv6_of,
 };
 use ipnet::{Ipv4Net, Ipv6Net};
 use std::{
@@ -30,7 +32,21 @@ pub enum Lookup {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct NameOwner {
     stack: Option<String>,
+    rank: Rank,
     addrs: Vec<Ipv4Addr>,
+}
+
+/// Precedence of the owners of a name, the lowest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// A task that stops, is unhealthy, or is on a node that is down.
+    Former,
+    Preparing,
+    Starting,
+    /// The host name of a ready task.
+    Hostname,
+    /// A service, or another name of a ready endpoint.
+    Ready,
 }
 
 /// Names and addresses of one network.
@@ -69,25 +85,39 @@ impl NetZone {
             ..Self::default()
         };
         let mut backends = network.backends();
+        let mut hostnames = BTreeSet::new();
         for endpoint in network.endpoints.values() {
-            if let Some(name) = endpoint.names.first() {
-                zone.reverse
-                    .insert(endpoint.addr, format!("{name}.{}", network.name));
+            let first = || Some(format!("{}.{}", endpoint.names.first()?, network.name));
+            zone.reverse.extend(
+                endpoint
+                    .hostname
+                    .clone()
+                    .or_else(first)
+                    .map(|name| (endpoint.addr, name)),
+            );
+            let service = endpoint
+                .service
+                .as_ref()
+                .and_then(|id| network.services.get(id));
+            let rank = match endpoint.stage {
+                _ if endpoint.ready => Rank::Ready,
+                _ if endpoint.service.is_none() => continue,
+                Stage::Started => Rank::Former,
+                Stage::Preparing => Rank::Preparing,
+                Stage::Starting => Rank::Starting,
+            };
+            zone.unready.extend(
+                service
+                    .filter(|_| endpoint.is_new())
+                    .map(|service| (endpoint.addr, service.clone())),
+            );
+            let stack = service.and_then(|service| service.stack.as_deref());
+            for name in BTreeSet::from_iter(endpoint.names.iter().chain(&endpoint.aliases)) {
+                zone.add(name, stack, rank, &[endpoint.addr]);
             }
-            if !endpoint.ready {
-                let service = endpoint.service.as_ref().filter(|_| endpoint.is_new());
-                let service = service.and_then(|id| network.services.get(id));
-                zone.unready
-                    .extend(service.map(|service| (endpoint.addr, service.clone())));
-                continue;
-            }
-            let service = endpoint.service.as_ref();
-            let stack = service
-                .and_then(|id| network.services.get(id))
-                .and_then(|service| service.stack.as_deref());
-            let names: BTreeSet<_> = endpoint.names.iter().chain(&endpoint.aliases).collect();
-            for name in names {
-                zone.add(name, stack, &[endpoint.addr]);
+            if let Some(name) = &endpoint.hostname {
+                zone.add(name, stack, rank.min(Rank::Hostname), &[endpoint.addr]);
+                hostnames.insert((endpoint.service.as_ref(), name));
             }
         }
         for (id, service) in &network.services {
@@ -96,10 +126,12 @@ impl NetZone {
             let names: BTreeSet<_> = service.names.iter().collect();
             for name in names {
                 match &service.vip {
-                    Some(vip) => zone.add(name, stack, &[*vip]),
-                    None => zone.add(name, stack, &tasks),
+                    // A Compose file gives a service its host name as an alias too, for the nodes of earlier releases.
+                    _ if hostnames.contains(&(Some(id), name)) && !is_own_name(service, name) => {}
+                    Some(vip) => zone.add(name, stack, Rank::Ready, &[*vip]),
+                    None => zone.add(name, stack, Rank::Ready, &tasks),
                 }
-                zone.add(&format!("tasks.{name}"), stack, &tasks);
+                zone.add(&format!("tasks.{name}"), stack, Rank::Ready, &tasks);
             }
             if let (Some(vip), Some(name)) = (service.vip, service.names.first()) {
                 zone.reverse.insert(vip, format!("{name}.{}", network.name));
@@ -126,16 +158,17 @@ impl NetZone {
             zone.addrs6
                 .extend(link.options.addr6.map(|addr6| (link.addr, addr6.addr())));
             for name in &link.names {
-                zone.add(name, None, &[link.addr]);
+                zone.add(name, None, Rank::Ready, &[link.addr]);
             }
         }
         lazy(|| zone)
     }
 
-    fn add(&mut self, name: &str, stack: Option<&str>, addrs: &[Ipv4Addr]) {
+    fn add(&mut self, name: &str, stack: Option<&str>, rank: Rank, addrs: &[Ipv4Addr]) {
         let owners = self.names.entry(name.to_ascii_lowercase()).or_default();
         owners.push(NameOwner {
             stack: stack.map(str::to_owned),
+            rank,
             addrs: addrs.to_vec(),
         });
     }
@@ -160,9 +193,10 @@ impl NetZone {
         let owners = self.names.get(name)?;
         let own = |owner: &&NameOwner| stack.is_some() && owner.stack.as_deref() == stack;
         let any_own = owners.iter().any(|owner| own(&owner));
-        let mut addrs: Vec<_> = owners
-            .iter()
-            .filter(|owner| !any_own || own(owner))
+        let owners = || owners.iter().filter(|owner| !any_own || own(owner));
+        let highest = owners().map(|owner| owner.rank).max();
+        let mut addrs: Vec<_> = owners()
+            .filter(|owner| Some(owner.rank) == highest)
             .flat_map(|owner| owner.addrs.iter().copied())
             .collect();
         addrs.extend(self.lists_own_tasks(name, client).then_some(client));
@@ -170,6 +204,18 @@ impl NetZone {
         addrs.dedup();
         Some(addrs)
     }
+}
+
+/// Returns true for the name of a service, with or without that of its stack.
+fn is_own_name(service: &Service, name: &str) -> bool {
+    let full = service
+        .stack
+        .as_ref()
+        .map(|stack| format!("{stack}_{name}"));
+    service
+        .names
+        .first()
+        .is_some_and(|first| first == name || Some(first) == full.as_ref())
 }
 
 /// Returns the zones of all networks of a view. Reuses a zone of `old` if its network is still the same object.

@@ -25,6 +25,7 @@ fn endpoint(last: u8, service: &str, ready: bool) -> (TaskId, Arc<Endpoint>) {
             format!("{service}.{last}.{id}"),
         ],
         aliases: vec![format!("alias{last}")],
+        hostname: None,
         ready,
         stage: crate::Stage::Started,
     };
@@ -165,4 +166,54 @@ proptest! {
         let _ = ask(3, &name);
         let _ = reverse_name(&name);
     }
+}
+
+#[test]
+fn a_host_name_leads_to_its_best_task_and_back() {
+    use crate::Stage::{Preparing, Started, Starting};
+    // The tasks of shop_redis, whose aliases are `redis` and `cache`, and what `name` leads to.
+    let found = |name: &str, tasks: &[(u8, bool, crate::Stage)]| {
+        let mut view = view();
+        let network = Arc::make_mut(view.networks.values_mut().next().unwrap());
+        network
+            .services
+            .get_mut(&ServiceId::new("shop_redis").unwrap())
+            .unwrap()
+            .names
+            .push("cache".into());
+        for (last, ready, stage) in tasks {
+            let (id, known) = endpoint(*last, "shop_redis", *ready);
+            let task = Endpoint {
+                hostname: Some(name.into()),
+                stage: *stage,
+                ..Endpoint::clone(&known)
+            };
+            network.endpoints.insert(id, task.into());
+        }
+        let zones = zones(&view, None);
+        assert_eq!(
+            client(3).reverse(&zones, ip(tasks[0].0)),
+            Lookup::Pointer(name.into())
+        );
+        client(3).forward(&zones, name)
+    };
+    for (name, tasks, last) in [
+        ("db-1", &[(7, false, Preparing)][..], 7),
+        ("db-1", &[(7, false, Started), (8, false, Starting)], 8),
+        ("db-1", &[(7, true, Started), (8, false, Starting)], 7),
+        ("cache", &[(7, false, Starting)], 7),
+        // The names of services stay theirs.
+        ("redis", &[(7, true, Started)], 101),
+        ("shop_redis", &[(7, true, Started)], 101),
+    ] {
+        assert_eq!(
+            found(name, tasks),
+            Lookup::Addresses(vec![ip(last)]),
+            "{name}: {tasks:?}"
+        );
+    }
+    assert_eq!(
+        found("web", &[(7, true, Started)]),
+        Lookup::Addresses(vec![ip(3), ip(4)])
+    );
 }

@@ -60,6 +60,7 @@ fn state_of(scenario: &Scenario) -> NodeState {
                         service: Some(service.clone()),
                         names: Vec::new(),
                         aliases: Vec::new(),
+                        hostname: None,
                         ready: *ready,
                         stage: crate::Stage::Started,
                     };

@@ -83,6 +83,7 @@ impl Cluster {
                 service: Some(ServiceId::new(service).unwrap()),
                 names: names.clone(),
                 aliases: Vec::new(),
+                hostname: None,
                 ready: true,
                 stage: overlay::Stage::Started,
             }
@@ -114,6 +115,7 @@ impl Cluster {
                 service: None,
                 names: task.names.clone(),
                 aliases: Vec::new(),
+                hostname: None,
                 ready: true,
                 stage: overlay::Stage::Started,
             };

@@ -29,13 +29,15 @@ struct History {
     newest: (Timestamp, u32),
     /// Addresses of ended tasks.
     released: Vec<u32>,
+    /// Addresses that services keep for their tasks.
+    fixed: BTreeSet<Ipv4Addr>,
 }
 
 /// Addresses of one network.
 struct Pool<'a> {
     held: Option<&'a Table<Ipv4Addr, Holder>>,
     /// Addresses that the user keeps for other purposes.
-    reserved: &'a BTreeSet<Ipv4Addr>,
+    reserved: BTreeSet<Ipv4Addr>,
     /// Allocated in this pass.
     allocated: BTreeSet<u32>,
     /// Free addresses that an ended task in the history held.
@@ -75,6 +77,13 @@ impl<'a> Addresses<'a> {
         tasks: impl Iterator<Item = &'a Task>,
     ) {
         for service in services {
+            for own in service.own_addresses() {
+                self.histories
+                    .entry(own.network)
+                    .or_default()
+                    .fixed
+                    .insert(own.addr);
+            }
             for (network, addr) in &service.vips {
                 self.add_allocation(*network, service.meta.created_at, *addr);
             }
@@ -144,7 +153,8 @@ impl<'a> Pool<'a> {
     fn new(state: &'a State, network: &'a Network, history: Option<&History>) -> Self {
         let (first, last) = bounds(network);
         let held = state.addresses(network.id);
-        let reserved = &network.spec.reserved;
+        let mut reserved = network.spec.reserved.clone();
+        reserved.extend(history.iter().flat_map(|it| &it.fixed));
         let is_held = |addr: u32| {
             let addr = Ipv4Addr::from(addr);
             reserved.contains(&addr) || held.is_some_and(|held| held.contains_key(&addr))
@@ -165,9 +175,9 @@ impl<'a> Pool<'a> {
         };
         Self {
             held,
+            released: released.filter(is_free).collect(),
             reserved,
             allocated: BTreeSet::new(),
-            released: released.filter(is_free).collect(),
             free,
             next: history.map_or(first, |h| h.newest.1.saturating_add(1)),
             first,

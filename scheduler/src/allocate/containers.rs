@@ -94,8 +94,15 @@ fn address(
         return Ok(current.addr);
     }
     let held = state.addresses(network.id);
+    let fixed = state.services().values().flat_map(|it| it.own_addresses());
+    let fixed = Vec::from_iter(
+        fixed
+            .filter(|it| it.network == network.id)
+            .map(|it| it.addr),
+    );
     let is_free = |addr: &Ipv4Addr| {
-        !held.is_some_and(|held| held.contains_key(addr))
+        !fixed.contains(addr)
+            && !held.is_some_and(|held| held.contains_key(addr))
             && !network.spec.reserved.contains(addr)
             && granted.iter().all(|other| other.addr != *addr)
     };

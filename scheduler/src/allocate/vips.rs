@@ -1,7 +1,7 @@
 //! Allocates virtual addresses of services.
 
 use super::{Addresses, Refusal};
-use api::model::{EndpointMode, NetworkId, Service, ServiceSpec};
+use api::model::{EndpointMode, LEVEL_0_4, NetworkId, Service, ServiceSpec, UpdateOrder};
 use api::state::{Holder, State};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -18,7 +18,20 @@ fn chosen(
     };
     let held = state.addresses(network).and_then(|held| held.get(&addr));
     let holder = match held {
-        None => return Ok(Some(addr)),
+        None => match state.services().values().find(|it| {
+            it.spec.name != spec.name && it.own_addresses().any(|own| Some(own) == wanted)
+        }) {
+            Some(other) => Some(format!("service {}", other.spec.name)),
+            None => return Ok(Some(addr)),
+        },
+        Some(Holder::Task(id))
+            if state
+                .tasks()
+                .get(id)
+                .is_some_and(|it| *it.service_name == spec.name) =>
+        {
+            return Ok(Some(addr));
+        }
         Some(Holder::Task(id)) => state
             .tasks()
             .get(id)
@@ -36,7 +49,19 @@ fn chosen(
     )))
 }
 
-/// Returns a service's virtual addresses: one on each of its networks in `vip` mode, none in `dnsrr` mode. The
+/// Returns true if a service's task gets the chosen address on a network as its own. That needs a single task at a time. The
+/// choice lasts, because the address stays in use.
+fn is_own(state: &State, spec: &ServiceSpec, network: NetworkId) -> bool {
+    let there = state.service_by_name(&spec.name);
+    let is_single = spec.mode.replicas().is_some_and(|it| it <= 1)
+        && spec.update.order == UpdateOrder::StopFirst;
+    spec.addresses.iter().any(|it| it.network == network)
+        && ((is_single && state.level() >= LEVEL_0_4)
+            || there.is_some_and(|it| it.own_addresses().any(|own| own.network == network)))
+}
+
+/// Returns a service's virtual addresses: one on each of its networks in `vip` mode, except where its task
+/// has the chosen address itself, and none in `dnsrr` mode. The
 /// service keeps the addresses it has, `old`, since clients may have cached them. New ones are those that the user chose, or
 /// else free ones.
 ///
@@ -55,6 +80,10 @@ pub fn vips(
     for attachment in &spec.template.networks {
         let addr = match old.get(&attachment.network) {
             Some(addr) => Some(*addr),
+            None if is_own(state, spec, attachment.network) => {
+                chosen(state, spec, attachment.network)?;
+                continue;
+            }
             None => chosen(state, spec, attachment.network)?,
         };
         match addr {

@@ -17,6 +17,12 @@ use api::model::{
 use api::state::State;
 use std::collections::BTreeSet;
 
+/// Returns the reason for which all new tasks of a service still have to wait.
+pub(crate) fn wait(state: &State, service: &Service) -> Option<String> {
+    crate::volumes::release_data::message(state, service)
+        .or_else(|| awaited(state, service).map(message))
+}
+
 /// Returns the first dependency that all new tasks of a service still have to wait for.
 pub(crate) fn awaited<'a>(state: &State, service: &'a Service) -> Option<&'a Dependency> {
     let mut dependencies = service.spec.depends_on.iter().peekable();

@@ -22,7 +22,7 @@ mod update;
 use crate::view::{ClusterView, ServiceTasks};
 use api::model::{ClusterSpec, ServiceMode, Timestamp};
 pub(crate) use plan::{Outgoing, Plan, TaskRequest, shut_down};
-pub use rollback::rollback;
+pub use rollback::{fail_update, rollback};
 pub use runs::run_now;
 pub(crate) use slot::has_completed;
 pub(crate) use teardown::{finished_stacks, removal};

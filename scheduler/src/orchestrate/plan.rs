@@ -102,7 +102,7 @@ impl<'v, 'a> Plan<'v, 'a> {
             ops: Vec::new(),
             requests: Vec::new(),
             vacated: Vec::new(),
-            update: RollingUpdate::new(service.service),
+            update: RollingUpdate::new(state, service),
             next: None,
         }
     }

@@ -42,7 +42,7 @@ impl<'a> Fallback<'a> {
         Some(Self {
             proven: state.fallback(current)?,
             current,
-            waits: dependencies::awaited(state, current).is_some(),
+            waits: dependencies::wait(state, current).is_some(),
         })
     }
 

@@ -1,7 +1,7 @@
 //! Return of a service to the configuration before its last update.
 
 use crate::allocate;
-use api::model::{PortAccess, Service, UpdateStatus};
+use api::model::{PortAccess, Service, Timestamp, UpdateState, UpdateStatus};
 use api::state::{Op, State};
 
 /// Like [`rollback`], but routes and ports keep their current guards and certificates: a failed image must not bring a
@@ -113,4 +113,35 @@ pub fn rollback(state: &State, service: &Service, update: UpdateStatus) -> Resul
         at_revision: service.meta.revision,
         update: Some(update),
     })
+}
+
+/// Returns the change that ends an update whose tasks run, but don't work. The service returns to its previous configuration,
+/// unless the new tasks may have changed its data.
+#[must_use]
+pub fn fail_update(state: &State, service: &Service, reason: &str, now: Timestamp) -> Option<Op> {
+    let open = service
+        .update
+        .as_ref()
+        .filter(|it| it.state == UpdateState::Updating)?;
+    let status = |state, started_at| UpdateStatus {
+        state,
+        started_at,
+        message: reason.to_owned(),
+        ..UpdateStatus::default()
+    };
+    let rollback = automatic_rollback(state, service, status(UpdateState::RollingBack, now)).ok();
+    Some(
+        rollback
+            .filter(|_| service.may_return_all())
+            .unwrap_or_else(|| Op::UpdateService {
+                id: service.id,
+                spec: Box::new(service.spec.clone()),
+                vips: service.vips.clone(),
+                at_revision: service.meta.revision,
+                update: Some(UpdateStatus {
+                    is_final: true,
+                    ..status(UpdateState::Paused, open.started_at)
+                }),
+            }),
+    )
 }

@@ -14,6 +14,7 @@ use super::restart::{self, Restart, TaskEnd};
 use crate::view::{Condition, Slot, TaskView, suits};
 use crate::volumes::is_held;
 use api::model::{LEVEL_0_2, Node, ServiceMode, TaskState, Timestamp};
+use api::state::Op;
 use std::sync::Arc;
 
 /// The tasks of a slot during a replacement.
@@ -83,18 +84,27 @@ pub(super) fn plan<'a>(
         ..request
     };
     match handover.incoming {
-        Some(incoming) if incoming.condition.is_none() => plan.requests.push(TaskRequest {
-            pending: Some(incoming.task),
-            ..request
-        }),
+        Some(incoming)
+            if incoming.condition.is_none() && (must_leave || plan.update.take_spare()) =>
+        {
+            plan.requests.push(TaskRequest {
+                pending: Some(incoming.task),
+                ..request
+            })
+        }
+        Some(incoming) if incoming.condition.is_none() => {
+            plan.ops.push(Op::RemoveTask(incoming.task.id))
+        }
         Some(incoming) => {
             plan.update.block();
-            if incoming.task.is_prefetch() {
-                // The slot counts on the node of its prefetch.
-                plan.vacated.push(node);
-                if incoming.task.status.state == TaskState::Ready {
-                    plan.ops.push(shut_down(outgoing.task.id));
-                }
+            // The slot counts on the node of its successor.
+            plan.vacated.push(node);
+            let may_stop = plan.update.take_spare();
+            if may_stop
+                && incoming.task.is_prefetch()
+                && incoming.task.status.state == TaskState::Ready
+            {
+                plan.ops.push(shut_down(outgoing.task.id));
             }
         }
         None => attempt(slot, outgoing, request, now, plan),
@@ -139,6 +149,7 @@ fn attempt<'a>(
             && plan.state.nodes().values().all(has_prefetches));
     match restart::decide(&service.spec, &attempts, now) {
         Restart::Now if !is_retry && !must_leave => plan.update.add_outdated(request),
+        Restart::Now if !must_leave && !plan.update.take_spare() => plan.update.block(),
         // A new attempt doesn't wait for its turn: its success ends a pause of the update.
         Restart::Now => plan.requests.push(TaskRequest {
             ops: records.collect(),

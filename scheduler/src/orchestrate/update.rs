@@ -8,7 +8,8 @@
 use super::plan::{Plan, TaskRequest};
 use super::rollback::automatic_rollback;
 use super::{dependencies, jobs, slot};
-use crate::view::{Slot, TaskView, is_live};
+use crate::members::Down;
+use crate::view::{ServiceTasks, Slot, TaskView, is_live};
 use api::model::Reason;
 use api::model::{
     FailureAction, LEVEL_0_3, RestartCondition, Service, Task, TaskMove, TaskState, Timestamp,
@@ -36,6 +37,10 @@ pub(crate) struct RollingUpdate<'a> {
     ending: BTreeSet<u32>,
     /// Number of slots whose new task fails, which doesn't hold up the others.
     accepted_failures: u32,
+    /// Number of further replicas that may stop; see [`crate::members`].
+    spare: usize,
+    /// Reason why none may.
+    waits_for_members: Option<String>,
 }
 
 /// Outcome of placing a service's tasks.
@@ -57,7 +62,7 @@ fn policy(service: &Service) -> &UpdatePolicy {
 }
 
 /// Returns true if a service's new tasks start before the old ones end. An exclusive service never has two tasks in a slot,
-/// and a job's tasks serve nobody.
+/// two tasks can't have one address, and a job's tasks serve nobody.
 pub(crate) fn starts_first(service: &Service) -> bool {
     let spec = &service.spec;
     // A finished rollback has no say in a later drain.
@@ -70,12 +75,18 @@ pub(crate) fn starts_first(service: &Service) -> bool {
     } else {
         &spec.update
     };
-    policy.order == UpdateOrder::StartFirst && !spec.template.disconnect.exclusive && !spec.job
+    policy.order == UpdateOrder::StartFirst
+        && !spec.template.disconnect.exclusive
+        && !spec.job
+        && service.own_addresses().next().is_none()
 }
 
 impl<'a> RollingUpdate<'a> {
-    pub fn new(service: &'a Service) -> Self {
+    pub fn new(state: &State, tasks: ServiceTasks<'_, 'a>) -> Self {
+        let service: &'a Service = tasks.service;
         let policy = policy(service);
+        let down = Down::of(state, tasks, policy);
+        let is_rollback = service.update.iter().any(|it| it.state.is_rollback());
         let spec = &service.spec;
         Self {
             parallelism: match policy.parallelism {
@@ -93,7 +104,17 @@ impl<'a> RollingUpdate<'a> {
             outdated: Vec::new(),
             ending: BTreeSet::new(),
             accepted_failures: 0,
+            spare: down.as_ref().map_or(usize::MAX, Down::spare),
+            waits_for_members: down.and_then(|it| it.update_message(state, is_rollback)),
         }
+    }
+
+    /// Returns true if one more replica may stop, and counts it.
+    pub fn take_spare(&mut self) -> bool {
+        self.spare
+            .checked_sub(1)
+            .map(|left| self.spare = left)
+            .is_some()
     }
 
     /// Leaves out a slot whose tasks end without a successor.
@@ -157,7 +178,7 @@ impl<'a> RollingUpdate<'a> {
             .parallelism
             .saturating_sub(busy.saturating_sub(self.accepted_failures));
         self.outdated
-            .truncate(usize::try_from(free).unwrap_or(usize::MAX));
+            .truncate(usize::try_from(free).unwrap_or(usize::MAX).min(self.spare));
         self.outdated
     }
 }
@@ -240,7 +261,13 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
         plan.update.outdated.clear();
         return;
     }
-    let mut held_up = jobs::failure(plan, now);
+    let no_backup = crate::volumes::release_data::failure(state, service);
+    let mut held_up = no_backup
+        .map(|reason| Failure {
+            reason,
+            is_final: true,
+        })
+        .or_else(|| jobs::failure(plan, now));
     if known.is_none() && !has_outdated && held_up.is_none() {
         return;
     }
@@ -344,8 +371,24 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 true => UpdateState::RolledBack,
                 false => UpdateState::RollingBack,
             };
-            // The reason for the rollback stays.
-            let message = status.message.clone();
+            // The reason for a rollback stays, unless a user has asked for it.
+            let is_requested = matches!(
+                Reason::of(&status.message),
+                Some(Reason::RollbackRequested | Reason::AwaitsReplicas)
+            );
+            let message = match plan
+                .update
+                .waits_for_members
+                .take()
+                .filter(|_| has_outdated)
+            {
+                _ if !is_requested => status.message.clone(),
+                Some(message) => message,
+                None if Reason::AwaitsReplicas.is_in(&status.message) => {
+                    Reason::RollbackRequested.to_string()
+                }
+                None => status.message.clone(),
+            };
             with(status.clone(), state, message)
         }
         _ => {
@@ -358,6 +401,12 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 true => Reason::StoppedFirst.to_string(),
                 false => String::new(),
             };
+            let waits = plan
+                .update
+                .waits_for_members
+                .take()
+                .filter(|_| has_outdated);
+            let message = waits.unwrap_or(message);
             with(status.clone(), state, message)
         }
     };

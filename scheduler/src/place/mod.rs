@@ -24,13 +24,15 @@ use crate::orchestrate::{Outgoing, Placed, Plan, TaskRequest, dependencies, shut
 use crate::view::{ClusterView, ServiceTasks};
 use crate::volumes::Observed;
 use api::model::{
-    GenericResource, Meta, Service, Task, TaskAddress, TaskId, TaskState, TaskStatus, Timestamp,
+    GenericResource, Meta, NodeState, Service, Task, TaskAddress, TaskId, TaskState, TaskStatus,
+    Timestamp,
 };
-use api::state::Op;
+use api::state::{Holder, Op};
 use promises::Promises;
 use refusal::Refusals;
 use resources::Reservations;
 use search::Search;
+use std::collections::BTreeSet;
 
 use std::sync::Arc;
 use volumes::Volumes;
@@ -49,6 +51,8 @@ pub(crate) struct Placer<'v, 'a> {
     available: Vec<u32>,
     /// Created when the first task needs an address.
     addresses: Option<Addresses<'a>>,
+    /// Addresses of the users' choice that tasks have got in this pass.
+    own_addresses: BTreeSet<TaskAddress>,
     ports: Ports<'a>,
     /// Created when the first task reserves resources.
     reservations: Option<Reservations>,
@@ -102,6 +106,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             service_load: vec![0; view.nodes.len()],
             available: available.map(|(_, index)| index).collect(),
             addresses: None,
+            own_addresses: BTreeSet::new(),
             ports: Ports::new(view.state),
             reservations: None,
             promises: None,
@@ -134,7 +139,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             other: proven.map(|proven| Search::beside(self, proven)),
             is_proven: false,
             name: service.spec.name.as_str().into(),
-            waits: dependencies::awaited(self.view.state, service).is_some(),
+            waits: dependencies::wait(self.view.state, service).is_some(),
             placed: Placed::default(),
             unplaced: Vec::new(),
             ids,
@@ -161,9 +166,19 @@ impl<'v, 'a> Placer<'v, 'a> {
     fn find_now(&mut self, run: &mut Run<'_, 'v, 'a>, request: &TaskRequest<'a>) -> Option<u32> {
         run.select(request.attempt.is_proven);
         let is_free = request.replaces.is_none_or(|it| it.starts_first);
-        (is_free && !run.holds_up(request))
-            .then(|| self.find(&mut run.search, request, None))
-            .flatten()
+        if !is_free || run.holds_up(request) {
+            return None;
+        }
+        // A task that is about to stop keeps its room, but doesn't count against its node.
+        let outgoing = request.replaces.map(|it| it.node);
+        if let Some(node) = outgoing {
+            run.search.count(self, node, -1);
+        }
+        let found = self.find(&mut run.search, request, None);
+        if let (Some(node), None) = (outgoing, found) {
+            run.search.count(self, node, 1);
+        }
+        found
     }
 
     fn serve(&mut self, run: &mut Run<'_, 'v, 'a>, mut request: TaskRequest<'a>) {
@@ -204,7 +219,8 @@ impl<'v, 'a> Placer<'v, 'a> {
         let Some(node) = self.view.nodes.get(index as usize).map(|on| on.node.id) else {
             return;
         };
-        let addresses = self.take(&mut run.search, &run.name, request.slot, index);
+        let mut addresses = self.take(&mut run.search, &run.name, request.slot, index);
+        let freed = self.use_own_addresses(run.search.needs.service, request.slot, &mut addresses);
         if let Some(other) = &mut run.other {
             other.note(node, index);
         }
@@ -224,6 +240,7 @@ impl<'v, 'a> Placer<'v, 'a> {
         };
         let mut ops = request.ops;
         ops.extend(request.on_start);
+        ops.extend(freed);
         let pending = match request.pending {
             // Its creation time would be that of before the host, and an assignment has no resources or revision.
             Some(pending)
@@ -300,6 +317,51 @@ impl<'v, 'a> Placer<'v, 'a> {
             })
         };
         networks.filter_map(take).collect()
+    }
+
+    /// Gives a slot's next task the addresses that the user chose, unless another slot has them. Returns the changes that take
+    /// them from its predecessor, whose node is down and can't report its end.
+    fn use_own_addresses(
+        &mut self,
+        service: &Service,
+        slot: u32,
+        addresses: &mut [TaskAddress],
+    ) -> Vec<Op> {
+        let (state, mut lost) = (self.view.state, BTreeSet::new());
+        for own in service.own_addresses() {
+            let Some(place) = addresses.iter_mut().find(|it| it.network == own.network) else {
+                continue;
+            };
+            let is_lost = |task: &Task| {
+                let node = task.node.and_then(|id| state.nodes().get(&id));
+                (task.service, task.slot) == (service.id, slot)
+                    && node.is_none_or(|it| it.status.state == NodeState::Down)
+            };
+            let predecessor = match state
+                .addresses(own.network)
+                .and_then(|held| held.get(&own.addr))
+            {
+                None => None,
+                Some(Holder::Task(id)) if state.tasks().get(id).is_some_and(|it| is_lost(it)) => {
+                    Some(*id)
+                }
+                Some(_) => continue,
+            };
+            if self.own_addresses.insert(*own) {
+                *place = *own;
+                lost.extend(predecessor);
+            }
+        }
+        let status = self.status(
+            TaskState::Shutdown,
+            "its node is down, and its successor has its address".into(),
+        );
+        lost.into_iter()
+            .map(|id| Op::SetTaskStatus {
+                id,
+                status: status.clone(),
+            })
+            .collect()
     }
 
     /// Reserves the resources of a task on a node, and returns its generic ones.

@@ -196,9 +196,8 @@ impl<'a> Refusals<'a> {
     /// Returns the reason that doesn't depend on the node.
     fn of_cluster(&self, placer: &mut Placer<'_, 'a>) -> Option<String> {
         // The start order comes last: this pass may stop the dependency, and the next one has to give the same reason.
-        placer.full_network(&self.needs).or_else(|| {
-            let awaited = dependencies::awaited(placer.view.state, self.needs.service)?;
-            Some(dependencies::message(awaited))
-        })
+        placer
+            .full_network(&self.needs)
+            .or_else(|| dependencies::wait(placer.view.state, self.needs.service))
     }
 }

@@ -13,6 +13,7 @@ mod history;
 mod large;
 mod leases;
 mod levels;
+mod members;
 mod moves;
 mod nodes;
 mod outages;

@@ -41,6 +41,7 @@ fn end(cluster: &mut TestCluster, task: &Task, state: TaskState) {
     let ready_ms = task.status.state == TaskState::Running;
     let status = TaskStatus {
         state,
+        is_data_unchanged: image(cluster, task) == "refuses",
         ready_ms: ready_ms.then(|| cluster.now.since_ms(task.status.at)),
         ..TaskStatus::default()
     };
@@ -48,7 +49,7 @@ fn end(cluster: &mut TestCluster, task: &Task, state: TaskState) {
     cluster.apply(vec![Op::SetTaskStatus { id, status }]);
 }
 
-/// Lets time pass. Nodes reject the image `missing`, `crashes` ends at once, and `brief` soon after it is ready. Returns the
+/// Lets time pass. Nodes reject the image `missing`, `crashes` ends at once, `refuses` too but changes no file, and `brief` soon after it is ready. Returns the
 /// images of the containers that were started.
 fn play(cluster: &mut TestCluster, seconds: u64) -> Vec<String> {
     let mut started = Vec::new();
@@ -71,7 +72,7 @@ fn play(cluster: &mut TestCluster, seconds: u64) -> Vec<String> {
                 "missing" => end(cluster, task, TaskState::Rejected),
                 _ if task.is_prefetch() => cluster.report(task.id, TaskState::Ready),
                 "unmountable" => end(cluster, task, TaskState::Rejected),
-                "crashes" => end(cluster, task, TaskState::Failed),
+                "crashes" | "refuses" => end(cluster, task, TaskState::Failed),
                 "brief" if !is_new => end(cluster, task, TaskState::Failed),
                 "migrates" => end(cluster, task, TaskState::Complete),
                 _ if is_new => cluster.report(task.id, TaskState::Running),
@@ -501,4 +502,19 @@ fn an_update_that_waited_before_the_upgrade_gets_its_way_back() {
     let task = ready_task(&cluster);
     end(&mut cluster, &task, TaskState::Failed);
     assert_eq!(play(&mut cluster, 20), ["good"]);
+}
+
+#[test]
+fn a_slot_with_data_returns_only_if_no_later_revision_has_changed_it() {
+    for (images, expected) in [
+        (&["refuses"][..], &["good"][..]),
+        (&["crashes", "refuses"], &[]),
+    ] {
+        let mut cluster = running(1, with_volume);
+        for image in images {
+            deploy(&mut cluster, image);
+            play(&mut cluster, 30);
+        }
+        assert_eq!(ready(&cluster), expected, "{images:?}");
+    }
 }

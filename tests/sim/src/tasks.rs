@@ -286,7 +286,10 @@ impl World {
     fn perform(&mut self, host: usize, task: TaskId, actions: Vec<Action>) {
         for action in actions {
             match action {
-                Action::Report(status) => {
+                Action::Report(mut status) => {
+                    // Half of the tasks that fail have changed no file.
+                    status.is_data_unchanged =
+                        status.state == TaskState::Failed && task.0.is_multiple_of(2);
                     if let Some(agent) = &mut self.hosts[host].agent {
                         agent.book.report(task, status);
                     }

@@ -48,6 +48,18 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
             }
             .map(drop)
         }
+        Action::RollbackData => {
+            act(cluster, Action::Release(Release::Good), None)?;
+            let line = stack::edited_release(cluster, Release::Good, |file| {
+                file["volumes"]["db"]["x-backup"]["before_release"] = true.into()
+            })?;
+            let before_ms = now_ms();
+            cluster.insist(&line)?;
+            cluster.allow_loss(Store::Db, before_ms);
+            cluster.ok("stack rollback --data --yes shop")?;
+            cluster.restored.insert(Store::Db, (before_ms, now_ms()));
+            Ok(())
+        }
         Action::Edit(edit) => edits::apply(cluster, edit),
         Action::Scale(count) => complete(cluster, &format!("service scale -d {WEB}={count}"), None),
         Action::Drain(place) => {

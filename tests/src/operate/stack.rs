@@ -79,14 +79,17 @@ pub enum Release {
     Crashing,
     MissingImage,
     FailingMigration,
+    /// The ledger ends before it opens its volume.
+    CrashingStore,
 }
 
 impl Release {
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::Good,
         Self::Crashing,
         Self::MissingImage,
         Self::FailingMigration,
+        Self::CrashingStore,
     ];
 
     /// Returns the word in a step.
@@ -96,6 +99,7 @@ impl Release {
             Self::Crashing => "crashing",
             Self::MissingImage => "missing-image",
             Self::FailingMigration => "failing-migration",
+            Self::CrashingStore => "crashing-store",
         }
     }
 }
@@ -132,7 +136,7 @@ pub fn edited_release(
     let environment = json!({"RELEASE": cluster.releases.to_string()});
     let serve = "mkdir /www; echo $$RELEASE >/www/index.html; exec httpd -f -h /www";
     let (image, web, migrate) = match release {
-        Release::Good => ("busybox:1", serve, "true"),
+        Release::Good | Release::CrashingStore => ("busybox:1", serve, "true"),
         Release::Crashing => ("busybox:1", "exit 1", "true"),
         // The node itself refuses the connection.
         Release::MissingImage => ("127.0.0.1:9/missing:1", serve, "true"),
@@ -168,6 +172,9 @@ pub fn edited_release(
     if cluster.releases > 1 {
         stack["volumes"]["db"]["x-backup"] =
             json!({"to": "offsite", "schedule": "*/5 * * * *", "keep": {"last": 2}});
+    }
+    if release == Release::CrashingStore {
+        stack["services"]["ledger"]["command"] = json!(["raise SystemExit(1)"]);
     }
     edit(&mut stack);
     let file = write(cluster, "shop.yml", &stack.to_string())?;

@@ -26,6 +26,8 @@ pub enum Action {
     /// Pushes a release to the stack's source.
     Push(Release),
     Rollback,
+    /// Deploys a release with a backup before it, and returns to that backup.
+    RollbackData,
     Edit(Edit),
     /// Sets the replicas of the web service.
     Scale(u8),
@@ -118,7 +120,7 @@ fn actions() -> Vec<Vec<Action>> {
     let mut groups = interruptible();
     groups.extend([
         Release::ALL.map(Action::Release).into(),
-        vec![Action::Rollback],
+        vec![Action::Rollback, Action::RollbackData],
         [1, 3].map(Action::Scale).into(),
         vec![Action::Promote],
         vec![Action::Prune, Action::Redeploy],
@@ -202,6 +204,7 @@ impl fmt::Display for Action {
             Self::Release(release) => write!(f, "release {}", release.key()),
             Self::Push(release) => write!(f, "push {}", release.key()),
             Self::Rollback => write!(f, "rollback"),
+            Self::RollbackData => write!(f, "rollback-data"),
             Self::Edit(edit) => write!(f, "{}", edit.text()),
             Self::Scale(replicas) => write!(f, "scale {replicas}"),
             Self::Drain(place) => write!(f, "drain {place}"),

@@ -6,6 +6,7 @@ mod dumps;
 mod folders;
 mod long;
 mod lost_node;
+mod releases;
 mod room;
 mod second_day;
 

@@ -17,6 +17,7 @@ fn all_keys_reach_the_stack_and_change_no_service() {
     ))
     .unwrap();
     let expected = BackupPolicy {
+        before_release: false,
         repository: "off2".into(),
         schedule: Schedule::new("0 3 * * *", "Europe/Berlin").unwrap(),
         keep: Some(BackupKeep {

@@ -2,7 +2,8 @@
 
 use super::Run;
 use crate::model::{
-    LEVEL_0_3, Proven, ReleaseResult, Service, ServiceSpec, Task, TaskState, UpdateStatus,
+    LEVEL_0_3, LEVEL_0_4, Proven, ReleaseResult, Service, ServiceSpec, SlotWriter, Task, TaskState,
+    UpdateStatus,
 };
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ impl Run<'_> {
     }
 
     /// Records that a task of a revision that has not worked yet may have changed the data of its slot. A slot whose earlier
-    /// task outlives that task has never left its revision.
+    /// task outlives that task has never left its revision, nor has one whose only such task has changed no file.
     pub(super) fn note_writes(&mut self, task: &Task) {
         let state = &*self.state;
         let Some(service) = state.services.get(&task.service) else {
@@ -115,12 +116,27 @@ impl Run<'_> {
                     && other.is_running()
             })
         };
-        let mut proven = proven.clone();
-        let is_changed = match task.status.state.is_ended() && is_outlived() {
-            true => proven.written.remove(&task.slot),
-            false => writes && proven.written.insert(task.slot),
+        let (known, mut proven) = (proven, proven.clone());
+        let own = SlotWriter {
+            slot: task.slot,
+            task: task.id,
         };
-        if is_changed {
+        if task.status.state.is_ended() && is_outlived() {
+            proven.written.remove(&task.slot);
+            proven.only_writers.retain(|it| it.slot != task.slot);
+        } else if writes {
+            let is_only = proven.written.insert(task.slot) || proven.only_writers.contains(&own);
+            proven
+                .only_writers
+                .retain(|it| it.slot != task.slot || (*it == own && !task.status.state.is_ended()));
+            match task.status.state.is_ended() {
+                _ if !is_only || state.level < LEVEL_0_4 => {}
+                true if task.status.is_data_unchanged => drop(proven.written.remove(&task.slot)),
+                false if !proven.only_writers.contains(&own) => proven.only_writers.push(own),
+                _ => {}
+            }
+        }
+        if proven != *known {
             let service = service.clone();
             self.set_proven(&service, proven);
         }

@@ -113,7 +113,12 @@ pub async fn run(target: &Target, args: Args, signals: &Signals) -> Result<()> {
     let mut rebooted = BTreeSet::new();
     loop {
         let nodes = signals.cancel(2, fleet.on_manager(cluster::nodes)).await?;
-        let Some(index) = plan::next(&left, &nodes) else {
+        let quietest = signals
+            .cancel(2, fewest_moves(&fleet.members[0].client, &left, &nodes))
+            .await?;
+        let next = plan::next(&quietest, &nodes)
+            .and_then(|at| left.iter().position(|id| *id == quietest[at]));
+        let Some(index) = next else {
             let nodes = fleet.rows(&nodes, &rebooted, Change::Rebooted);
             drop(fleet);
             let report = Report {
@@ -126,7 +131,7 @@ pub async fn run(target: &Target, args: Args, signals: &Signals) -> Result<()> {
         let row = row.context("a node was removed meanwhile; run the command again")?;
         let turn = async {
             signals.check()?;
-            take_turn(&mut fleet, row, &args, &mut rebooted).await
+            take_turn(&mut fleet, row, &left, &args, &mut rebooted).await
         };
         let outcome = signals.finish_node(turn).await;
         if outcome.is_ok() || rebooted.contains(&row.node.id) {
@@ -156,6 +161,38 @@ pub async fn run(target: &Target, args: Args, signals: &Signals) -> Result<()> {
     }
 }
 
+/// Returns those of the nodes that are `left` from which the fewest volumes would switch to another of them, and so move again.
+async fn fewest_moves(client: &Client, left: &[NodeId], nodes: &[NodeRow]) -> Result<Vec<NodeId>> {
+    let (volumes, _) = volume::fetch(client, Vec::new()).await?;
+    let (all, done) = (targets(nodes, &[]), targets(nodes, left));
+    let moves = |id: NodeId| {
+        volume::switches(&volumes, id, &all, &done)
+            .iter()
+            .filter(|it| !done.contains(&&*it.to))
+            .count()
+    };
+    let fewest = left.iter().copied().map(moves).min();
+    Ok(left
+        .iter()
+        .copied()
+        .filter(|id| Some(moves(*id)) == fewest)
+        .collect())
+}
+
+/// Returns the host names of the nodes that accept tasks, without those that are `excluded`.
+fn targets<'a>(nodes: &'a [NodeRow], excluded: &[NodeId]) -> Vec<&'a str> {
+    let accepts = |it: &&NodeRow| {
+        cluster::is_ready(it)
+            && it.node.spec.availability == Availability::Active
+            && !excluded.contains(&it.node.id)
+    };
+    nodes
+        .iter()
+        .filter(accepts)
+        .map(|it| &*it.node.description.hostname)
+        .collect()
+}
+
 /// Fails if a task would start on another node without its files.
 async fn refuse_unnamed_data(client: &Client, nodes: &[NodeId]) -> Result<()> {
     let request = ListTasksRequest {
@@ -179,25 +216,24 @@ async fn refuse_unnamed_data(client: &Client, nodes: &[NodeId]) -> Result<()> {
     Ok(())
 }
 
-async fn effects(client: &Client, row: &NodeRow) -> Result<Effects> {
+/// `left` are the nodes that are still to be rebooted.
+async fn effects(client: &Client, row: &NodeRow, left: &[NodeId]) -> Result<Effects> {
     let request = PlanDrainRequest {
         node: row.node.id.to_string(),
     };
     let nodes = cluster::nodes(client).await?;
     let voters = nodes.iter().filter(|it| it.voter).count();
-    let targets = nodes
-        .iter()
-        .filter(|it| cluster::is_ready(it) && it.node.spec.availability == Availability::Active);
-    let targets = Vec::from_iter(targets.map(|it| &*it.node.description.hostname));
+    let (volumes, _) = volume::fetch(client, Vec::new()).await?;
+    let plan = client.control().plan_drain(request).await?.into_inner();
     Ok(Effects {
         node: row.node.description.hostname.clone(),
-        switches: volume::switches(client, row.node.id, &targets).await?,
-        pauses: client
-            .control()
-            .plan_drain(request)
-            .await?
-            .into_inner()
-            .stops,
+        switches: volume::switches(
+            &volumes,
+            row.node.id,
+            &targets(&nodes, &[]),
+            &targets(&nodes, left),
+        ),
+        pauses: [plan.waits, plan.stops].concat(),
         loses_majority: row.voter && voters < 3,
     })
 }
@@ -209,7 +245,7 @@ async fn show_plan(fleet: &Fleet, chosen: &[NodeId], args: &Args) -> Result<()> 
         if chosen.contains(&row.node.id)
             && (is_certain || is_required(fleet.member(row.node.id)?).await?)
         {
-            all.push(effects(client, &row).await?);
+            all.push(effects(client, &row, chosen).await?);
         }
     }
     if args.format.format == Format::Json {
@@ -247,6 +283,7 @@ async fn is_required(member: &Member) -> Result<bool> {
 async fn take_turn(
     fleet: &mut Fleet,
     row: &NodeRow,
+    left: &[NodeId],
     args: &Args,
     rebooted: &mut BTreeSet<NodeId>,
 ) -> Result<()> {
@@ -265,7 +302,7 @@ async fn take_turn(
         super::board::print(format_args!("Warning: {problem}"));
     }
     // Several volumes may move as one.
-    while let Some(switch) = effects(&manager.client, row).await?.switches.first() {
+    while let Some(switch) = effects(&manager.client, row, left).await?.switches.first() {
         line.show(&format!(
             "switching volume {} to its standby on {}",
             switch.volume, switch.to
@@ -282,7 +319,7 @@ async fn take_turn(
             .await?;
     }
     // Tasks that can't move shall not wait for the command.
-    if !effects(&manager.client, row).await?.pauses.is_empty() {
+    if !effects(&manager.client, row, left).await?.pauses.is_empty() {
         run_command(member, command.take()).await?;
     }
     if fleet.members.len() > 1 && row.node.spec.availability != Availability::Drain {

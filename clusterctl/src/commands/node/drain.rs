@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 #[command(after_help = "\
 Tasks of start-first services run until their successors are ready, and the command waits for that. \
 Tasks whose data is on the node stop and wait for it; the command names them first. With --move-volumes, their volumes move \
-before the drain, so that the machine can be removed. `clusterctl node update --availability active NODE` ends a drain.
+before the drain, so that the machine can be removed. A replica with its own volume keeps running while another one is down. `clusterctl node update --availability active NODE` ends a drain.
 
 Examples:
   clusterctl node drain --plan node2
@@ -45,7 +45,8 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     };
     let (id, name) = (row.node.id.to_string(), &row.node.description.hostname);
     if args.plan {
-        let stops = plan(client, &id).await?.stops;
+        let plan = plan(client, &id).await?;
+        let stops = [plan.waits, plan.stops].concat();
         return match stops.is_empty() {
             true => output::line("Other nodes can run all tasks."),
             false => output::lines(&stops),
@@ -64,7 +65,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             ..UpdateNodeRequest::default()
         })
         .await?;
-    wait::node_vacated(client, &id, args.timeout).await?;
+    let vacated = wait::node_vacated(client, &id, args.timeout).await;
+    if vacated
+        .as_ref()
+        .is_err_and(|error| !error.is::<Interrupted>())
+        && let Some(reason) = plan(client, &id).await?.waits.first()
+    {
+        bail!("the drain of node {name} continues: {reason}");
+    }
+    vacated?;
     output::line(format!("Node {name} is drained."))
 }
 
@@ -80,7 +89,8 @@ async fn plan(client: &Client, node: &str) -> Result<DrainPlan> {
 
 /// Names the tasks that a drain will stop. Prints nothing if the leader can't say: an earlier release, for example.
 pub async fn announce(client: &Client, node: &str) {
-    for line in plan(client, node).await.unwrap_or_default().stops {
+    let plan = plan(client, node).await.unwrap_or_default();
+    for line in plan.waits.iter().chain(&plan.stops) {
         screen::remark(format_args!("Warning: {line}"));
     }
 }
@@ -93,6 +103,10 @@ async fn move_volumes(client: &Client, args: &Args, id: &str, name: &str) -> Res
     let mut tried = BTreeSet::new();
     let left = loop {
         let left = plan(client, id).await?;
+        // A move stops the volume's task.
+        if let Some(reason) = left.waits.first() {
+            bail!("node {name} keeps its volumes for now: {reason}");
+        }
         let Some(volume) = left
             .volumes
             .iter()

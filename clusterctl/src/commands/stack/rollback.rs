@@ -3,25 +3,36 @@
 use super::history::explained;
 use crate::client::Client;
 use crate::commands::deploy::{self, notices::Notices, plan, report::Report};
+use crate::commands::volume::restore;
 use crate::commands::wait::TimeoutArg;
 use crate::output::{self, Format};
 use crate::screen;
-use anyhow::Result;
-use api::proto::RollbackStackRequest;
+use crate::{terminal, time};
+use anyhow::{Context, Result, ensure};
+use api::model::short_snapshot;
+use api::proto::{DeployStackReply, ReleaseData, RestoreVolumeRequest, RollbackStackRequest};
 
 /// Return the services, jobs and routes of a stack to an earlier release
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Volumes keep their data, and jobs such as migrations don't run again. The rollback is a new release.
+Volumes keep their data, and jobs such as migrations don't run again. The rollback is a new release. With --data, the volumes \
+return to the backups that `before_release: true` in x-backup has taken, and their present data is set aside.
 
 Examples:
   clusterctl stack rollback shop
   clusterctl stack rollback --plan shop
-  clusterctl stack rollback --to 7 shop")]
+  clusterctl stack rollback --to 7 shop
+  clusterctl stack rollback --data shop")]
 pub struct Args {
     /// Number of the release [default: the one that ran before the last change]
     #[arg(long, value_name = "N")]
     to: Option<u32>,
+    /// Also return the volumes to their backups from before the next release; asks first
+    #[arg(long, conflicts_with = "detach")]
+    data: bool,
+    /// Don't ask before --data replaces the data
+    #[arg(short, long, requires = "data")]
+    yes: bool,
     /// Show what would change and how many tasks would restart, without rolling back
     #[arg(long)]
     plan: bool,
@@ -47,13 +58,40 @@ pub struct Args {
 pub async fn run(client: &Client, args: Args) -> Result<()> {
     let name = &args.stack;
     let notices = Notices::of_stack(client, name).await;
-    let request = RollbackStackRequest {
+    let mut request = RollbackStackRequest {
+        with_data: args.data,
         stack: name.clone(),
         to: args.to,
         dry_run: args.plan,
         message: args.message.unwrap_or_default(),
         show_values: args.show_values,
     };
+    if args.data {
+        let asked = RollbackStackRequest {
+            dry_run: true,
+            ..request.clone()
+        };
+        let planned = client
+            .control()
+            .rollback_stack(asked)
+            .await
+            .map_err(explained)?
+            .into_inner();
+        describe_data(&planned)?;
+        if !args.plan && !args.yes {
+            eprint!(
+                "Return stack {name} and this data to release {}? [y/N] ",
+                planned.restores.unwrap_or_default()
+            );
+            let is_yes = tokio::task::spawn_blocking(terminal::read_yes).await??;
+            ensure!(
+                is_yes,
+                "nothing was changed; --yes answers the question in a script"
+            );
+        }
+        // Another deploy may have come meanwhile.
+        request.to = planned.restores;
+    }
     let report = Report::begin(client, name).await;
     let done = client.control().rollback_stack(request).await;
     let done = done.map_err(explained)?.into_inner();
@@ -67,9 +105,54 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     if args.detach {
         return output::line(format!("Stack {name} is returning to release {number}."));
     }
+    restore_data(client, &done.data).await.with_context(|| {
+    format!("stack {name} waits for its data; to try again, run `clusterctl stack rollback --data --to {number} {name}`")
+})?;
     deploy::wait_for_stack(client, name, &done, args.timeout, false).await?;
     report.success(
         &done,
         format!("Stack {name} is back at release {number}: all tasks run."),
     )
+}
+
+/// Prints what each volume loses.
+fn describe_data(planned: &DeployStackReply) -> Result<()> {
+    ensure!(
+        !planned.data.is_empty(),
+        "--data: the leader runs an earlier release; upgrade clusterd on all managers first"
+    );
+    for data in &planned.data {
+        let ago = time::ago(data.taken_at, jiff::Timestamp::now());
+        screen::print(format_args!(
+            "Volume {} returns to its backup of {ago} (snapshot {}), and loses all changes since then.",
+            data.volume,
+            short_snapshot(&data.snapshot)
+        ));
+    }
+    screen::print(
+        "The present data is set aside, as is that of the other volumes of the same services, which return too.",
+    );
+    Ok(())
+}
+
+/// Restores each snapshot, with all its volumes.
+async fn restore_data(client: &Client, data: &[ReleaseData]) -> Result<()> {
+    let mut restored = Vec::new();
+    for data in data {
+        if restored.contains(&data.volume) {
+            continue;
+        }
+        let request = RestoreVolumeRequest {
+            name: data.volume.clone(),
+            repository: data.repository.clone(),
+            snapshot: data.snapshot.clone(),
+            ..RestoreVolumeRequest::default()
+        };
+        let first = client.uploads().restore_volume(request).await?.into_inner();
+        let status = restore::until_done(client, &data.volume, first).await?;
+        output::line(restore::outcome(&status))?;
+        output::lines(&status.notes)?;
+        restored.extend(status.volumes);
+    }
+    Ok(())
 }

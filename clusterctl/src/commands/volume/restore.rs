@@ -153,6 +153,19 @@ pub async fn follow(
     first: RestoreStatus,
     timeout: wait::TimeoutArg,
 ) -> Result<RestoreStatus> {
+    let status = until_done(client, name, first).await?;
+    let undo = "`clusterctl volume ls` shows the replaced data";
+    let running = wait::users_running(client, &status.services, timeout, undo).await;
+    running.with_context(|| format!("the data is restored on node {}", status.node))?;
+    Ok(status)
+}
+
+/// Does the same as [`follow`], without waiting for the services.
+pub async fn until_done(
+    client: &Client,
+    name: &str,
+    first: RestoreStatus,
+) -> Result<RestoreStatus> {
     if !crate::screen::is_brief() {
         crate::screen::print(outcome(&first));
     }
@@ -172,9 +185,6 @@ pub async fn follow(
         let reason = status.state.unwrap_or_default().message;
         bail!("the restore was undone, and no data was replaced: {reason}");
     }
-    let undo = "`clusterctl volume ls` shows the replaced data";
-    let running = wait::users_running(client, &status.services, timeout, undo).await;
-    running.with_context(|| format!("the data is restored on node {}", status.node))?;
     Ok(status)
 }
 

@@ -63,8 +63,8 @@ pub struct Monitor<'c> {
     crashed: BTreeSet<String>,
     /// Global services for which the reason why they run nowhere is printed.
     idle: BTreeSet<String>,
-    /// Services for which the change to stop-first is printed.
-    reordered: BTreeSet<String>,
+    /// Remarks about updates that are printed.
+    remarks: BTreeSet<String>,
     /// Time at which each job that others wait for was first seen to fail.
     failing_jobs: BTreeMap<String, Instant>,
     /// Services that still run tasks of an earlier configuration.
@@ -105,7 +105,7 @@ impl<'c> Monitor<'c> {
             errors: BTreeMap::new(),
             crashed: BTreeSet::new(),
             idle: BTreeSet::new(),
-            reordered: BTreeSet::new(),
+            remarks: BTreeSet::new(),
             failing_jobs: BTreeMap::new(),
             outdated: BTreeSet::new(),
             has_failed: false,
@@ -195,9 +195,9 @@ impl<'c> Monitor<'c> {
             return Ok(());
         };
         let why = &update.message;
-        if Reason::StoppedFirst.is_in(why)
-            && self.updating.contains(name)
-            && self.reordered.insert(name.clone())
+        let is_reordered = Reason::StoppedFirst.is_in(why) && self.updating.contains(name);
+        if (is_reordered || Reason::AwaitsReplicas.is_in(why))
+            && self.remarks.insert(format!("{name}: {why}"))
         {
             self.progress.print(&format!("{name}: {why}"));
         }
@@ -433,6 +433,10 @@ impl<'c> Monitor<'c> {
                 (state, why) = (TaskState::Pending, format!("its node {node} is down"));
                 self.errors.insert(name.clone(), why.clone());
             }
+            // A backup or a restore may take any time.
+            if Reason::AwaitsData.is_in(&why) {
+                state = TaskState::Preparing;
+            }
             poll.slots.push((name, state, why));
         }
         Ok(has_stopped && !has_earlier_task && row.running + done >= row.wanted)
@@ -461,7 +465,10 @@ impl<'c> Monitor<'c> {
                     Some(node) => format!("{} on {node}", row.name),
                     None => row.name.clone(),
                 };
-                let text = format!("{place} {}: {why}", state.as_str());
+                let text = match Reason::AwaitsData.is_in(&why) {
+                    true => why.clone(),
+                    false => format!("{place} {}: {why}", state.as_str()),
+                };
                 self.progress.print(&text);
             }
             self.errors.insert(row.name.clone(), why);

@@ -47,6 +47,11 @@ impl Plan {
             return self.problems.push(problem);
         }
         for (name, policy) in &spec.policies {
+            if policy.backup.as_ref().is_some_and(|it| it.before_release)
+                && self.state.level() < api::model::LEVEL_0_4
+            {
+                return self.problems.push(format!("before_release: {OLD_MANAGER}"));
+            }
             if policy.standby.is_some_and(|standby| !standby.is_valid()) {
                 let problem = format!("volume {name}: a number in x-standby is out of range");
                 return self.problems.push(problem);

@@ -2,11 +2,12 @@
 
 use super::Plan;
 use api::model::{
-    LEVEL_0_3, Leaving, RELEASES_KEPT, Release, ReleaseResult, ServiceSpec, notice_digest,
-    release_text,
+    LEVEL_0_3, Leaving, RELEASES_KEPT, Release, ReleaseResult, Service, ServiceSpec, UpdateOrder,
+    notice_digest, release_text,
 };
 use api::state::{Op, State};
 use scheduler::releases::{closed, works};
+use scheduler::volumes::release_data;
 
 /// Maximum number of notices that a release remembers.
 const NOTICES_MAX: usize = 500;
@@ -36,6 +37,9 @@ fn specs(state: &State, stack: &str, leaving: &[Leaving]) -> Vec<ServiceSpec> {
 impl Plan {
     /// Adds a release if the plan changes the stack. `before` is the state without the plan.
     pub(super) fn record(&mut self, before: &State, stack: &str, author: &Author) {
+        self.reply
+            .notes
+            .extend(virtual_addresses(&self.state, stack));
         if before.level() < LEVEL_0_3 {
             return;
         }
@@ -86,6 +90,16 @@ impl Plan {
             commit: author.commit.clone(),
             services: specs(&self.state, stack, &self.leaving),
             leaving: std::mem::take(&mut self.leaving),
+            data: match self.reply.restores {
+                Some(_) => self
+                    .reply
+                    .data
+                    .iter()
+                    .cloned()
+                    .flat_map(TryInto::try_into)
+                    .collect(),
+                None => release_data::of_deploy(&self.state, stack),
+            },
             notices,
             ..Release::default()
         };
@@ -105,10 +119,46 @@ impl Plan {
                 it.spec.name
             )
         }));
+
+        if release.restores.is_none() && !release.data.is_empty() {
+            let names = api::text::few(release.data.iter().map(|it| it.volume.as_str()));
+            self.reply
+                .notes
+                .push(format!("a backup of {names} comes first"));
+        }
         self.push(put(before, release));
         self.reply.release = Some(number);
         self.ops.extend(surplus(&self.state, stack));
     }
+}
+
+/// Returns a warning for each `ipv4_address` that is not the address of a service's only container.
+fn virtual_addresses(state: &State, stack: &str) -> Vec<String> {
+    let of_service = |service: &Service| {
+        let (spec, chosen) = (&service.spec, service.spec.addresses.first()?);
+        let is_virtual = spec
+            .addresses
+            .iter()
+            .any(|it| service.vips.contains_key(&it.network));
+        let effect = match spec.mode.replicas() {
+            Some(..=1) if !is_virtual => return None,
+            _ if !is_virtual => "belongs to only one of its containers",
+            Some(..=1) if spec.update.order == UpdateOrder::StopFirst => {
+                "leads to its container, which has another address, as in earlier releases. That changes once the stack is removed and deployed again"
+            }
+            _ => {
+                "leads to its containers, which have other addresses. Only a single replica with the order stop-first has that address itself"
+            }
+        };
+        Some(format!(
+            "Warning: service {}: ipv4_address {} {effect}",
+            spec.name, chosen.addr
+        ))
+    };
+    state
+        .services_of_stack(stack)
+        .filter_map(|it| of_service(it))
+        .collect()
 }
 
 fn put(state: &State, release: Release) -> Op {

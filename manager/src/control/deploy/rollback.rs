@@ -22,6 +22,8 @@ pub struct Rollback<'a> {
     pub to: Option<u32>,
     /// The changes of the reply contain the values that come from variables.
     pub show_values: bool,
+    /// The changed services wait until the backups of the reply are restored.
+    pub with_data: bool,
 }
 
 /// Returns the transaction that restores a release, and its description with the details of each change.
@@ -38,6 +40,11 @@ pub fn rollback(
     let release = lookup::rollback_target(state, request.stack, request.to)?;
     let mut plan = Plan::new(state, at, false);
     plan.reply.restores = Some(release.number);
+    if request.with_data {
+        let data = scheduler::volumes::release_data::of_rollback(state, release)
+            .map_err(Refusal::first)?;
+        plan.reply.data = data.iter().map(Into::into).collect();
+    }
     if release.result == ReleaseResult::Failed {
         let note = format!("release {} failed: {}", release.number, release.reason);
         plan.reply.notes.push(note);

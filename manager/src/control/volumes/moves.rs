@@ -195,7 +195,10 @@ pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<
     let plan = |state: &State| {
         let node = lookup::node(state, &request.node)?;
         let observed = observe(state);
-        let mut plan = DrainPlan::default();
+        let mut plan = DrainPlan {
+            waits: scheduler::kept_by_drain(state, &node),
+            ..DrainPlan::default()
+        };
         for it in scheduler::stopped_by_drain(state, &node) {
             let line = format!("{} will stop: {}", it.task, it.reason);
             if it.has_folder {

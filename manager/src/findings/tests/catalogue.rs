@@ -353,6 +353,13 @@ fn losses() -> Scenes {
                 });
             }),
         ),
+        ("All replicas share a node", {
+            let mut scene = Scene(cluster().tables());
+            scene.web().spec.mode = ServiceMode::Replicated { replicas: 2 };
+            let mut state = State::from_tables(scene.0);
+            running(&mut state, 3, 2, 2, 2);
+            losses::of_crowded(&state).collect()
+        }),
         (
             "What a loss would cost",
             losses::of_nodes(&cluster(), NOW)

@@ -1,12 +1,12 @@
 //! An update stops no more ready tasks than its settings allow. If the new tasks start first, an old one is stopped only
-//! once another task of its slot is ready.
+//! once another task of its slot is ready. Where each replica has its own volume, those that are down count too.
 
 use super::{Exception, Excused, Invariant};
 use crate::observation::Observation;
 use crate::stacks::volumes;
 use api::model::{
-    Availability, LEVEL, Node, NodeState, Service, Task, TaskId, TaskState, UpdateOrder,
-    UpdatePolicy,
+    Availability, FailureAction, LEVEL, Node, NodeState, Service, Task, TaskId, TaskState,
+    UpdateOrder, UpdatePolicy,
 };
 use api::state::{Holder, Op, State as Cluster};
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,6 +131,30 @@ fn check(
         0 => usize::MAX,
         most => usize::try_from(most).unwrap_or(usize::MAX),
     };
+    let is_down = |slot: &u32| {
+        !state
+            .tasks_of_service(service.id)
+            .any(|it| it.slot == *slot && state.is_ready(it))
+    };
+    let tasks = state
+        .tasks_of_service(service.id)
+        .filter(|it| it.desired == TaskState::Running && !it.status.state.is_ended());
+    let down = BTreeSet::from_iter(
+        tasks
+            .map(|it| it.slot)
+            .filter(|it| Some(*it) <= service.spec.mode.replicas())
+            .filter(is_down),
+    );
+    let has_own_volumes = volumes(&service.spec.template, 1) != volumes(&service.spec.template, 2);
+    if has_own_volumes
+        && policy.failure_action != FailureAction::Continue
+        && !unserved.is_empty()
+        && unserved.len() + down.len() > most
+    {
+        return Err(format!(
+            "the slots {unserved:?} of {name} are stopped while {down:?} are down"
+        ));
+    }
     match unserved.len() > most {
         true => Err(format!(
             "{} tasks of {name} are stopped at once, and {most} may be",

@@ -54,6 +54,7 @@ fn deploy(state: &mut State, file: &StackSpec) -> DeployStackReply {
 
 fn roll_back(state: &mut State, to: Option<u32>) -> Result<DeployStackReply, String> {
     let request = Rollback {
+        with_data: false,
         stack: "shop",
         to,
         show_values: false,

@@ -1,0 +1,200 @@
+//! Watches the real requests of a service during its update, and fails the update if pages fail that worked before.
+
+use super::{Due, History, Next, Outcome, Rules, Work};
+use crate::leader::Leader;
+use crate::leader::proxies::{agent, in_time, serving_nodes};
+use api::model::{FailureAction, NodeState, Service, ServiceId, Timestamp, UpdateState};
+use api::proto::{ProxyLogRequest, RouteRequest};
+use api::state::{Event, State};
+use api::text::{inert, printable_within};
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// Number of the latest requests that are kept, of the new tasks and of the earlier ones.
+const REQUESTS_MAX: usize = 500;
+/// Fewest failures that fail an update, and the shortest time over which they have to occur.
+const FAILURES_MIN: usize = 3;
+const SPAN_MIN_MS: i64 = 2_000;
+
+/// The update of a service to this revision.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Job(ServiceId, u64);
+
+fn is_watched(service: &Service) -> bool {
+    service.proven.is_some()
+        && !service.spec.routes.is_empty()
+        && service.spec.update.failure_action != FailureAction::Continue
+        && service
+            .update
+            .as_ref()
+            .is_some_and(|it| it.state == UpdateState::Updating)
+}
+
+impl Rules for Job {
+    fn due(state: &State, _: Timestamp) -> Due<Self> {
+        let watched = state.routed_services().filter(|it| is_watched(it));
+        Due::new(watched.map(|it| Self(it.id, it.template_revision)))
+    }
+
+    fn after(&self, _: &Outcome, _: &mut History, _: u64) -> Next {
+        Next::Repeat(1_000)
+    }
+}
+
+impl Work for Job {
+    fn matters(event: &Event, _: bool) -> bool {
+        matches!(event, Event::Service(_, old, new) if old.iter().chain(new).any(|it| is_watched(it)))
+    }
+
+    async fn perform(&self, leader: &Leader, _: State, _: History) -> Outcome {
+        let (mut positions, mut seen) = (BTreeMap::new(), Seen::default());
+        let reason = loop {
+            let state = leader.local.handle.read(State::clone);
+            let Some(service) = state.services().get(&self.0) else {
+                return Ok(());
+            };
+            let mut nodes = serving_nodes(&state);
+            nodes.retain(|it| it.status.state == NodeState::Ready);
+            let logs = join_all(nodes.iter().map(|node| {
+                let (target, after) = (service.spec.name.clone(), positions.get(&node.id).copied());
+                let request = ProxyLogRequest {
+                    target,
+                    after,
+                    tail: Some(REQUESTS_MAX as u32),
+                    filter: None,
+                };
+                async move { in_time(agent(leader, node).read_proxy_log(request)).await }
+            }));
+            let mut requests = Vec::new();
+            for (node, log) in nodes.iter().zip(logs.await) {
+                if let Ok(log) = log {
+                    positions.insert(node.id, log.position);
+                    requests.extend(log.requests);
+                }
+            }
+            seen.add(&state, service, requests);
+            if let Some(reason) = seen.verdict() {
+                break reason;
+            }
+            drop(state);
+            tokio::time::sleep(INTERVAL).await;
+        };
+        let fail = |state: &State, now| {
+            let service = state
+                .services()
+                .get(&self.0)
+                .filter(|it| it.template_revision == self.1);
+            Vec::from_iter(service.and_then(|it| scheduler::fail_update(state, it, &reason, now)))
+        };
+        Ok(leader.commit(fail).await?)
+    }
+}
+
+/// The responses of a service's tasks, the oldest first.
+#[derive(Default)]
+struct Seen {
+    earlier: Vec<RouteRequest>,
+    new: Vec<RouteRequest>,
+}
+
+impl Seen {
+    fn add(&mut self, state: &State, service: &Service, mut requests: Vec<RouteRequest>) {
+        let current = state
+            .tasks_of_service(service.id)
+            .filter(|it| state.is_current(service, it));
+        let current = BTreeSet::from_iter(current.map(|it| it.id.to_string()));
+        // The proxy's own errors, such as those during a start, say nothing about the new version.
+        requests.retain(|it| it.error.is_empty() && !it.task.is_empty());
+        requests.sort_by_key(|it| it.at);
+        let (new, earlier): (Vec<_>, Vec<_>) = requests
+            .into_iter()
+            .partition(|it| current.contains(&it.task));
+        for (list, more) in [(&mut self.new, new), (&mut self.earlier, earlier)] {
+            list.extend(more);
+            list.drain(..list.len().saturating_sub(REQUESTS_MAX));
+        }
+        // Nor do errors while another service of the stack, such as the database, is being replaced.
+        let is_away = |other: &Service| {
+            let mut tasks = state.tasks_of_service(other.id);
+            other.id != service.id && other.proven.is_some() && !tasks.any(|it| state.is_ready(it))
+        };
+        if service
+            .spec
+            .stack
+            .iter()
+            .flat_map(|it| state.services_of_stack(it))
+            .any(|it| is_away(it))
+        {
+            self.new.clear();
+        }
+    }
+
+    /// Returns the reason to fail the update: at least half of the requests fail that the earlier tasks always answered.
+    fn verdict(&self) -> Option<String> {
+        // A program answers with 503 while it starts, or during maintenance.
+        let fails = |it: &RouteRequest| it.status >= 500 && it.status != 503;
+        // The earlier tasks may have just begun to fail too.
+        self.earlier.last().filter(|it| it.status < 500)?;
+        let mut worked = BTreeMap::new();
+        for it in &self.earlier {
+            *worked
+                .entry((&it.method, &it.host, &it.path))
+                .or_insert(true) &= it.status < 500;
+        }
+        let known = Vec::from_iter(
+            self.new
+                .iter()
+                .filter(|it| worked.get(&(&it.method, &it.host, &it.path)) == Some(&true)),
+        );
+        let failed = Vec::from_iter(known.iter().filter(|it| fails(it)));
+        let (first, last) = (failed.first()?, failed.last()?);
+        let is_failure = failed.len() >= FAILURES_MIN
+            && 2 * failed.len() >= known.len()
+            && last.at.saturating_sub(first.at) >= SPAN_MIN_MS;
+        is_failure.then(|| {
+            let page = inert(&printable_within(&format!("{} {}{}", last.method, last.host, last.path), 100));
+            format!("its new tasks failed {} of {} requests that worked before, such as {page:?} with status {}", failed.len(), known.len(), last.status)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_pages_that_worked_and_keep_failing_fail_an_update() {
+        // A word is a request, such as `a500`. They are a second apart.
+        let requests = |words: &str| {
+            let words = words.split_whitespace().zip(0..);
+            Vec::from_iter(words.map(|(word, second)| RouteRequest {
+                at: second * 1_000,
+                path: word[..1].into(),
+                status: word[1..].parse().unwrap(),
+                ..RouteRequest::default()
+            }))
+        };
+        for (earlier, new, fails) in [
+            ("a200 b404", "a500 b500 a200 a502", true),
+            ("a200", "a500 a500", false),
+            ("a200", "a500 a500 a500 a200 a200 a200 a200", false),
+            ("a200", "a503 a503 a503 a503", false),
+            // Anyone can ask for a page that fails.
+            (
+                "a200 x500 a200",
+                "x500 x500 x500 y500 y500 y500 a200",
+                false,
+            ),
+            ("a200 b500", "a500 a500 a500", false),
+            ("", "a500 a500 a500", false),
+        ] {
+            let seen = Seen {
+                earlier: requests(earlier),
+                new: requests(new),
+            };
+            assert_eq!(seen.verdict().is_some(), fails, "{earlier}, then {new}");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Bad releases of a service with data.
+
+use super::create;
+use crate::shell::{Shell, contains, in_lab};
+use anyhow::Result;
+use cluster_tests::web::{Client, Load};
+use std::time::Duration;
+
+/// Version 1 refuses the data of a later one. `$START` runs first.
+const STACK: &str = r#"
+services:
+  db:
+    <<: *idle
+    command: sh -ec '${START:-true}; test $$(cat /data/format || echo 1) -le $V; echo $V >/data/format; exec sleep 100000'
+    volumes: ['data:/data']
+    deploy: {update_config: {monitor: 2s}, rollback_config: {monitor: 2s}}
+volumes:
+  data: {x-backup: {to: local, schedule: '0 3 1 1 *', before_release: true, before: 'test ! -e /tmp/broken'}}"#;
+
+fn with_data([node]: [Shell<'_>; 1]) -> Result<()> {
+    node.ok(&format!("{} local /srv/repository", create(node)?))?;
+    node.write(STACK)?;
+    node.ok("V=1 c deploy s; c exec s_db sh -c 'echo before >/data/row'")?;
+    node.fails(
+        "c stack rollback --data --to 1 s",
+        "no release after 1 has taken a backup",
+    )?;
+    let state = "c exec s_db sh -c 'echo $(cat /data/format /data/row)'";
+
+    node.fails(
+        "V=2 START='chmod 700 /data; false' c deploy s",
+        "return to the last configuration that worked",
+    )?;
+    node.prints_soon(state, "1 before")?;
+
+    node.ok("c exec s_db touch /tmp/broken")?;
+    node.fails(
+        "V=2 c deploy s",
+        "the backup of s_data before the release has failed",
+    )?;
+    node.ok("c exec s_db rm /tmp/broken")?;
+    node.prints("V=2 c deploy s", "a backup of s_data comes first")?;
+    node.ok("c exec s_db sh -c 'echo after >/data/row'")?;
+
+    node.fails(
+        "c stack rollback --data s </dev/null",
+        "loses all changes since then",
+    )?;
+    node.prints(state, "2 after")?;
+    contains(
+        &node.ok("c stack rollback --data --yes s")?,
+        &["Restored s_data", "back at release 1"],
+    )?;
+    node.prints(state, "1 before")?;
+    node.prints(
+        "cat /var/lib/clusterd/volumes/s_data.aside-*/_data/row",
+        "after",
+    )
+}
+
+#[test]
+fn a_service_with_data_returns_from_a_bad_release() {
+    in_lab(1, with_data);
+}
+
+#[test]
+fn a_release_fails_if_real_requests_fail_that_worked_before() {
+    in_lab(1, |[node]: [Shell<'_>; 1]| {
+        node.write(r##"
+services:
+  web:
+    <<: *idle
+    command: sh -c 'mkdir -p /www/cgi-bin; printf "#!/bin/sh\necho Status:\ $STATUS; echo" >/www/cgi-bin/page; chmod +x /www/cgi-bin/page; exec httpd -f -h /www'
+    x-routes: ['http://shop.test -> 80']
+    deploy: {update_config: {monitor: 60s}}"##)?;
+        node.ok("STATUS=200 c deploy s")?;
+        let (client, page) = (
+            Client::new(node.0.address()),
+            "http://shop.test/cgi-bin/page",
+        );
+        client.wait_for(page, 200)?;
+        let load = Load::start(
+            vec![client.clone()],
+            "GET",
+            page,
+            Duration::from_millis(100),
+        );
+        load.advance(3)?;
+        let failed = node.fails("STATUS=500 c deploy s", "requests that worked before");
+        drop(load.stop());
+        failed?;
+        client.wait_for(page, 200)?;
+        node.prints("c stack history s", "failed")
+    });
+}

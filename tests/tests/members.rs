@@ -51,7 +51,7 @@ fn scenario([manager, _]: [Shell<'_>; 2]) -> Result<()> {
     manager.ok("VERSION=2 c deploy s")?;
     manager.prints("c exec s_one ip address", "inet 10.77.9.11/")?;
     manager.prints("c exec s_two wget -qO- 10.77.9.11/hosts", "10.77.9.11")?;
-    let ends = r#"c events --format json | jq -rs 'flatten | map(select(.type == "task" and (.name | test("s_one|s_two")) and (.action | test("^(running|shutdown)"))) | .name + " " + .action)[-4:] | join(", ")'"#;
+    let ends = r#"c events --format json | jq -rs 'flatten | map(select(.type == "task" and (.name | test("s_one|s_two")) and (.event | test("^(running|shutdown)"))) | .name + " " + .event)[-4:] | join(", ")'"#;
     manager.prints(
         ends,
         "s_one.1 shutdown, s_one.1 running, s_two.1 shutdown, s_two.1 running",

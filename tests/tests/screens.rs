@@ -101,7 +101,7 @@ fn releases(one: Shell<'_>) -> Result<()> {
     let lines = screen(
         one,
         80,
-        "COMMAND='echo no class Shop; exit 1' clusterctl deploy s",
+        "COMMAND='touch /files/new; echo no class Shop; exit 1' clusterctl deploy s",
     )?;
     contains(
         &lines.join("\n"),

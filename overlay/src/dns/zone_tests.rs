@@ -113,8 +113,8 @@ fn names_resolve_as_in_swarm() {
         (3, "redis", Some(&[101])),
         (2, "redis", Some(&[102])),
         (9, "redis", Some(&[101, 102])),
-        // A task that isn't ready is only known to itself.
-        (3, "shop_web.5", None),
+        // A task that isn't ready has only its own names.
+        (3, "shop_web.5", Some(&[5])),
         (5, "box", Some(&[5])),
         (5, "id5", Some(&[5])),
         (5, "mine.1", Some(&[5])),

@@ -173,7 +173,8 @@ fn addresses_come_from_the_range_without_reserved_ones() {
         spec.reserved = [[10, 1, 0, 129].into(), [10, 1, 0, 7].into()].into();
     });
     let service = |n: u128, addr: Option<Ipv4Addr>| ServiceSpec {
-        name: format!("s{n}"),
+        name: format!("s{n}"), // A single task would have the chosen address itself.
+        mode: ServiceMode::Replicated { replicas: 2 },
         addresses: addr
             .map(|addr| TaskAddress { network: id, addr })
             .into_iter()

@@ -4,10 +4,10 @@ use super::tests::{MANAGER, all_methods, peer};
 use super::*;
 use api::model::AccountRole;
 
-const OF_OWN_STACKS: &str = "Events GetHistory GetStatus ListFindings ListNetworks ListNodes ListReleases ListRoutes \
+const OF_OWN_STACKS: &str = "Events GetHistory GetRouteStats GetStatus ListFindings ListNetworks ListNodes ListReleases ListRoutes \
     ListServices ListSources ListStacks ListTasks ListVolumes Logs";
 const OF_THE_CLUSTER: &str = "GetCa GetMove GetRestore InspectCluster ListBackups ListBlobs \
-    ListRepositories ListSnapshots RouteLogs";
+    ListRepositories ListSnapshots MeasureDisks RouteLogs";
 const OF_OPERATORS: &str = "RestartService RollbackService RollbackStack ScaleService";
 
 #[test]

@@ -114,7 +114,10 @@ fn expected(path: &str) -> [bool; 5] {
         ("Control", "GetStatus" | "InspectCluster" | "GetCa" | "Events" | "Logs" | "Exec") => {
             [false, true, true, true, true]
         }
-        ("Control", "ClaimAddresses" | "GetMove" | "GetHistory") => [false, true, true, true, true],
+        (
+            "Control",
+            "ClaimAddresses" | "GetMove" | "GetHistory" | "GetRouteStats" | "MeasureDisks",
+        ) => [false, true, true, true, true],
         ("Control", method) if method.starts_with("List") => [false, true, true, true, true],
         ("Control", _) => [false, false, true, true, true],
         _ => panic!("{path} has no rule"),
@@ -318,6 +321,7 @@ fn a_read_only_principal_only_reads_by_any_way_in() {
             "Logs",
             "RouteLogs",
             "Diagnose",
+            "MeasureDisks",
             "Issue",
         ];
         let allowed: Vec<_> = paths.filter_map(|path| path.rsplit('/').next()).collect();

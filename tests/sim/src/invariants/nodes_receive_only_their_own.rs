@@ -34,6 +34,7 @@ pub fn agrees(sum: &Desired, full: &Desired, excused: &mut Excused) -> bool {
         own.stack.take_if(|_| due.stack.is_none());
         // These matter only at a task's start, so their changes are not sent.
         (own.is_awaited, own.has_dependencies) = (due.is_awaited, due.has_dependencies);
+        own.is_on_trial = due.is_on_trial;
         // This one is sent with the change that ends the task.
         own.keeps_logs = due.keeps_logs;
     }

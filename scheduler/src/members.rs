@@ -90,13 +90,13 @@ impl<'v, 'a> Down<'v, 'a> {
 
     fn message(&self, down: Vec<u32>, option: &str) -> String {
         let name = &self.service.spec.name;
+        let option = format!("--{option}-parallelism {}", down.len() + 1);
         let names = Vec::from_iter(down.iter().map(|number| format!("{name}.{number}")));
         format!(
-            "{}: {} {} down, and stopping another one could cost the quorum; to go on anyway, run `clusterctl service update --{option}-parallelism {} {name}`",
+            "{}: {} {} down, and stopping another one could cost the quorum; to go on anyway, run `clusterctl service update {option} {name}`",
             Reason::AwaitsReplicas,
             few(names.iter().map(String::as_str)),
             plural(names.len(), "is", "are"),
-            down.len() + 1,
         )
     }
 }

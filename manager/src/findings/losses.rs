@@ -64,8 +64,8 @@ pub fn of_crowded(state: &State) -> impl Iterator<Item = Finding> {
             let cure = match scheduler::bound_volume(state, ready[ready.len() - 1]) {
                 Some(volume) if scheduler::has_members(service) && !is_folder(&volume) => {
                     Cure::new(
-                        "move a replica with its volume",
-                        format!("clusterctl volume move {volume}"),
+                        "move a replica with its volume to another NODE",
+                        format!("clusterctl volume move {volume} NODE"),
                     )
                 }
                 Some(volume) => Cure::by_hand(format!("they stay with {}", data_title(&volume))),

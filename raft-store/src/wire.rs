@@ -7,9 +7,10 @@ use api::convert;
 use api::proto;
 use openraft::entry::RaftEntry;
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     VoteRequest, VoteResponse,
 };
+use openraft::type_config::alias::{LogIdOf, VoteOf};
 use openraft::{EntryPayload, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -217,17 +218,47 @@ pub fn read_append_request(
     })
 }
 
+/// Reply to a request to append entries. It names no log id that the request has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AppendReply {
+    /// The manager has all entries of the request.
+    Success,
+    /// It has the entries up to this one.
+    PartialSuccess(Option<LogIdOf<TypeConfig>>),
+    /// It lacks the entry before them.
+    Conflict,
+    /// It follows this newer vote.
+    HigherVote(VoteOf<TypeConfig>),
+}
+
+impl AppendReply {
+    /// Returns the result of the request with this previous and this last log id, or `None` for a conflict before the first entry.
+    #[must_use]
+    pub fn result(
+        self,
+        prev: Option<LogIdOf<TypeConfig>>,
+        last: Option<LogIdOf<TypeConfig>>,
+    ) -> Option<AppendResult<TypeConfig>> {
+        Some(match self {
+            Self::Success => Ok(last),
+            Self::PartialSuccess(matching) => Ok(matching),
+            Self::Conflict => Err(AppendError::Conflict {
+                log_id: prev?,
+                hint: None,
+            }),
+            Self::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+        })
+    }
+}
+
 /// Encodes the reply to a request to append entries.
 #[must_use]
-pub fn append_reply(reply: &AppendEntriesResponse<TypeConfig>) -> proto::AppendEntriesReply {
+pub fn append_reply(reply: &AppendResult<TypeConfig>) -> proto::AppendEntriesReply {
     use proto::append_entries_reply::Result as Wire;
     let result = match reply {
-        AppendEntriesResponse::Success => Wire::Success(proto::Blank {}),
-        AppendEntriesResponse::PartialSuccess(matching) => Wire::Partial(proto::PartialSuccess {
-            matching: matching.as_ref().map(log_id),
-        }),
-        AppendEntriesResponse::Conflict => Wire::Conflict(proto::Blank {}),
-        AppendEntriesResponse::HigherVote(higher) => Wire::HigherVote(vote(higher)),
+        Ok(_) => Wire::Success(proto::Blank {}),
+        Err(AppendError::Conflict { log_id: _, hint: _ }) => Wire::Conflict(proto::Blank {}),
+        Err(AppendError::HigherVote(higher)) => Wire::HigherVote(vote(higher)),
     };
     proto::AppendEntriesReply {
         result: Some(result),
@@ -238,9 +269,7 @@ pub fn append_reply(reply: &AppendEntriesResponse<TypeConfig>) -> proto::AppendE
 ///
 /// # Errors
 /// When a field is missing.
-pub fn read_append_reply(
-    message: &proto::AppendEntriesReply,
-) -> Result<AppendEntriesResponse<TypeConfig>, WireError> {
+pub fn read_append_reply(message: &proto::AppendEntriesReply) -> Result<AppendReply, WireError> {
     use proto::append_entries_reply::Result as Wire;
     Ok(
         match message
@@ -248,12 +277,12 @@ pub fn read_append_reply(
             .as_ref()
             .ok_or_else(|| absent("append reply", "result"))?
         {
-            Wire::Success(_) => AppendEntriesResponse::Success,
+            Wire::Success(_) => AppendReply::Success,
             Wire::Partial(partial) => {
-                AppendEntriesResponse::PartialSuccess(maybe_log_id(partial.matching.as_ref())?)
+                AppendReply::PartialSuccess(maybe_log_id(partial.matching.as_ref())?)
             }
-            Wire::Conflict(_) => AppendEntriesResponse::Conflict,
-            Wire::HigherVote(higher) => AppendEntriesResponse::HigherVote(read_vote(Some(higher))?),
+            Wire::Conflict(_) => AppendReply::Conflict,
+            Wire::HigherVote(higher) => AppendReply::HigherVote(read_vote(Some(higher))?),
         },
     )
 }
@@ -264,7 +293,8 @@ pub fn vote_request(request: &VoteRequest<TypeConfig>) -> proto::VoteRequest {
     proto::VoteRequest {
         vote: Some(vote(&request.vote)),
         last_log: request.last_log_id.as_ref().map(log_id),
-        leader_transfer: request.leadership_transfer,
+        leader_transfer: request.leadership_transfer_from.is_some(),
+        transfer_from: request.leadership_transfer_from.as_ref().map(vote),
     }
 }
 
@@ -279,7 +309,11 @@ pub fn read_vote_request(
         read_vote(message.vote.as_ref())?,
         maybe_log_id(message.last_log.as_ref())?,
     );
-    request.leadership_transfer = message.leader_transfer;
+    request.leadership_transfer_from = message
+        .transfer_from
+        .as_ref()
+        .map(|it| read_vote(Some(it)))
+        .transpose()?;
     Ok(request)
 }
 

@@ -63,12 +63,11 @@ fn any_append() -> impl Strategy<Value = AppendEntriesRequest<TypeConfig>> {
     )
 }
 
-fn any_append_reply() -> impl Strategy<Value = AppendEntriesResponse<TypeConfig>> {
+fn any_append_reply() -> impl Strategy<Value = AppendResult<TypeConfig>> {
     prop_oneof![
-        Just(AppendEntriesResponse::Success),
-        option::of(any_log_id()).prop_map(AppendEntriesResponse::PartialSuccess),
-        Just(AppendEntriesResponse::Conflict),
-        any_vote().prop_map(AppendEntriesResponse::HigherVote),
+        option::of(any_log_id()).prop_map(Ok),
+        any_log_id().prop_map(|log_id| Err(AppendError::Conflict { log_id, hint: None })),
+        any_vote().prop_map(|vote| Err(AppendError::HigherVote(vote))),
     ]
 }
 
@@ -102,13 +101,14 @@ proptest! {
         prop_assert_eq!(after.entries, before.entries);
         prop_assert_eq!(after.leader_commit, before.leader_commit);
         let after = read_append_reply(&sent(&append_reply(&reply))).unwrap();
-        prop_assert_eq!(format!("{after:?}"), format!("{reply:?}"));
+        let prev = match reply { Err(AppendError::Conflict { log_id, .. }) => Some(log_id), _ => None };
+        prop_assert_eq!(after.result(prev, reply.clone().ok().flatten()), Some(reply));
     }
 
     #[test]
     fn vote_messages_are_decoded_as_they_were_encoded(vote in any_vote(), last in option::of(any_log_id()), yes in any::<bool>()) {
         let mut before = VoteRequest::new(vote, last);
-        before.leadership_transfer = yes;
+        before.leadership_transfer_from = yes.then_some(vote);
         let after = read_vote_request(&sent(&vote_request(&before))).unwrap();
         prop_assert_eq!(format!("{after:?}"), format!("{before:?}"));
         let before = VoteResponse { vote, vote_granted: yes, last_log_id: last };

@@ -11,7 +11,7 @@ use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf, VoteOf};
@@ -186,7 +186,7 @@ impl RaftNetworkV2<TypeConfig> for Peering {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Failed> {
+    ) -> Result<AppendResult<TypeConfig>, Failed> {
         self.takes_part()?;
         let mut message = wire::append_request(&request);
         let least = if message.entries.is_empty() {
@@ -194,7 +194,7 @@ impl RaftNetworkV2<TypeConfig> for Peering {
         } else {
             APPEND_BOUND
         };
-        let cut = fit(&mut message);
+        fit(&mut message);
         let last = message.entries.last().and_then(|entry| entry.id);
         let reply = noted(
             self.reach.call(&self.peer),
@@ -204,13 +204,15 @@ impl RaftNetworkV2<TypeConfig> for Peering {
         )
         .await?;
         let reply = wire::read_append_reply(&reply).map_err(|e| unreadable(&e))?;
-        match (reply, last) {
-            (AppendEntriesResponse::Success, Some(last)) if cut => {
-                let last = wire::read_log_id(&last).map_err(|e| unreadable(&e))?;
-                Ok(AppendEntriesResponse::PartialSuccess(Some(last)))
-            }
-            (reply, _) => Ok(reply),
-        }
+        let last = last
+            .as_ref()
+            .map(wire::read_log_id)
+            .transpose()
+            .map_err(|e| unreadable(&e))?;
+        let prev = request.prev_log_id;
+        reply
+            .result(prev, last.or(prev))
+            .ok_or_else(|| pipeline::strange("a conflict before the first entry"))
     }
 
     fn stream_append<'s, S>(

@@ -19,9 +19,7 @@ use openraft::OptionalSend;
 use openraft::entry::RaftEntry;
 use openraft::errors::{NetworkError, RPCError};
 use openraft::network::RPCOption;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult,
-};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft::type_config::alias::LogIdOf;
 use raft_store::{Peer, TypeConfig, wire};
 use rpc::dialer::root_cause;
@@ -43,8 +41,8 @@ const PATIENCE: Duration = Duration::from_millis(20);
 const POSTPONED: Duration = Duration::from_millis(5);
 
 type LogId = LogIdOf<TypeConfig>;
-type Reply = AppendEntriesResponse<TypeConfig>;
-type Matching = StreamAppendResult<TypeConfig>;
+type Reply = wire::AppendReply;
+type Matching = AppendResult<TypeConfig>;
 
 /// Answers for openraft.
 pub(super) type Answers<'s> = BoxStream<'s, Result<Matching, Failed>>;
@@ -111,24 +109,15 @@ impl Window {
     /// Handles the answer to the oldest request and returns what openraft receives, if anything yet.
     fn answered(&mut self, reply: Reply) -> Result<Option<Matching>, &'static str> {
         let sent = self.sent.pop_front().ok_or("an answer without a request")?;
-        let matching = match reply {
-            Reply::Success => sent.last,
-            Reply::PartialSuccess(matching) => {
-                if matching != sent.last {
-                    // The other manager doesn't accept later requests either.
-                    self.stop();
-                }
-                matching
-            }
-            Reply::Conflict => {
-                self.stop();
-                let prev = sent.prev.ok_or("a conflict before the first entry")?;
-                return Ok(Some(Err(StreamAppendError::Conflict(prev))));
-            }
-            Reply::HigherVote(vote) => {
-                self.stop();
-                return Ok(Some(Err(StreamAppendError::HigherVote(vote))));
-            }
+        let result = reply
+            .result(sent.prev, sent.last)
+            .ok_or("a conflict before the first entry")?;
+        if result != Ok(sent.last) {
+            // The other manager doesn't accept later requests either.
+            self.stop();
+        }
+        let Ok(matching) = result else {
+            return Ok(Some(result));
         };
         self.matches = true;
         let matching = self.kept.take().map_or(matching, |kept| kept.max(matching));
@@ -263,7 +252,7 @@ where
     }
 }
 
-fn strange(what: &str) -> Failed {
+pub(super) fn strange(what: &str) -> Failed {
     RPCError::Network(NetworkError::from_string(what))
 }
 
@@ -390,7 +379,10 @@ mod tests {
         assert_eq!(window.answered(part), Ok(Some(Ok(id(2)))));
         assert!(window.over && !window.is_waiting());
         let mut window = self::window(&[(3, 5), (5, 6)]);
-        let conflict = StreamAppendError::Conflict(id(3).unwrap());
+        let conflict = openraft::raft::AppendError::Conflict {
+            log_id: id(3).unwrap(),
+            hint: None,
+        };
         assert_eq!(window.answered(Reply::Conflict), Ok(Some(Err(conflict))));
         assert!(window.over && !window.is_waiting());
     }

@@ -10,7 +10,8 @@ use crate::upstream::is_gone_for_good;
 use api::model::NodeId;
 use api::proto::{self, SnapshotChunk, raft_server};
 use futures_util::{Stream, StreamExt, stream};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
 use openraft::storage::Snapshot;
 use raft_store::{Handle, TypeConfig, wire};
 use rpc::auth::{Caller, Origin};
@@ -137,7 +138,7 @@ impl raft_server::Raft for RaftService {
         let requests = readable(request.into_inner(), wrong).take_until(Box::pin(self.over()));
         let raft = self.handle.raft();
         let replies = raft.stream_append(requests).map(|reply| match reply {
-            Ok(reply) => Ok(wire::append_reply(&AppendEntriesResponse::from(reply))),
+            Ok(reply) => Ok(wire::append_reply(&reply)),
             Err(fatal) => Err(ended(fatal)),
         });
         // A closed channel means that there was no error.
@@ -165,7 +166,14 @@ impl raft_server::Raft for RaftService {
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteReply>, Status> {
         self.admits(&request)?;
-        let request = wire::read_vote_request(request.get_ref()).map_err(unreadable)?;
+        let is_transfer = request.get_ref().leader_transfer;
+        let mut request = wire::read_vote_request(request.get_ref()).map_err(unreadable)?;
+        if is_transfer && request.leadership_transfer_from.is_none() {
+            // A manager before 0.4.0 doesn't name the leader that has asked it, which is that of the term before.
+            let own = self.handle.raft().metrics().borrow_watched().vote;
+            request.leadership_transfer_from =
+                Some(own).filter(|it| it.leader_id.term + 1 == request.vote.leader_id.term);
+        }
         let reply = self.handle.raft().vote(request).await.map_err(ended)?;
         Ok(Response::new(wire::vote_reply(&reply)))
     }

@@ -8,7 +8,7 @@ use api::proto;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
@@ -119,13 +119,19 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let request =
             wire::read_append_request(&transmit(&wire::append_request(&request))).unwrap();
+        let (prev, last) = (request.prev_log_id, request.last_log_id());
         let reply = self.peer()?.append_entries(request).await.map_err(failed)?;
         // The reply is lost too if the link was cut meanwhile.
         self.peer()?;
-        Ok(wire::read_append_reply(&transmit(&wire::append_reply(&reply))).unwrap())
+        Ok(
+            wire::read_append_reply(&transmit(&wire::append_reply(&reply)))
+                .unwrap()
+                .result(prev, last)
+                .unwrap(),
+        )
     }
 
     async fn vote(

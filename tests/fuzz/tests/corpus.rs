@@ -179,6 +179,7 @@ async fn write_the_corpus() {
         vote: Some(vote),
         last_log: Some(log_id(7)),
         leader_transfer: true,
+        transfer_from: None,
     };
     put("raft", "vote", &request.encode_to_vec());
     let meta = proto::SnapshotMeta {

@@ -259,8 +259,12 @@ async fn a_checker_admits_each_request_and_only_it_names_the_user() {
         &ask("302 Found\r\nLocation: /login").await,
         &[" 302 ", "Location: /login"],
     );
-    let response = ask("204 Yes\r\nRemote-User: vera\r\nOther: secret").await;
-    assert_has(&response, &["web DELETE /%78?q", "> remote-user: vera"]);
+    let response =
+        ask("204 Yes\r\nRemote-User: vera\r\nOther: secret\r\nSet-Cookie: session=new").await;
+    assert_has(
+        &response,
+        &["web DELETE /%78?q", "> remote-user: vera", ": session=new"],
+    );
     assert!(
         ["root", "admins", "secret"]
             .iter()

@@ -261,3 +261,13 @@ async fn a_grpc_call_that_arrived_is_not_repeated() {
     drop((connection, received));
     assert_eq!(finish(response).await.0, 502);
 }
+
+#[tokio::test]
+async fn quotes_in_a_query_are_escaped_and_those_of_a_body_are_not() {
+    let server = Server::start([route("http://a.test", &[&echo("web").await])]);
+    let head = request("POST", "a.test", r#"/?q="a"&n>5"#, "Content-Length: 3\r\n");
+    assert_has(
+        &server.send(&format!("{head}?<>")).await,
+        &["web POST /?q=%22a%22&n%3E5\n", "?<>"],
+    );
+}

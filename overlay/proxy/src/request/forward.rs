@@ -91,6 +91,17 @@ impl<'a> Forwarder<'a> {
             .is_some_and(|pass| pass.0 == admitted.route.url)
     }
 
+    /// Passes the cookies of the checker's answer on: it may have renewed the session.
+    pub fn add_cookies(&self, headers: &mut HeaderMap) {
+        for cookie in self
+            .pass
+            .iter()
+            .flat_map(|pass| pass.1.get_all(http::header::SET_COOKIE))
+        {
+            headers.append(http::header::SET_COOKIE, cookie.clone());
+        }
+    }
+
     /// Asks the route's checker, or waits for one. Returns its refusal, or `None` if another round is due.
     pub async fn check(
         &mut self,

@@ -127,7 +127,8 @@ async fn respond(
                 None => continue,
             }
         }
-        if let Some(response) = forwarder.round(&admitted, exchange).await? {
+        if let Some(mut response) = forwarder.round(&admitted, exchange).await? {
+            forwarder.add_cookies(response.headers_mut());
             return Ok(response);
         }
     }

@@ -3,6 +3,7 @@
 //! hyper accepts such a request and removes the first header, so only the connection's bytes show it. The scanner never
 //! decides where a request ends: hyper does, and each body is framed anew for the back end.
 
+use super::escape::{Edit, escaped};
 use std::io::BufRead;
 
 /// Bytes that are kept of each line. A length that needs more counts as ambiguous.
@@ -17,6 +18,8 @@ pub struct Scanner {
     line: [u8; LINE_BYTES],
     line_len: usize,
     clear_heads: u64,
+    /// The bytes so far end within the query of a request line.
+    is_in_query: bool,
     /// Start of the latest request line, and of its `Host` line, for the record of a head that hyper refuses.
     named: [[u8; LINE_BYTES]; 2],
 }
@@ -42,6 +45,7 @@ impl Scanner {
             line: [0; LINE_BYTES],
             line_len: 0,
             clear_heads: 0,
+            is_in_query: false,
             named: [[0; LINE_BYTES]; 2],
         }
     }
@@ -68,7 +72,9 @@ impl Scanner {
         ]
     }
 
-    pub fn feed(&mut self, mut input: &[u8]) {
+    /// Returns the edits that escape queries.
+    pub fn feed(&mut self, mut input: &[u8]) -> Vec<Edit> {
+        let (total, mut edits) = (input.len(), Vec::new());
         while !input.is_empty() && self.state != State::Ambiguous {
             if self.skip > 0 {
                 let skipped = self.skip.min(input.len() as u64);
@@ -78,6 +84,16 @@ impl Scanner {
             }
             let start = input;
             let piece = &start[..input.skip_until(b'\n').unwrap_or_default()];
+            if self.state == State::Between {
+                for (at, byte) in (total - start.len()..).zip(piece) {
+                    self.is_in_query = *byte != b'\n' && (self.is_in_query || *byte == b'?');
+                    edits.extend(
+                        escaped(*byte)
+                            .filter(|_| self.is_in_query)
+                            .map(|it| (at..at + 1, it.to_vec())),
+                    );
+                }
+            }
             let kept = piece.len().min(LINE_BYTES - self.line_len);
             self.line[self.line_len..][..kept].copy_from_slice(&piece[..kept]);
             self.line_len += kept;
@@ -86,6 +102,7 @@ impl Scanner {
                 self.line_len = 0;
             }
         }
+        edits
     }
 
     fn end_line(&mut self) -> Option<State> {
@@ -180,9 +197,9 @@ mod tests {
         ) {
             let mut scanner = Scanner::new();
             let input: String = kinds.iter().map(|&kind| clear(kind)).collect();
-            input.as_bytes().chunks(read_size).for_each(|piece| scanner.feed(piece));
+            input.as_bytes().chunks(read_size).for_each(|piece| drop(scanner.feed(piece)));
             prop_assert!(scanner.is_between_requests());
-            AMBIGUOUS[last].as_bytes().chunks(read_size).for_each(|piece| scanner.feed(piece));
+            AMBIGUOUS[last].as_bytes().chunks(read_size).for_each(|piece| drop(scanner.feed(piece)));
             prop_assert_eq!(scanner.ambiguous_after(), Some(kinds.len() as u64));
         }
     }

@@ -3,6 +3,7 @@
 pub mod balance;
 pub mod compression;
 mod crypt;
+pub mod escape;
 pub mod framing;
 pub mod headers;
 pub mod host;

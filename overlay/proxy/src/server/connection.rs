@@ -97,7 +97,10 @@ async fn serve_http1(stream: impl Stream, client: &Arc<Client>) {
         .max_headers(FIELDS_MAX)
         .max_header_size(HEAD_BYTES_MAX as usize)
         .max_buf_size(BUFFER_BYTES_MAX)
-        .serve_connection(TokioIo::new(Scanned::new(stream, client.clone())), service);
+        .serve_connection(
+            TokioIo::new(Scanned::new(stream, client.clone(), false)),
+            service,
+        );
     let (mut watchdog, mut has_ended) = (Watchdog::new(client), false);
     let serving = poll_fn(|cx| {
         loop {
@@ -158,7 +161,10 @@ async fn serve_http2(stream: impl Stream, client: &Arc<Client>) {
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         // One request whose back end doesn't read leaves room for the others.
         .initial_connection_window_size(2 * STREAM_WINDOW_BYTES)
-        .serve_connection(TokioIo::new(stream), service);
+        .serve_connection(
+            TokioIo::new(Scanned::new(stream, client.clone(), true)),
+            service,
+        );
     let mut watchdog = Watchdog::new(client);
     poll_fn(|cx| {
         while Pin::new(&mut connection).poll(cx).is_pending() {

@@ -24,6 +24,8 @@ use support::Backoff;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
+/// Longest wait for the challenge of another order with the same name.
+const SIBLING_WAIT: std::time::Duration = std::time::Duration::from_secs(30);
 /// Longest time that one job waits for the CA to finish an order.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_PAUSES: Backoff = Backoff::ms(250, 10_000);
@@ -360,7 +362,38 @@ impl Ordering<'_> {
             Problem::new(format!("{} can't be written: {cause}", record.name), cure)
         })?;
         challenge::spread(&state, &record).await;
+        // The other order may have failed, or wait for its turn.
+        let _ = tokio::time::timeout(SIBLING_WAIT, self.await_sibling(&record.name)).await;
         Ok(())
+    }
+
+    /// Waits for the record of the order that shares this name: that of `*.NAME` for `NAME`, or the reverse. A CA's resolver
+    /// that has read only one value would remember that.
+    async fn await_sibling(&self, name: &str) {
+        let sibling = self
+            .host
+            .strip_prefix("*.")
+            .map_or_else(|| format!("*.{}", self.host), Into::into);
+        loop {
+            let state = self.store.read(State::clone);
+            let attempt = state
+                .record::<Certificate>(&sibling)
+                .and_then(|it| it.content.attempt.as_ref());
+            let Some(attempt) = attempt.filter(|it| it.dns_name == name) else {
+                return;
+            };
+            if !attempt.answer.is_empty() {
+                return challenge::spread(
+                    &state,
+                    &DnsChallenge {
+                        name: name.into(),
+                        value: attempt.answer.clone(),
+                    },
+                )
+                .await;
+            }
+            tokio::time::sleep(SIBLING_WAIT / 60).await;
+        }
     }
 
     fn signing_request(&self) -> Result<Vec<u8>, rcgen::Error> {

@@ -105,7 +105,7 @@ async fn try_access(name: &str, zone: &DnsZone) -> Result<(), String> {
     provider
         .add(&record, std::slice::from_ref(&value), &[])
         .await?;
-    provider.remove(&record, value).await
+    provider.remove(&record, &[value]).await
 }
 
 pub async fn add(control: &Control, request: AddDnsZoneRequest) -> Result<DnsZoneRow, Status> {
@@ -153,7 +153,7 @@ pub async fn remove(control: &Control, request: DnsZoneName) -> Result<Done, Sta
     if let Ok(provider) = Provider::new(name, &zone) {
         for challenge in zone.challenges {
             if let Err(reason) = provider
-                .remove(&challenge.name, Value::Text(challenge.value))
+                .remove(&challenge.name, &[Value::Text(challenge.value)])
                 .await
             {
                 tracing::warn!(name = challenge.name, reason, "a TXT record stays");
@@ -181,6 +181,7 @@ fn row(state: &State, stored: &Stored<'_, DnsZone>) -> DnsZoneRow {
         provider: proto::DnsProvider::from(zone.provider).into(),
         server: zone.server.clone(),
         names: zone.names.clone(),
+        has_failed: !zone.failure.is_empty(),
         is_changing: !zone.names.is_empty()
             && plan::decided(state, zone, &[], now).wanted != published.addresses,
         cached_ms: published.cached_until.since_ms(now),

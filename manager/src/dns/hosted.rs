@@ -8,18 +8,21 @@ use reqwest::{Client, Method, StatusCode};
 use rpc::dialer::root_cause;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::time::Duration;
+use support::Backoff;
 use tokio::sync::OnceCell;
 
 const CLOUDFLARE: &str = "https://api.cloudflare.com/client/v4";
 const HETZNER: &str = "https://api.hetzner.cloud/v1";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// Seconds that Cloudflare's automatic TTL stands for, and Hetzner's default for a zone.
+/// Seconds that Cloudflare's automatic TTL stands for.
 const AUTOMATIC_TTL_S: u32 = 300;
-const ZONE_TTL_S: u32 = 3_600;
-/// Polls of an action at Hetzner, and the pause before each.
-const ACTION_POLLS: u32 = 120;
-const ACTION_PAUSE: Duration = Duration::from_millis(500);
+/// Polls of an action at Hetzner, and the pauses before them. It allows one request a second on average.
+const ACTION_POLLS: u32 = 30;
+const ACTION_PAUSES: Backoff = Backoff::ms(500, 4_000);
+/// Repetitions of a request that the provider has put off, and the pauses before them unless it names one.
+const REPEATS_MAX: u32 = 3;
+const REPEAT_PAUSES: Backoff = Backoff::ms(2_000, 60_000);
 
 pub(crate) struct Api {
     provider: DnsProvider,
@@ -29,6 +32,8 @@ pub(crate) struct Api {
     credentials: String,
     /// Cloudflare's id of the zone.
     id: OnceCell<String>,
+    /// TTL of the sets at Hetzner that have none of their own.
+    ttl_s: OnceCell<u32>,
 }
 
 #[derive(Deserialize)]
@@ -65,6 +70,16 @@ struct SetValue {
 #[derive(Deserialize)]
 struct SetReply {
     rrset: Set,
+}
+
+#[derive(Deserialize)]
+struct ZoneReply {
+    zone: Zone,
+}
+
+#[derive(Deserialize)]
+struct Zone {
+    ttl: u32,
 }
 
 #[derive(Deserialize)]
@@ -132,6 +147,7 @@ impl Api {
             zone: name.into(),
             credentials: zone.credentials.text.clone(),
             id: OnceCell::new(),
+            ttl_s: OnceCell::new(),
         })
     }
 
@@ -160,7 +176,27 @@ impl Api {
                 root_cause(&error)
             )
         };
-        let mut response = request.send().await.map_err(failed)?;
+        let mut repeats = 0;
+        let mut response = loop {
+            let again = request.try_clone().filter(|_| repeats < REPEATS_MAX);
+            let response = request.send().await.map_err(failed)?;
+            let is_put_off = matches!(
+                response.status(),
+                StatusCode::TOO_MANY_REQUESTS | StatusCode::CONFLICT | StatusCode::LOCKED
+            );
+            let Some(again) = again.filter(|_| is_put_off) else {
+                break response;
+            };
+            let named_s = response
+                .headers()
+                .get("retry-after")
+                .and_then(|it| it.to_str().ok()?.parse::<u64>().ok());
+            tokio::time::sleep(Duration::from_millis(
+                named_s.map_or(REPEAT_PAUSES.ms_after(repeats), |it| it.min(300) * 1_000),
+            ))
+            .await;
+            (request, repeats) = (again, repeats + 1);
+        };
         let body = http_client::body(&mut response, BODY_BYTES_MAX)
             .await
             .map_err(failed)?
@@ -173,10 +209,26 @@ impl Api {
                 if !self.credentials.is_empty() {
                     text = text.replace(&self.credentials, "***");
                 }
+                let cure = match status.as_u16() {
+                    401 | 403 => format!(
+                        "check that the credentials may change the records of {}",
+                        self.zone
+                    ),
+                    404 => format!(
+                        "check that the provider has the zone {}, and --server",
+                        self.zone
+                    ),
+                    409 | 423 | 429 | 500.. => {
+                        "wait for the provider, since the cluster tries again".into()
+                    }
+                    _ => {
+                        "correct that at the provider. A name with a CNAME can have no other record"
+                            .into()
+                    }
+                };
                 Err(format!(
-                    "{url} answers {status}: {}; check that the credentials may change the records of {}",
-                    printable_within(&text, 300),
-                    self.zone
+                    "{url} answers {status}: {}; {cure}",
+                    printable_within(&text, 300)
                 ))
             }
         }
@@ -235,31 +287,84 @@ impl Api {
         Ok(reply.map(|it| it.rrset))
     }
 
-    /// Adds a value to a set at Hetzner, or without a TTL removes it. Waits for the end of that.
+    async fn zone_ttl_s(&self) -> Result<u32, String> {
+        let find = async || {
+            let reply: Option<ZoneReply> = self
+                .read(Method::GET, &format!("/zones/{}", self.zone), None)
+                .await?;
+            reply.map(|it| it.zone.ttl).ok_or_else(|| {
+                format!(
+                    "the token sees no zone {}; use one of the zone's project",
+                    self.zone
+                )
+            })
+        };
+        self.ttl_s.get_or_try_init(find).await.copied()
+    }
+
+    /// Adds values to their sets at Hetzner, or without a TTL removes them. Each set takes one action of several seconds.
+    async fn change_sets(
+        &self,
+        name: &str,
+        values: &[Value],
+        ttl_s: Option<u32>,
+    ) -> Result<(), String> {
+        let change = |kind| {
+            self.change_set(
+                name,
+                kind,
+                values.iter().filter(move |it| it.kind() == kind).collect(),
+                ttl_s,
+            )
+        };
+        futures_util::future::join_all(["A", "AAAA", "TXT"].map(change))
+            .await
+            .into_iter()
+            .collect()
+    }
+
     async fn change_set(
         &self,
         name: &str,
-        value: &Value,
+        kind: &str,
+        values: Vec<&Value>,
         ttl_s: Option<u32>,
     ) -> Result<(), String> {
-        let old = self.set(name, value.kind()).await?;
-        let mut values = old.iter().flat_map(|set| &set.records);
-        let (action, text) = match (values.find(|it| is_same(&it.value, value)), ttl_s) {
-            (None, Some(_)) => ("add_records", content(value)),
-            (Some(found), None) => ("remove_records", found.value.clone()),
-            _ => return Ok(()),
-        };
+        if values.is_empty() {
+            return Ok(());
+        }
+        let old = self.set(name, kind).await?;
+        let changed = values.into_iter().filter_map(|value| {
+            match (
+                old.iter()
+                    .flat_map(|set| &set.records)
+                    .find(|it| is_same(&it.value, value)),
+                ttl_s,
+            ) {
+                (None, Some(_)) => Some(content(value)),
+                (Some(found), None) => Some(found.value.clone()),
+                _ => None,
+            }
+        });
         let body = Set {
             ttl: ttl_s.filter(|_| old.is_none()),
-            records: vec![SetValue { value: text }],
+            records: changed.map(|value| SetValue { value }).collect(),
         };
-        let path = format!("{}/actions/{action}", self.set_path(name, value.kind()));
+        if body.records.is_empty() {
+            return Ok(());
+        }
+        let action = if ttl_s.is_some() {
+            "add_records"
+        } else {
+            "remove_records"
+        };
+        let path = format!("{}/actions/{action}", self.set_path(name, kind));
         let mut reply: Option<ActionReply> = self.read(Method::POST, &path, json(&body)).await?;
-        for _ in 0..ACTION_POLLS {
+        for poll in 0..ACTION_POLLS {
             match reply.map(|it| it.action) {
                 Some(action) if action.status == "success" => return Ok(()),
                 Some(Action { id, status }) if status == "running" => {
-                    tokio::time::sleep(ACTION_PAUSE).await;
+                    tokio::time::sleep(Duration::from_millis(ACTION_PAUSES.ms_after(poll))).await;
                     reply = self
                         .read(Method::GET, &format!("/actions/{id}"), None)
                         .await?;
@@ -305,9 +410,11 @@ impl Api {
                     note(&record.content, ttl_s, record.proxied);
                 }
             } else if let Some(Set { ttl, records }) = self.set(name, kind).await? {
-                records
-                    .iter()
-                    .for_each(|it| note(&it.value, ttl.unwrap_or(ZONE_TTL_S), false));
+                let ttl_s = match ttl {
+                    Some(own) => own,
+                    None => self.zone_ttl_s().await?,
+                };
+                records.iter().for_each(|it| note(&it.value, ttl_s, false));
             }
         }
         Ok(found)
@@ -316,20 +423,22 @@ impl Api {
     pub async fn add(
         &self,
         name: &str,
-        value: &Value,
+        values: &[Value],
         ttl_s: u32,
         proxied: bool,
     ) -> Result<(), String> {
-        match self.provider {
-            DnsProvider::Cloudflare => {
-                if self
-                    .records(name, value.kind())
-                    .await?
-                    .iter()
-                    .any(|it| is_same(&it.content, value))
-                {
-                    return Ok(());
-                }
+        if self.provider == DnsProvider::Hetzner {
+            return self.change_sets(name, values, Some(ttl_s)).await;
+        }
+        for value in values {
+            if self.provider != DnsProvider::Cloudflare {
+                self.post_challenge("/present", name, value).await?;
+            } else if !self
+                .records(name, value.kind())
+                .await?
+                .iter()
+                .any(|it| is_same(&it.content, value))
+            {
                 let record = Record {
                     r#type: value.kind().into(),
                     name: name.into(),
@@ -339,26 +448,31 @@ impl Api {
                     ..Record::default()
                 };
                 self.send(Method::POST, &self.records_path().await?, json(&record))
-                    .await
-                    .map(drop)
+                    .await?;
             }
-            DnsProvider::Hetzner => self.change_set(name, value, Some(ttl_s)).await,
-            _ => self.post_challenge("/present", name, value).await,
         }
+        Ok(())
     }
 
-    pub async fn remove(&self, name: &str, value: &Value) -> Result<(), String> {
-        match self.provider {
-            DnsProvider::Cloudflare => {
-                let records = self.records(name, value.kind()).await?;
-                for record in records.iter().filter(|it| is_same(&it.content, value)) {
-                    let path = format!("{}/{}", self.records_path().await?, record.id);
-                    self.send(Method::DELETE, &path, None).await?;
-                }
-                Ok(())
-            }
-            DnsProvider::Hetzner => self.change_set(name, value, None).await,
-            _ => self.post_challenge("/cleanup", name, value).await,
+    pub async fn remove(&self, name: &str, values: &[Value]) -> Result<(), String> {
+        if self.provider == DnsProvider::Hetzner {
+            return self.change_sets(name, values, None).await;
         }
+        for value in values {
+            if self.provider != DnsProvider::Cloudflare {
+                self.post_challenge("/cleanup", name, value).await?;
+                continue;
+            }
+            let records = self.records(name, value.kind()).await?;
+            for record in records.iter().filter(|it| is_same(&it.content, value)) {
+                self.send(
+                    Method::DELETE,
+                    &format!("{}/{}", self.records_path().await?, record.id),
+                    None,
+                )
+                .await?;
+            }
+        }
+        Ok(())
     }
 }

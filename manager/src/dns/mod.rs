@@ -81,21 +81,25 @@ impl Provider {
         let ttl_s = beside.iter().map(|it| it.ttl_s).min().unwrap_or(TTL_S);
         match self {
             // One update, so that a name never has only a part of the addresses that a wildcard gave it.
-            Self::Rfc2136(server) => server.update(name, values, Some(ttl_s)).await,
+            Self::Rfc2136(server) => {
+                // A CA's resolver must not remember one challenge when it checks the next.
+                let is_challenge = matches!(values, [Value::Text(_)]);
+                server
+                    .update(name, values, Some(if is_challenge { 1 } else { ttl_s }))
+                    .await
+            }
             Self::Hosted(api) => {
-                let is_proxied = beside.iter().any(|it| it.is_proxied);
-                for value in values {
-                    api.add(name, value, ttl_s, is_proxied).await?;
-                }
-                Ok(())
+                api.add(name, values, ttl_s, beside.iter().any(|it| it.is_proxied))
+                    .await
             }
         }
     }
 
-    pub async fn remove(&self, name: &str, value: Value) -> Result<(), String> {
+    pub async fn remove(&self, name: &str, values: &[Value]) -> Result<(), String> {
         match self {
-            Self::Rfc2136(server) => server.update(name, &[value], None).await,
-            Self::Hosted(api) => api.remove(name, &value).await,
+            _ if values.is_empty() => Ok(()),
+            Self::Rfc2136(server) => server.update(name, values, None).await,
+            Self::Hosted(api) => api.remove(name, values).await,
         }
     }
 }

@@ -16,14 +16,18 @@ pub(crate) struct Server {
     signer: TSigner,
 }
 
-/// Reads a key as `tsig-keygen` writes it, or as `[ALGORITHM:]NAME:SECRET`.
+/// Reads a key as `tsig-keygen` or `keymgr -t` write it, or as `[ALGORITHM:]NAME:SECRET`.
 fn signer(text: &str) -> Option<TSigner> {
     let lines = text
         .lines()
         .filter(|line| !line.trim_start().starts_with('#'));
     let words =
         lines.flat_map(|line| line.split(|c: char| c.is_whitespace() || "\"{};".contains(c)));
-    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+    let words = Vec::from_iter(
+        words
+            .map(|word| word.trim_end_matches(':'))
+            .filter(|word| !word.is_empty()),
+    );
     let after = |key| {
         words
             .windows(2)
@@ -33,7 +37,11 @@ fn signer(text: &str) -> Option<TSigner> {
     let (algorithm, name, secret) = match Vec::from_iter(words.first()?.split(':'))[..] {
         [algorithm, name, secret] => (algorithm, name, secret),
         [name, secret] => ("hmac-sha256", name, secret),
-        _ => (after("algorithm")?, after("key")?, after("secret")?),
+        _ => (
+            after("algorithm")?,
+            after("id").or_else(|| after("key"))?,
+            after("secret")?,
+        ),
     };
     let algorithm = match &*algorithm.to_ascii_lowercase() {
         "hmac-sha256" => TsigAlgorithm::HmacSha256,
@@ -144,6 +152,7 @@ mod tests {
             "key \"ops.\" {\r\n\talgorithm hmac-sha256;\r\n\tsecret \"c2VjcmV0\";\r\n};\r\n",
             "# comment\nHMAC-SHA256:ops:c2VjcmV0",
             "ops:c2VjcmV0\n",
+            "# hmac-sha256:ops:c2VjcmV0\nkey:\n  - id: ops\n    algorithm: hmac-sha256\n    secret: c2VjcmV0\n",
         ] {
             let signer = signer(text).unwrap();
             assert_eq!(
@@ -151,7 +160,7 @@ mod tests {
                 ("ops".into(), &b"secret"[..])
             );
         }
-        for text in ["", "token", "hmac-md5:ops:c2VjcmV0", "ops:!"] {
+        for text in ["", "token", "hmac-md5:ops:c2VjcmV0", "ops:!", "ops:"] {
             assert!(signer(text).is_none(), "{text}");
         }
     }

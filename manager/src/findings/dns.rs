@@ -55,26 +55,37 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
     if zone.names.is_empty() {
         return None;
     }
+    // Some clouds translate the public IPv4 address, so that no interface has it. Its records then look foreign.
+    let lacks_ipv4 = |node: &&Node| {
+        node.spec.public_addresses.is_empty()
+            && node.public_addresses().iter().all(|it| it.contains(':'))
+    };
+    let lacking = Vec::from_iter(plan::candidates(state).filter(lacks_ipv4));
+    if let Some(first) = lacking.first() {
+        let known = String::from_iter(
+            first
+                .public_addresses()
+                .iter()
+                .map(|it| format!(" --public-addr {it}")),
+        );
+        return finding(
+            Warning,
+            format!(
+                "the names of zone {name} don't lead to nodes without a public address for IPv4: {}",
+                few(lacking.iter().map(|node| &*node.description.hostname))
+            ),
+            &format!(
+                "give each node its public ADDRESS: `clusterctl node update --public-addr ADDRESS{known} {}`",
+                first.description.hostname
+            ),
+        );
+    }
     if !published.foreign.is_empty() {
         let records = few(published.foreign.iter().map(String::as_str));
         return finding(
             Warning,
             format!("zone {name} has records that lead to no node: {records}"),
-            "delete them at the provider; the cluster removes only the addresses of its nodes",
-        );
-    }
-    let lacking = plan::candidates(state).filter(|node| node.public_addresses().is_empty());
-    let lacking = Vec::from_iter(lacking.map(|node| &*node.description.hostname));
-    if let Some(first) = lacking.first() {
-        return finding(
-            Warning,
-            format!(
-                "the names of zone {name} don't lead to nodes without a public address: {}",
-                few(lacking.iter().copied())
-            ),
-            &format!(
-                "give each node its public ADDRESS: `clusterctl node update --public-addr ADDRESS {first}`"
-            ),
+            "if one is a public address of a node, give it to --public-addr of `clusterctl node update`. Otherwise delete them at the provider",
         );
     }
     let is_forgotten = |node: &&Arc<Node>| {

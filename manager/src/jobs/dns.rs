@@ -10,6 +10,7 @@ use api::model::{
 };
 use api::state::{Event, State};
 use futures_util::future::join_all;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use support::Backoff;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -26,6 +27,11 @@ const RETRY_MS: (u64, u64) = (2_000, 60_000);
 /// Time that Cloudflare gets to stop using an address.
 const PROXIED_S: u32 = 30;
 const FOREIGN_MAX: usize = 4;
+/// Names that are changed at one time.
+const NAMES_MAX: usize = 8;
+/// Waits before the names that have failed are tried again, and the number of such rounds before all are read again.
+const ROUND_PAUSES: Backoff = Backoff::ms(RETRY_MS.0, RETRY_MS.1);
+const ROUNDS_MAX: u32 = 10;
 
 /// Work on a zone. A change of its inputs is another job, and so starts at once.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,38 +129,45 @@ impl Work for Job {
                     .record::<DnsZone>(name)
                     .ok_or_else(Failure::outdated)?
                     .content;
-                let result = publish(&state, name, zone, stale).await;
-                let note = |_: &State, stored: &mut DnsZone, now: Timestamp| {
-                    stored.failure = result
-                        .as_ref()
-                        .err()
-                        .map(|it| api::text::printable(it))
-                        .unwrap_or_default();
-                    if let Ok((published, cached_s)) = &result {
-                        let earlier = stored
-                            .published
+                let (mut done, mut round) = (BTreeMap::new(), 0);
+                loop {
+                    let result = publish(&state, name, zone, stale, &mut done).await;
+                    let note = |_: &State, stored: &mut DnsZone, now: Timestamp| {
+                        stored.failure = result
                             .as_ref()
-                            .map(|it| it.cached_until)
+                            .err()
+                            .map(|it| api::text::printable(it))
                             .unwrap_or_default();
-                        // An attempt that has failed later may have removed the address.
-                        let mut before = stored.published.iter().flat_map(|it| &it.addresses);
-                        let has_lost = before.any(|it| !published.addresses.contains(it));
-                        let cached_s = cached_s.or(has_lost.then_some(published.ttl_s));
-                        let cached_until = cached_s.map_or(earlier, |it| {
-                            earlier.max(now.plus_ms(u64::from(it) * 1_000))
-                        });
-                        stored.published = Some(DnsPublication {
-                            cached_until,
-                            ..published.clone()
-                        })
-                        .filter(|_| stored.names == zone.names);
-                        stored.challenges.retain(|it| !stale.contains(it));
+                        if let Ok((published, cached_s)) = &result {
+                            let earlier = stored
+                                .published
+                                .as_ref()
+                                .map(|it| it.cached_until)
+                                .unwrap_or_default();
+                            // An attempt that has failed later may have removed the address.
+                            let mut before = stored.published.iter().flat_map(|it| &it.addresses);
+                            let has_lost = before.any(|it| !published.addresses.contains(it));
+                            let cached_s = cached_s.or(has_lost.then_some(published.ttl_s));
+                            let cached_until = cached_s.map_or(earlier, |it| {
+                                earlier.max(now.plus_ms(u64::from(it) * 1_000))
+                            });
+                            stored.published = Some(DnsPublication {
+                                cached_until,
+                                ..published.clone()
+                            })
+                            .filter(|_| stored.names == zone.names);
+                            stored.challenges.retain(|it| !stale.contains(it));
+                        }
+                    };
+                    leader.update_record(name, note).await?;
+                    if result.is_ok() || round == ROUNDS_MAX {
+                        return result
+                            .map(drop)
+                            .map_err(|text| Failure::new(Cause::Other, text));
                     }
-                };
-                leader.update_record(name, note).await?;
-                result
-                    .map(drop)
-                    .map_err(|text| Failure::new(Cause::Other, text))
+                    sleep(Duration::from_millis(ROUND_PAUSES.ms_after(round))).await;
+                    round += 1;
+                }
             }
         }
     }
@@ -177,37 +190,67 @@ async fn is_silent(node: &Node) -> bool {
     !matches!(probe().await, Ok(Ok(_)))
 }
 
-/// Returns the records afterwards, and the longest TTL of those that were removed. One failure stops no other change.
-async fn publish(
-    state: &State,
-    zone_name: &str,
-    zone: &DnsZone,
-    stale: &[DnsChallenge],
-) -> Result<(DnsPublication, Option<u32>), String> {
-    let provider = Provider::new(zone_name, zone)?;
-    let mut published = DnsPublication {
-        addresses: zone.wanted.clone(),
-        ..DnsPublication::default()
-    };
-    let (mut cached_s, mut result) = (None, Ok(()));
-    for name in zone.names.iter().filter(|_| !zone.wanted.is_empty()) {
-        let changed = change(&provider, state, zone, name, &mut published).await;
-        result = result.and(changed.map(|removed_s| cached_s = cached_s.max(removed_s)));
-    }
-    for DnsChallenge { name, value } in stale {
-        result = result.and(provider.remove(name, Value::Text(value.clone())).await);
-    }
-    result.map(|()| (published, cached_s))
+/// The records of a name after its change.
+struct Changed {
+    ttl_s: u32,
+    has_lost: bool,
+    foreign: Vec<String>,
 }
 
-/// Adds a name's addresses, and only then removes others. Returns the TTL of these.
+/// Changes the names that aren't `done`. Returns the records afterwards, and the longest TTL of those that were removed. One
+/// failure stops no other change.
+async fn publish<'a>(
+    state: &State,
+    zone_name: &str,
+    zone: &'a DnsZone,
+    stale: &[DnsChallenge],
+    done: &mut BTreeMap<&'a String, Changed>,
+) -> Result<(DnsPublication, Option<u32>), String> {
+    let provider = Provider::new(zone_name, zone)?;
+    let left = Vec::from_iter(
+        zone.names
+            .iter()
+            .filter(|it| !zone.wanted.is_empty() && !done.contains_key(it)),
+    );
+    let mut result = Ok(());
+    for names in left.chunks(NAMES_MAX) {
+        let changes = join_all(
+            names
+                .iter()
+                .map(|name| change(&provider, state, zone, name)),
+        )
+        .await;
+        for (name, changed) in names.iter().zip(changes) {
+            result = result.and(changed.map(|it| drop(done.insert(name, it))));
+        }
+    }
+    for DnsChallenge { name, value } in stale {
+        result = result.and(provider.remove(name, &[Value::Text(value.clone())]).await);
+    }
+    let published = DnsPublication {
+        addresses: zone.wanted.clone(),
+        ttl_s: done.values().map(|it| it.ttl_s).max().unwrap_or_default(),
+        foreign: done.values().flat_map(|it| it.foreign.clone()).collect(),
+        ..DnsPublication::default()
+    };
+    result.map(|()| {
+        (
+            published,
+            done.values()
+                .filter(|it| it.has_lost)
+                .map(|it| it.ttl_s)
+                .max(),
+        )
+    })
+}
+
+/// Adds a name's addresses, and only then removes others.
 async fn change(
     provider: &Provider,
     state: &State,
     zone: &DnsZone,
     name: &str,
-    published: &mut DnsPublication,
-) -> Result<Option<u32>, String> {
+) -> Result<Changed, String> {
     let mut present = provider.addresses(name).await?;
     let wanted = plan::changes(state, zone, name, &present).wanted;
     let lacks = |present: &[crate::dns::Address]| {
@@ -231,21 +274,24 @@ async fn change(
         }
     }
     let changes = plan::changes(state, zone, name, &present);
-    for address in &changes.removed {
-        provider.remove(name, Value::Address(*address)).await?;
-    }
+    provider
+        .remove(
+            name,
+            &Vec::from_iter(changes.removed.iter().copied().map(Value::Address)),
+        )
+        .await?;
     // The addresses behind Cloudflare's own are in no resolver.
     let ttls = present
         .iter()
         .map(|it| if it.is_proxied { PROXIED_S } else { it.ttl_s });
-    let ttl_s = ttls.max().unwrap_or_default();
-    published.ttl_s = published.ttl_s.max(ttl_s);
-    published.foreign.extend(
-        changes
+    Ok(Changed {
+        ttl_s: ttls.max().unwrap_or_default(),
+        has_lost: !changes.removed.is_empty(),
+        foreign: changes
             .foreign
             .iter()
             .take(FOREIGN_MAX)
-            .map(|address| format!("{name} {address}")),
-    );
-    Ok((!changes.removed.is_empty()).then_some(ttl_s))
+            .map(|address| format!("{name} {address}"))
+            .collect(),
+    })
 }

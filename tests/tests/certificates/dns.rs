@@ -202,6 +202,8 @@ fn hosted_providers_a_delegated_challenge_and_an_external_account() {
                 .collect::<Vec<_>>()
         );
         manager.prints_soon("c dns ls", "lead to no node: cloudflare.test 198.51.100.9")?;
+        manager.prints_soon("c dns ls", "the TTL of the records in zone hetzner.test")?;
+        ensure!(!manager.ok("c dns ls")?.contains("429"));
 
         let refusal = pebble.turn_on(manager).expect_err("no account");
         contains(&format!("{refusal:#}"), &["--acme-eab-id"])?;

@@ -1,7 +1,7 @@
 """Imitates the APIs of Cloudflare and Hetzner, and lego's HTTP form. Passes each change on to BIND, and prints it."""
 import base64, http.server, itertools, json, subprocess, sys, urllib.parse
 
-ids = itertools.count()
+ids, posts = itertools.count(), itertools.count()
 records = [
     dict(id="old", name="cloudflare.test", type="A", content="198.51.100.9", ttl=1, proxied=True),
     dict(id="mail", name="cloudflare.test", type="MX", content="mail", ttl=1, proxied=False),
@@ -31,9 +31,11 @@ def cloudflare(method, path, query, body):
 def hetzner(method, path, query, body):
     if path[0] == "actions":
         return {"action": {"id": 1, "status": "success"}}
+    if len(path) == 2:
+        return {"zone": {"ttl": 86400}}
     key = dict(name=path[1] if path[3] == "@" else f"{path[3]}.{path[1]}", type=path[4])
     if method == "GET":
-        return find(**key) and {"rrset": {"ttl": 60, "records": [{"value": it["content"]} for it in find(**key)]}}
+        return find(**key) and {"rrset": {"ttl": None if path[3] == "www" else 60, "records": [{"value": it["content"]} for it in find(**key)]}}
     for it in body["records"]:
         change({"add_records": "add", "remove_records": "delete"}[path[6]], dict(key, content=it["value"]))
     return {"action": {"id": 1, "status": "running"}}
@@ -53,10 +55,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"] or 0)) or "{}")
         login = "Basic " + base64.b64encode(b"user:token").decode() if provider == "lego" else "Bearer user:token"
         status, answer = 403, {"error": "invalid token"}
-        if self.headers["Authorization"] == login:
+        if provider == "hetzner" and self.command == "POST" and next(posts) % 2:
+            status, answer = 429, {"error": "slow down"}
+        elif self.headers["Authorization"] == login:
             answer = globals()[provider](self.command, path, dict(urllib.parse.parse_qsl(url.query)), body)
             status = 200 if answer else 404
         self.send_response_only(status)
+        self.send_header("Retry-After", "0")
         self.end_headers()
         self.wfile.write(json.dumps(answer).encode())
 

@@ -8,8 +8,9 @@ use anyhow::Result;
 use api::model::{Node, OUT_OF_DNS_LABEL};
 use std::time::{Duration, Instant};
 
-/// Longest wait for a provider.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Longest wait for a provider that fails, and for one that is only slow.
+const FAILING_TIMEOUT: Duration = Duration::from_secs(60);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Takes the node's addresses out of the records, and waits until resolvers have forgotten them. Returns the problem
 /// if a name still leads to it.
@@ -34,7 +35,17 @@ pub async fn leave(
     let begin = Instant::now();
     let zones = loop {
         let zones = zones(client).await?;
-        if zones.iter().all(|zone| !zone.is_changing) || begin.elapsed() > CHANGE_TIMEOUT {
+        let limit = |has_failed| {
+            if has_failed {
+                FAILING_TIMEOUT
+            } else {
+                CHANGE_TIMEOUT
+            }
+        };
+        if zones
+            .iter()
+            .all(|zone| !zone.is_changing || begin.elapsed() > limit(zone.has_failed))
+        {
             break zones;
         }
         tokio::time::sleep(Duration::from_millis(250)).await;

@@ -70,6 +70,10 @@ pub async fn facts(state_dir: PathBuf, ports: Ports) -> anyhow::Result<MachineFa
     let read = move || -> anyhow::Result<MachineFacts> {
         let mut facts = requirements();
         add_disk(&mut facts, &state_dir);
+        facts.awaits_reboot |= succeeds(
+            "timeout",
+            &["3", "sh", "-c", support::kernel::DNF_ASKS_FOR_REBOOT],
+        );
         facts.used_ports = used_ports(&ports);
         if let Ports::Member(tester) = &ports {
             // The agent makes the same call periodically. Only this one shows rules that can't be added.
@@ -98,6 +102,7 @@ fn requirements() -> MachineFacts {
     let mut facts = cgroups(&text("/proc/self/mounts"), v2_controllers.as_deref());
     facts.kernel = text("/proc/sys/kernel/osrelease").trim().to_owned();
     facts.awaits_reboot = awaits_reboot(Path::new("/"), &text("/proc/stat"));
+    facts.lacks_mount_setattr = support::kernel::lacks_mount_setattr();
     if nix::unistd::geteuid().is_root() {
         let file_systems = text("/proc/filesystems");
         let has_overlayfs = file_systems

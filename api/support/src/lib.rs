@@ -6,5 +6,6 @@ mod backoff;
 pub mod child;
 #[cfg(target_os = "linux")]
 pub mod disk_space;
+pub mod kernel;
 
 pub use backoff::Backoff;

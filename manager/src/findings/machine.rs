@@ -5,7 +5,7 @@ use api::model::{Cure, Finding, FindingKind as Kind, Subject};
 use api::proto::{MachineFacts, PortUse, UsedPort};
 
 /// Oldest supported kernel.
-const KERNEL_MIN: (u32, u32) = (5, 6);
+const KERNEL_MIN: (u32, u32) = (5, 12);
 /// Maximum number of findings from one list of a machine.
 const LISTED_MAX: usize = 8;
 
@@ -80,8 +80,21 @@ fn kernel(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
             "install the package nftables",
         ));
     }
+    if facts.lacks_mount_setattr {
+        found.push(object.finding(
+            Fault,
+            Kind::Kernel,
+            format!(
+                "the kernel {} lacks mount_setattr, so no container can start",
+                facts.kernel
+            ),
+            "install Linux 5.12 or newer, and reboot",
+        ));
+    }
     // Distributions add features to old kernels, so the number alone is no fault.
-    if release(&facts.kernel).is_some_and(|release| release < KERNEL_MIN) {
+    if !facts.lacks_mount_setattr
+        && release(&facts.kernel).is_some_and(|release| release < KERNEL_MIN)
+    {
         let ((major, minor), kernel) = (KERNEL_MIN, &facts.kernel);
         found.push(object.finding(
             Warning,

@@ -75,6 +75,13 @@ fn supervise(dir: &ContainerDir, record: &StartRecord, status: StatusPipe) -> i3
     reset_inherited();
     let mut started = match start(dir, record) {
         Ok(started) => started,
+        Err(_) if support::kernel::lacks_mount_setattr() => {
+            status.error(
+                128,
+                "the kernel lacks mount_setattr; install Linux 5.12 or newer, and reboot",
+            );
+            return 1;
+        }
         Err(text) => {
             status.error(exit_code(&text), &without_prefix(&text));
             return 1;

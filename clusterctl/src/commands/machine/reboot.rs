@@ -25,6 +25,8 @@ const LABEL: &str = "clusterd.reboot.availability";
 const BOOT_TIMEOUT: Duration = Duration::from_secs(900);
 /// Time after which a failure of `systemctl reboot` can't be that of a connection which the reboot has ended.
 const REFUSAL_TIME: Duration = Duration::from_secs(15);
+/// Pause between two logins. `ufw limit ssh` blocks an address from its sixth connection in 30 s, and counts the blocked ones.
+const LOGIN_PAUSE: Duration = Duration::from_secs(7);
 /// Prints something if the package manager has asked for a reboot, or has installed a kernel since the boot.
 const IS_REQUIRED: &str = r#"
 ls /run/reboot-required /run/reboot-needed 2>/dev/null || true
@@ -40,7 +42,7 @@ isn't healthy. Managers with autolock are unlocked.
 Examples:
   clusterctl machine reboot --plan
   clusterctl machine reboot web2
-  clusterctl machine reboot --if-required --run 'apt-get update && apt-get -y upgrade'")]
+  clusterctl machine reboot --if-required --run 'apt-get update && apt-get -y --with-new-pkgs -o Dpkg::Options::=--force-confold upgrade'")]
 pub struct Args {
     /// Reboot only machines that have a new kernel, or whose package manager asks for it; checked after --run
     #[arg(long)]
@@ -277,7 +279,11 @@ async fn show_plan(fleet: &Fleet, chosen: &[NodeId], args: &Args) -> Result<()> 
 }
 
 async fn is_required(member: &Member) -> Result<bool> {
-    Ok(!member.machine.session.run(IS_REQUIRED).await?.is_empty())
+    let script = format!(
+        "{IS_REQUIRED}\n{} || true",
+        support::kernel::DNF_ASKS_FOR_REBOOT
+    );
+    Ok(!member.machine.session.run(&script).await?.is_empty())
 }
 
 async fn take_turn(
@@ -391,7 +397,7 @@ async fn restart(fleet: &mut Fleet, row: &NodeRow) -> Result<()> {
     drop(machine);
     let begin = Instant::now();
     let machine = loop {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        tokio::time::sleep(LOGIN_PAUSE).await;
         let reason = match fleet.logins.open(&[row]).await.map(|mut all| all.remove(0)) {
             Ok(machine) if machine.facts.boot_id != boot => break machine,
             Ok(_) if begin.elapsed() > REFUSAL_TIME => {

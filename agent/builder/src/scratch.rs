@@ -24,7 +24,7 @@ impl Scratch {
             config: images::ImageConfig::default(),
             layers: layers.to_vec(),
         };
-        Ok(images::mount_rootfs(&image, &self.0)?)
+        Ok(images::mount_volatile_rootfs(&image, &self.0)?)
     }
 
     /// Unmounts the layers, and returns the folder with the changes.

@@ -28,8 +28,19 @@ pub(crate) struct Location {
     pub image: Option<PinnedImage>,
     pub peers: Vec<Peer>,
     pub auth: Auth,
+    /// A node that has not answered in time, or the leader, may know more.
+    pub is_partial: bool,
     /// Keeps other nodes from pulling the image while this one does.
     _turn: Option<std::sync::Mutex<Streaming<ImageLocation>>>,
+}
+
+impl Location {
+    pub fn unknown() -> Self {
+        Self {
+            is_partial: true,
+            ..Self::default()
+        }
+    }
 }
 
 impl Cluster {
@@ -48,6 +59,7 @@ impl Cluster {
                 .filter_map(|holder| Peer::new(&self.dialer, holder))
                 .collect(),
             auth: received_auth(found.auth),
+            is_partial: found.is_partial,
             _turn: Some(stream.into()),
         })
     }

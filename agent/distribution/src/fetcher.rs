@@ -15,7 +15,11 @@ use images::{
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// Longest wait for a busy node that may have an image which no registry has, and the pause between two questions.
+const BUSY_BOUND: Duration = Duration::from_secs(120);
+const BUSY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The node's access to all images of the cluster and of registries. Cheap to clone.
 #[derive(Clone)]
@@ -170,7 +174,14 @@ impl Fetcher {
         if let Some(image) = self.local(&key).await? {
             return Ok(image);
         }
-        let location = self.locate(query).await;
+        let (start, is_only_on_nodes) = (Instant::now(), pin.is_some_and(|it| it.digest.is_none()));
+        let mut location = self.locate(query.clone()).await;
+        while is_only_on_nodes && location.is_partial && start.elapsed() < BUSY_BOUND {
+            // Gives up the turn to pull.
+            drop(location);
+            tokio::time::sleep(BUSY_PAUSE).await;
+            location = self.locate(query.clone()).await;
+        }
         let image = match self.copy(&key, &location, progress).await {
             Ok(Some(image)) => image,
             copied if may_pull => {
@@ -401,7 +412,7 @@ impl Fetcher {
                 reason = status.message(),
                 "can't look for an image on other nodes"
             );
-            Location::default()
+            Location::unknown()
         })
     }
 

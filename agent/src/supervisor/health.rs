@@ -7,8 +7,9 @@
 use api::model::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Delay of the first check after the start. It doubles with each further extra check.
-const FIRST_DELAY_MS: u64 = 100;
+/// Shortest and longest pause before an extra check. In between it is a twentieth of the container's age, so a program is found
+/// ready about as soon as it is. After a minute, the pause is a sixtieth of the age.
+const EARLY_PAUSE_MS: (u64, u64) = (100, 1_000);
 
 /// Check of a container, with its settings from the service and the image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,8 +40,7 @@ pub struct Health {
     was_healthy: bool,
     /// Number of failures in a row that count.
     failures: u32,
-    /// Number of checks before the first success.
-    early_checks: u32,
+
     /// Time since the start from which on the next failure counts.
     counts_from_ms: u64,
 }
@@ -66,7 +66,6 @@ impl Health {
             started,
             was_healthy: false,
             failures: 0,
-            early_checks: 0,
         }
     }
 
@@ -98,12 +97,14 @@ impl Health {
             true => self.probe.start_interval_ms.min(interval),
             false => interval,
         };
-        let doubled = FIRST_DELAY_MS.saturating_mul(2u64.saturating_pow(self.early_checks));
+        let early = (age / 20)
+            .clamp(EARLY_PAUSE_MS.0, EARLY_PAUSE_MS.1)
+            .max(age / 60);
         let until_next = match self.counts_from_ms.saturating_sub(age) {
             0 => u64::MAX,
             left => left,
         };
-        doubled.min(longest).min(until_next)
+        early.min(longest).min(until_next)
     }
 
     /// Evaluates a check that ended at `now`.
@@ -113,7 +114,7 @@ impl Health {
             self.failures = 0;
             return Verdict::Healthy;
         }
-        self.early_checks = self.early_checks.saturating_add(1);
+
         let age = now.since_ms(self.started);
         if self.was_healthy || age >= self.counts_from_ms {
             self.failures += 1;
@@ -142,12 +143,12 @@ mod tests {
         }
     }
 
-    /// Returns the times of the checks until the container is unhealthy, or of the first 20.
+    /// Returns the times of the checks until the container is unhealthy, or of the first 1,000.
     fn failing_from(probe: HealthProbe, first_failure_ms: i64) -> Vec<i64> {
         let mut health = Health::new(probe, Timestamp(0));
         let mut now = Timestamp(0);
         let mut times = Vec::new();
-        while times.len() < 20 {
+        while times.len() < 1_000 {
             now = now.plus_ms(health.delay_ms(now));
             times.push(now.0);
             if health.on_result(now.0 < first_failure_ms, now) == Verdict::Unhealthy {
@@ -159,9 +160,14 @@ mod tests {
 
     #[test]
     fn early_failures_do_not_count() {
-        assert_eq!(
-            failing_from(probe(), 0),
-            [100, 300, 700, 1_500, 3_100, 6_300, 10_000, 20_000, 30_000]
+        let times = failing_from(probe(), 0);
+        assert_eq!((times[0], times.last()), (100, Some(&30_000)));
+        assert!(
+            times.len() < 100
+                && times
+                    .windows(2)
+                    .all(|pair| pair[1] - pair[0] <= 100.max(pair[0] / 20)),
+            "{times:?}"
         );
     }
 
@@ -172,7 +178,7 @@ mod tests {
             ..probe()
         };
         let times = failing_from(slow.clone(), 0);
-        assert_eq!(times[times.len() - 3..], [60_000, 70_000, 80_000]);
+        assert_eq!(times.last(), Some(&80_000));
         assert!(times.windows(2).all(|pair| pair[1] - pair[0] <= 10_000));
         let times = failing_from(slow, 200);
         assert_eq!(times, [100, 10_100, 20_100, 30_100]);

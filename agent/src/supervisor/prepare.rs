@@ -245,7 +245,7 @@ impl FileWork {
         write(&dir.image_id(), &self.image.id.to_string())?;
         write(&dir.service_id(), &self.assigned.task.service.to_string())?;
         write(&dir.slot(), &self.assigned.task.slot.to_string())?;
-        let rootfs = images::mount_rootfs(&self.image, &dir.image_mount())?;
+        let rootfs = images::mount_volatile_rootfs(&self.image, &dir.image_mount())?;
         let mut files = self.launch.files(rootfs, &self.volumes)?;
         self.launch.enter(&mut files, self.shared, &self.volumes)?;
         self.observer.starting(dir, &self.launch.spec);

@@ -7,6 +7,7 @@ mod agenda;
 pub mod backups;
 pub(crate) mod checks;
 mod dns;
+mod early_images;
 mod failure;
 pub mod moves;
 mod progress;
@@ -37,6 +38,7 @@ pub(crate) async fn run_all(leader: &Leader) {
         run::<backups::Job>(leader),
         run::<release_backups::Job>(leader),
         run::<route_watch::Job>(leader),
+        run::<early_images::Job>(leader),
         run::<checks::Job>(leader),
         run::<standbys::Job>(leader),
         run::<spares::Job>(leader),

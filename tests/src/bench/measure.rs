@@ -11,7 +11,8 @@ use super::{
 use crate::wait_for;
 
 /// Measurements of both systems, in this order.
-pub const ROWS: [&str; 13] = [
+pub const ROWS: [&str; 14] = [
+    "release",
     "deploy-overlay-30",
     "deploy-overlay-100",
     "remove-100",
@@ -52,6 +53,7 @@ fn all_rows() -> impl Iterator<Item = &'static str> {
         .chain(failover::ROWS)
         .chain(super::history::ROWS)
         .chain(super::dashboard::ROWS)
+        .chain(super::fifty::ROWS)
         .chain(floor::ROWS)
 }
 
@@ -159,6 +161,9 @@ pub fn measure(
     }
     if rows.contains(&"images") {
         images::measure(system, &mut found)?;
+    }
+    if rows.contains(&"release") {
+        super::release::measure(system, &mut found)?;
     }
     if rows.contains(&"worker-loss") {
         found(Figure::of(

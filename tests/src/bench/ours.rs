@@ -28,6 +28,8 @@ impl Ours {
         let lab = Lab::builder()
             .nodes(NODES)
             .managers(NODES)
+            .neighbour()
+            .clusterd_arg(format!("--insecure-registry={}", super::release::REGISTRY))
             .bin_dir(bin_dir)
             .up()?;
         let image = paths::image("busybox")?.display().to_string();

@@ -19,14 +19,14 @@ const API: &str = "/v1.41";
 const CREATE: &str = "/v1.41/services/create";
 
 /// Script that runs dockerd in a node. Its files and cgroups are in clusterd's folders, so that they are removed with
-/// the lab. Its argument is a folder with programs that it prefers to the machine's.
+/// the lab. Its arguments are a folder with programs that it prefers to the machine's, and a registry without TLS.
 const DOCKERD: &str = "PATH=$1:$PATH
 mkdir -p /run/docker /var/lib/clusterd/docker
 mount -t tmpfs docker /run/docker
 exec dockerd --data-root /var/lib/clusterd/docker --exec-root /run/docker \
     --pidfile /run/docker/dockerd.pid -H unix:///run/docker/docker.sock \
     --userland-proxy-path $(command -v docker-proxy) \
-    --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent /clusterd.docker";
+    --exec-opt native.cgroupdriver=cgroupfs --cgroup-parent /clusterd.docker --insecure-registry $2";
 
 /// Returns the folder into which `tests/newest-docker` unpacks dockerd.
 fn peer_dir() -> Result<PathBuf> {
@@ -57,6 +57,7 @@ impl Swarm {
         let lab = Lab::builder()
             .nodes(NODES)
             .start(false)
+            .neighbour()
             .bin_dir(bin_dir)
             .up()?;
         let mut swarm = Self {
@@ -72,7 +73,15 @@ impl Swarm {
         let peer = peer_dir()?.display().to_string();
         for node in self.lab.nodes() {
             let log = std::fs::File::create(daemon::log_path(self.lab.record(), node.name())?)?;
-            let mut command = node.command(["setsid", "sh", "-ec", DOCKERD, "sh", &peer])?;
+            let mut command = node.command([
+                "setsid",
+                "sh",
+                "-ec",
+                DOCKERD,
+                "sh",
+                &peer,
+                super::release::REGISTRY,
+            ])?;
             command
                 .stdin(Stdio::null())
                 .stdout(log.try_clone()?)

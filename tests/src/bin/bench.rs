@@ -25,7 +25,7 @@ use cluster_tests::{
 /// Compare the performance of this project and Docker Swarm. Prints JSON lines, then a table
 #[derive(Parser)]
 #[command(
-    after_help = "Rows: deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
+    after_help = "Rows: release fifty deploy-overlay-30 deploy-overlay-100 remove-100 update-50 memory throughput\n\
     name-resolves worker-loss writes leader-loss scale-tasks scale-agents health-100 requests\n\
     published encrypted port-change routes route-requests bad-releases many-releases sources guard\n\
     docker images buildx plan-100 volumes backups databases failover history dashboard floor-100.\n\
@@ -174,6 +174,7 @@ fn own_row(row: &str, bin_dir: &Path) -> Result<Vec<Figure>> {
         "guard" => cluster_tests::bench::guard::measure(bin_dir),
         "history" => cluster_tests::bench::history::measure(bin_dir),
         "dashboard" => cluster_tests::bench::dashboard::measure(bin_dir),
+        "fifty" => cluster_tests::bench::fifty::measure(bin_dir),
         "floor-100" => floor::measure(),
         "volumes" => volumes::measure(bin_dir),
         row if backups::ROWS.contains(&row) => backups::measure(bin_dir, row),

@@ -29,6 +29,16 @@ const EMPTY: &str = "empty";
 /// Mounts the image at `dir/rootfs` and creates `dir` if needed. The container's changes are stored in `dir/upper`
 /// and survive a reboot. Does nothing if the image is mounted already.
 pub fn mount_rootfs(image: &Image, dir: &Path) -> Result<PathBuf> {
+    mount_with(image, dir, "")
+}
+
+/// Does the same for changes that needn't survive a crash of the machine. The end of an ordinary mount waits until the whole
+/// file system of `dir` is synced, with all that other programs have written to it.
+pub fn mount_volatile_rootfs(image: &Image, dir: &Path) -> Result<PathBuf> {
+    mount_with(image, dir, ",volatile")
+}
+
+fn mount_with(image: &Image, dir: &Path, options: &str) -> Result<PathBuf> {
     let rootfs = dir.join(ROOTFS);
     if is_mount_point(&rootfs)? {
         return Ok(rootfs);
@@ -41,7 +51,7 @@ pub fn mount_rootfs(image: &Image, dir: &Path) -> Result<PathBuf> {
         });
     }
     let existed = dir.exists();
-    let mounted = prepare(image, dir).and_then(|folders| mount_overlay(&folders, &rootfs));
+    let mounted = prepare(image, dir).and_then(|folders| mount_overlay(&folders, &rootfs, options));
     if let Err(error) = mounted {
         // Keeps changes of a container from an earlier mount.
         if !existed && let Err(error) = remove_tree(dir) {
@@ -109,6 +119,8 @@ fn prepare(image: &Image, dir: &Path) -> Result<MountFolders> {
     make(dir, 0o700)?;
     let (rootfs, upper, work) = (dir.join(ROOTFS), dir.join(UPPER), dir.join(WORK));
     make(&rootfs, 0o755)?;
+    // The kernel refuses a folder that a volatile mount has used.
+    remove_tree(&work.join("work/incompat"))?;
     make(&work, 0o700)?;
     let new = !upper.exists();
     make(&upper, 0o755)?;
@@ -137,7 +149,7 @@ fn prepare(image: &Image, dir: &Path) -> Result<MountFolders> {
     })
 }
 
-fn mount_overlay(folders: &MountFolders, rootfs: &Path) -> Result<()> {
+fn mount_overlay(folders: &MountFolders, rootfs: &Path, more: &str) -> Result<()> {
     let lowers: Vec<String> = folders
         .lowers
         .iter()
@@ -145,7 +157,7 @@ fn mount_overlay(folders: &MountFolders, rootfs: &Path) -> Result<()> {
         .map(|fd| proc_path(fd).display().to_string())
         .collect();
     let mut options = format!(
-        "lowerdir={},upperdir={},workdir={}",
+        "lowerdir={},upperdir={},workdir={}{more}",
         lowers.join(":"),
         proc_path(&folders.upper).display(),
         proc_path(&folders.work).display()

@@ -93,12 +93,19 @@ async fn search(
                     .map(|node| holder(node))
                     .collect(),
                 auth: None,
+                is_partial: false,
             };
             return (location, None);
         }
         if turn.is_some() || !request.will_pull || timeout_at(deadline, pull.lock()).await.is_err()
         {
-            return (ImageLocation::default(), turn);
+            return (
+                ImageLocation {
+                    is_partial: found.is_partial,
+                    ..ImageLocation::default()
+                },
+                turn,
+            );
         }
     }
 }

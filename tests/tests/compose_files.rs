@@ -103,12 +103,11 @@ fn image(examples: &[Example], archive: &Path) -> Result<()> {
     Ok(copy.finish()?)
 }
 
-/// Deploys each example and removes it again. Returns the errors of those that fail.
-fn deploy_all(lab: &Lab) -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let examples = examples(dir.path())?;
+/// Copies the examples to a folder, and gives the cluster their images and external networks.
+fn prepare(lab: &Lab, dir: &Path) -> Result<Vec<Example>> {
+    let examples = examples(dir)?;
     ensure!(examples.len() >= 40, "{} examples", examples.len());
-    let archive = dir.path().join("images.tar");
+    let archive = dir.join("images.tar");
     image(&examples, &archive)?;
     for node in lab.nodes() {
         let archive = archive.display().to_string();
@@ -122,6 +121,13 @@ fn deploy_all(lab: &Lab) -> Result<()> {
     for network in external {
         node1.run_ok(["clusterctl", "network", "create", "-d", "overlay", network])?;
     }
+    Ok(examples)
+}
+
+/// Deploys each example and removes it again. Returns the errors of those that fail.
+fn deploy_all(lab: &Lab) -> Result<()> {
+    let (dir, node1) = (tempfile::tempdir()?, lab.node(1));
+    let examples = prepare(lab, dir.path())?;
     let mut failed = Vec::new();
     for Example { name, file, .. } in &examples {
         let file = file.display().to_string();
@@ -150,6 +156,71 @@ fn published_files_deploy_unchanged_on_one_node() {
 
 mod long {
     use super::*;
+    use crate::shell::Shell;
+
+    /// Prints the services of `$S`, without the places of relative paths on the nodes.
+    const SERVICES: &str = r#"c service inspect $(c stack services -q $S) | jq -S 'flatten | map(.service.spec // .spec) | sort_by(.name) | map(.template.container.mounts |= map(if .options.project then del(.source, .options.project.root) else . end))'"#;
+    /// Reasons for which a commit fails where a deploy by hand warns.
+    const REFUSALS: [&str; 3] = ["--env-file FILE", "remove build:", "the commit lacks"];
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn a_commit_of_a_published_file_gives_the_stack_of_a_deploy_by_hand() {
+        let lab = Lab::builder().nodes(1).neighbour().up().expect("a lab");
+        let compare = || {
+            let (dir, git, node) = (
+                tempfile::tempdir()?,
+                cluster_tests::git::Repository::start(&lab)?,
+                Shell(lab.node(1)),
+            );
+            let examples = prepare(&lab, dir.path())?;
+            git.push("Add all", &format!("cp -a '{FOLDER}'/. .; git add -Af"))?;
+            let (mut same, mut problems) = (0, Vec::new());
+            for Example { name, file, spec } in &examples {
+                let by_hand = node.ok(&format!(
+                    "S={name}; c deploy -d -c '{}' $S >/dev/null 2>&1; {SERVICES}",
+                    file.display()
+                ))?;
+                let containers = spec.services.values().map(|it| &it.spec.template.container);
+                let images = containers.map(|it| format!(" --allow 'image:{}'", it.image));
+                let networks = spec
+                    .networks
+                    .keys()
+                    .chain(&spec.external_networks)
+                    .map(|it| format!(" --allow network:{it}"));
+                let link = format!(
+                    "c stack link {name} {} --folder {name} -c {} --allow power{}",
+                    git.url,
+                    file.file_name().unwrap_or_default().display(),
+                    String::from_iter(images.chain(networks))
+                );
+                match node
+                    .ok(&link)
+                    .and_then(|_| node.ok(&format!("S={name}; {SERVICES}")))
+                {
+                    Ok(by_commit) if by_commit == by_hand && by_hand.contains("image") => same += 1,
+                    Ok(by_commit) => problems.push(format!(
+                        "{name}: {:?}",
+                        by_hand
+                            .lines()
+                            .zip(by_commit.lines())
+                            .find(|it| it.0 != it.1)
+                    )),
+                    Err(error) if REFUSALS.iter().any(|it| format!("{error:#}").contains(it)) => {}
+                    Err(error) => problems.push(format!("{name}: {error:#}")),
+                }
+                node.ok(&format!("c stack rm {name}"))?;
+            }
+            println!("{same} of {} are the same", examples.len());
+            ensure!(
+                problems.is_empty() && same >= 30,
+                "{same} are the same; {}",
+                problems.join("\n")
+            );
+            Ok(())
+        };
+        lab.passes(compare());
+    }
 
     #[test]
     #[ignore = "long: make test-long"]

@@ -304,7 +304,10 @@ fn a_commit_reaches_nothing_outside_its_stack() {
                 "only from public addresses",
             ),
             (
-                "echo '*.bin filter=lfs' >.gitattributes; echo x >a.bin".into(),
+                format!(
+                    "echo '*.bin filter=lfs' >.gitattributes; echo x >a.bin; {}",
+                    build("FROM busybox:1")
+                ),
                 "a.bin is in Git LFS",
             ),
             (
@@ -403,6 +406,16 @@ fn webhooks_and_pipelines_only_make_the_leader_look() {
             manager.prints(&post(header, "hooks/shop"), "202")?;
             contains(&result(manager, &commit)?, &["succeeded"])?;
         }
+        let form = post(&format!("X-Gitea-Signature: {signature}"), "hooks/shop")
+            .replace("--data-binary @", "--data-urlencode payload@");
+        manager.prints(&form, "202")?;
+        manager.prints(
+            &format!(
+                "{} -H 'X-Hub-Signature-256: sha256='",
+                post(&headers[3], "hooks/shop")
+            ),
+            "202",
+        )?;
         let bearer = format!("Authorization: Bearer {secret}");
         let wait = |commit: &str| post(&bearer, &format!("hooks/shop?commit={commit}"));
         manager.prints(
@@ -421,8 +434,185 @@ fn webhooks_and_pipelines_only_make_the_leader_look() {
     });
 }
 
+#[test]
+fn a_commit_deploys_what_it_says_or_fails() {
+    with_repository(1, 1, |_, manager, git| {
+        let write = |text: &str| format!("mkdir -p app/conf; cd app; {}\ncd ..", compose(text));
+        let web = |keys: &str| write(&format!("services: {{web: {{<<: *idle, {keys}}}}}"));
+        let files = "echo 'services: {tools: {image: busybox:1}}' >compose.yml; echo FROM busybox:1 >app/Dockerfile; echo 1 >app/conf/a";
+        git.push(
+            "Begin",
+            &format!(
+                "{}\n{files}",
+                web("env_file: .env, volumes: [./conf:/conf], environment: {AT: $SOURCE_COMMIT}")
+            ),
+        )?;
+        manager.ok(r#"echo "PASSWORD='a \$b \"c\"'" >env"#)?;
+        manager.ok(&format!(
+            "c stack link shop {} --folder app --env-file env --allow image:busybox --interval 1s",
+            git.url
+        ))?;
+        let commit = git.push("Elsewhere", "echo text >README")?;
+        result(manager, &commit)?;
+        manager.prints(
+            "c exec shop_web sh -c 'echo $AT $PASSWORD'",
+            &format!(r#"{commit} a $b "c""#),
+        )?;
+
+        let chain = "services: {web: {build: ., image: base}, b: {build: {dockerfile_inline: 'FROM base:latest'}}}";
+        for (script, reason) in [
+            (
+                "mv app/compose.yml app/production.yml".into(),
+                "the commit has no compose.yaml",
+            ),
+            (web("build: {context: ., shm_size: 1m}"), "remove build:"),
+            (web("environment: [TOKEN]"), "--env-file FILE"),
+            (web("build: {context: ., args: [TOKEN]}"), "--env-file FILE"),
+            (web("env_file: private.env"), "write env_file: .env"),
+            (
+                web("image: '127.0.0.1:1/a', pull_policy: always"),
+                "127.0.0.1:1/a",
+            ),
+            (write(chain), "use stages"),
+            (
+                write(
+                    "services: {web: {<<: *idle, volumes: ['v:/v']}}\nvolumes: {v: {x-bakup: {}}}",
+                ),
+                "x-backup?",
+            ),
+            (
+                web("volumes: [./conf:/conf]") + "; echo 2 >app/conf/a",
+                "Mount it with :ro",
+            ),
+        ] {
+            contains(
+                &result(manager, &git.push("Try", &script)?)?,
+                &["failed", reason],
+            )?;
+        }
+        let cure =
+            manager.ok("c stack source shop | sed -n 's/.* run `\\(.*\\)`.*/\\1/p' | head -1")?;
+        manager.prints(&format!("{cure}; c exec shop_web cat /conf/a"), "\n1")?;
+        contains(
+            &result(manager, &git.push("Go on", "echo text >app/README")?)?,
+            &["succeeded"],
+        )
+    });
+}
+
+#[test]
+fn a_run_gives_way_and_only_its_own_files_end_a_rollback() {
+    with_repository(1, 1, |_, manager, git| {
+        let services = "services: {web: {build: ., image: app, init: true}, worker: {image: 'app:latest', init: true}}";
+        let step = |run: &str| {
+            format!("printf 'FROM busybox:1\\nRUN {run}\\nCMD sleep 1000' >app/Dockerfile")
+        };
+        let (labels, code) = ("c stack source shop", "c exec shop_worker cat /code");
+        git.push(
+            "Hang",
+            &format!(
+                "mkdir app; echo \"{services}\" >app/compose.yml; {}",
+                step("sleep 1000")
+            ),
+        )?;
+        manager.ok(&format!(
+            "c stack link -d shop {} --folder app --allow image:busybox --interval 1s",
+            git.url
+        ))?;
+        let is_building = "timeout 1 clusterctl stack source shop --output || true";
+        manager.prints_soon(is_building, "RUN sleep")?;
+        manager.prints(&format!("c stack pause shop; {labels}"), "cancelled")?;
+        manager.prints_soon(&format!("c stack resume shop; {is_building}"), "RUN sleep")?;
+        contains(
+            &result(manager, &git.push("One", &step("echo one >/code"))?)?,
+            &["succeeded"],
+        )?;
+        manager.prints(labels, "has replaced it")?;
+        contains(
+            &result(manager, &git.push("Two", &step("echo two >/code"))?)?,
+            &["succeeded"],
+        )?;
+        manager.prints(code, "two")?;
+        result(manager, &git.push("Blog", "echo 1 >blog")?)?;
+        manager.prints(labels, "unchanged")?;
+
+        manager.prints(&format!("c stack rollback shop; {labels}"), "rolled back")?;
+        result(manager, &git.push("Blog", "echo 2 >blog")?)?;
+        let secret = "c stack source shop --format json | jq -r .hook_secret";
+        let old = manager.ok(secret)?;
+        let said = manager.ok("c stack link shop --renew secret")?;
+        ensure!(
+            !said.contains(&old) && said.contains(&manager.ok(secret)?),
+            "{said}"
+        );
+        manager.prints(code, "one")?;
+        manager.prints(&format!("c stack sync shop; {code}"), "two")
+    });
+}
+
+#[test]
+fn a_source_follows_tags_with_submodules_and_sha_256() {
+    with_repository(1, 1, |lab, manager, git| {
+        let ((_sshd, fingerprint), host) = (sshd(lab)?, Shell(lab.neighbour()?));
+        let stack = compose("services: {web: {<<: *idle, volumes: ['./theme:/theme:ro']}}");
+        git.push("Make other repositories", &format!(r#"(cd ..
+g() {{ git -c user.name=a -c user.email=a@example.test -c advice.addEmbeddedRepo=false "$@"; }}
+for name in site site/theme site/docs; do git init -q -b main --object-format=sha256 $name; done
+cd site; {stack}
+g -C docs commit -q --allow-empty -m docs
+printf '[submodule "%s"]\npath = %s\nurl = %s\n' theme theme ./theme docs docs https://127.0.0.2:1/docs >.gitmodules
+for tag in v1.9 v1.10 v1.10-rc1 other; do echo $tag >theme/v; g -C theme add v; g -C theme commit -qm $tag; g -C theme tag $tag; g add -A; g commit -qm $tag; g tag -am $tag $tag; done)"#))?;
+        let url = format!(
+            "ssh://git@{}{}/site",
+            host.0.address(),
+            git.folder.display()
+        );
+        manager.ok(&format!(
+            "c stack link -d shop {url} --host-key {fingerprint} --tag 'v*' --allow image:busybox"
+        ))?;
+        let add_key = || {
+            host.ok(&format!(
+                "echo '{}' >keys",
+                manager.ok("c stack source shop --format json | jq -r .deploy_key")?
+            ))
+        };
+        add_key()?;
+        manager.prints("c stack sync shop", " v1.10 (")?;
+        assert_eq!(manager.ok("c exec shop_web cat /theme/v")?, "v1.10");
+        manager.prints("c stack link shop --renew key", "Add this deploy key")?;
+        manager.fails("c stack sync shop", "add the deploy key")?;
+        add_key()?;
+        manager.ok("c stack sync shop")?;
+        manager.fails(
+            "c stack link shop http://127.0.0.1:1/a",
+            "check that the Git server runs",
+        )
+    });
+}
+
 mod long {
     use super::*;
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn a_commit_is_built_again_if_its_builder_restarts() {
+        with_repository(2, 1, |lab, manager, git| {
+            let script = "printf 'FROM busybox:1\\nRUN sleep 15\\nCMD sleep 1000' >Dockerfile; echo 'services: {web: {build: ., init: true}}' >compose.yml";
+            let commit = git.push("Build", script)?;
+            manager.ok(&format!(
+                "c stack link -d shop {} --allow image:busybox",
+                git.url
+            ))?;
+            manager.prints_soon(
+                "timeout 1 clusterctl stack source shop --output || true",
+                "RUN sleep",
+            )?;
+            lab.node(2).stop()?;
+            lab.node(2).start()?;
+            contains(&result(manager, &commit)?, &["succeeded"])?;
+            manager.prints("c stack source shop --output", "tries again")
+        });
+    }
 
     #[test]
     #[ignore = "long: make test-long"]

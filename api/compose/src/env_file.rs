@@ -1,6 +1,7 @@
 //! `env_file:` and `label_file:` of services, whose variables become part of `environment` and `labels`, and the env files of
 //! a whole project.
 
+use super::Lack;
 use super::dotenv::{EnvFile, Format};
 use super::field::{Field, Report};
 use super::load::{Loader, Reference};
@@ -45,37 +46,45 @@ pub(super) fn add_default(
     }
     let name = loader.name(&path);
     let file = loader.report.add_file(name);
-    let mut warn = |line, text: String| {
+    let mut warn = |lack, line, text: String| {
         let at = Position {
             file,
             line,
             column: 1,
         };
-        loader.report.warn_at(at, "", text);
+        loader.report.lacks(lack, at, "", text);
     };
     let text = match read {
         Ok(bytes) if bytes.len() > FILE_LIMIT => {
             return warn(
+                Lack::Line,
                 0,
                 format!("ignored, because the file is larger than {FILE_LIMIT} bytes"),
             );
         }
         Ok(bytes) => encoding::decode(&bytes),
-        Err(error) => return warn(0, format!("ignored, because it can't be read: {error}")),
+        Err(error) => {
+            return warn(
+                Lack::Line,
+                0,
+                format!("ignored, because it can't be read: {error}"),
+            );
+        }
     };
     match text {
         Ok(text) => {
             let mut read =
                 super::dotenv::parse(&text, Format::Compose, &|name| variables.get(name));
             for (line, problem) in read.faults.drain(..) {
-                warn(line, format!("ignored: {problem}"));
+                warn(Lack::Line, line, format!("ignored: {problem}"));
             }
             for (line, name) in read.unset.drain(..) {
-                warn(line, format!("the variable {name} {}", crate::error::UNSET));
+                warn(Lack::Variable, line, crate::error::unset(&name));
             }
             insert(read, variables);
         }
         Err(wrong) => warn(
+            Lack::Line,
             wrong.line,
             format!("ignored, because {}; {}", wrong.problem, encoding::CURE),
         ),

@@ -34,17 +34,24 @@ pub struct Warning {
     pub text: String,
     /// Other services that the warning applies to.
     pub also: Vec<String>,
+    /// Set if the stack lacks something that the files ask for.
+    pub lack: Option<Lack>,
 }
 
-/// End of the warning about a variable without a value.
-pub(crate) const UNSET: &str = "is not set and defaults to an empty string";
+/// Part of the files that a stack is deployed without. A deploy that nobody watches fails instead.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lack {
+    /// The value of a variable.
+    Variable,
+    /// The build of an image.
+    Build,
+    /// A line that is ignored by mistake.
+    Line,
+}
 
-impl Warning {
-    /// Returns true if a variable has neither a value nor a default.
-    #[must_use]
-    pub fn is_unset_variable(&self) -> bool {
-        self.text.ends_with(UNSET)
-    }
+/// Returns the warning about a variable without a value.
+pub(crate) fn unset(name: &str) -> String {
+    format!("the variable {name} is not set and defaults to an empty string")
 }
 
 fn place(f: &mut fmt::Formatter<'_>, file: &Path, at: Option<Position>, path: &str) -> fmt::Result {

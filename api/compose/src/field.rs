@@ -2,6 +2,7 @@
 
 use super::error::{ComposeError, Warning};
 use super::{group, no_break_space};
+use crate::Lack;
 use api::yaml::Position;
 use api::yaml::{Node, Value, join_path, shorten};
 use std::borrow::Cow;
@@ -139,6 +140,15 @@ impl<'a> Report<'a> {
     }
 
     pub fn warn_at(&mut self, at: Position, path: &str, text: String) {
+        self.add_warning(at, path, text, None);
+    }
+
+    /// Warns that the stack lacks something that the files ask for.
+    pub fn lacks(&mut self, lack: Lack, at: Position, path: &str, text: String) {
+        self.add_warning(at, path, text, Some(lack));
+    }
+
+    fn add_warning(&mut self, at: Position, path: &str, text: String, lack: Option<Lack>) {
         if self.warnings.len() < RECORDS_LIMIT {
             self.warnings.push(Warning {
                 file: self.file(Some(at)),
@@ -146,6 +156,7 @@ impl<'a> Report<'a> {
                 path: path.into(),
                 text,
                 also: Vec::new(),
+                lack,
             });
         }
     }

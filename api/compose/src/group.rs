@@ -90,6 +90,7 @@ mod tests {
 
     fn warning(path: &str, text: &str) -> Warning {
         Warning {
+            lack: None,
             file: "a.yml".into(),
             at: None,
             path: path.into(),

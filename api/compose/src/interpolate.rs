@@ -130,11 +130,8 @@ impl Run<'_, '_> {
             .saturating_sub(new.len().saturating_sub(old.len()));
         for name in &unset {
             if !self.warned.contains(name) {
-                self.report.warn_at(
-                    at,
-                    path,
-                    format!("the variable {name} {}", crate::error::UNSET),
-                );
+                self.report
+                    .lacks(crate::Lack::Variable, at, path, crate::error::unset(name));
                 self.warned.insert(name.clone());
             }
         }

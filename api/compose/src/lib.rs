@@ -49,7 +49,7 @@ mod volumes;
 mod tests;
 
 pub use api::yaml::Position;
-pub use error::{ComposeError, Warning};
+pub use error::{ComposeError, Lack, Warning};
 pub use service::build::Build;
 
 use api::model::StackSpec;

@@ -238,9 +238,12 @@ impl<'a, 'r, 'f> Loader<'a, 'r, 'f> {
         }
         for (line, name) in read.unset.drain(..) {
             if self.reported.insert((at(line), name.clone())) {
-                let text =
-                    format!("the variable {name} is not set and defaults to an empty string");
-                self.report.warn_at(at(line), "", text);
+                self.report.lacks(
+                    crate::Lack::Variable,
+                    at(line),
+                    "",
+                    crate::error::unset(&name),
+                );
             }
         }
         read

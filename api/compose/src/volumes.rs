@@ -164,7 +164,12 @@ fn read_one(report: &mut Report<'_>, field: &Field<'_>, input: &Input<'_>) -> Vo
 fn warn_if_misspelled(report: &mut Report<'_>, key: &Field<'_>) {
     let near = keys::nearest(key.key, &keys::VOLUME_POLICIES);
     if let Some(near) = near.filter(|near| near != key.key) {
-        report.warn(key, format!("ignored; did you mean {near}?"));
+        report.lacks(
+            crate::Lack::Line,
+            key.at,
+            &key.path,
+            format!("ignored; did you mean {near}?"),
+        );
     }
 }
 

@@ -69,6 +69,32 @@ pub fn registry_of(image: &str) -> &str {
     }
 }
 
+/// Returns an image's name without tag and digest, as users write it.
+#[must_use]
+pub fn repository_of(image: &str) -> &str {
+    let name = image.split('@').next().unwrap_or(image);
+    let name = name
+        .rsplit_once(':')
+        .filter(|it| !it.1.contains('/'))
+        .map_or(name, |it| it.0);
+    let hubs = ["docker.io/", "index.docker.io/", "registry-1.docker.io/"];
+    let name = hubs
+        .iter()
+        .find_map(|hub| name.strip_prefix(hub))
+        .unwrap_or(name);
+    name.strip_prefix("library/").unwrap_or(name)
+}
+
+/// Returns true if two names of images differ at most in their spelling, as `web` and `docker.io/library/web:latest` do.
+#[must_use]
+pub fn is_same_image_name(one: &str, other: &str) -> bool {
+    let tag = |name: &str| {
+        let last = name.rsplit('/').next().unwrap_or(name);
+        last.split_once(':').map_or("latest", |it| it.1).to_owned()
+    };
+    repository_of(one) == repository_of(other) && tag(one) == tag(other)
+}
+
 /// Returns the registry in an address as `docker login` accepts it, with or without scheme and path.
 #[must_use]
 pub fn registry_at(address: &str) -> &str {

@@ -8,6 +8,8 @@ use serde::Serialize;
 const PLACES: &str = "/srv/clusterd";
 /// Tag with which the images of a source are built. Services run them as `TAG-DIGEST`, with a digest of the build's inputs.
 pub const SOURCE_TAG: &str = "git";
+/// Variable of the Compose files that has the id of the commit.
+pub const COMMIT_VARIABLE: &str = "SOURCE_COMMIT";
 
 /// The source of a stack. Its record has the name of the stack. Needs [`LEVEL_0_3`](super::LEVEL_0_3).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Proto)]
@@ -61,6 +63,8 @@ pub struct SourceSettings {
     pub interval_ms: u64,
     /// Times in UTC at which newer images are deployed, as for cron; empty for never.
     pub pull_schedule: String,
+    /// Pattern of the tags whose highest version is deployed instead of a branch. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
+    pub tag: String,
 }
 
 impl SourceSettings {
@@ -121,15 +125,43 @@ pub struct SourceRun {
     pub manager: Option<NodeId>,
     /// Node that builds the images.
     pub builder: Option<NodeId>,
+    /// Tag that names the commit, if the source follows tags.
+    pub tag: String,
+    /// Number of the release that has the commit's stack; 0 without one. Users see the present result of that release.
+    pub release: u32,
+    /// It was ended from outside, and says nothing about the commit. Its result is a failure.
+    pub is_cancelled: bool,
+    /// The commit changes none of `inputs`, so the run has the release and the result of the one before.
+    pub is_unchanged: bool,
+    /// A rollback has left its release. Only replies have this.
+    pub is_rolled_back: bool,
+    /// Paths of the repository that the deploy has read.
+    #[serde(skip)]
+    pub inputs: Vec<String>,
+    /// Digest of the files at `inputs`; empty if any commit may change the stack.
+    #[serde(skip)]
+    pub digest: String,
 }
 
 impl SourceRun {
+    /// Returns the outcome in a word or two.
+    #[must_use]
+    pub fn label(&self) -> &'static str {
+        match self.result {
+            _ if self.is_cancelled => "cancelled",
+            RunResult::Succeeded if self.is_rolled_back => "rolled back",
+            RunResult::Succeeded if self.is_unchanged => "unchanged",
+            result => result.as_str(),
+        }
+    }
+
     /// Returns the start of the commit's id, followed by its subject and author once they are known.
     #[must_use]
     pub fn title(&self) -> String {
-        match self.author.as_str() {
-            "" => format!("{:.8}", self.commit),
-            author => format!("{:.8} ({}, by {author})", self.commit, self.subject),
+        let name = format!("{:.8} {}", self.commit, self.tag);
+        match (name.trim_end(), self.author.as_str()) {
+            (name, "") => name.to_owned(),
+            (name, author) => format!("{name} ({}, by {author})", self.subject),
         }
     }
 }

@@ -141,6 +141,41 @@ pub fn write_inputs(build: &Build, out: &mut dyn std::io::Write) -> Result<()> {
     Ok(archive(build)?.write(out, tar::HeaderMode::Deterministic)?)
 }
 
+/// Returns true if a build would send a path below its context, or a part of it.
+///
+/// # Errors
+/// If its Dockerfile or its `.dockerignore` can't be read.
+pub fn sends(build: &Build, path: &str) -> Result<bool> {
+    let ignore = archive(build)?.ignore;
+    Ok(!ignore.excludes(path) || ignore.may_include_below(path))
+}
+
+/// Returns the images that the stages of a build start from. The node reports the mistakes of the Dockerfile.
+pub fn bases(build: &Build) -> Vec<String> {
+    let plan = archive(build).ok().and_then(|archive| {
+        let inputs = dockerfile::Inputs {
+            args: &build.args,
+            target: build.target.as_deref(),
+            architecture: "amd64",
+            contexts: &[],
+        };
+        dockerfile::Plan::new(
+            dockerfile::parse(&dockerfile::decode(&archive.dockerfile)).ok()?,
+            inputs,
+        )
+        .ok()
+    });
+    let origins = plan
+        .iter()
+        .flat_map(|plan| plan.needed.iter().map(|index| &plan.stages[*index].base));
+    origins
+        .filter_map(|it| match it {
+            dockerfile::Origin::Image(name) => Some(name.clone()),
+            _ => None,
+        })
+        .collect()
+}
+
 /// Builds an image on a node, prints the progress and returns the image's id. `limits` are further parameters of the request.
 ///
 /// # Errors
@@ -173,7 +208,7 @@ pub async fn send(
         .tar_written(move |out| archive.write(out, tar::HeaderMode::Complete));
     let results = request.send().await?.print_progress(is_quiet).await?;
     let id = results.into_iter().find_map(|result| result.id);
-    id.context("the node ended the build without an image")
+    Ok(id.ok_or_else(|| crate::engine::Lost("the node ended the build without an image".into()))?)
 }
 
 fn default_dockerfile(context: &Path) -> PathBuf {

@@ -111,25 +111,26 @@ pub async fn run(client: &Client, mut args: Args) -> Result<()> {
         return deploy(client, args, None).await;
     };
     args.timeout.default = Some(checkout::TASKS_TIMEOUT);
-    let deployed = async {
-        let checkout = Checkout::read(stack.clone())?;
-        match checkout.is_released() {
-            true => {
-                wait_for_stack(
-                    client,
-                    &stack,
-                    &DeployStackReply::default(),
-                    args.timeout,
-                    false,
-                )
-                .await
-            }
-            false => deploy(client, args, Some(&checkout)).await,
+    let checkout = Checkout::read(stack.clone());
+    let deployed = match &checkout {
+        Err(error) => Err(anyhow::anyhow!("{error:#}")),
+        Ok(checkout) if checkout.is_released() => {
+            wait_for_stack(
+                client,
+                &stack,
+                &DeployStackReply::default(),
+                args.timeout,
+                false,
+            )
+            .await
         }
+        Ok(checkout) => deploy(client, args, Some(checkout)).await,
     };
-    if let Err(error) = &deployed.await {
-        // The leader adds the reason to the run's output.
-        let _ = output::line(crate::exit::one_line(error));
+    // The leader adds the reason to the run's output.
+    let error = deployed.as_ref().err();
+    let result = checkout.map(|it| it.result(error)).unwrap_or_default();
+    let _ = output::line(error.map(crate::exit::one_line).unwrap_or_default() + &result);
+    if error.is_some() {
         std::process::exit(1);
     }
     Ok(())
@@ -141,6 +142,14 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     } = args.files.read(args.stack, None, checkout)?;
     let (mut spec, warnings) = match read {
         Ok(read) => read,
+        Err(errors)
+            if checkout.is_some() && errors.iter().any(|it| it.path.contains(".env_file")) =>
+        {
+            bail!(
+                "{}. For a file that Git ignores, write env_file: .env, and store its variables with `clusterctl stack link {name} --env-file FILE`",
+                check::error_text(&errors, "; nothing was deployed")
+            )
+        }
         Err(errors) => bail!(check::error_text(&errors, "; nothing was deployed")),
     };
     let mut notices = match args.plan {
@@ -148,12 +157,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         false => Notices::of_stack(client, &name).await,
     };
     for warning in warnings {
-        // Nobody reads the warnings of a push, and a password may be in a file that only a laptop has.
-        if checkout.is_some() && warning.is_unset_variable() {
-            bail!(
-                "{warning}, so nothing was deployed; store it with `clusterctl stack link {name} --env-file FILE`, or write ${{NAME:-}}"
-            );
-        }
+        checkout.map(|it| it.refuse(&warning)).transpose()?;
         notices.print(&format!("warning: {warning}"));
     }
     args.registry_auth
@@ -190,6 +194,9 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
         }
         return plan::show(&planned.changes, args.format.unwrap_or_default());
     }
+    checkout
+        .map(|_| Checkout::refuse_chains(&builds))
+        .transpose()?;
     for mut image in builds.into_iter().filter(|_| !args.no_build) {
         if let Some(checkout) = checkout {
             image.pull |= args.pull;
@@ -216,6 +223,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     };
     let report = Report::begin(client, &name).await;
     let done = client.control().deploy_stack(request).await?.into_inner();
+    checkout.inspect(|it| it.is_deployed.set(true));
     report.changes(&done, &project.notes, notices).await;
     let filter = ListServicesRequest {
         stack: Some(name.clone()),

@@ -1,7 +1,7 @@
 //! Reads a response.
 
 use super::progress::Printer;
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use docker_types::progress::{Message, Outcome};
 use docker_types::{lenient, models::ErrorResponse};
 use futures_util::TryStreamExt;
@@ -27,6 +27,11 @@ struct Refusal {
     message: String,
 }
 
+/// Error of the connection to a node, which says nothing about the request.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Lost(pub String);
+
 /// Returns whether the error is a node's response with this status.
 pub fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
     error
@@ -36,7 +41,7 @@ pub fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
 
 /// Returns the cause as text only: a broken pipe to a node must not count as a closed standard output.
 pub(super) fn root_cause(error: hyper::Error) -> anyhow::Error {
-    anyhow!("{}", anyhow::Error::new(error).root_cause())
+    Lost(anyhow::Error::new(error).root_cause().to_string()).into()
 }
 
 /// Successful response, whose body is not yet read.
@@ -111,7 +116,12 @@ pub struct Messages(Lines<Reader>);
 impl Messages {
     /// Returns the next message, or its error.
     pub async fn next(&mut self) -> Result<Option<Message>> {
-        while let Some(line) = self.0.next_line().await? {
+        while let Some(line) = self
+            .0
+            .next_line()
+            .await
+            .map_err(|error| Lost(error.to_string()))?
+        {
             if line.trim().is_empty() {
                 continue;
             }

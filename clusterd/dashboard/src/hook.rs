@@ -76,7 +76,14 @@ async fn notify(
     }
     let value =
         |(name, start): &(&str, &str)| head.headers.get(*name)?.to_str().ok()?.strip_prefix(*start);
-    let signature = SIGNATURES.iter().find_map(value);
+    // Without a secret, Gitea sends empty signatures.
+    let signature = SIGNATURES
+        .iter()
+        .filter_map(value)
+        .find(|it| !it.is_empty());
+    // Of a form, Gitea and Forgejo sign only one field.
+    let is_form = value(&("content-type", "application/x-www-form-urlencoded")).is_some();
+    let signs_field = is_form && SIGNATURES[1..].iter().any(|it| value(it).is_some());
     let proof = signature
         .or_else(|| SECRETS.iter().find_map(value))
         .ok_or_else(|| Status::unauthenticated(""))?;
@@ -91,6 +98,12 @@ async fn notify(
                 read.map_err(|_| Status::invalid_argument("The body is incomplete or too large."))?
                     .to_bytes(),
             );
+            content = content.map(|body| {
+                match Fields::parse(if signs_field { &body } else { b"" }).get("payload") {
+                    "" => body,
+                    field => field.to_owned().into(),
+                }
+            });
         } else {
             // A close with unread bytes would reset the connection, and the sender would miss the answer.
             while let Some(Ok(_)) = body.frame().await {}
@@ -158,6 +171,15 @@ fn result(source: &StackSource, commit: &str, requested: u64) -> Option<(StatusC
     };
     Some(match run {
         _ if !(is_settled || is_passed && source.answered >= requested) => return None,
+        Some(run) if run.is_cancelled => refusal(&run.reason),
+        Some(run) if run.result == RunResult::Succeeded && run.is_rolled_back => (
+            StatusCode::CONFLICT,
+            format!(
+                "Commit {} doesn't run: release {} was rolled back.",
+                run.title(),
+                run.release
+            ),
+        ),
         Some(run) if run.result == RunResult::Succeeded => (
             StatusCode::OK,
             format!("The deploy of commit {} has succeeded.", run.title()),

@@ -67,6 +67,19 @@ impl<'a> Resolved<'a> {
                 permission::denied(limits::ungiven_image(&stack.name, source, image, &reason))
             })?;
         }
+        for container in stack
+            .services
+            .values()
+            .map(|it| &it.spec.template.container)
+            .filter(|it| it.pull_policy == PullPolicy::Always)
+        {
+            if let Some(reason) = resolved.pins.registry_error(&container.image) {
+                return Err(Refusal::first(format!(
+                    "pull_policy asks for the newest {}, so nothing was deployed: {reason}",
+                    container.image
+                )));
+            }
+        }
         Ok(resolved)
     }
 

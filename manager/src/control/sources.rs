@@ -4,7 +4,7 @@ use super::{Change, Control, validate};
 use crate::leader::address;
 use crate::refusal::{OLD_MANAGER, Refusal, reason};
 use crate::sources::settings::{self, Remote};
-use crate::sources::{git, limits, output};
+use crate::sources::{git, limits, output, plan, results};
 use api::model::{
     Confidential, LEVEL_0_3, LEVEL_0_4, SourceRun, SourceSecrets, SourceSettings, StackSource,
     StackSpec,
@@ -54,17 +54,9 @@ pub(super) fn admit_effects(
     stack: &str,
     verdict: &super::Verdict,
 ) -> Result<(), Refusal> {
-    let source = find(state, stack)?;
-    let commit = source.running().map_or("", |run| &run.commit);
-    let allowed = &source.settings.allowed;
-    let is_allowed = |id: &str| id.len() >= 7 && commit.starts_with(id);
-    if allowed
-        .iter()
-        .filter_map(|it| it.strip_prefix("commit:"))
-        .any(is_allowed)
-    {
+    let Some(command) = limits::allow_commit_command(stack, find(state, stack)?) else {
         return Ok(());
-    }
+    };
     let surprising = verdict.changes.iter().filter(|it| verdict.stops_commit(it));
     let foreign = "it affects a service of another stack";
     let mut effects = Vec::from_iter(surprising.map(|it| {
@@ -91,9 +83,6 @@ pub(super) fn admit_effects(
             count - 1
         ),
     };
-    let this = format!("commit:{commit:.12}");
-    let others = allowed.iter().filter(|it| !it.starts_with("commit:"));
-    let command = limits::allow_command(stack, others.chain([&this]));
     Err(super::permission::denied(format!(
         "a commit may not take data or its protection away: {first}{more}. Change the commit, or if that is intended run `{command}`"
     )))
@@ -123,6 +112,16 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
     // A token is for one server, and a host key of one.
     if Remote::of(&new.settings.url) != Ok(remote) {
         (new.secrets.credential, new.public_key, new.known_hosts) = Default::default();
+    }
+    if request.renews_key {
+        if !matches!(remote, Remote::Ssh { .. }) {
+            return Err(invalid(
+                "only a source with SSH has a deploy key; give a new token with --token-file"
+                    .into(),
+            )
+            .into());
+        }
+        new.public_key.clear();
     }
     let SourceSecrets {
         credential,
@@ -160,7 +159,7 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
         ))
         .into());
     }
-    if hook.text.is_empty() {
+    if hook.text.is_empty() || request.renews_secret {
         hook.text = format!(
             "{:032x}{:08x}",
             rand::random::<u128>(),
@@ -169,7 +168,9 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
     }
     if let Remote::Ssh { host, port } = remote {
         if new.known_hosts.is_empty() || !request.host_keys.is_empty() {
-            let keys = git::host_keys(host, port).await.map_err(Refusal::first)?;
+            let keys = git::host_keys(host, port, &request.host_keys)
+                .await
+                .map_err(Refusal::first)?;
             new.known_hosts = keys
                 .iter()
                 .filter(|it| request.host_keys.contains(&it.0))
@@ -192,6 +193,9 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
         if state.level() < LEVEL_0_3 {
             return Err(Refusal::first(format!("stack link: {OLD_MANAGER}")));
         }
+        if state.level() < LEVEL_0_4 && !settings.tag.is_empty() {
+            return Err(Refusal::first(format!("--tag: {OLD_MANAGER}")));
+        }
         if old.is_none() && state.records::<StackSource>().count() >= SOURCES_MAX {
             return Err(Refusal::exhausted(format!(
                 "{SOURCES_MAX} stacks have a source, which is the limit"
@@ -206,7 +210,26 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
             is_closed: old.map_or(state.level() >= LEVEL_0_4, |it| it.is_closed),
             ..old.cloned().unwrap_or_default()
         };
-        Ok(put(control, state, stack, forced(source)))
+        // New credentials alone must not undo a rollback.
+        let is_same = |old: &StackSource| {
+            (&old.settings, &old.secrets.variables, &old.secrets.logins)
+                == (
+                    &source.settings,
+                    &source.secrets.variables,
+                    &source.secrets.logins,
+                )
+        };
+        let only_renews = (request.renews_key || request.renews_secret) && old.is_some_and(is_same);
+        Ok(put(
+            control,
+            state,
+            stack,
+            if only_renews {
+                source
+            } else {
+                forced(source, "`stack link`")
+            },
+        ))
     });
     Ok(LinkStackReply {
         source: Some(change.await?),
@@ -214,7 +237,8 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
     })
 }
 
-fn forced(source: StackSource) -> StackSource {
+fn forced(mut source: StackSource, command: &str) -> StackSource {
+    plan::cancel(&mut source, &format!("{command} has started another run"));
     StackSource {
         requested: source.requested + 1,
         is_forced: true,
@@ -248,13 +272,16 @@ pub(super) fn collect(control: &Control) {
 pub async fn sync(control: &Control, request: SyncStackRequest) -> Result<SourceRow, Status> {
     let stack = &request.stack;
     let change = control.change(|state, _| {
-        let source = find(state, stack)?.clone();
+        let mut source = find(state, stack)?.clone();
+        if request.is_paused == Some(true) && !plan::awaits_tasks(state, stack, &source) {
+            plan::cancel(&mut source, "the source was paused");
+        }
         let source = match request.is_paused {
             Some(is_paused) => StackSource { is_paused, ..source },
             None if source.is_paused => {
                 return Err(Refusal::first(format!("the source of stack {stack} is paused; run `clusterctl stack resume {stack}` first")));
             }
-            None => forced(source),
+            None => forced(source, "`stack sync`"),
         };
         Ok(put(control, state, stack, source))
     });
@@ -281,6 +308,11 @@ pub async fn list(
 fn row(control: &Control, state: &State, stack: &str, source: &StackSource) -> SourceRow {
     let mut shown = StackSource {
         secrets: SourceSecrets::default(),
+        runs: source
+            .runs
+            .iter()
+            .map(|run| results::present(state, stack, run))
+            .collect(),
         ..source.clone()
     };
     if !control.principal.sees_values() {

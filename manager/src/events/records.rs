@@ -79,7 +79,14 @@ fn source(old: Option<&StackSource>, new: Option<&StackSource>) -> Option<Change
     };
     let newest = |source: &StackSource| source.runs.first().map(|run| (run.number, run.result));
     match new.runs.first().filter(|_| newest(old) != newest(new)) {
-        Some(run) => Some((run.result.as_str(), format!("commit {}", run.title()))),
+        Some(run) => Some((
+            if run.is_cancelled {
+                "cancelled"
+            } else {
+                run.result.as_str()
+            },
+            format!("commit {}", run.title()),
+        )),
         None if old.is_paused != new.is_paused => Some((
             if new.is_paused { "paused" } else { "resumed" },
             String::new(),

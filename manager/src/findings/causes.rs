@@ -95,9 +95,9 @@ impl<'a> Causes<'a> {
 
     /// Returns the failure of the commit that a stack has got last.
     fn commit(&self, stack: &str) -> Option<usize> {
-        let run = super::sources::failed_run(self.state.record(stack)?.content)?;
-        let is_released = self.state.releases(stack).next()?.content.commit == run.commit;
-        self.find(Kind::Source, stack).filter(|_| is_released)
+        let run =
+            crate::sources::results::failed(self.state, stack, self.state.record(stack)?.content)?;
+        self.find(Kind::Source, stack).filter(|_| run.release > 0)
     }
 
     fn of_tasks(&self, service: &Service) -> Option<usize> {

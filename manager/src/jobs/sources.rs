@@ -1,31 +1,37 @@
 //! Polls the sources of stacks, and deploys their commits.
 //!
-//! A [`Poll`] that finds work stores a run, and no poll is due until its [`Deploy`] has stored the result. A new leader
-//! repeats the run, or waits for its release if it has one.
+//! A [`Poll`] that finds work stores a run, which its [`Deploy`] ends. Polls go on until the run has a release, and a newer
+//! commit cancels it. A new leader repeats the run, or waits for its release if it has one.
 
 use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
 use crate::leader::Leader;
 use crate::sources::git::Git;
 use crate::sources::output::{self, Run};
-use crate::sources::{limits, plan, program};
-use api::model::{RecordKind, RunCause, RunResult, SourceRun, StackSource, Timestamp};
-use api::proto::CheckoutOrder;
+use crate::sources::{limits, plan, program, results};
+use api::model::{
+    RecordKind, ReleaseResult, RunCause, RunResult, SourceRun, StackSource, Timestamp,
+};
+use api::proto::{CheckoutOrder, CheckoutResult};
 use api::state::{Event, State};
 use prost::Message;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 
 const POLLS_MAX: usize = 8;
-const DEPLOYS_MAX: usize = 2;
-/// Longest wait after a poll has failed, and the wait after a fetch has.
+const DEPLOYS_MAX: usize = 16;
+/// Longest wait after a poll has failed, and the wait after the first attempt of a deploy has.
 const RETRY_MS: u64 = 30_000;
 const FETCH_RETRY_MS: u64 = 5_000;
 const FETCHES_MAX: u32 = 3;
+/// Attempts of a deploy that loses its connection to a node or to the leader.
+const ATTEMPTS_MAX: u32 = 6;
 /// Longest time of the program that builds and deploys. It limits each of these steps itself.
 const DEPLOY_TIMEOUT: Duration = Duration::from_secs(7_200);
-const REASON_BYTES_MAX: u64 = 8 << 10;
+const REASON_BYTES_MAX: usize = 8 << 10;
+const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
 fn is_of_source(event: &Event) -> bool {
     matches!(event, Event::Record(key, ..) if key.kind == RecordKind::StackSource)
@@ -45,11 +51,10 @@ pub(super) struct Poll {
 
 impl Rules for Poll {
     fn due(state: &State, _: Timestamp) -> Due<Self> {
-        let mut idle = Vec::from_iter(
-            state
-                .records::<StackSource>()
-                .filter(|it| !it.content.is_paused && it.content.running().is_none()),
-        );
+        let mut idle =
+            Vec::from_iter(state.records::<StackSource>().filter(|it| {
+                !it.content.is_paused && !plan::awaits_tasks(state, it.name, it.content)
+            }));
         idle.sort_by_key(|it| it.content.requested == it.content.answered);
         Due::new(idle.iter().map(|it| Self {
             stack: it.name.into(),
@@ -95,21 +100,27 @@ impl Work for Poll {
 pub(super) struct Deploy(String, u64);
 
 impl Rules for Deploy {
-    fn due(state: &State, _: Timestamp) -> Due<Self> {
+    fn due(state: &State, now: Timestamp) -> Due<Self> {
         let running = state
             .records::<StackSource>()
             .filter_map(|it| Some((it.content.running()?, it.name)));
         let mut running = Vec::from_iter(running);
         running.sort_by_key(|(run, _)| run.at);
-        Due::new(
-            running
-                .iter()
-                .map(|(run, stack)| Self((*stack).into(), run.number)),
-        )
+        let turns = running.iter().enumerate().map(|(ahead, (run, stack))| {
+            (plan::turn(run, ahead), Self((*stack).into(), run.number))
+        });
+        // The first ones don't depend on the clock of the leader that has stored them.
+        let (due, later): (Vec<_>, Vec<_>) = turns
+            .enumerate()
+            .partition(|(ahead, (at, _))| *ahead < 2 || *at <= now);
+        Due {
+            next_at: later.into_iter().map(|it| it.1.0).min(),
+            ..Due::new(due.into_iter().map(|it| it.1.1))
+        }
     }
 
-    fn after(&self, _: &Outcome, _: &mut History, _: u64) -> Next {
-        Next::Repeat(FETCH_RETRY_MS)
+    fn after(&self, _: &Outcome, history: &mut History, _: u64) -> Next {
+        Next::Repeat(FETCH_RETRY_MS * u64::from(history.attempts.clamp(1, ATTEMPTS_MAX)))
     }
 
     fn has_room(&self, running: usize) -> bool {
@@ -132,70 +143,118 @@ impl Work for Deploy {
             Ok(files) => files,
             Err(error) => {
                 return self
-                    .end(
+                    .fail(
                         leader,
-                        Err(format!("the leader can't write the checkout: {error}")),
+                        &format!("the leader can't write the checkout: {error}"),
                     )
                     .await;
             }
         };
         let (source, me) = (source(&state, stack)?, leader.local.id);
         let git = Git::new(stack, source).map_err(|text| Failure::new(Cause::Other, text))?;
-        let commit = match git.fetch(&files.checkout).await {
+        let mut run = source.running().ok_or_else(Failure::outdated)?.clone();
+        let commit = match git.fetch(&files.checkout, &run).await {
             Ok(commit) => commit,
             Err(text) if history.attempts + 1 < FETCHES_MAX => {
                 return Err(Failure::new(Cause::Other, text));
             }
-            Err(text) => return self.end(leader, Err(text)).await,
+            Err(text) => return self.fail(leader, &text).await,
         };
-        let mut run = source.running().ok_or_else(Failure::outdated)?.clone();
         (run.commit, run.author, run.subject) = (commit.id, commit.author, commit.subject);
         (run.manager, run.builder) = (Some(me), Some(plan::builder(&state, source, me, false)));
         files.write(format!("Commit {}\n", run.title()).as_bytes());
-        self.update(leader, |stored| stored.clone_from(&run))
+        self.update(leader, |_, stored| stored.clone_from(&run))
             .await?;
-        let result = match git.check_out(&files.checkout).await {
-            Ok(()) => deploy(leader, &state, stack, source, &run, &files).await,
-            failed => failed,
+        let tree = match git.tree(&files.checkout, &run.commit).await {
+            Ok(tree) => tree,
+            Err(text) => return self.fail(leader, &text).await,
         };
+        if let Some(before) = plan::unchanged(source, &run, &tree) {
+            files.write(
+                format!("It changes no file that stack {stack} uses, so nothing was deployed.\n")
+                    .as_bytes(),
+            );
+            (run.result, run.release, run.is_unchanged) = (before.result, before.release, true);
+            (run.reason, run.inputs, run.digest) = (
+                before.reason.clone(),
+                before.inputs.clone(),
+                before.digest.clone(),
+            );
+            return self
+                .update(leader, |_, stored| stored.clone_from(&run))
+                .await;
+        }
+        let (result, facts) = match git.check_out(&files.checkout, &run.commit, &tree).await {
+            Ok(missing) => deploy(leader, &state, stack, source, &run, &files, missing).await,
+            Err(text) => (Err(text), CheckoutResult::default()),
+        };
+        let result = result.map_err(|it| plan::with_login_cure(&it, stack, source));
         if let Err(reason) = &result {
+            if facts.is_passing && history.attempts + 1 < ATTEMPTS_MAX {
+                files.write(
+                    format!(
+                        "The cluster has interrupted the deploy, and tries again: {}\n",
+                        reason.trim()
+                    )
+                    .as_bytes(),
+                );
+                return Err(Failure::new(
+                    Cause::Other,
+                    plan::without_values(reason.clone(), source),
+                ));
+            }
             files.write(format!("error: {}\n", reason.trim()).as_bytes());
         }
         drop(files);
         // The program fails when its daemon stops, and the commit is not to blame.
-        match leader.stop.is_cancelled() {
-            true => Err(Failure::outdated()),
-            false => {
-                self.end(
-                    leader,
-                    result.map_err(|it| plan::without_values(it, source)),
-                )
-                .await
-            }
+        if leader.stop.is_cancelled() {
+            return Err(Failure::outdated());
         }
+        let (result, digest) = (
+            result.map_err(|it| plan::without_values(it, source)),
+            tree.digest(&facts.inputs),
+        );
+        let end = |state: &State, run: &mut SourceRun| {
+            end(run, &result);
+            // A deploy that changes nothing belongs to the newest release. That one's success hides no failure of the deploy.
+            let newest = state.releases(stack).next().map(|it| it.content);
+            let newest = newest.filter(|it| {
+                facts.is_deployed && (result.is_ok() || it.result != ReleaseResult::Succeeded)
+            });
+            run.release = results::release(state, stack, run)
+                .or(newest)
+                .map_or(0, |it| it.number);
+            (run.inputs, run.digest) = (facts.inputs.clone(), digest.clone());
+        };
+        self.update(leader, end).await
     }
 }
 
+fn end(run: &mut SourceRun, result: &Result<(), String>) {
+    (run.result, run.reason) = match result {
+        Ok(()) => (RunResult::Succeeded, String::new()),
+        Err(reason) => (
+            RunResult::Failed,
+            api::text::printable_within(reason.trim(), REASON_BYTES_MAX),
+        ),
+    };
+}
+
 impl Deploy {
-    async fn update(&self, leader: &Leader, edit: impl Fn(&mut SourceRun)) -> Outcome {
-        let edit = |_: &State, source: &mut StackSource, _| {
+    async fn update(&self, leader: &Leader, edit: impl Fn(&State, &mut SourceRun)) -> Outcome {
+        let edit = |state: &State, source: &mut StackSource, _| {
             source
                 .runs
                 .iter_mut()
                 .filter(|run| run.number == self.1 && run.result == RunResult::Running)
-                .for_each(&edit);
+                .for_each(|run| edit(state, run));
         };
         Ok(leader.update_record(&self.0, edit).await?)
     }
 
-    async fn end(&self, leader: &Leader, result: Result<(), String>) -> Outcome {
-        let end = |run: &mut SourceRun| {
-            (run.result, run.reason) = match &result {
-                Ok(()) => (RunResult::Succeeded, String::new()),
-                Err(reason) => (RunResult::Failed, api::text::printable(reason.trim())),
-            };
-        };
-        self.update(leader, end).await
+    async fn fail(&self, leader: &Leader, reason: &str) -> Outcome {
+        self.update(leader, |_, run| end(run, &Err(reason.into())))
+            .await
     }
 }
 
@@ -217,14 +276,28 @@ async fn deploy(
     source: &StackSource,
     run: &SourceRun,
     files: &Run,
-) -> Result<(), String> {
+    missing: BTreeMap<String, String>,
+) -> (Result<(), String>, CheckoutResult) {
+    let failed = |reason, is_passing| {
+        (
+            Err(reason),
+            CheckoutResult {
+                is_passing,
+                ..CheckoutResult::default()
+            },
+        )
+    };
     let (settings, root) = (&source.settings, files.checkout.join(output::FILES));
     let folder = root.join(&settings.folder);
     if !folder.is_dir() {
-        return Err(format!(
+        let lacking = missing
+            .iter()
+            .find(|it| std::path::Path::new(&settings.folder).starts_with(it.0));
+        let reason = format!(
             "the commit has no folder {}; correct --folder with `clusterctl stack link {stack}`",
             settings.folder
-        ));
+        );
+        return failed(lacking.map_or(reason, |it| it.1.clone()), false);
     }
     let me = leader.local.id;
     let other = |id| {
@@ -248,7 +321,10 @@ async fn deploy(
         given_images: (settings.allowed.iter())
             .filter_map(|it| it.strip_prefix("image:").map(Into::into))
             .collect(),
-        is_released: plan::is_released(state, stack, run),
+        is_released: results::release(state, stack, run).is_some(),
+        commit: run.commit.clone(),
+        missing: missing.into_iter().collect(),
+        allow_commit_command: limits::allow_commit_command(stack, source).unwrap_or_default(),
         foreign_images: limits::foreign_images(state, stack, source)
             .into_iter()
             .map(Into::into)
@@ -274,7 +350,10 @@ async fn deploy(
     command
         .args((run.cause == RunCause::Schedule).then_some("--pull"))
         .args(["--", stack]);
-    let mut group = program::start(&mut command)?;
+    let mut group = match program::start(&mut command) {
+        Ok(group) => group,
+        Err(text) => return failed(text, false),
+    };
     let (input, out, progress) = (
         group.0.stdin.take(),
         group.0.stdout.take(),
@@ -285,13 +364,17 @@ async fn deploy(
         input.write_all(&order.encode_to_vec()).await.ok()?;
         drop(input);
         let (reason, ()) =
-            tokio::join!(program::read(out, REASON_BYTES_MAX), files.follow(progress));
+            tokio::join!(program::read(out, OUTPUT_BYTES_MAX), files.follow(progress));
         Some((group.0.wait().await.ok()?, reason))
     });
     match ended.await {
-        Ok(Some((status, _))) if status.success() => Ok(()),
-        Ok(Some((_, reason))) if !reason.is_empty() => Err(reason),
-        Ok(_) => Err("`clusterctl deploy` has ended without a reason; check that the leader's clusterctl is of the release of its clusterd".into()),
-        Err(_) => Err(format!("the deploy has not ended within {} minutes", DEPLOY_TIMEOUT.as_secs() / 60)),
+        Ok(Some((status, text))) if status.success() || !text.is_empty() => {
+            let (reason, facts) = text.rsplit_once('\0').unwrap_or((&text, ""));
+            let facts = data_encoding::HEXLOWER.decode(facts.trim().as_bytes()).unwrap_or_default();
+            let result = if status.success() { Ok(()) } else { Err(reason.to_owned()) };
+            (result, CheckoutResult::decode(&*facts).unwrap_or_default())
+        }
+        Ok(_) => failed("`clusterctl deploy` has ended without a reason; check the leader's memory, and that its clusterctl is of the release of its clusterd".into(), true),
+        Err(_) => failed(format!("the deploy has not ended within {} minutes", DEPLOY_TIMEOUT.as_secs() / 60), false),
     }
 }

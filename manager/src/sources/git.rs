@@ -2,11 +2,14 @@
 
 use super::output::FILES;
 use super::program::{self, MemoryFile};
-use super::settings::Remote;
+use super::settings::{Remote, submodule_url};
+use super::tree::Tree;
+use api::model::SourceRun;
 use api::model::StackSource;
 use api::text::{bytes, printable_within};
 use data_encoding::{BASE64, BASE64_NOPAD};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 use support::child::{FOLDER, NOBODY, User};
@@ -17,6 +20,19 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(300);
 /// Limits of a checkout. The first also applies to what is fetched for it.
 const BYTES_MAX: u64 = 500_000_000;
 const FILES_MAX: usize = 200_000;
+const SUBMODULES_MAX: usize = 32;
+/// Parts of git's errors about a server that is down or out of reach.
+const OUTAGES: [&str; 9] = [
+    "could not resolve",
+    "connection refused",
+    "connection reset",
+    "timed out",
+    "no result within",
+    "failed to connect",
+    "no route to host",
+    "unreachable",
+    "returned error: 5",
+];
 const SSH: &str = "command ssh -F /dev/null -o BatchMode=yes -o ConnectTimeout=10 -o IdentitiesOnly=yes -o IdentityAgent=none \
                    -o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o GlobalKnownHostsFile=/dev/null";
 
@@ -36,29 +52,47 @@ pub(crate) async fn deploy_key(stack: &str) -> Result<(String, String), String> 
     Ok((private, format!("{} clusterd-{stack}", public.trim())))
 }
 
-/// Returns the keys of an SSH server: each fingerprint with its line for `known_hosts`.
-pub(crate) async fn host_keys(host: &str, port: u16) -> Result<Vec<(String, String)>, String> {
-    let silent = |words: &str| {
-        format!(
-            "no SSH server answers the leader at {host}, port {port}; check the URL and the firewalls. {words}"
-        )
-    };
-    let mut command = program::command("ssh-keyscan", User::Nobody(None));
-    command.args(["-T", "10", "-p", &port.to_string(), "--", host]);
-    let lines = program::output(&mut command, POLL_TIMEOUT, silent).await?;
-    let keys = lines
-        .lines()
-        .filter(|line| !line.starts_with('#'))
-        .filter_map(|line| {
-            let key = BASE64.decode(line.split(' ').nth(2)?.as_bytes()).ok()?;
-            Some((
-                format!("SHA256:{}", BASE64_NOPAD.encode(&Sha256::digest(key))),
-                format!("{line}\n"),
-            ))
-        });
-    Some(Vec::from_iter(keys))
-        .filter(|keys| !keys.is_empty())
-        .ok_or_else(|| silent(""))
+/// Returns the keys of an SSH server, up to the first trusted one: each fingerprint with its line for `known_hosts`. Each
+/// type takes a connection, and `ufw limit` blocks the sixth.
+pub(crate) async fn host_keys(
+    host: &str,
+    port: u16,
+    trusted: &[String],
+) -> Result<Vec<(String, String)>, String> {
+    let (mut keys, mut words) = (Vec::<(String, String)>::new(), String::new());
+    for kind in ["ed25519", "ecdsa", "rsa"] {
+        let mut command = program::command("ssh-keyscan", User::Nobody(None));
+        command.args(["-T", "5", "-t", kind, "-p", &port.to_string(), "--", host]);
+        let lines = program::output(&mut command, POLL_TIMEOUT, str::to_owned)
+            .await
+            .unwrap_or_else(|text| {
+                words = text;
+                String::new()
+            });
+        keys.extend(
+            lines
+                .lines()
+                .filter(|line| !line.starts_with('#'))
+                .filter_map(|line| {
+                    let key = BASE64.decode(line.split(' ').nth(2)?.as_bytes()).ok()?;
+                    Some((
+                        format!("SHA256:{}", BASE64_NOPAD.encode(&Sha256::digest(key))),
+                        format!("{line}\n"),
+                    ))
+                }),
+        );
+        if keys.iter().any(|it| trusted.contains(&it.0)) {
+            break;
+        }
+    }
+    Some(keys).filter(|keys| !keys.is_empty()).ok_or_else(|| format!("no SSH server answers the leader at {host}, port {port}; check the URL and the firewalls. {words}"))
+}
+
+/// The commit that a source shall deploy.
+#[derive(Debug, Default)]
+pub(crate) struct Head {
+    pub commit: String,
+    pub tag: String,
 }
 
 /// A commit that was fetched.
@@ -90,8 +124,9 @@ impl<'a> Git<'a> {
         })
     }
 
-    fn reference(&self) -> String {
+    fn reference(&self, tag: &str) -> String {
         match self.source.settings.branch.as_str() {
+            _ if !tag.is_empty() => format!("refs/tags/{tag}"),
             "" => "HEAD".into(),
             branch => format!("refs/heads/{branch}"),
         }
@@ -107,6 +142,8 @@ impl<'a> Git<'a> {
             ("core.hooksPath", "/dev/null"),
             ("core.fsync", "none"),
             ("credential.helper", ""),
+            // v1.0 follows v1.0-rc1.
+            ("versionsort.suffix", "-"),
         ];
         if matches!(self.remote, Remote::Https(_)) && !token.is_empty() {
             settings.extend([
@@ -131,35 +168,87 @@ impl<'a> Git<'a> {
         ]);
     }
 
-    fn unreadable(&self, words: &str) -> String {
-        let (stack, url) = (self.stack, &self.source.settings.url);
+    /// Returns the failure of a call to the server, with the cure that git's words suggest.
+    fn unreadable(&self, url: &str, words: &str) -> String {
+        let (stack, lower) = (self.stack, words.to_lowercase());
+        let link = format!("`clusterctl stack link {stack}`");
         let cure = match self.remote {
-            Remote::Ssh { .. } => format!(
-                "add the deploy key of `clusterctl stack source {stack}` to the repository, or correct the URL or --host-key"
+            _ if OUTAGES.iter().any(|it| lower.contains(it)) => {
+                "check that the Git server runs, and that the managers reach it".to_owned()
+            }
+            _ if lower.contains("returned error: 30") => format!(
+                "the server redirects, so add .git to the URL or give the new one with {link}"
             ),
-            _ => "correct the URL or --token-file".to_owned(),
+            _ if lower.contains("index-pack") => format!(
+                "make the commit smaller than {}, or free space on the leader",
+                bytes(BYTES_MAX)
+            ),
+            Remote::Https(_) if lower.contains("certificate") => {
+                "renew the server's certificate, or add its CA to the trusted ones of all managers"
+                    .to_owned()
+            }
+            Remote::Ssh { .. } if lower.contains("host key") => {
+                format!("if the server has a new key, give its fingerprint to --host-key of {link}")
+            }
+            Remote::Ssh { .. } => format!(
+                "add the deploy key of `clusterctl stack source {stack}` to the repository, or correct the URL with {link}"
+            ),
+            _ => format!("correct the URL or --token-file with {link}"),
         };
-        format!("{url} can't be read ({words}); {cure} with `clusterctl stack link {stack}`")
+        format!("{url} can't be read ({words}); {cure}")
     }
 
-    /// Returns the id of the branch's newest commit.
-    pub async fn head(&self) -> Result<String, String> {
-        let (settings, reference, mut command) = (
-            &self.source.settings,
-            self.reference(),
-            program::command("git", User::Nobody(None)),
-        );
-        self.prepare(command.args(["ls-remote", "--", &settings.url, &reference]));
-        let listed =
-            program::output(&mut command, POLL_TIMEOUT, |words| self.unreadable(words)).await?;
-        let mut lines = listed.lines().filter_map(|line| line.split_once('\t'));
-        let found = lines.find(|(id, name)| {
-            *name == reference && id.len() <= 64 && id.bytes().all(|b| b.is_ascii_hexdigit())
-        });
-        found.map(|(id, _)| id.to_owned()).ok_or_else(|| {
-            let branch = if settings.branch.is_empty() { "default branch".into() } else { format!("branch {}", settings.branch) };
-            format!("{} has no {branch}; push it, or name another with `clusterctl stack link {} --branch NAME`", settings.url, self.stack)
+    /// Returns the branch's newest commit, or that of the highest tag.
+    pub async fn head(&self) -> Result<Head, String> {
+        let (settings, stack) = (&self.source.settings, self.stack);
+        let (url, reference) = (&settings.url, self.reference(&settings.tag));
+        let mut command = program::command("git", User::Nobody(None));
+        self.prepare(command.args([
+            "ls-remote",
+            "--sort=-version:refname",
+            "--",
+            url,
+            &reference,
+            &format!("{reference}^{{}}"),
+        ]));
+        let listed = program::output(&mut command, POLL_TIMEOUT, |words| {
+            self.unreadable(url, words)
         })
+        .await?;
+        let lines = listed.lines().filter_map(|line| line.split_once('\t'));
+        let lines = Vec::from_iter(
+            lines.filter(|(id, _)| id.len() <= 64 && id.bytes().all(|b| b.is_ascii_hexdigit())),
+        );
+        let find = |name: &str| {
+            lines
+                .iter()
+                .find(|it| it.1 == name)
+                .map(|it| it.0.to_owned())
+        };
+        if settings.tag.is_empty() {
+            let commit = find(&reference).ok_or_else(|| {
+            let branch = if settings.branch.is_empty() { "default branch".into() } else { format!("branch {}", settings.branch) };
+            format!("{url} has no {branch}; push it, or name another with `clusterctl stack link {stack} --branch NAME`")
+        })?;
+            return Ok(Head {
+                commit,
+                ..Head::default()
+            });
+        }
+        let mut tags = lines
+            .iter()
+            .filter_map(|it| it.1.strip_prefix("refs/tags/"));
+        let head = tags
+            .find(|it| !it.ends_with("^{}") && printable_within(it, 120) == *it)
+            .and_then(|tag| {
+                // An annotated tag has an id of its own.
+                let name = self.reference(tag);
+                Some(Head {
+                    commit: find(&format!("{name}^{{}}")).or_else(|| find(&name))?,
+                    tag: tag.into(),
+                })
+            });
+        head.ok_or_else(|| format!("{url} has no tag like {}; push one, or change the pattern with `clusterctl stack link {stack} --tag PATTERN`", settings.tag))
     }
 
     /// Runs `git` on the repository in `folder`, with the modes that a container's user needs.
@@ -188,15 +277,7 @@ impl<'a> Git<'a> {
         .await
     }
 
-    /// Fetches the branch's newest commit into a folder that has the empty folder [`FILES`].
-    pub async fn fetch(&self, folder: &Path) -> Result<Commit, String> {
-        give(folder, NOBODY).await?;
-        self.local(folder, &["init", "--quiet", "--template="])
-            .await?;
-        let (url, wanted) = (
-            &self.source.settings.url,
-            format!("+{}:refs/deploy", self.reference()),
-        );
+    async fn download(&self, folder: &Path, url: &str, wanted: &str) -> Result<(), String> {
         let arguments = [
             "fetch",
             "--quiet",
@@ -206,11 +287,28 @@ impl<'a> Git<'a> {
             "--no-recurse-submodules",
             "--",
             url,
-            &wanted,
+            wanted,
         ];
-        self.run(folder, &arguments, |words| {
-            self.unreadable(&format!("a commit may have {}: {words}", bytes(BYTES_MAX)))
-        })
+        self.run(folder, &arguments, |words| self.unreadable(url, words))
+            .await
+            .map(drop)
+    }
+
+    /// Fetches the newest commit of a run's branch or tag into a folder that has the empty folder [`FILES`].
+    pub async fn fetch(&self, folder: &Path, run: &SourceRun) -> Result<Commit, String> {
+        give(folder, NOBODY).await?;
+        let format = if run.commit.len() == 64 {
+            "--object-format=sha256"
+        } else {
+            "--object-format=sha1"
+        };
+        self.local(folder, &["init", "--quiet", "--template=", format])
+            .await?;
+        self.download(
+            folder,
+            &self.source.settings.url,
+            &format!("+{}:refs/deploy", self.reference(&run.tag)),
+        )
         .await?;
         let shown = self
             .local(
@@ -227,45 +325,133 @@ impl<'a> Git<'a> {
         })
     }
 
-    /// Writes the fetched commit to `files`.
-    pub async fn check_out(&self, folder: &Path) -> Result<(), String> {
-        let listed = self
-            .local(folder, &["ls-tree", "-r", "-l", "refs/deploy"])
-            .await?;
-        let entries = Vec::from_iter(listed.lines().filter_map(|line| line.split_once('\t')));
-        if let Some((_, path)) = entries
-            .iter()
-            .find(|(facts, _)| facts.starts_with("160000"))
-        {
-            return Err(format!(
-                "{path} is a submodule, which the cluster doesn't fetch; commit its files, or use an image"
-            ));
-        }
-        let sizes = entries
-            .iter()
-            .filter_map(|(facts, _)| facts.rsplit(' ').next()?.parse::<u64>().ok());
-        let (size, count) = (sizes.fold(0, u64::saturating_add), entries.len());
-        if size > BYTES_MAX || count > FILES_MAX || !listed.is_empty() && !listed.ends_with('\n') {
-            return Err(format!(
-                "the commit has {} in {count} files, and the limits are {} and {FILES_MAX}; deploy from a smaller repository",
-                bytes(size),
-                bytes(BYTES_MAX)
-            ));
-        }
-        self.local(folder, &["read-tree", "--reset", "-u", "refs/deploy"])
-            .await?;
-        match self
-            .local(folder, &["ls-files", ":(attr:filter=lfs)"])
-            .await?
-            .lines()
-            .next()
-        {
-            Some(path) => Err(format!(
-                "{path} is in Git LFS, which the cluster doesn't fetch; commit the file itself, or use an image"
-            )),
-            None => give(folder, 0).await,
-        }
+    /// Returns the files of a fetched commit.
+    pub async fn tree(&self, folder: &Path, commit: &str) -> Result<Tree, String> {
+        Ok(Tree::new(
+            self.local(folder, &["ls-tree", "-r", "-l", "-z", commit])
+                .await?,
+        ))
     }
+
+    /// Writes a fetched commit to `files`, with its submodules. Returns the paths that it lacks, each with the reason. They fail
+    /// only a deploy that reads them.
+    pub async fn check_out(
+        &self,
+        folder: &Path,
+        commit: &str,
+        tree: &Tree,
+    ) -> Result<BTreeMap<String, String>, String> {
+        let mut used = (0, 0);
+        admit(&mut used, tree)?;
+        self.local(folder, &["read-tree", commit]).await?;
+        let (mut missing, mut count) = (BTreeMap::new(), 0);
+        let mut left = self
+            .submodules(folder, &self.source.settings.url, commit, tree, "")
+            .await;
+        while let Some(module) = left.pop() {
+            count += 1;
+            let Submodule { path, commit, url } = &module;
+            let add = async {
+                let url = url.as_ref().ok_or(
+                    "it is not on the server of the repository; commit its files, or use an image",
+                )?;
+                if count > SUBMODULES_MAX {
+                    return Err(format!(
+                        "a commit may have {SUBMODULES_MAX}; commit its files, or use an image"
+                    ));
+                }
+                self.download(folder, url, commit).await?;
+                let tree = self.tree(folder, commit).await?;
+                admit(&mut used, &tree)?;
+                self.local(folder, &["update-index", "--force-remove", "--", path])
+                    .await?;
+                self.local(folder, &["read-tree", &format!("--prefix={path}/"), commit])
+                    .await?;
+                Ok(self
+                    .submodules(folder, url, commit, &tree, &format!("{path}/"))
+                    .await)
+            };
+            match add.await {
+                Ok(inner) => left.extend(inner),
+                Err(reason) => drop(missing.insert(
+                    path.clone(),
+                    format!("{path} is a submodule, which the cluster can't fetch: {reason}"),
+                )),
+            }
+        }
+        self.local(folder, &["checkout-index", "--all", "--force"])
+            .await?;
+        let large = self
+            .local(folder, &["ls-files", "-z", ":(attr:filter=lfs)"])
+            .await?;
+        missing.extend(large.split_terminator('\0').map(|path| {
+        (path.to_owned(), format!("{path} is in Git LFS, which the cluster doesn't fetch; commit the file itself, or use an image"))
+    }));
+        give(folder, 0).await.map(|()| missing)
+    }
+
+    /// Returns the submodules of a commit of the repository at `url`, whose files are at `prefix`.
+    async fn submodules(
+        &self,
+        folder: &Path,
+        url: &str,
+        commit: &str,
+        tree: &Tree,
+        prefix: &str,
+    ) -> Vec<Submodule> {
+        if tree.submodules().next().is_none() {
+            return Vec::new();
+        }
+        // Without that file, no submodule has a URL.
+        let listed = self
+            .local(
+                folder,
+                &[
+                    "config",
+                    "-z",
+                    "--list",
+                    "--no-includes",
+                    "--blob",
+                    &format!("{commit}:.gitmodules"),
+                ],
+            )
+            .await
+            .unwrap_or_default();
+        let settings = BTreeMap::from_iter(listed.split('\0').filter_map(|it| it.split_once('\n')));
+        let urls = BTreeMap::from_iter(settings.iter().filter_map(|(key, path)| {
+            Some((
+                *path,
+                *settings.get(&*format!("{}.url", key.strip_suffix(".path")?))?,
+            ))
+        }));
+        let module = |(path, commit): (&str, &str)| Submodule {
+            path: format!("{prefix}{path}"),
+            commit: commit.into(),
+            url: urls.get(path).and_then(|it| submodule_url(url, it)),
+        };
+        tree.submodules().map(module).collect()
+    }
+}
+
+struct Submodule {
+    path: String,
+    commit: String,
+    /// Absent if it is on another server.
+    url: Option<String>,
+}
+
+/// Adds a tree to the bytes and files of a checkout, unless they would exceed the limits.
+fn admit(used: &mut (u64, usize), tree: &Tree) -> Result<(), String> {
+    let (size, count) = (used.0.saturating_add(tree.bytes()), used.1 + tree.count());
+    if size > BYTES_MAX || count > FILES_MAX || tree.is_cut() {
+        return Err(format!(
+            "the commit has {} in {count} files, and the limits are {} and {FILES_MAX}; deploy from a smaller repository",
+            bytes(size),
+            bytes(BYTES_MAX)
+        ));
+    }
+    *used = (size, count);
+    Ok(())
 }
 
 /// Changes the owner of a folder and all in it. Follows no link.

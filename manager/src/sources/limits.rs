@@ -8,20 +8,7 @@ use api::model::{
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Returns an image's name without tag and digest, as users write it.
-pub(super) fn repository(image: &str) -> &str {
-    let name = image.split('@').next().unwrap_or(image);
-    let name = name
-        .rsplit_once(':')
-        .filter(|it| !it.1.contains('/'))
-        .map_or(name, |it| it.0);
-    let hubs = ["docker.io/", "index.docker.io/", "registry-1.docker.io/"];
-    let name = hubs
-        .iter()
-        .find_map(|hub| name.strip_prefix(hub))
-        .unwrap_or(name);
-    name.strip_prefix("library/").unwrap_or(name)
-}
+pub(super) use api::model::repository_of as repository;
 
 /// Returns the configurations of all services, now and in the kept releases.
 fn specs(state: &State) -> impl Iterator<Item = &ServiceSpec> {
@@ -35,6 +22,16 @@ fn specs(state: &State) -> impl Iterator<Item = &ServiceSpec> {
 #[derive(Default, serde::Deserialize)]
 struct Logins {
     auths: BTreeMap<String, BTreeMap<String, String>>,
+}
+
+/// Returns the registries for which a source has a login.
+pub(super) fn registries(source: &StackSource) -> Vec<String> {
+    let logins: Logins = serde_json::from_str(&source.secrets.logins.text).unwrap_or_default();
+    logins
+        .auths
+        .keys()
+        .map(|it| api::model::registry_at(it).to_owned())
+        .collect()
 }
 
 /// Returns the repositories of the images that other stacks have built or loaded, or have pulled with a login that the
@@ -125,6 +122,21 @@ pub(crate) fn allow_command<'a>(stack: &str, allowed: impl Iterator<Item = &'a S
         "clusterctl stack link {stack}{}",
         String::from_iter(options)
     )
+}
+
+/// Returns the command that allows the commit in progress to affect data, unless an administrator has run it.
+pub(crate) fn allow_commit_command(stack: &str, source: &StackSource) -> Option<String> {
+    let (commit, allowed) = (
+        source.running().map_or("", |run| &run.commit),
+        &source.settings.allowed,
+    );
+    let mut ids = allowed.iter().filter_map(|it| it.strip_prefix("commit:"));
+    let (this, others) = (
+        format!("commit:{commit:.12}"),
+        allowed.iter().filter(|it| !it.starts_with("commit:")),
+    );
+    (!ids.any(|id| id.len() >= 7 && commit.starts_with(id)))
+        .then(|| allow_command(stack, others.chain([&this])))
 }
 
 /// Returns all that a commit's stack may not have, with the cure.

@@ -4,6 +4,8 @@
 //! | --- | --- |
 //! | `settings` | checks the administrator's choices, pure |
 //! | `plan` | decides after a poll, and chooses the node that builds, pure |
+//! | `results` | the present outcome of runs, pure |
+//! | `tree` | the list of a commit's files, pure |
 //! | `limits` | refuses what reaches beyond the stack, pure |
 //! | `git`, `program` | run `git` and the tools of OpenSSH |
 //! | `output` | keeps the output of deploys, on the manager that has run them |
@@ -16,4 +18,6 @@ pub(crate) mod limits;
 pub(crate) mod output;
 pub(crate) mod plan;
 pub(crate) mod program;
+pub(crate) mod results;
 pub(crate) mod settings;
+pub(crate) mod tree;

@@ -75,7 +75,11 @@ impl Run {
         )?;
         Ok(Self {
             checkout,
-            log: File::create(path(folder, stack, run))?,
+            // Clients that follow the output keep their offset when a run is repeated.
+            log: File::options()
+                .create(true)
+                .append(true)
+                .open(path(folder, stack, run))?,
         })
     }
 

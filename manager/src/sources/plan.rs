@@ -1,5 +1,6 @@
 //! Decides what follows from a poll, and where images are built. Pure.
 
+use super::git::Head;
 use api::model::{
     Availability, LEVEL_0_4, Node, NodeId, NodeState, RunCause, RunResult, SourceRun, StackSource,
     Timestamp,
@@ -12,6 +13,7 @@ use std::collections::BTreeMap;
 const RUNS_KEPT: usize = 10;
 /// Number of the runs that may fail to fetch one commit.
 const UNFETCHED_MAX: usize = 3;
+const TURN_MS: u64 = 30_000;
 
 /// Notes the result of a poll that began after this number of requests, and starts a run if one is due.
 pub(crate) fn polled(
@@ -19,21 +21,30 @@ pub(crate) fn polled(
     stack: &str,
     source: &mut StackSource,
     requested: u64,
-    head: &Result<String, String>,
+    head: &Result<Head, String>,
     now: Timestamp,
 ) {
+    // The poll is repeated after that run.
+    if awaits_tasks(state, stack, source) {
+        return;
+    }
     let is_requested = source.answered < requested;
     source.answered = source.answered.max(requested);
-    let commit = match head {
-        Ok(commit) => commit,
+    let Head { commit, tag } = match head {
+        Ok(head) => head,
         // The words of a lasting failure may change with each poll.
         Err(_) if !source.failure.is_empty() && !is_requested => return,
         Err(reason) => return source.failure.clone_from(reason),
     };
     source.failure.clear();
-    if source.is_paused || source.running().is_some() {
+    if source.is_paused
+        || source
+            .running()
+            .is_some_and(|run| run.commit == *commit && !source.is_forced)
+    {
         return;
     }
+    cancel(source, &format!("commit {commit:.8} has replaced it"));
     let is_scheduled = source
         .settings
         .schedule()
@@ -41,7 +52,11 @@ pub(crate) fn polled(
     let last = source.runs.first();
     // Newer images must not undo a rollback, or a deploy by hand.
     let is_current = state.releases(stack).next().is_none_or(|it| {
-        !it.content.commit.is_empty() || last.is_some_and(|run| it.meta.created_at < run.at)
+        !it.content.commit.is_empty()
+            || last.is_some_and(|run| match run.is_unchanged {
+                true => it.content.number == run.release,
+                false => it.meta.created_at < run.at,
+            })
     });
     // The server may fail between a poll and its fetch.
     let unfetched = source.runs.iter().take_while(|run| {
@@ -50,7 +65,7 @@ pub(crate) fn polled(
     let is_retry = (1..UNFETCHED_MAX).contains(&unfetched.count());
     let cause = if source.is_forced {
         RunCause::User
-    } else if is_retry || last.is_none_or(|run| run.commit != *commit) {
+    } else if is_retry || last.is_none_or(|run| run.commit != *commit || run.is_cancelled) {
         RunCause::Commit
     } else if is_scheduled
         && is_current
@@ -65,6 +80,7 @@ pub(crate) fn polled(
     let run = SourceRun {
         number: last.map_or(0, |run| run.number) + 1,
         commit: commit.clone(),
+        tag: tag.clone(),
         cause,
         at: now,
         builder: last.and_then(|run| run.builder),
@@ -76,6 +92,44 @@ pub(crate) fn polled(
     source.is_forced = false;
     source.runs.insert(0, run);
     source.runs.truncate(RUNS_KEPT);
+}
+
+/// Returns true while a run waits for the tasks of its release. A newer commit lets them finish, since one may migrate data.
+pub(crate) fn awaits_tasks(state: &State, stack: &str, source: &StackSource) -> bool {
+    source
+        .running()
+        .is_some_and(|run| super::results::release(state, stack, run).is_some())
+}
+
+/// Ends the run in progress, if there is one. Its release goes on.
+pub(crate) fn cancel(source: &mut StackSource, reason: &str) {
+    if let Some(run) = source
+        .runs
+        .first_mut()
+        .filter(|run| run.result == RunResult::Running)
+    {
+        (run.result, run.is_cancelled, run.reason) = (RunResult::Failed, true, reason.into());
+        // The next run still has to apply the user's settings.
+        source.is_forced |= run.cause == RunCause::User;
+    }
+}
+
+/// Returns the run before this one if the commit changes nothing that its deploy has read.
+pub(crate) fn unchanged<'a>(
+    source: &'a StackSource,
+    run: &SourceRun,
+    tree: &super::tree::Tree,
+) -> Option<&'a SourceRun> {
+    let before = source
+        .runs
+        .get(1)
+        .filter(|it| run.cause == RunCause::Commit && it.release > 0 && !it.digest.is_empty())?;
+    (tree.digest(&before.inputs) == before.digest).then_some(before)
+}
+
+/// Returns the time from which a run may start behind this many others. A build that hangs delays other stacks only so long.
+pub(crate) fn turn(run: &SourceRun, ahead: usize) -> Timestamp {
+    run.at.plus_ms((ahead as u64).saturating_sub(1) * TURN_MS)
 }
 
 /// Returns the node that builds: not the leader if another suits, and if possible the last one, which has the cache.
@@ -113,9 +167,20 @@ pub(crate) fn builder(
     best.map_or(leader, |node| node.id)
 }
 
-pub(crate) fn is_released(state: &State, stack: &str, run: &SourceRun) -> bool {
-    let mut releases = state.releases(stack);
-    releases.any(|it| it.content.commit == run.commit && it.meta.created_at >= run.at)
+/// Replaces the advice to log in to a registry: a source has logins of its own.
+pub(crate) fn with_login_cure(reason: &str, stack: &str, source: &StackSource) -> String {
+    let Some((start, (registry, end))) = reason
+        .split_once("`clusterctl login ")
+        .and_then(|(start, rest)| Some((start, rest.split_once('`')?)))
+    else {
+        return reason.to_owned();
+    };
+    let all = super::limits::registries(source)
+        .into_iter()
+        .filter(|it| it != registry)
+        .chain([registry.into()]);
+    let options = String::from_iter(all.map(|it| format!(" --registry-login {it}")));
+    format!("{start}`clusterctl login {registry} && clusterctl stack link {stack}{options}`{end}")
 }
 
 /// Returns the reason of a failure without the stored variables' values: it appears in findings and alerts.
@@ -160,7 +225,10 @@ mod tests {
             "shop",
             source,
             source.requested,
-            &Ok(commit.into()),
+            &Ok(Head {
+                commit: commit.into(),
+                ..Head::default()
+            }),
             Timestamp(day * DAY_MS),
         );
         let cause = source.running()?.cause;
@@ -200,6 +268,42 @@ mod tests {
         assert_eq!(poll(&state, source, "b", 2), Some(RunCause::User));
         source.is_paused = true;
         assert_eq!(poll(&state, source, "c", 2), None);
+    }
+
+    #[test]
+    fn a_newer_commit_ends_a_run_unless_that_has_its_release() {
+        let (mut state, source) = (
+            state_of(vec![Op::RaiseLevel(LEVEL)]),
+            &mut StackSource::default(),
+        );
+        let mut labels = |state: &State, commit: &str| {
+            polled(
+                state,
+                "shop",
+                source,
+                0,
+                &Ok(Head {
+                    commit: commit.into(),
+                    ..Head::default()
+                }),
+                Timestamp(0),
+            );
+            Vec::from_iter(source.runs.iter().map(SourceRun::label))
+        };
+        assert_eq!([labels(&state, "a"), labels(&state, "a")], [["running"]; 2]);
+        assert_eq!(labels(&state, "b"), ["running", "cancelled"]);
+        release(&mut state, 1, "b");
+        assert_eq!(labels(&state, "c"), ["running", "cancelled"]);
+    }
+
+    #[test]
+    fn a_missing_login_is_cured_without_losing_the_others() {
+        let mut source = StackSource::default();
+        source.secrets.logins.text = r#"{"auths": {"one.test": {}}}"#.into();
+        assert_eq!(
+            with_login_cure("refused; use `clusterctl login two.test`.", "shop", &source),
+            "refused; use `clusterctl login two.test && clusterctl stack link shop --registry-login one.test --registry-login two.test`."
+        );
     }
 
     #[test]

@@ -85,6 +85,43 @@ impl<'a> Remote<'a> {
     }
 }
 
+/// Returns the start of a URL up to its path, its host, and its path.
+fn parts(url: &str) -> Option<(&str, &str, &str)> {
+    let (authority, path) = match url.split_once("://") {
+        Some((_, rest)) => rest.split_once('/')?,
+        None => url.split_once(':')?,
+    };
+    let server = authority.rsplit('@').next()?;
+    let host = server
+        .rsplit_once(':')
+        .filter(|_| !server.ends_with(']'))
+        .map_or(server, |it| it.0);
+    Some((url.strip_suffix(path)?, host, path))
+}
+
+/// Returns the URL of a submodule with the protocol, user and port of its repository, unless it is on another server.
+pub(crate) fn submodule_url(repository: &str, url: &str) -> Option<String> {
+    let (start, host, own) = parts(repository)?;
+    let path = if url.starts_with("./") || url.starts_with("../") {
+        let mut steps = Vec::from_iter(own.trim_end_matches('/').split('/'));
+        for step in url.split('/') {
+            match step {
+                ".." => drop(steps.pop()?),
+                "." => {}
+                _ => steps.push(step),
+            }
+        }
+        steps.join("/")
+    } else {
+        parts(url)
+            .filter(|it| it.1.eq_ignore_ascii_case(host))?
+            .2
+            .to_owned()
+    };
+    Some(format!("{start}{path}"))
+        .filter(|it| Remote::of(it).is_ok() && Remote::of(it) == Remote::of(repository))
+}
+
 /// Returns the settings with their defaults, or the first mistake with its cure.
 pub(crate) fn checked(mut settings: SourceSettings) -> Result<SourceSettings, String> {
     if settings.interval_ms == 0 {
@@ -99,13 +136,16 @@ pub(crate) fn checked(mut settings: SourceSettings) -> Result<SourceSettings, St
         allowed,
         pull_schedule,
         interval_ms,
+        tag,
     } = &settings;
     let lists = [files, profiles, allowed];
     let is_odd = |text: &String| text.len() > TEXT_BYTES_MAX || text.contains(char::is_control);
     if lists
         .iter()
         .any(|list| list.len() > ITEMS_MAX || list.iter().any(is_odd))
-        || [url, branch, folder, pull_schedule].into_iter().any(is_odd)
+        || [url, branch, folder, pull_schedule, tag]
+            .into_iter()
+            .any(is_odd)
     {
         return Err(format!(
             "give each option at most {ITEMS_MAX} times, with one line of up to {TEXT_BYTES_MAX} bytes"
@@ -114,6 +154,14 @@ pub(crate) fn checked(mut settings: SourceSettings) -> Result<SourceSettings, St
     Remote::of(url)?;
     if branch.contains(|c: char| c.is_whitespace() || "~^:?*[\\".contains(c)) {
         return Err(format!("--branch {branch:?} is no name of a branch"));
+    }
+    if tag.contains(|c: char| c.is_whitespace() || "~^:\\".contains(c)) {
+        return Err(format!(
+            "--tag {tag:?} is no pattern of tags; write one such as 'v*'"
+        ));
+    }
+    if !tag.is_empty() && !branch.is_empty() {
+        return Err("a source follows either --branch or --tag; set the other one to none".into());
     }
     if folder.starts_with('/') || folder.split('/').any(|part| part == "..") {
         return Err(format!(
@@ -174,6 +222,36 @@ mod tests {
             "https://secret@b/c",
         ] {
             assert!(!Remote::of(url).unwrap_err().contains("secret"), "{url}");
+        }
+    }
+
+    #[test]
+    fn a_submodule_is_fetched_only_from_the_server_of_its_repository() {
+        for (repository, url, expected) in [
+            (
+                "git@git.test:team/shop.git",
+                "../theme.git",
+                Some("git@git.test:team/theme.git"),
+            ),
+            (
+                "ssh://git@git.test:2222/team/shop",
+                "https://Git.test/a/b",
+                Some("ssh://git@git.test:2222/a/b"),
+            ),
+            (
+                "https://git.test/team/shop/",
+                "git@git.test:a/b.git",
+                Some("https://git.test/a/b.git"),
+            ),
+            ("https://git.test/shop", "../../other.test/a", None),
+            (
+                "https://git.test/shop",
+                "https://git.test@other.test/a",
+                None,
+            ),
+            ("https://git.test/shop", "/srv/a", None),
+        ] {
+            assert_eq!(submodule_url(repository, url).as_deref(), expected, "{url}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Scope, hosts, image};
 use crate::field::{Field, Report};
-use crate::{labels, paths};
+use crate::{Lack, labels, paths};
 use api::model::{ContainerSpec, Labels, PayloadData, PullPolicy};
 use api::yaml::shorten;
 use std::collections::BTreeMap;
@@ -70,6 +70,7 @@ pub(super) fn read(
             report.refuse_with(key, problem, "add image: NAME");
         }
     }
+    let is_pulled = container.pull_policy == PullPolicy::Always || container.image.contains('@');
     let build = if container.pull_policy == PullPolicy::Always {
         Err("pull_policy asks for the image of a registry".into())
     } else if container.image.contains('@') {
@@ -79,7 +80,13 @@ pub(super) fn read(
     };
     match build {
         Ok(build) => return Some(build),
-        Err(reason) if has_image => report.warn(key, format!("the image is not built: {reason}")),
+        Err(reason) if has_image => {
+            let text = format!("the image is not built: {reason}");
+            match is_pulled {
+                true => report.warn(key, text),
+                false => report.lacks(Lack::Build, key.at, &key.path, text),
+            }
+        }
         Err(reason) => report.refuse_with(
             key,
             format!("the image can't be built: {reason}"),
@@ -119,9 +126,17 @@ fn settings(
             "pull" => build.pull = key.flag(report).unwrap_or_default(),
             "secrets" => build.secrets = secrets(scope, key, report)?,
             "args" => {
-                for (_, name, value) in key.pairs(report, "arguments") {
-                    let value = value.or_else(|| (scope.input.env)(&name));
-                    build.args.extend(value.map(|value| (name, value)));
+                for (item, name, value) in key.pairs(report, "arguments") {
+                    match value.or_else(|| (scope.input.env)(&name)) {
+                        Some(value) => drop(build.args.insert(name, value)),
+                        None => {
+                            let text = format!(
+                                "the variable {} has no value here or in your environment; the image is built without it",
+                                shorten(&name)
+                            );
+                            report.lacks(Lack::Variable, item.at, &item.path, text);
+                        }
+                    }
                 }
             }
             "tags" => {

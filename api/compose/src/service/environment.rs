@@ -33,7 +33,7 @@ pub(super) fn read(
                 "the variable {} has no value here or in your environment; the container runs without it",
                 shorten(&key)
             );
-            report.warn(&item, text);
+            report.lacks(crate::Lack::Variable, item.at, &item.path, text);
             continue;
         };
         if let Err(problem) = template::check(&value) {

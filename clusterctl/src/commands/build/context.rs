@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 pub struct Archive {
     root: PathBuf,
-    ignore: Ignore,
-    dockerfile: Vec<u8>,
+    pub ignore: Ignore,
+    pub dockerfile: Vec<u8>,
     /// Name of the Dockerfile in the archive. The node removes such a file from the context.
     pub dockerfile_name: String,
 }

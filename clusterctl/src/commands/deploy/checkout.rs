@@ -8,16 +8,18 @@ use crate::client::Client;
 use crate::commands::{build, rows};
 use crate::credentials::ConfigFile;
 use crate::screen;
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use api::model::{
-    DEPLOY_BUILD_LABEL, MountSource, SOURCE_TAG, StackSpec, source_place, source_repository,
+    COMMIT_VARIABLE, DEPLOY_BUILD_LABEL, MountSource, PullPolicy, SOURCE_TAG, StackSpec,
+    is_same_image_name, source_place, source_repository,
 };
-use api::proto::{CheckoutOrder, ListServicesRequest};
-use compose::Build;
+use api::proto::{CheckoutOrder, CheckoutResult, ListServicesRequest};
+use compose::{Build, Lack, Warning};
 use docker_types::ImageOp;
 use prost::Message;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind::{InvalidInput, NotADirectory, NotFound};
 use std::io::{self, Read, Write};
 use std::path::{Component, Path, PathBuf};
@@ -27,13 +29,20 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// Longest wait for the tasks. Nobody is there to choose a `--timeout`.
 pub(super) const TASKS_TIMEOUT: Duration = Duration::from_secs(1_800);
 const LINKS_MAX: u32 = 40;
+/// Bytes of the paths that a run stores. With more, it stores the whole repository as its input.
+const INPUT_BYTES_MAX: usize = 2_048;
 
 pub struct Checkout {
     stack: String,
     order: CheckoutOrder,
     /// Canonical path of the checkout.
     root: PathBuf,
-    pub(super) variables: BTreeMap<String, String>,
+    variables: BTreeMap<String, String>,
+    /// Paths that were read, relative to `root`.
+    inputs: RefCell<BTreeSet<PathBuf>>,
+    uses_commit: Cell<bool>,
+    /// The leader has accepted the stack.
+    pub(super) is_deployed: Cell<bool>,
 }
 
 impl Checkout {
@@ -50,6 +59,9 @@ impl Checkout {
             variables: variables
                 .map_or(Ok(BTreeMap::new()), |it| serde_json::from_str(&it.text))?,
             order,
+            inputs: RefCell::default(),
+            uses_commit: Cell::default(),
+            is_deployed: Cell::default(),
         };
         checkout.confine(Path::new(".")).context("--folder")?;
         let outer = checkout.root.parent().unwrap_or(&checkout.root).to_owned();
@@ -74,14 +86,151 @@ impl Checkout {
         self.order.is_released
     }
 
-    /// Fails if a path leads out of the checkout.
-    pub(super) fn confine(&self, path: &Path) -> io::Result<()> {
+    /// Returns the end of the output, for the leader.
+    pub(super) fn result(&self, error: Option<&anyhow::Error>) -> String {
+        let is_passing = |cause: &(dyn std::error::Error + 'static)| {
+            let is_lost = |it: &tonic::Status| {
+                it.code() == tonic::Code::Unavailable || std::error::Error::source(it).is_some()
+            };
+            cause.is::<crate::engine::Lost>() || cause.downcast_ref().is_some_and(is_lost)
+        };
+        let read = self.inputs.borrow();
+        let outermost = read
+            .iter()
+            .filter(|it| !it.ancestors().skip(1).any(|above| read.contains(above)));
+        let mut inputs = Vec::from_iter(outermost.map(|it| it.to_string_lossy().into_owned()));
+        if self.uses_commit.get() || self.order.is_released {
+            inputs.clear();
+        } else if inputs.concat().len() > INPUT_BYTES_MAX {
+            inputs = vec![String::new()];
+        }
+        let result = CheckoutResult {
+            is_deployed: self.is_deployed.get(),
+            is_passing: error.is_some_and(|it| it.chain().any(is_passing)),
+            inputs,
+        };
+        match self.order.commit.is_empty() {
+            true => String::new(),
+            false => format!(
+                "\0{}",
+                data_encoding::HEXLOWER.encode(&result.encode_to_vec())
+            ),
+        }
+    }
+
+    /// Returns a stored variable, or the id of the commit.
+    pub(super) fn variable(&self, name: &str) -> Option<String> {
+        let is_commit = name == COMMIT_VARIABLE && !self.variables.contains_key(name);
+        self.uses_commit.set(self.uses_commit.get() || is_commit);
+        self.variables
+            .get(name)
+            .or(is_commit.then_some(&self.order.commit))
+            .cloned()
+    }
+
+    /// Adds the stored variables to the project's `.env`, which Git usually ignores. A name without a value gets the stored one.
+    pub(super) fn with_variables(&self, file: io::Result<Vec<u8>>) -> io::Result<Vec<u8>> {
+        let mut bytes = match file {
+            Err(error) if error.kind() == NotFound && !self.variables.is_empty() => Vec::new(),
+            file => file?,
+        };
+        // Text in UTF-16 has zeros.
+        if !bytes.contains(&0) {
+            bytes.extend(
+                self.variables
+                    .keys()
+                    .flat_map(|name| format!("\n{name}").into_bytes()),
+            );
+        }
+        Ok(bytes)
+    }
+
+    /// Fails if the stack would lack something that the commit asks for. Nobody reads the warnings of a push.
+    pub(super) fn refuse(&self, warning: &Warning) -> Result<()> {
+        let cure = match warning.lack {
+            None => return Ok(()),
+            Some(Lack::Variable) => format!(
+                "store the variable with `clusterctl stack link {} --env-file FILE`, or write ${{NAME:-}}",
+                self.stack
+            ),
+            Some(Lack::Build) => "correct that, or remove build: to run the image as it is".into(),
+            Some(Lack::Line) => "correct that line".into(),
+        };
+        bail!("{warning}. Nothing was deployed; {cure}")
+    }
+
+    /// Fails if a build starts from the image of another one. It would get an earlier image of that name.
+    pub(super) fn refuse_chains(builds: &[Build]) -> Result<()> {
+        for image in builds {
+            let others = builds
+                .iter()
+                .filter(|it| *it != image)
+                .flat_map(|it| &it.tags);
+            if let Some(base) = build::bases(image)
+                .iter()
+                .find(|base| others.clone().any(|tag| is_same_image_name(tag, base)))
+            {
+                bail!(
+                    "a Dockerfile starts from {base}, which another service builds, and a commit can't do that; use stages of one Dockerfile"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the commit changes a folder of data that an earlier one has filled, unless an administrator has allowed that.
+    pub(super) fn admit_changed_data(&self, written: &str) -> Result<()> {
+        let command = &self.order.allow_commit_command;
+        ensure!(
+            command.is_empty(),
+            "the commit changes {written}, but a service may write to that folder, so it keeps its content and nothing was deployed. \
+         Mount it with :ro to get the files of each commit, or to deploy without this change run `{command}`"
+        );
+        Ok(())
+    }
+
+    /// Returns true if a path of the nodes was made for a folder of the repository.
+    pub(super) fn has_made(&self, place: &str) -> bool {
+        api::model::is_source_place(&self.stack, place)
+    }
+
+    /// Notes that a path is read, and returns it relative to the checkout. Fails if it leads out, or to files that weren't fetched.
+    pub(super) fn confine(&self, path: &Path) -> io::Result<PathBuf> {
         let mut here = self.root.clone();
         let inside = std::path::absolute(path)?;
         let inside = inside.strip_prefix(&self.root).ok();
         inside
             .and_then(|it| self.walk(&mut here, it, &mut { LINKS_MAX }))
-            .ok_or_else(|| io::Error::other("the path leads out of the repository"))
+            .ok_or_else(|| io::Error::other("the path leads out of the repository"))?;
+        let relative = self.note(&here);
+        match relative
+            .ancestors()
+            .find_map(|it| self.order.missing.get(it.to_str()?))
+        {
+            Some(reason) => Err(io::Error::other(reason.clone())),
+            None => Ok(relative),
+        }
+    }
+
+    /// Does the same for a folder that is read with those of the paths below it that `is_read` accepts.
+    pub(super) fn confine_all(
+        &self,
+        folder: &Path,
+        is_read: impl Fn(&str) -> Result<bool>,
+    ) -> Result<()> {
+        let folder = self.confine(folder)?;
+        for (path, reason) in &self.order.missing {
+            if let Ok(below) = Path::new(path).strip_prefix(&folder) {
+                ensure!(!is_read(&below.to_string_lossy())?, "{reason}");
+            }
+        }
+        Ok(())
+    }
+
+    fn note(&self, path: &Path) -> PathBuf {
+        let relative = path.strip_prefix(&self.root).unwrap_or(path).to_owned();
+        self.inputs.borrow_mut().insert(relative.clone());
+        relative
     }
 
     /// Follows a relative path from `here` as the kernel does. Returns `None` if a step leaves the checkout, or can't be checked.
@@ -93,6 +242,7 @@ impl Checkout {
                 Component::Normal(name) => match here.join(name).read_link() {
                     Ok(target) => {
                         *links_left = links_left.checked_sub(1)?;
+                        self.note(&here.join(name));
                         self.walk(here, &target, links_left)?;
                     }
                     Err(error)
@@ -161,8 +311,13 @@ impl Checkout {
             false => &self.order.builder,
         };
         let specs = stack.services.values_mut().map(|service| &mut service.spec);
-        let users =
-            Vec::from_iter(specs.filter(|spec| names.contains(&spec.template.container.image)));
+        let users = Vec::from_iter(specs.filter(|spec| {
+            let container = &spec.template.container;
+            container.pull_policy != PullPolicy::Always
+                && names
+                    .iter()
+                    .any(|it| is_same_image_name(it, &container.image))
+        }));
         let Some(service) = users.first().map(|spec| spec.name.clone()) else {
             return Ok(());
         };
@@ -246,6 +401,8 @@ impl Checkout {
             self.confine(path)
                 .with_context(|| path.display().to_string())?;
         }
+        self.confine_all(context, |path| build::sends(image, path))
+            .context("its context has files that are missing, unless .dockerignore names them")?;
         let mut hasher = Hasher(Sha256::new());
         write!(
             hasher,

@@ -62,15 +62,16 @@ impl FileArgs {
         checkout: Option<&Checkout>,
     ) -> Result<Stack> {
         let here = std::env::current_dir().context("can't get the current folder")?;
-        let env = |name: &str| {
-            checkout.map_or_else(
-                || std::env::var(name).ok(),
-                |it| it.variables.get(name).cloned(),
-            )
-        };
+        let env =
+            |name: &str| checkout.map_or_else(|| std::env::var(name).ok(), |it| it.variable(name));
+        let dot_env = std::cell::OnceCell::<PathBuf>::new();
         let read_any = |path: &Path, limit| {
-            checkout.map(|it| it.confine(path)).transpose()?;
-            payload::read_file(path, limit)
+            let inside = checkout.map(|it| it.confine(path)).transpose()?;
+            let file = payload::read_file(path, limit);
+            match checkout.filter(|_| inside.as_ref() == dot_env.get()) {
+                Some(checkout) => checkout.with_variables(file),
+                None => file,
+            }
         };
         let mut input = Input {
             stack: "",
@@ -82,7 +83,7 @@ impl FileArgs {
             base_dir: &here,
         };
         let paths = match self.compose_file.is_empty() {
-            true => default_files(&input, &here)?,
+            true => default_files(&input, &here, checkout.is_some())?,
             false => self.compose_file,
         };
         input.files = paths
@@ -94,6 +95,9 @@ impl FileArgs {
             None => here.clone(),
         };
         input.base_dir = &folder;
+        if let Some(inside) = checkout.and_then(|it| it.confine(&folder.join(".env")).ok()) {
+            dot_env.get_or_init(|| inside);
+        }
         let is_chosen = name.is_none() && fallback.is_none();
         let named = name
             .or_else(|| compose::stack_name(&input))
@@ -153,15 +157,19 @@ fn read_file(input: &Input<'_>, path: &Path) -> Result<(PathBuf, Vec<u8>)> {
     Ok((path.to_owned(), bytes))
 }
 
-/// Returns the files of COMPOSE_FILE, or those with a default name in this folder or the nearest one above it.
-fn default_files(input: &Input<'_>, here: &Path) -> Result<Vec<PathBuf>> {
+/// Returns the files of COMPOSE_FILE, or those with a default name in this folder or the nearest one above it. For a commit,
+/// those above belong to another stack.
+fn default_files(input: &Input<'_>, here: &Path, is_commit: bool) -> Result<Vec<PathBuf>> {
     if let Some(listed) = compose::variable(input, "COMPOSE_FILE").filter(|list| !list.is_empty()) {
         let separator =
             compose::variable(input, "COMPOSE_PATH_SEPARATOR").filter(|s| !s.is_empty());
         let separator = separator.unwrap_or_else(|| ":".into());
         return Ok(listed.split(&separator).map(PathBuf::from).collect());
     }
-    for folder in here.ancestors() {
+    for folder in here
+        .ancestors()
+        .take(if is_commit { 1 } else { usize::MAX })
+    {
         let find = |names: &[&str]| {
             names
                 .iter()
@@ -175,6 +183,11 @@ fn default_files(input: &Input<'_>, here: &Path) -> Result<Vec<PathBuf>> {
         let shorter = |path: PathBuf| path.strip_prefix(here).map(Path::to_owned).unwrap_or(path);
         return Ok(files.map(shorter).collect());
     }
+    anyhow::ensure!(
+        !is_commit,
+        "the commit has no {} in the folder of the stack, so nothing was deployed; restore that file, or name another with -c of `clusterctl stack link`",
+        DEFAULT_NAMES.join(", ")
+    );
     bail!(
         "there is no {} here: name the Compose file with -c FILE",
         DEFAULT_NAMES.join(", ")

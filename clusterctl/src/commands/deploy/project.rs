@@ -139,7 +139,7 @@ impl<'a> Project<'a> {
         for (path, bind) in binds {
             if let Some(checkout) = self.checkout {
                 checkout
-                    .confine(Path::new(&path))
+                    .confine_all(Path::new(&path), |_| Ok(true))
                     .with_context(|| format!("can't mount {}", bind.written))?;
             }
             // A reader must see what another mount writes, so it can't have a copy.
@@ -215,7 +215,17 @@ impl<'a> Project<'a> {
             .project
             .clone()
             .unwrap_or_else(|| project_path(ProjectKind::Data, None));
-        if kept.root.is_none() && old.iter().all(|old| old.is_stuck) && Path::new(path).exists() {
+        let is_own = kept.root.is_none() && Path::new(path).exists();
+        let is_stuck = old.iter().all(|old| old.is_stuck);
+        let seeded = self
+            .checkout
+            .filter(|it| is_own && !is_stuck && it.has_made(source));
+        let changed =
+            seeded.filter(|_| pack(path, Owners::Kept).is_ok_and(|it| Some(it.0) != kept.digest));
+        changed
+            .map(|it| it.admit_changed_data(written))
+            .transpose()?;
+        if is_own && (is_stuck || changed.is_some()) {
             return Ok((
                 source.clone(),
                 self.inspect(path, written, true, Owners::Kept)?,

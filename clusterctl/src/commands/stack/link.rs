@@ -22,11 +22,16 @@ a whole, and \"none\" clears a setting.
 Examples:
   clusterctl stack link shop git@git.example.com:team/shop.git --allow host:shop.example.com
   clusterctl stack link staging https://git.example.com/team/shop.git --branch next --token-file token.txt
-  clusterctl stack link shop --env-file production.env --pull-schedule '0 3 * * *'")]
+  clusterctl stack link shop --env-file production.env --pull-schedule '0 3 * * *'
+  clusterctl stack link shop --tag 'v*'
+  clusterctl stack link shop --renew key --renew secret")]
 pub struct Args {
     /// Branch [default: that of the repository]
     #[arg(long, value_name = "NAME")]
     branch: Option<String>,
+    /// Deploy the tag with the highest version that matches this pattern, instead of a branch
+    #[arg(long, value_name = "PATTERN", conflicts_with = "branch")]
+    tag: Option<String>,
     /// Folder of the repository with the Compose files
     #[arg(long, value_name = "PATH")]
     folder: Option<String>,
@@ -58,6 +63,9 @@ pub struct Args {
     /// Deploy newer images of the same tags at these times, in UTC
     #[arg(long, value_name = "CRON")]
     pull_schedule: Option<String>,
+    /// Replace the deploy key or the webhook's secret; the old one stops working at once
+    #[arg(long, value_enum, value_name = "WHAT")]
+    renew: Vec<Renewal>,
     /// Exit immediately instead of following the deploy
     #[arg(short, long)]
     detach: bool,
@@ -67,6 +75,12 @@ pub struct Args {
     /// git@HOST:PATH, ssh://…, https://… or http://…
     #[arg(value_name = "URL")]
     url: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Renewal {
+    Key,
+    Secret,
 }
 
 pub async fn run(client: &Client, args: Args) -> Result<()> {
@@ -82,7 +96,28 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     );
     let old = old.unwrap_or_default();
     let mut settings = old.settings;
+    if args.tag.is_some() || !args.renew.is_empty() {
+        level::require(client, api::model::LEVEL_0_4, "--tag and --renew").await?;
+    }
+    let is_given = |it: &Option<String>| it.as_ref().is_some_and(|it| it != "none");
+    if is_given(&args.tag) || is_given(&args.branch) {
+        (settings.tag, settings.branch) = Default::default();
+    }
+    // The leader needs fewer connections to the server if it gets the keys that the user knows at once.
+    let is_new_url =
+        args.url.as_ref().is_some_and(|it| *it != settings.url) && old.known_hosts.is_empty();
+    let may_ask = args.host_key.is_empty();
+    for registry in args
+        .registry_login
+        .iter()
+        .filter(|it| it.contains(".dkr.ecr."))
+    {
+        remark(format!(
+            "Warning: a login for {registry} expires after 12 hours, and commits that need an image from there then fail; repeat this command from a scheduled job"
+        ));
+    }
     let texts = [
+        (&mut settings.tag, args.tag),
         (&mut settings.url, args.url),
         (&mut settings.branch, args.branch),
         (&mut settings.folder, args.folder),
@@ -126,14 +161,20 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .map(|it| ConfigFile::read()?.export(&it))
             .transpose()?
             .map(secret),
-        host_keys: args.host_key,
+        host_keys: if may_ask && is_new_url {
+            known_keys(server(&settings.url))
+        } else {
+            args.host_key
+        },
+        renews_key: args.renew.contains(&Renewal::Key),
+        renews_secret: args.renew.contains(&Renewal::Secret),
     };
     let mut reply = client
         .uploads()
         .link_stack(request.clone())
         .await?
         .into_inner();
-    if reply.source.is_none() && request.host_keys.is_empty() {
+    if reply.source.is_none() && may_ask {
         request.host_keys = trusted(&settings.url, &reply.host_keys)?;
         reply = client.uploads().link_stack(request).await?.into_inner();
     }
@@ -151,6 +192,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             row.source.public_key.trim()
         ))?;
     }
+    if let Some(secret) = row
+        .hook_secret
+        .as_ref()
+        .filter(|_| args.renew.contains(&Renewal::Secret))
+    {
+        output::line(format!(
+            "Enter this secret in the webhook and in your pipelines:\n  {secret}"
+        ))?;
+    }
     output::line(format!(
         "Stack {stack} follows {}. `clusterctl stack source {stack}` shows its webhook and its runs.",
         settings.url
@@ -160,7 +210,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             "It is paused until `clusterctl stack resume {stack}`."
         ));
     }
-    if args.detach {
+    if args.detach || !row.source.is_forced {
         return Ok(());
     }
     if is_new_key && stdin().is_terminal() {
@@ -205,15 +255,19 @@ fn variables(env_files: Vec<PathBuf>) -> Result<String> {
     Ok(serde_json::to_string(&read)?)
 }
 
-/// Returns those of a server's keys that the user's known_hosts has for it, or all if the user says so.
-fn trusted(url: &str, shown: &[String]) -> Result<Vec<String>> {
+/// Returns the host and port of a URL for SSH.
+fn server(url: &str) -> &str {
     let server = match url.strip_prefix("ssh://") {
         Some(rest) => rest.split('/').next(),
         None => url.split(':').next(),
     };
-    let server = server
+    server
         .and_then(|it| it.rsplit('@').next())
-        .unwrap_or_default();
+        .unwrap_or_default()
+}
+
+/// Returns the fingerprints that the user's known_hosts has for a server.
+fn known_keys(server: &str) -> Vec<String> {
     let name = match server.rsplit_once(':') {
         Some((host, "22")) => host.to_owned(),
         Some((host, port)) => format!("[{}]:{port}", host.trim_matches(['[', ']'])),
@@ -226,10 +280,17 @@ fn trusted(url: &str, shown: &[String]) -> Result<Vec<String>> {
         .map(|it| String::from_utf8_lossy(&it.stdout).into_owned())
         .unwrap_or_default();
     // A comment marks a revoked key.
-    let is_known = |key: &&String| {
-        !known.contains("REVOKED") && known.split_whitespace().any(|word| word == *key)
-    };
-    let keys = Vec::from_iter(shown.iter().filter(is_known).cloned());
+    let words = known
+        .split_whitespace()
+        .filter(|word| word.starts_with("SHA256:") && !known.contains("REVOKED"));
+    words.map(Into::into).collect()
+}
+
+/// Returns those of a server's keys that the user's known_hosts has for it, or all if the user says so.
+fn trusted(url: &str, shown: &[String]) -> Result<Vec<String>> {
+    let server = server(url);
+    let mut keys = known_keys(server);
+    keys.retain(|it| shown.contains(it));
     if !keys.is_empty() {
         return Ok(keys);
     }

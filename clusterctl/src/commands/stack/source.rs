@@ -33,7 +33,7 @@ Examples:
         #[arg(value_name = "STACK")]
         stack: Option<String>,
     },
-    /// Deploy the newest commit of a linked stack now, even if it was tried before
+    /// Deploy the newest commit of a linked stack now, even if it was tried before; ends a run in progress
     #[command(after_help = "\
 Examples:
   clusterctl stack sync shop")]
@@ -44,7 +44,7 @@ Examples:
         #[command(flatten)]
         name: Name,
     },
-    /// Deploy no more commits of a linked stack until it is resumed
+    /// Deploy no more commits of a linked stack until it is resumed; ends a build in progress
     #[command(after_help = "\
 Examples:
   clusterctl stack pause shop")]
@@ -72,7 +72,7 @@ pub struct Row {
     stack: String,
     pub source: StackSource,
     hook_url: Option<String>,
-    hook_secret: Option<String>,
+    pub hook_secret: Option<String>,
 }
 
 impl TryFrom<SourceRow> for Row {
@@ -113,7 +113,8 @@ impl Row {
             state: match source.runs.first() {
                 _ if source.is_paused => "paused",
                 _ if !source.failure.is_empty() => "unreachable",
-                run => run.map_or("waiting", |run| run.result.as_str()),
+                Some(run) if run.is_unchanged && !run.is_rolled_back => run.result.as_str(),
+                run => run.map_or("waiting", SourceRun::label),
             },
             failure: &source.failure,
             deploy_key: source.public_key.trim(),
@@ -182,7 +183,7 @@ pub async fn run(client: &Client, command: Command) -> Result<()> {
                     vec![
                         it.stack.into(),
                         it.settings.url.clone(),
-                        it.settings.branch.clone(),
+                        format!("{}{}", it.settings.branch, it.settings.tag),
                         it.state.into(),
                         commit,
                     ]
@@ -237,6 +238,7 @@ fn show(row: &Row, format: Format) -> Result<()> {
     let lines = [
         ("URL:", &*settings.url),
         ("Branch:", &settings.branch),
+        ("Tags:", &settings.tag),
         ("Folder:", &settings.folder),
         ("Files:", &output::join(&settings.files)),
         ("Profiles:", &output::join(&settings.profiles)),
@@ -269,7 +271,7 @@ fn show(row: &Row, format: Format) -> Result<()> {
                 ago(run.at.0, now),
                 run.cause.as_str().into(),
                 run.title(),
-                run.result.as_str().into(),
+                run.label().into(),
                 run.reason.clone(),
             ]
         },
@@ -297,6 +299,12 @@ pub async fn follow(client: &Client, asked: &Row) -> Result<()> {
         );
     };
     let run = print_output(client, stack, run.number).await?;
+    ensure!(
+        !run.is_cancelled,
+        "the deploy of commit {} was cancelled: {}",
+        run.title(),
+        run.reason
+    );
     ensure!(
         run.result == RunResult::Succeeded,
         "commit {} has failed; the next one is deployed as usual",

@@ -23,10 +23,10 @@ pub(super) async fn card(session: &Session, stack: &str) -> Option<Markup> {
     let source = StackSource::try_from(listed.sources.pop()?.source?).ok()?;
     let rows = html! {
         @for run in &source.runs {
-            @let tone = match run.result { RunResult::Running => Tone::Busy, RunResult::Succeeded => Tone::Good, RunResult::Failed => Tone::Bad };
+            @let tone = match run.result { _ if run.is_cancelled || run.is_rolled_back => Tone::Idle, RunResult::Running => Tone::Busy, RunResult::Succeeded => Tone::Good, RunResult::Failed => Tone::Bad };
             tr id={ "run-" (run.number) } {
                 td { (run.number) }
-                td { (parts::badge(tone, run.result.as_str())) }
+                td { (parts::badge(tone, run.label())) }
                 td { (text::ago(run.at.0)) }
                 td.reason { div { (run.title()) } div.muted { (parts::prose(&run.reason)) } }
                 td { @if session.may("ReadSourceOutput") { a href=(link(Page::Run.path(), &[("name", stack), ("run", &run.number.to_string())])) { "Output" } } }

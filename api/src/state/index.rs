@@ -41,6 +41,8 @@ pub(super) struct Indexes {
     pub vnis: Table<u32, NetworkId>,
     pub service_names: Table<Arc<str>, ServiceId>,
     pub services_by_stack: Table<Arc<str>, OrdSet<ServiceId>>,
+    /// Stacks with `x-backup` or `x-standby`.
+    pub stacks_with_policies: Table<Arc<str>, Arc<Stack>>,
     /// Services by the [`links`] of their current and previous settings.
     pub services_by_link: Table<Arc<str>, OrdSet<ServiceId>>,
     /// Services whose current or previous settings give power over a node.
@@ -271,6 +273,11 @@ impl State {
 
     pub(super) fn set_stack(&mut self, name: &str, new: Option<Arc<Stack>>) -> Event {
         let old = replace(&mut self.stacks, name.into(), new.clone());
+        replace(
+            &mut self.indexes.stacks_with_policies,
+            name.into(),
+            new.clone().filter(|it| !it.policies.is_empty()),
+        );
         Event::Stack(name.to_owned(), old, new)
     }
 

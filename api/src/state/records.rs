@@ -57,13 +57,22 @@ impl State {
 
     /// Returns the policies of all stacks and those that were kept, each with its volume's name as the file had it.
     pub fn all_policies(&self) -> impl Iterator<Item = (&str, &VolumePolicy)> {
-        let of_stacks = self.stacks.values().flat_map(|stack| &stack.policies);
+        let of_stacks = self
+            .stacks_with_policies()
+            .flat_map(|stack| &stack.policies);
         let kept = self
             .records::<KeptPolicy>()
             .map(|it| (it.name, &it.content.policy));
         of_stacks
             .map(|(name, policy)| (name.as_str(), policy))
             .chain(kept)
+    }
+
+    /// Returns the stacks with `x-backup` or `x-standby`, without a search of the others.
+    pub fn stacks_with_policies(
+        &self,
+    ) -> impl Iterator<Item = &std::sync::Arc<crate::model::Stack>> {
+        self.indexes.stacks_with_policies.values()
     }
 
     /// Returns the services that write a volume, by its name in their mounts. Leaves out those of removed stacks.

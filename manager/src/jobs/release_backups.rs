@@ -27,7 +27,7 @@ fn next(release: &Release) -> Option<&ReleaseData> {
 
 impl Rules for Job {
     fn due(state: &State, _: Timestamp) -> Due<Self> {
-        let stacks = || state.stacks().values().filter(|it| !it.policies.is_empty());
+        let stacks = || state.stacks_with_policies();
         let newest = stacks().filter_map(|stack| state.releases(&stack.name).next());
         Due {
             is_used: stacks().next().is_some(),

@@ -23,7 +23,7 @@ pub(super) fn with_times(state: &State) -> BTreeMap<String, (&VolumePolicy, Time
         let own = mounts.filter(|(written, _)| *written == kept.name);
         found.extend(own.map(|(_, name)| (name, (&kept.content.policy, kept.meta.updated_at))));
     }
-    for stack in state.stacks().values() {
+    for stack in state.stacks_with_policies() {
         let own = of_stack(state, stack).into_iter();
         found.extend(own.map(|(name, policy)| (name, (policy, stack.meta.updated_at))));
     }

@@ -78,7 +78,10 @@ fn conflicts(state: &State, stack: &str) -> Vec<String> {
     };
     let own = policies_of_stack(state, own);
     let mut problems = Vec::new();
-    for other in state.stacks().values().filter(|other| other.name != stack) {
+    for other in state
+        .stacks_with_policies()
+        .filter(|other| other.name != stack)
+    {
         for (name, policy) in policies_of_stack(state, other) {
             if own.get(&name).is_some_and(|own| *own != policy) {
                 problems.push(format!(

@@ -76,7 +76,7 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 	$(if $(DEB),,$(MAKE) packages ARCH=arm64)
 	@tests/vm/arm64/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_arm64.deb)
 
-soak: ## Run the long tests for about 90 minutes: simulator, black box, crashes, large state, failovers (root)
+soak: ## Run the long tests for about two hours: simulator, black box, crashes, large state, failovers (root)
 	$(MAKE) sim SEEDS=20000
 	$(MAKE) sim BUGS=1
 	$(MAKE) edits HISTORIES=10000

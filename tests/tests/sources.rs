@@ -466,6 +466,14 @@ fn a_commit_deploys_what_it_says_or_fails() {
                 "the commit has no compose.yaml",
             ),
             (web("build: {context: ., shm_size: 1m}"), "remove build:"),
+            (
+                web("init: true") + "; ln -s gone app/compose.override.yml",
+                "compose.override.yml",
+            ),
+            (
+                "rm app/compose.override.yml; ".to_owned() + &web("env_file: .env, hostname: a$B"),
+                "--env-file FILE",
+            ),
             (web("environment: [TOKEN]"), "--env-file FILE"),
             (web("build: {context: ., args: [TOKEN]}"), "--env-file FILE"),
             (web("env_file: private.env"), "write env_file: .env"),
@@ -482,7 +490,7 @@ fn a_commit_deploys_what_it_says_or_fails() {
             ),
             (
                 web("volumes: [./conf:/conf]") + "; echo 2 >app/conf/a",
-                "Mount it with :ro",
+                "mount it with :ro",
             ),
         ] {
             contains(
@@ -522,7 +530,7 @@ fn a_run_gives_way_and_only_its_own_files_end_a_rollback() {
         let is_building = "timeout 1 clusterctl stack source shop --output || true";
         manager.prints_soon(is_building, "RUN sleep")?;
         manager.prints(&format!("c stack pause shop; {labels}"), "cancelled")?;
-        manager.prints_soon(&format!("c stack resume shop; {is_building}"), "RUN sleep")?;
+        manager.prints_soon(&format!("c stack resume shop; {labels}"), "running")?;
         contains(
             &result(manager, &git.push("One", &step("echo one >/code"))?)?,
             &["succeeded"],
@@ -592,6 +600,29 @@ for tag in v1.9 v1.10 v1.10-rc1 other; do echo $tag >theme/v; g -C theme add v; 
 
 mod long {
     use super::*;
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn a_new_service_that_crashes_holds_up_no_later_commit() {
+        with_repository(1, 1, |_, manager, git| {
+            let commit = git.push(
+                "Crash",
+                &compose("services: {web: {<<: *idle, command: 'false'}}"),
+            )?;
+            manager.ok(&format!(
+                "c stack link -d shop {} --allow image:busybox --interval 1s",
+                git.url
+            ))?;
+            contains(&result(manager, &commit)?, &["failed"])?;
+            contains(
+                &result(
+                    manager,
+                    &git.push("Mend", &compose("services: {web: *idle}"))?,
+                )?,
+                &["succeeded"],
+            )
+        });
+    }
 
     #[test]
     #[ignore = "long: make test-long"]

@@ -143,7 +143,10 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     let (mut spec, warnings) = match read {
         Ok(read) => read,
         Err(errors)
-            if checkout.is_some() && errors.iter().any(|it| it.path.contains(".env_file")) =>
+            if checkout.is_some()
+                && errors
+                    .iter()
+                    .any(|it| it.path.contains(".env_file") && it.cure.is_some()) =>
         {
             bail!(
                 "{}. For a file that Git ignores, write env_file: .env, and store its variables with `clusterctl stack link {name} --env-file FILE`",

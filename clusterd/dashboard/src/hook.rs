@@ -180,6 +180,10 @@ fn result(source: &StackSource, commit: &str, requested: u64) -> Option<(StatusC
                 run.release
             ),
         ),
+        Some(run) if run.result == RunResult::Succeeded && run.is_unchanged => (
+            StatusCode::OK,
+            format!("Commit {} changes nothing in the stack.", run.title()),
+        ),
         Some(run) if run.result == RunResult::Succeeded => (
             StatusCode::OK,
             format!("The deploy of commit {} has succeeded.", run.title()),
@@ -190,6 +194,6 @@ fn result(source: &StackSource, commit: &str, requested: u64) -> Option<(StatusC
         ),
         None if source.is_paused => refusal("the source is paused"),
         None if !source.failure.is_empty() => refusal(&source.failure),
-        None => refusal("it is not the newest one of the branch"),
+        None => refusal("it is not the newest one of the branch, or that of the highest tag"),
     })
 }

@@ -147,6 +147,20 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
         }
         (None, _) => {}
     }
+    let names = |text: &str| {
+        serde_json::from_str::<std::collections::BTreeMap<String, String>>(text).unwrap_or_default()
+    };
+    let kept = names(
+        request
+            .variables
+            .as_ref()
+            .map_or(&variables.text, |it| &it.text),
+    );
+    let dropped = Vec::from_iter(
+        names(&variables.text)
+            .into_keys()
+            .filter(|it| !kept.contains_key(it)),
+    );
     for (stored, given) in [
         (&mut *variables, &request.variables),
         (&mut *logins, &request.logins),
@@ -179,6 +193,7 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
             if new.known_hosts.is_empty() {
                 return Ok(LinkStackReply {
                     source: None,
+                    dropped: Vec::new(),
                     host_keys: keys.into_iter().map(|it| it.0).collect(),
                 });
             }
@@ -210,16 +225,16 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
             is_closed: old.map_or(state.level() >= LEVEL_0_4, |it| it.is_closed),
             ..old.cloned().unwrap_or_default()
         };
-        // New credentials alone must not undo a rollback.
-        let is_same = |old: &StackSource| {
+        // New credentials, or another interval, must not undo a rollback.
+        let only_renews = old.is_some_and(|old| {
+            let settings = SourceSettings {
+                interval_ms: old.settings.interval_ms,
+                ..source.settings.clone()
+            };
             (&old.settings, &old.secrets.variables, &old.secrets.logins)
-                == (
-                    &source.settings,
-                    &source.secrets.variables,
-                    &source.secrets.logins,
-                )
-        };
-        let only_renews = (request.renews_key || request.renews_secret) && old.is_some_and(is_same);
+                == (&settings, &source.secrets.variables, &source.secrets.logins)
+                && (request.renews_key || request.renews_secret || old.settings != source.settings)
+        });
         Ok(put(
             control,
             state,
@@ -234,6 +249,7 @@ pub async fn link(control: &Control, request: LinkStackRequest) -> Result<LinkSt
     Ok(LinkStackReply {
         source: Some(change.await?),
         host_keys: Vec::new(),
+        dropped,
     })
 }
 
@@ -311,7 +327,7 @@ fn row(control: &Control, state: &State, stack: &str, source: &StackSource) -> S
         runs: source
             .runs
             .iter()
-            .map(|run| results::present(state, stack, run))
+            .map(|run| results::present(state, stack, source, run))
             .collect(),
         ..source.clone()
     };

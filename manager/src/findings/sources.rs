@@ -20,7 +20,7 @@ pub(crate) fn findings(state: &State) -> impl Iterator<Item = Finding> {
             true => {
                 let run = results::failed(state, stack, source)?;
 (
-                    format!("commit {} of stack {stack} has failed: {}", run.title(), printable_within(&run.reason, 300)),
+                    format!("commit {} of stack {stack} has failed: {}", run.title(), printable_within(&run.reason, 600)),
                     format!("read the output of that deploy, which has the number {0}, then push a commit that works: `clusterctl stack source {stack} --output {0}`", run.number),
                 )
             }

@@ -30,6 +30,8 @@ const FETCHES_MAX: u32 = 3;
 const ATTEMPTS_MAX: u32 = 6;
 /// Longest time of the program that builds and deploys. It limits each of these steps itself.
 const DEPLOY_TIMEOUT: Duration = Duration::from_secs(7_200);
+/// Seconds that the program gets to explain a failed release. It would wait for a new service that keeps crashing.
+const EXPLAIN_S: u32 = 10;
 const REASON_BYTES_MAX: usize = 8 << 10;
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
@@ -367,7 +369,11 @@ async fn deploy(
             tokio::join!(program::read(out, OUTPUT_BYTES_MAX), files.follow(progress));
         Some((group.0.wait().await.ok()?, reason))
     });
-    match ended.await {
+    let ended = tokio::select! {
+    ended = ended => ended,
+    reason = failure_of_release(leader, stack, run) => return failed(reason, false),
+    };
+    match ended {
         Ok(Some((status, text))) if status.success() || !text.is_empty() => {
             let (reason, facts) = text.rsplit_once('\0').unwrap_or((&text, ""));
             let facts = data_encoding::HEXLOWER.decode(facts.trim().as_bytes()).unwrap_or_default();
@@ -376,5 +382,23 @@ async fn deploy(
         }
         Ok(_) => failed("`clusterctl deploy` has ended without a reason; check the leader's memory, and that its clusterctl is of the release of its clusterd".into(), true),
         Err(_) => failed(format!("the deploy has not ended within {} minutes", DEPLOY_TIMEOUT.as_secs() / 60), false),
+    }
+}
+
+/// Returns the reason once the release of a run has stayed failed for a while, so that the next commit needn't wait.
+async fn failure_of_release(leader: &Leader, stack: &str, run: &SourceRun) -> String {
+    let find = |state: &State| {
+        results::release(state, stack, run)
+            .filter(|it| it.result == ReleaseResult::Failed)
+            .map(|it| it.reason.clone())
+    };
+    let mut failed_s = 0;
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        match leader.local.handle.read(find) {
+            Some(reason) if failed_s >= EXPLAIN_S => return reason,
+            Some(_) => failed_s += 1,
+            None => failed_s = 0,
+        }
     }
 }

@@ -176,6 +176,10 @@ impl<'a> Git<'a> {
             _ if OUTAGES.iter().any(|it| lower.contains(it)) => {
                 "check that the Git server runs, and that the managers reach it".to_owned()
             }
+            _ if url != self.source.settings.url => {
+                "correct its URL in .gitmodules, or let the source's key or token read it"
+                    .to_owned()
+            }
             _ if lower.contains("returned error: 30") => format!(
                 "the server redirects, so add .git to the URL or give the new one with {link}"
             ),

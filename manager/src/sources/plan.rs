@@ -120,9 +120,13 @@ pub(crate) fn unchanged<'a>(
     run: &SourceRun,
     tree: &super::tree::Tree,
 ) -> Option<&'a SourceRun> {
+    let has_no_effect =
+        |it: &&SourceRun| it.cause != RunCause::User && (it.is_cancelled || it.manager.is_none());
     let before = source
         .runs
-        .get(1)
+        .iter()
+        .skip(1)
+        .find(|it| !has_no_effect(it))
         .filter(|it| run.cause == RunCause::Commit && it.release > 0 && !it.digest.is_empty())?;
     (tree.digest(&before.inputs) == before.digest).then_some(before)
 }
@@ -188,10 +192,23 @@ pub(crate) fn without_values(reason: String, source: &StackSource) -> String {
     let variables: BTreeMap<String, String> =
         serde_json::from_str(&source.secrets.variables.text).unwrap_or_default();
     let mut values = Vec::from_iter(variables.into_values().filter(|it| it.len() >= 6));
+    // Errors quote some values with escapes.
+    values.extend(Vec::from_iter(
+        values.iter().map(|it| it.escape_debug().to_string()),
+    ));
     values.sort_by_key(|it| std::cmp::Reverse(it.len()));
-    values
+    let hide = |part: &str| match part.starts_with("clusterctl stack ") {
+        // A cure has only the names of objects, which a variable may equal.
+        true => part.to_owned(),
+        false => values.iter().fold(part.to_owned(), |text, value| {
+            text.replace(value, "(hidden)")
+        }),
+    };
+    let reason = values
         .iter()
-        .fold(reason, |text, value| text.replace(value, "(hidden)"))
+        .filter(|it| it.contains('`'))
+        .fold(reason, |text, value| text.replace(value, "(hidden)"));
+    Vec::from_iter(reason.split('`').map(hide)).join("`")
 }
 
 /// Returns true if a run also builds the images whose files haven't changed: for newer base images, or because a user asks
@@ -321,8 +338,11 @@ mod tests {
         source.secrets.variables.text =
             r#"{"A": "secret", "B": "secret-too", "PORT": "80"}"#.into();
         assert_eq!(
-            without_values("80: secret-too, secret".into(), &source),
-            "80: (hidden), (hidden)"
+            without_values(
+                "80: secret-too, secret; `clusterctl stack link secret`".into(),
+                &source
+            ),
+            "80: (hidden), (hidden); `clusterctl stack link secret`"
         );
     }
 

@@ -14,7 +14,12 @@ pub(crate) fn release<'a>(state: &'a State, stack: &str, run: &SourceRun) -> Opt
 }
 
 /// Returns a run as users see it.
-pub(crate) fn present(state: &State, stack: &str, run: &SourceRun) -> SourceRun {
+pub(crate) fn present(
+    state: &State,
+    stack: &str,
+    source: &StackSource,
+    run: &SourceRun,
+) -> SourceRun {
     let mut run = run.clone();
     let Some(own) = release(state, stack, &run)
         .filter(|_| run.result != RunResult::Running && !run.is_cancelled)
@@ -26,7 +31,10 @@ pub(crate) fn present(state: &State, stack: &str, run: &SourceRun) -> SourceRun 
             (run.result, run.reason) = (RunResult::Succeeded, String::new())
         }
         (ReleaseResult::Failed, RunResult::Succeeded) => {
-            (run.result, run.reason) = (RunResult::Failed, own.reason.clone())
+            (run.result, run.reason) = (
+                RunResult::Failed,
+                super::plan::without_values(own.reason.clone(), source),
+            )
         }
         _ => {}
     }
@@ -34,9 +42,15 @@ pub(crate) fn present(state: &State, stack: &str, run: &SourceRun) -> SourceRun 
         .releases(stack)
         .map(|it| it.content)
         .filter(|it| it.number > own.number);
-    run.is_rolled_back = later
-        .find_map(|it| it.restores)
-        .is_some_and(|it| it < own.number);
+    // A rollback may restore an earlier rollback.
+    let restored = later.find_map(|it| it.restores).map(|number| {
+        later.fold(number, |number, it| {
+            it.restores
+                .filter(|_| it.number == number)
+                .unwrap_or(number)
+        })
+    });
+    run.is_rolled_back = restored.is_some_and(|it| it < own.number);
     run.release = own.number;
     run
 }
@@ -51,7 +65,7 @@ pub(crate) fn failed(state: &State, stack: &str, source: &StackSource) -> Option
         .clone()
         .find(|run| !run.is_unchanged)
         .or_else(|| ended.next())?;
-    let run = present(state, stack, last);
+    let run = present(state, stack, source, last);
     let is_last = state
         .releases(stack)
         .next()
@@ -104,6 +118,17 @@ mod tests {
                 "succeeded",
                 false,
             ),
+            (
+                RunResult::Succeeded,
+                &[
+                    (Succeeded, None),
+                    (Succeeded, Some(1)),
+                    (Succeeded, Some(2)),
+                    (Succeeded, Some(3)),
+                ],
+                "rolled back",
+                false,
+            ),
         ] {
             let mut state = state_of(vec![Op::RaiseLevel(api::model::LEVEL)]);
             for (number, &(result, restores)) in (2..).zip(releases) {
@@ -122,7 +147,11 @@ mod tests {
                 result: stored,
                 ..SourceRun::default()
             };
-            assert_eq!(present(&state, "shop", &run).label(), label, "{releases:?}");
+            assert_eq!(
+                present(&state, "shop", &StackSource::default(), &run).label(),
+                label,
+                "{releases:?}"
+            );
             let source = StackSource {
                 runs: vec![run],
                 ..StackSource::default()

@@ -48,10 +48,12 @@ impl Tree {
         }
         let mut hasher = Sha256::new();
         for (facts, path) in self.entries() {
+            // Attributes change the files of their whole folder.
+            let scope = path.strip_suffix(".gitattributes").unwrap_or(path);
             if inputs
                 .iter()
                 .map(Path::new)
-                .any(|it| it.starts_with(path) || Path::new(path).starts_with(it))
+                .any(|it| it.starts_with(scope) || Path::new(path).starts_with(it))
             {
                 hasher.update(format!("{facts}\t{path}\0"));
             }

@@ -134,13 +134,15 @@ impl Checkout {
             Err(error) if error.kind() == NotFound && !self.variables.is_empty() => Vec::new(),
             file => file?,
         };
-        // Text in UTF-16 has zeros.
-        if !bytes.contains(&0) {
-            bytes.extend(
-                self.variables
-                    .keys()
-                    .flat_map(|name| format!("\n{name}").into_bytes()),
-            );
+        let names = String::from_iter(self.variables.keys().map(|name| format!("\n{name}")));
+        match bytes[..] {
+            [0xFF, 0xFE, ..] | [1..=255, 0, ..] => {
+                bytes.extend(names.encode_utf16().flat_map(u16::to_le_bytes))
+            }
+            [0xFE, 0xFF, ..] | [0, 1..=255, ..] => {
+                bytes.extend(names.encode_utf16().flat_map(u16::to_be_bytes))
+            }
+            _ => bytes.extend(names.bytes()),
         }
         Ok(bytes)
     }
@@ -150,7 +152,7 @@ impl Checkout {
         let cure = match warning.lack {
             None => return Ok(()),
             Some(Lack::Variable) => format!(
-                "store the variable with `clusterctl stack link {} --env-file FILE`, or write ${{NAME:-}}",
+                "write ${{NAME:-}}, or add it to the FILE with all of the stack's variables and run `clusterctl stack link {} --env-file FILE`",
                 self.stack
             ),
             Some(Lack::Build) => "correct that, or remove build: to run the image as it is".into(),
@@ -184,7 +186,7 @@ impl Checkout {
         ensure!(
             command.is_empty(),
             "the commit changes {written}, but a service may write to that folder, so it keeps its content and nothing was deployed. \
-         Mount it with :ro to get the files of each commit, or to deploy without this change run `{command}`"
+         For the files of each commit, mount it with :ro, which leaves its present content behind. To deploy without this change, run `{command}`"
         );
         Ok(())
     }

@@ -64,11 +64,16 @@ impl FileArgs {
         let here = std::env::current_dir().context("can't get the current folder")?;
         let env =
             |name: &str| checkout.map_or_else(|| std::env::var(name).ok(), |it| it.variable(name));
-        let dot_env = std::cell::OnceCell::<PathBuf>::new();
+        let dot_env = std::cell::OnceCell::<Vec<PathBuf>>::new();
         let read_any = |path: &Path, limit| {
             let inside = checkout.map(|it| it.confine(path)).transpose()?;
             let file = payload::read_file(path, limit);
-            match checkout.filter(|_| inside.as_ref() == dot_env.get()) {
+            match checkout.filter(|_| {
+                dot_env
+                    .get()
+                    .zip(inside)
+                    .is_some_and(|(all, it)| all.contains(&it))
+            }) {
                 Some(checkout) => checkout.with_variables(file),
                 None => file,
             }
@@ -95,9 +100,12 @@ impl FileArgs {
             None => here.clone(),
         };
         input.base_dir = &folder;
-        if let Some(inside) = checkout.and_then(|it| it.confine(&folder.join(".env")).ok()) {
-            dot_env.get_or_init(|| inside);
-        }
+        dot_env.get_or_init(|| {
+            [&here, &folder]
+                .iter()
+                .filter_map(|it| checkout?.confine(&it.join(".env")).ok())
+                .collect()
+        });
         let is_chosen = name.is_none() && fallback.is_none();
         let named = name
             .or_else(|| compose::stack_name(&input))
@@ -174,7 +182,8 @@ fn default_files(input: &Input<'_>, here: &Path, is_commit: bool) -> Result<Vec<
             names
                 .iter()
                 .map(|name| folder.join(name))
-                .find(|path| path.is_file())
+                // A commit must not lose a file because the target of its link is missing.
+                .find(|path| path.is_file() || is_commit && path.is_symlink())
         };
         let Some(file) = find(&DEFAULT_NAMES) else {
             continue;

@@ -217,9 +217,7 @@ impl<'a> Project<'a> {
             .unwrap_or_else(|| project_path(ProjectKind::Data, None));
         let is_own = kept.root.is_none() && Path::new(path).exists();
         let is_stuck = old.iter().all(|old| old.is_stuck);
-        let seeded = self
-            .checkout
-            .filter(|it| is_own && !is_stuck && it.has_made(source));
+        let seeded = self.checkout.filter(|it| is_own && it.has_made(source));
         let changed =
             seeded.filter(|_| pack(path, Owners::Kept).is_ok_and(|it| Some(it.0) != kept.digest));
         changed

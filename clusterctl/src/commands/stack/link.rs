@@ -178,6 +178,12 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         request.host_keys = trusted(&settings.url, &reply.host_keys)?;
         reply = client.uploads().link_stack(request).await?.into_inner();
     }
+    if !reply.dropped.is_empty() {
+        remark(format!(
+            "Warning: --env-file replaces all stored variables, so the stack no longer has {}; to keep them, add them to the file and repeat the command",
+            output::join(&reply.dropped)
+        ));
+    }
     let shown = output::join(&reply.host_keys);
     let row = reply.source.with_context(|| {
         format!(

@@ -57,6 +57,7 @@ mod settings;
 mod shell;
 mod sources;
 mod stacks;
+mod update_waits;
 mod updates;
 mod users;
 mod volume_backups;

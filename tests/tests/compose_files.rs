@@ -159,7 +159,7 @@ mod long {
     use crate::shell::Shell;
 
     /// Prints the services of `$S`, without the places of relative paths on the nodes.
-    const SERVICES: &str = r#"c service inspect $(c stack services -q $S) | jq -S 'flatten | map(.service.spec // .spec) | sort_by(.name) | map(.template.container.mounts |= map(if .options.project then del(.source, .options.project.root) else . end))'"#;
+    const SERVICES: &str = r#"c stack services --format json $S | jq -S 'map(.spec) | sort_by(.name) | map(.template.container.mounts |= map(if .options.project then del(.source, .options.project.root) else . end))'"#;
     /// Reasons for which a commit fails where a deploy by hand warns.
     const REFUSALS: [&str; 3] = ["--env-file FILE", "remove build:", "the commit lacks"];
 
@@ -192,7 +192,13 @@ mod long {
                     "c stack link {name} {} --folder {name} -c {} --allow power{}",
                     git.url,
                     file.file_name().unwrap_or_default().display(),
-                    String::from_iter(images.chain(networks))
+                    String::from_iter(
+                        images.chain(networks).chain(
+                            spec.volumes
+                                .keys()
+                                .map(|it| format!(" --allow 'volume:{it}'"))
+                        )
+                    )
                 );
                 match node
                     .ok(&link)

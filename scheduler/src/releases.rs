@@ -221,9 +221,11 @@ fn verdict(state: &State, spec: &ServiceSpec, deadline: Timestamp, now: Timestam
     };
     let works_at = tasks.iter().filter_map(works_at).min();
     let is_updated = service.update.iter().all(|it| it.state.has_ended());
-    let lacks_replica =
-        spec.mode.replicas().is_some() && tasks.iter().any(|task| has_no_node(task));
-    if is_updated && !lacks_replica && works_at.is_some_and(|at| at <= now) {
+    // Its task may be one of the earlier revision, which has returned.
+    let lacking = state.tasks_of_service(service.id).find(|task| {
+        spec.mode.replicas().is_some() && task.desired == TaskState::Running && has_no_node(task)
+    });
+    if is_updated && lacking.is_none() && works_at.is_some_and(|at| at <= now) {
         return Verdict::Works;
     }
     let trouble = |task: &&Task| match task.status.state {
@@ -232,7 +234,13 @@ fn verdict(state: &State, spec: &ServiceSpec, deadline: Timestamp, now: Timestam
         TaskState::Complete | TaskState::Failed | TaskState::Rejected => Some(reason(task)),
         _ => None,
     };
-    match tasks.iter().filter(|_| now >= deadline).find_map(trouble) {
+    match tasks
+        .iter()
+        .copied()
+        .chain(lacking.map(AsRef::as_ref))
+        .filter(|_| now >= deadline)
+        .find_map(|it| trouble(&it))
+    {
         Some(why) => fails(&why),
         None => Verdict::Starts(works_at),
     }

@@ -105,13 +105,15 @@ fn backup(state: &State, data: &ReleaseData, at: Timestamp) -> Result<Backup, Re
         .ok_or_else(|| Refusal::first("no node has its data"))?;
     let policy = policies(state).get(name).and_then(|it| it.backup.clone());
     let repository = find(state, &data.repository)?;
-    let mut backup = Backup::new(
-        state,
-        &observed,
-        (name, copy.node),
-        repository,
-        policy.unwrap_or_default().options,
-    )?;
+    let mut options = policy.unwrap_or_default().options;
+    // The release may be the cure for a service that is down. Its files are then at rest, and no task could run a command.
+    let mut tasks = scheduler::volumes::backups::writers(&observed, name)
+        .into_iter()
+        .flat_map(|it| state.tasks_of_service(it.id));
+    if options.service.is_empty() && !tasks.any(|it| it.is_running()) {
+        (options.before, options.after, options.dump) = Default::default();
+    }
+    let mut backup = Backup::new(state, &observed, (name, copy.node), repository, options)?;
     // A series of its own, which the policy's `keep` doesn't thin out.
     backup.request.series += &format!("+releases{}", series_suffix(state));
     backup.request.due = Some(at.0);

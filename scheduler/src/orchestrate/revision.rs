@@ -40,7 +40,9 @@ impl<'a> Fallback<'a> {
             return None;
         }
         Some(Self {
-            proven: state.fallback(current)?,
+            proven: state
+                .fallback(current)
+                .filter(|_| !crate::volumes::release_data::is_restored(state, current))?,
             current,
             waits: dependencies::wait(state, current).is_some(),
         })

@@ -63,6 +63,41 @@ fn a_service_with_data_returns_from_a_bad_release() {
     in_lab(1, with_data);
 }
 
+/// Each service logs the formats that it has started on. `job` migrates the data of `a`.
+const SHARED: &str = r#"
+x-store: &store
+  <<: *idle
+  command: sh -ec 'echo "$V on $$(cat /data/format)"; ${START:-true}; echo $V >/data/format; exec sleep 100000'
+  deploy: {update_config: {monitor: 1s}}
+services:
+  a: {<<: *store, volumes: ['a:/data'], depends_on: {job: {condition: service_completed_successfully}}}
+  b: {<<: *store, volumes: ['b:/data']}
+  job: {image: 'busybox:1', command: "sh -c 'test -z \"${MIGRATED:-}\" || echo $V >/data/format'", volumes: ['a:/data']}
+volumes:
+  a: {x-backup: &backup {to: local, schedule: '0 3 1 1 *', before_release: true, before: 'true'}}
+  b: {x-backup: *backup}"#;
+
+#[test]
+fn no_version_starts_on_data_that_a_migration_or_a_restore_has_changed() {
+    in_lab(1, |[node]: [Shell<'_>; 1]| {
+        node.ok(&format!("{} local /srv/repository", create(node)?))?;
+        node.write(SHARED)?;
+        node.ok("V=1 c deploy s; V=2 c deploy s; c stack rollback --data --yes s")?;
+        assert_eq!(
+            node.ok("c logs s_a; c logs s_b")?.matches("2 on 1").count(),
+            2
+        );
+        node.ok("! V=3 MIGRATED=3 START=false c deploy s")?;
+        node.prints_soon(
+            "c status",
+            "service s_a has failed, and doesn't go back by itself",
+        )?;
+        anyhow::ensure!(!node.ok("c logs s_a")?.contains("1 on 3"));
+        // The command before the backup has no task to run in.
+        node.ok("V=4 c deploy s").map(drop)
+    });
+}
+
 #[test]
 fn a_release_fails_if_real_requests_fail_that_worked_before() {
     in_lab(1, |[node]: [Shell<'_>; 1]| {

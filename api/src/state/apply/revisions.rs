@@ -116,6 +116,24 @@ impl Run<'_> {
                     && other.is_running()
             })
         };
+        // A migration, or another service, may have changed the data before this task's start.
+        let is_shared = || {
+            let own = &service.spec.template.container.mounts;
+            let since = service.update.as_ref().map(|it| it.started_at);
+            let others = service
+                .spec
+                .stack
+                .iter()
+                .flat_map(|it| state.services_of_stack(it));
+            others.filter(|it| it.id != service.id).any(|other| {
+                let mut mounts = other.spec.template.container.mounts.iter();
+                mounts.any(|mount| {
+                    mount.is_writable_data() && own.iter().any(|it| it.source == mount.source)
+                }) && state.tasks_of_service(other.id).any(|it| {
+                    Some(it.meta.created_at) >= since && it.status.state >= TaskState::Starting
+                })
+            })
+        };
         let (known, mut proven) = (proven, proven.clone());
         let own = SlotWriter {
             slot: task.slot,
@@ -131,7 +149,9 @@ impl Run<'_> {
                 .retain(|it| it.slot != task.slot || (*it == own && !task.status.state.is_ended()));
             match task.status.state.is_ended() {
                 _ if !is_only || state.level < LEVEL_0_4 => {}
-                true if task.status.is_data_unchanged => drop(proven.written.remove(&task.slot)),
+                true if task.status.is_data_unchanged && !is_shared() => {
+                    proven.written.remove(&task.slot);
+                }
                 false if !proven.only_writers.contains(&own) => proven.only_writers.push(own),
                 _ => {}
             }

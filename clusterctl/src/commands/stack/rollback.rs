@@ -129,6 +129,11 @@ fn describe_data(planned: &DeployStackReply) -> Result<()> {
             short_snapshot(&data.snapshot)
         ));
     }
+    planned
+        .notes
+        .iter()
+        .filter(|it| it.starts_with("Warning"))
+        .for_each(screen::print);
     screen::print(
         "The present data is set aside, as is that of the other volumes of the same services, which return too.",
     );

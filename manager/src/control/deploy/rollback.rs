@@ -12,6 +12,7 @@ use api::model::{
 };
 use api::proto::DeployStackReply;
 use api::state::{Op, State};
+use scheduler::volumes::release_data;
 
 /// Request for a rollback.
 #[derive(Debug, Default)]
@@ -41,9 +42,13 @@ pub fn rollback(
     let mut plan = Plan::new(state, at, false);
     plan.reply.restores = Some(release.number);
     if request.with_data {
-        let data = scheduler::volumes::release_data::of_rollback(state, release)
-            .map_err(Refusal::first)?;
+        let data = release_data::of_rollback(state, release).map_err(Refusal::first)?;
         plan.reply.data = data.iter().map(Into::into).collect();
+        plan.reply
+            .notes
+            .extend(release_data::newer_backups(state, request.stack, &data));
+    } else if release_data::of_rollback(state, release).is_ok() {
+        plan.reply.notes.push(format!("The volumes keep their present data. If release {0} can't read that, return the data too: `clusterctl stack rollback --data --to {0} {1}`", release.number, request.stack));
     }
     if release.result == ReleaseResult::Failed {
         let note = format!("release {} failed: {}", release.number, release.reason);

@@ -61,12 +61,16 @@ fn all_writers_are_frozen(node: Shell<'_>) -> Result<()> {
 }
 
 fn failures_leave_the_service_running(node: Shell<'_>) -> Result<()> {
-    node.fails("touch flags/fail; c volume backup s_a", "exit code 1")?;
+    // The first backup of a policy starts by itself, and may have run beside the one before.
+    node.fails(
+        "rm flags/after; touch flags/fail; c volume backup s_a",
+        "exit code 1",
+    )?;
     node.fails(
         "rm flags/fail; c volume backup --max-pause 1ms s_a",
         "needs a pause of more than 1ms",
     )?;
-    node.prints("wc -l <flags/after", "3")?;
+    node.prints("wc -l <flags/after", "2")?;
     counts(node)
 }
 

@@ -350,6 +350,7 @@ mod tests {
                 &failover::ROWS[..],
                 &crate::bench::history::ROWS[..],
                 &crate::bench::dashboard::ROWS[..],
+                &crate::bench::fifty::ROWS[..],
                 &floor::ROWS[..]
             ]
             .concat()

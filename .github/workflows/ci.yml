@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
@@ -20,7 +21,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
           persist-credentials: false
       - uses: ./.github/actions/rust
@@ -34,19 +35,12 @@ jobs:
       matrix:
         target: [test, test-machines]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
           persist-credentials: false
           # The tests of upgrades build earlier releases from the history.
           fetch-depth: 0
       - uses: ./.github/actions/rust
-      - name: Prepare the machine
-        # The test images are made from Debian's packages. A running dockerd drops the labs' forwarded packets.
-        run: |
-          sudo apt-get update -q
-          sudo apt-get install -yq debian-archive-keyring
-          sudo systemctl stop docker.socket docker.service
-          sudo iptables -P FORWARD ACCEPT
-          sudo git config --system --add safe.directory "$PWD"
-      - name: make ${{ matrix.target }}
-        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make ${{ matrix.target }}
+      - uses: ./.github/actions/make-as-root
+        with:
+          arguments: ${{ matrix.target }}

@@ -9,6 +9,9 @@ permissions:
   contents: read
 
 jobs:
+  tests:
+    uses: ./.github/workflows/ci.yml
+
   packages:
     runs-on: ubuntu-24.04
     # The oldest system that the packages support.
@@ -20,7 +23,7 @@ jobs:
           apt-get update -q
           apt-get install -yq --no-install-recommends ca-certificates curl gcc git libc6-dev lintian make
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
           persist-credentials: false
       - name: Check that the tag is the version in Cargo.toml
@@ -30,22 +33,42 @@ jobs:
       - run: make packages ARCH=arm64 NATIVE=target/release
       - run: make macos
       - run: lintian --fail-on error target/packages/*.deb
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: packages
           path: target/packages/
           if-no-files-found: error
 
   release:
-    needs: packages
+    needs: [tests, packages]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
+      id-token: write
+      attestations: write
+    defaults:
+      run:
+        working-directory: packages
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           name: packages
+          path: packages
       - run: sha256sum --check SHA256SUMS
+      - name: List the libraries
+        uses: anchore/sbom-action@e22c389904149dbc22b58101806040fa8d37a610 # v0.24.0
+        with:
+          file: Cargo.lock
+          format: spdx-json
+          output-file: packages/sbom.spdx.json
+          upload-artifact: false
+          upload-release-assets: false
+      - uses: actions/attest-build-provenance@96278af6caaf10aea03fd8d33a09a777ca52d62f # v3.2.0
+        with:
+          subject-path: packages/*
       - name: Create the draft
         env:
           GH_TOKEN: ${{ github.token }}

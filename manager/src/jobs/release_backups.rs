@@ -110,7 +110,7 @@ fn backup(state: &State, data: &ReleaseData, at: Timestamp) -> Result<Backup, Re
     let mut tasks = scheduler::volumes::backups::writers(&observed, name)
         .into_iter()
         .flat_map(|it| state.tasks_of_service(it.id));
-    if options.service.is_empty() && !tasks.any(|it| it.is_running()) {
+    if !tasks.any(|it| it.is_running()) {
         (options.before, options.after, options.dump) = Default::default();
     }
     let mut backup = Backup::new(state, &observed, (name, copy.node), repository, options)?;

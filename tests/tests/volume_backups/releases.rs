@@ -74,8 +74,8 @@ services:
   b: {<<: *store, volumes: ['b:/data']}
   job: {image: 'busybox:1', command: "sh -c 'test -z \"${MIGRATED:-}\" || echo $V >/data/format'", volumes: ['a:/data']}
 volumes:
-  a: {x-backup: &backup {to: local, schedule: '0 3 1 1 *', before_release: true, before: 'true'}}
-  b: {x-backup: *backup}"#;
+  a: {x-backup: {to: local, schedule: '0 3 1 1 *', before_release: true, before: 'true', service: a}}
+  b: {x-backup: {to: local, schedule: '0 3 1 1 *', before_release: true}}"#;
 
 #[test]
 fn no_version_starts_on_data_that_a_migration_or_a_restore_has_changed() {

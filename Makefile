@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages macos demo images test test-long test-vm test-machines test-arm64 soak failovers operate sim edits blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages macos demo tour images test test-long test-vm test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -13,6 +13,8 @@ RELEASE := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # One step of the release build needs up to 2.5 GiB, so a machine with little memory runs fewer at a time.
 JOBS ?= $(shell awk -v most=$$(nproc) '/^MemTotal/ { n = int($$2 / 2500000); print (n < 1 ? 1 : n > most ? most : n) }' /proc/meminfo)
 build packages bench: export CARGO_BUILD_JOBS ?= $(or $(JOBS),default)
+# The images are made while the compiler runs. `--workspace` gives the libraries the same features as in the other targets.
+DEMO_BUILD = $(CARGO) build --workspace $(addprefix --bin ,clusterd clusterctl lab mkimage) & tests/images/build && wait $$!
 
 help: ## Show this
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
@@ -37,11 +39,15 @@ macos: ## Write clusterctl for macOS on Apple silicon to target/packages
 	@tests/deps macos
 	PROFILE=$(PROFILE) clusterd/packaging/macos
 
-demo: ## Show a cluster of two hosts at work, on this machine (root); KEEP=1 leaves it standing
+demo: ## Show a cluster of three hosts on this machine: HTTPS, a bad release and a lost node (root); KEEP=1 leaves it running
 	@tests/deps demo
-	$(CARGO) build --workspace --bins
-	@tests/images/build
+	@$(DEMO_BUILD)
 	@tests/demo.sh
+
+tour: ## Show more, with Docker's tutorials for Flask and WordPress, on two hosts (root); KEEP=1 leaves them running
+	@tests/deps demo
+	@$(DEMO_BUILD)
+	@tests/tour.sh
 
 images: ## Build the test images from Debian packages: target/images (root)
 	@tests/deps images
@@ -75,6 +81,21 @@ test-arm64: ## Install the arm64 .deb in an emulated guest, and run redis there 
 	@tests/deps test-arm64
 	$(if $(DEB),,$(MAKE) packages ARCH=arm64)
 	@tests/vm/arm64/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_arm64.deb)
+
+release-check: ## Run all that a release needs, for several hours (root)
+	$(MAKE) lint
+	$(MAKE) test
+	$(MAKE) demo tour
+	$(MAKE) test-long
+	$(MAKE) test-machines
+	$(MAKE) test-vm
+	$(MAKE) sim BUGS=1
+	$(MAKE) fresh-seeds
+
+fresh-seeds: ## Run the simulator, the generated edits and the operator with seeds that no earlier run had (root)
+	$(MAKE) sim FROM=$$(date +%s)
+	$(MAKE) edits FROM=$$(date +%s)
+	for _ in 1 2 3; do $(MAKE) operate || exit; done
 
 soak: ## Run the long tests for about two hours: simulator, black box, crashes, large state, failovers (root)
 	$(MAKE) sim SEEDS=20000
@@ -139,7 +160,7 @@ lint: ## Check formatting, clippy's and the shell scripts' warnings, licences an
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --test machines -- -D warnings
 	@if command -v shellcheck >/dev/null; then \
-	    shellcheck tests/deny tests/deps tests/newest-docker tests/proxy-peers tests/docker-plugins tests/backup-tools tests/acme-tools tests/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
+	    shellcheck tests/deny tests/deps tests/newest-docker tests/proxy-peers tests/docker-plugins tests/backup-tools tests/acme-tools tests/debian-packages.sh tests/run tests/record-release tests/demo.sh tests/tour.sh tests/images/build tests/images/build-patroni tests/fuzz/run tests/vm/run \
 	        tests/vm/build-guest tests/vm/in-guest tests/vm/arm64/* tests/machines/* clusterctl/src/commands/machine/probe.sh tests/tests/migrate/steps.sh vagrant/provision.sh .ci/run && \
 	    shellcheck -x -P SCRIPTDIR clusterd/packaging/{build,compile,macos,sums,functions.sh,deb/p*}; \
 	else echo "shellcheck is not installed: the scripts were not checked"; fi

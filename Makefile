@@ -153,7 +153,7 @@ bench: ## Measure this and a Docker Swarm side by side (root); ROWS="deploy memo
 	@tests/docker-plugins
 	@tests/backup-tools
 	@tests/images/build
-	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-tests $(addprefix --bin ,clusterd clusterctl bench lab scale)
+	$(CARGO) build --profile $(PROFILE) -p clusterd -p clusterctl -p cluster-lab -p cluster-tests $(addprefix --bin ,clusterd clusterctl bench lab scale)
 	$(OUT)/$(PROFILE)/bench $(if $(EARLIER),--earlier $(EARLIER)) $(ROWS)
 
 lint: ## Check formatting, clippy's and the shell scripts' warnings, licences and advisories

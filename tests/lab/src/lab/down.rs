@@ -174,7 +174,7 @@ fn node_dirs(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Removes a cgroup in every hierarchy. Retries, because the kernel frees it shortly after its last process has ended.
-pub(crate) fn remove_cgroup(path: &str) -> Vec<String> {
+pub fn remove_cgroup(path: &str) -> Vec<String> {
     let mut problems = Vec::new();
     for root in find::cgroup_roots() {
         let group = root.join(path.trim_start_matches('/'));

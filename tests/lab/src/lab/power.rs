@@ -11,8 +11,8 @@ use super::{
 
 /// The units of a node, in the order in which systemd stops them.
 const UNITS: [&str; 2] = [
-    include_str!("../../../clusterd/packaging/clusterd.service"),
-    include_str!("../../../clusterd/packaging/clusterd-containers.service"),
+    include_str!("../../../../clusterd/packaging/clusterd.service"),
+    include_str!("../../../../clusterd/packaging/clusterd-containers.service"),
 ];
 
 /// Folder in a node's `PATH` that has a `systemctl` during its shutdown.

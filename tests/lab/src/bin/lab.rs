@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use cluster_tests::{
+use cluster_lab::{
     lab::{
         self, Node, Options, Wiring, daemon, enter, holder,
         links::{self, Cut},

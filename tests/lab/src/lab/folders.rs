@@ -48,7 +48,7 @@ pub fn shared(bin_dir: &Path) -> Result<Vec<PathBuf>> {
         // Often a link into /run.
         "/etc/resolv.conf".into(),
     ];
-    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).parent();
+    let checkout = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
     needed.extend(checkout.map(Path::to_owned));
     for tool in tools(bin_dir) {
         // A program in PREFIX/bin may need the other folders of PREFIX.

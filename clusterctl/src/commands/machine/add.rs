@@ -2,10 +2,11 @@
 
 use super::address::AdvertiseArg;
 use super::grow::{self, Growth};
+use super::logins::{self, SshArg};
 use super::payload::PackagesArg;
 use super::report::Report;
 use super::roles::Wanted;
-use super::{board, cluster, facts, logins, parse_host};
+use super::{accounts, board, cluster, facts, parse_host};
 use crate::client::Client;
 use crate::contexts::Target;
 use crate::output::{self, FormatArg};
@@ -31,6 +32,8 @@ pub struct Args {
     advertise: AdvertiseArg,
     #[command(flatten)]
     packages: PackagesArg,
+    #[command(flatten)]
+    ssh: SshArg,
     #[command(flatten)]
     format: FormatArg,
     /// SSH destinations of the machines: [USER@]HOST[:PORT]
@@ -66,9 +69,9 @@ pub async fn run(target: &Target, args: Args) -> Result<()> {
             Some(RoleArg::Manager) => Wanted::Role(Role::Manager),
         },
     };
-    growth
-        .install(&offer, Some(cluster), &cluster::nodes(&manager).await?)
-        .await?;
+    let before = cluster::nodes(&manager).await?;
+    growth.install(&offer, Some(cluster), &before).await?;
+    accounts::copy(&manager, &args.ssh, &before, &machines).await;
     logins::store_own(&manager).await?;
     let nodes = growth.join(&manager, cluster).await?;
     target.learn(&manager).await;

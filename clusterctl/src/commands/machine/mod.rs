@@ -3,6 +3,7 @@
 //! Each command first reads all machines ([`facts`]), then decides without I/O, and only then changes something. It keeps no
 //! record of its progress: a second run finds from the machines what is left to do.
 
+mod accounts;
 mod add;
 mod address;
 mod board;

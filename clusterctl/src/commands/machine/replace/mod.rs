@@ -9,7 +9,7 @@ use super::logins::{self, Logins, SshArg};
 use super::payload::PackagesArg;
 use super::report::{Change, Report, Row};
 use super::roles::Wanted;
-use super::{board, cluster, init, parse_host, rm};
+use super::{accounts, board, cluster, init, parse_host, rm};
 use crate::client::Client;
 use crate::commands::rows::NodeRow;
 use crate::commands::{Errors, volume};
@@ -177,6 +177,7 @@ pub async fn run(target: &Target, args: Args) -> Result<u8> {
         }),
     };
     growth.install(&offer, Some(cluster), &nodes).await?;
+    accounts::copy(&client, &args.ssh, &nodes, &machines).await;
     if old.is_some() && working.is_none() {
         give_up(&client, &former).await?;
     }

@@ -8,6 +8,7 @@ mod availability;
 mod blackbox;
 mod blips;
 mod certificates;
+mod chores;
 mod clocks;
 mod closed;
 mod compose_files;

@@ -124,7 +124,7 @@ impl<'a> Machine<'a> {
             ssh-keygen -q -t ed25519 -N '' -f ssh/ssh_host_ed25519_key
             echo "{name},{address} $(cat ssh/ssh_host_ed25519_key.pub)" >>~/known_hosts
             cp ~/key.pub ssh/authorized_keys
-            echo 'AuthorizedKeysFile /etc/ssh/authorized_keys' >ssh/sshd_config.d/tests.conf"#
+            echo 'AuthorizedKeysFile /etc/ssh/authorized_keys .ssh/authorized_keys' >ssh/sshd_config.d/tests.conf"#
         );
         self.machines.client().ok(&script).map(drop)
     }

@@ -1,5 +1,6 @@
 //! Tests on Debian machines with systemd and sshd. `make test-machines` runs them.
 
+mod access;
 mod add_and_rm;
 mod harness;
 mod init;

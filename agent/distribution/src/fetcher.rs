@@ -175,14 +175,21 @@ impl Fetcher {
             return Ok(image);
         }
         let (start, is_only_on_nodes) = (Instant::now(), pin.is_some_and(|it| it.digest.is_none()));
-        let mut location = self.locate(query.clone()).await;
-        while is_only_on_nodes && location.is_partial && start.elapsed() < BUSY_BOUND {
+        let (location, copied) = loop {
+            let location = self.locate(query.clone()).await;
+            let copied = self.copy(&key, &location, progress).await;
+            let may_be_busy = match &copied {
+                Ok(image) => image.is_none() && location.is_partial,
+                Err(error) => matches!(error, Error::Store(images::Error::Peer { .. })),
+            };
+            if !(is_only_on_nodes && may_be_busy && start.elapsed() < BUSY_BOUND) {
+                break (location, copied);
+            }
             // Gives up the turn to pull.
             drop(location);
             tokio::time::sleep(BUSY_PAUSE).await;
-            location = self.locate(query.clone()).await;
-        }
-        let image = match self.copy(&key, &location, progress).await {
+        };
+        let image = match copied {
             Ok(Some(image)) => image,
             copied if may_pull => {
                 let pull = self.download(name, pin, auth.unwrap_or(&location.auth), progress);

@@ -15,6 +15,8 @@ const READY_S: [u32; 3] = [2, 7, 20];
 /// Default of `monitor` in both systems.
 const MONITOR_S: f64 = 5.0;
 const HEALTH: &str = "test -e /ready";
+/// One for each measurement, since a node may still have the layers of an image that was just removed.
+const IMAGES: usize = 6;
 const DOWNTIMES: usize = 7;
 
 fn script(system: &dyn System, node: crate::Node<'_>, text: &str) -> Result<String> {
@@ -33,7 +35,7 @@ pub fn measure(
         system,
         host,
         &format!(
-            "BASE='{}'\n{}",
+            "COUNT={IMAGES} BASE='{}'\n{}",
             paths::image("busybox")?.display(),
             include_str!("release.sh")
         ),
@@ -49,7 +51,9 @@ pub fn measure(
     let dockers = (1..=NODES)
         .map(|node| Docker::of(system, node))
         .collect::<Result<Vec<_>>>()?;
-    let [old, new] = ["old", "new"].map(|tag| format!("{REGISTRY}/app:{tag}"));
+    let old = format!("{REGISTRY}/app:old");
+    let mut unused = (1..=IMAGES).map(|number| format!("{REGISTRY}/app:new{number}"));
+    let mut next_image = || unused.next().context("the registry has too few images");
     for docker in &dockers {
         wait_for("the registry answers", LIMIT, || {
             docker.cli(&["pull", &old]).map(|_| true)
@@ -74,6 +78,7 @@ pub fn measure(
         if !link.is_empty() {
             tc("add dev eth0 root tbf rate 1gbit burst 1mb latency 20ms")?;
         }
+        let new = next_image()?;
         let fetch = seconds(|| dockers[0].cli(&["pull", &new]))?;
         found(Figure::of(
             &format!("release{link}-fetch"),
@@ -86,6 +91,7 @@ pub fn measure(
             let program =
                 format!("trap 'exit 0' TERM; sleep {ready_s}; touch /ready; sleep 1000000 & wait");
             deploy(system, &old, &program, true)?;
+            let new = next_image()?;
             let took = seconds(|| deploy(system, &new, &program, false))?;
             let floor = f64::from(ready_s * u32::try_from(NODES)?) + fetch + MONITOR_S;
             found(Figure::of(

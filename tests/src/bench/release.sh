@@ -1,5 +1,6 @@
 # shellcheck shell=sh
-# Writes the storage of a registry with app:old, which is the image in $BASE, and app:new, which adds three layers of 100 MB.
+# Writes the storage of a registry with app:old, which is the image in $BASE, and app:new1 to app:new$COUNT. Each of those
+# adds three layers of 100 MB that no other has.
 store=registry/docker/registry/v2
 app=$store/repositories/app
 
@@ -21,7 +22,7 @@ layer() {
 
 tag() {
     tar -xOf "$BASE" "$(tar -xOf "$BASE" manifest.json | jq -r '.[0].Config')" |
-        jq --slurpfile ids ids "del(.history) | .rootfs.diff_ids = \$ids | .config.Labels.version = \"$1\"" >config
+        jq --slurpfile ids ids "del(.history) | .rootfs.diff_ids = \$ids | .config.Labels.version = \"${1%[0-9]}\"" >config
     blob config config.v1+json |
         jq --slurpfile layers layers '{schemaVersion: 2, mediaType: "application/vnd.oci.image.manifest.v1+json", config: ., layers: $layers}' >manifest
     blob manifest manifest.v1+json >/dev/null
@@ -33,11 +34,15 @@ for name in $(tar -xOf "$BASE" manifest.json | jq -r '.[0].Layers[]'); do
     tar -xOf "$BASE" "$name" | gzip -dcf >layer.tar && layer
 done
 tag old
+mkdir base && cp ids layers base
 # Each layer has 1,000 files, which compress to a little more than half.
-for number in 1 2 3; do
-    mkdir "part$number"
-    head -c 50000000 /dev/urandom | basenc --base16 -w 0 | split -b 100000 -a 3 - "part$number/"
-    tar -cf layer.tar "part$number" && layer && rm -r "part$number"
+for image in $(seq "$COUNT"); do
+    cp base/* .
+    for number in 1 2 3; do
+        mkdir "part$number"
+        head -c 50000000 /dev/urandom | basenc --base16 -w 0 | split -b 100000 -a 3 - "part$number/"
+        tar -cf layer.tar "part$number" && layer && rm -r "part$number"
+    done
+    tag "new$image"
 done
-tag new
 echo '{version: "0.1", log: {level: error}, storage: {filesystem: {rootdirectory: /srv/registry}}, http: {addr: ":5000"}}' >registry.yml

@@ -6,7 +6,6 @@ use api::proto::ManagerMessage;
 use api::proto::manager_message::Message as ToAgent;
 use api::state::{Op, State, Transaction};
 use raft_store::{Handle, ProposeError};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -15,12 +14,6 @@ use tonic::Status;
 
 /// Time for which statuses are collected.
 const GATHER: Duration = Duration::from_millis(5);
-/// Longest such time, and the period in which reporting nodes are counted.
-const GATHER_MAX: Duration = Duration::from_secs(1);
-/// Number of nodes that can report in that period without a longer time.
-const NODES_CALM: usize = 10;
-/// Further time for each node above that number.
-const GATHER_PER_NODE: Duration = Duration::from_millis(50);
 /// Maximum number of statuses in one transaction.
 const MOST: usize = 1_000;
 /// Pause before a transaction that found no quorum is retried.
@@ -54,25 +47,8 @@ pub struct Report {
     pub ack: Ack,
 }
 
-/// Nodes that have reported recently, each with the time of its last report.
-///
-/// Each commit of a started or ended task makes every node update the table of every task on that network. While many nodes
-/// report, as in a large deploy, fewer and larger commits let them start their tasks instead.
-#[derive(Default)]
-struct Reporters(BTreeMap<NodeId, Instant>);
-
-impl Reporters {
-    /// Returns the time for which the next statuses are collected.
-    fn gather_time(&mut self, now: Instant) -> Duration {
-        self.0.retain(|_, at| now < *at + GATHER_MAX);
-        let above = u32::try_from(self.0.len().saturating_sub(NODES_CALM)).unwrap_or(u32::MAX);
-        (GATHER + GATHER_PER_NODE * above).min(GATHER_MAX)
-    }
-}
-
 /// Runs until it is stopped or all sessions have ended.
 pub async fn run(handle: Handle, mut reports: mpsc::Receiver<Report>, stop: CancellationToken) {
-    let mut reporters = Reporters::default();
     loop {
         let first = tokio::select! {
             first = reports.recv() => first,
@@ -81,15 +57,13 @@ pub async fn run(handle: Handle, mut reports: mpsc::Receiver<Report>, stop: Canc
         let Some(first) = first else { return };
         let mut count = first.statuses.len();
         let mut gathered = vec![first];
-        let deadline = Instant::now() + reporters.gather_time(Instant::now());
+        let deadline = Instant::now() + GATHER;
         while count < MOST
             && let Ok(Some(report)) = timeout_at(deadline, reports.recv()).await
         {
             count += report.statuses.len();
             gathered.push(report);
         }
-        let now = Instant::now();
-        (reporters.0).extend(gathered.iter().map(|report| (report.node, now)));
         let ops = handle.read(|state| {
             let reports = gathered
                 .iter()
@@ -173,16 +147,6 @@ mod tests {
     use super::*;
     use crate::testing::{self, running, state_of};
     use api::model::TaskState;
-
-    #[test]
-    fn statuses_wait_longer_only_while_many_nodes_report() {
-        let now = Instant::now();
-        let of = |nodes| Reporters((0..nodes).map(|id| (NodeId(id), now)).collect());
-        assert_eq!(of(10).gather_time(now), GATHER);
-        assert_eq!(of(20).gather_time(now), Duration::from_millis(505));
-        assert_eq!(of(2_000).gather_time(now), GATHER_MAX);
-        assert_eq!(of(2_000).gather_time(now + GATHER_MAX), GATHER);
-    }
 
     #[test]
     fn only_changes_of_the_nodes_own_tasks_are_proposed() {

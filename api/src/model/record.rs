@@ -6,7 +6,7 @@ use super::{
 };
 use crate::wire::Proto;
 
-/// A record. All need [`LEVEL_0_2`](super::LEVEL_0_2).
+/// A record. Each kind needs the cluster level of the release that added it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
     /// Name, unique among the records of its kind.

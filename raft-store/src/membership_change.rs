@@ -218,9 +218,10 @@ impl Handle {
                     }
                     return Ok(());
                 }
-                // An earlier change is not committed yet.
+                // An earlier change, or a new leader's first entry, is not committed yet.
                 Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(
-                    ChangeMembershipError::InProgress(_),
+                    ChangeMembershipError::InProgress(_)
+                    | ChangeMembershipError::UncommittedLeaderLog(_),
                 ))) if Instant::now() + RETRY_INTERVAL < end => sleep(RETRY_INTERVAL).await,
                 Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                     self.wait_for_leader(forward, end).await?;

@@ -531,6 +531,8 @@ fn a_run_gives_way_and_only_its_own_files_end_a_rollback() {
         manager.prints_soon(is_building, "RUN sleep")?;
         manager.prints(&format!("c stack pause shop; {labels}"), "cancelled")?;
         manager.prints_soon(&format!("c stack resume shop; {labels}"), "running")?;
+        // A run that has not fetched yet would take the next commit.
+        manager.prints_soon(is_building, "RUN sleep")?;
         contains(
             &result(manager, &git.push("One", &step("echo one >/code"))?)?,
             &["succeeded"],

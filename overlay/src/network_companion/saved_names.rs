@@ -11,11 +11,11 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::{sync::watch, task::JoinHandle, time::timeout};
 
 /// Pause after a write, as a multiple of its duration. Limits the share of processor time in large clusters.
 const PAUSE_FACTOR: u32 = 20;
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 type Networks = BTreeMap<NetworkId, Arc<Network>>;
 
@@ -75,7 +75,11 @@ impl Writer {
                     Ok(start.elapsed())
                 });
                 match saved.await {
-                    Ok(took) => tokio::time::sleep((took * PAUSE_FACTOR).min(PAUSE_MAX)).await,
+                    Ok(took) => {
+                        let mut changes = changes.clone();
+                        let finished = async { while changes.changed().await.is_ok() {} };
+                        let _ = timeout((took * PAUSE_FACTOR).min(PAUSE_MAX), finished).await;
+                    }
                     Err(error) => {
                         tracing::warn!(%error, "names may be out of date while the daemon is down")
                     }

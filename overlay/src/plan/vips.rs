@@ -38,6 +38,15 @@ impl VipChange {
         !self.reset && self.set.is_empty() && self.del.is_empty()
     }
 
+    /// Returns true if the change only adds endpoints to addresses that have some. No connection fails without it.
+    #[must_use]
+    pub fn only_spreads_load(&self) -> bool {
+        let had_endpoints = |(vip, all): (&IpAddr, &Vec<IpAddr>)| {
+            (self.endpoints.get(vip)).is_some_and(|it| it.added.len() < all.len())
+        };
+        !self.withdraws && self.set.iter().all(had_endpoints)
+    }
+
     /// Returns true if a UDP flow doesn't lead where the VIP leads now.
     #[must_use]
     pub fn is_stale(&self, flow: Flow) -> bool {
@@ -158,5 +167,34 @@ impl<'a> VipComparisons<'a> {
             vip_change(desired.vips.as_ref()?, actual.vips.as_deref(), desired.ipv6).map(Arc::new);
         self.0.push((desired, actual, change.clone()));
         change
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_further_endpoints_of_a_working_address_can_wait() {
+        let table = |vips: &[&[u8]]| {
+            let addr = |last: &u8| IpAddr::from([10, 0, 0, *last]);
+            let entry = |it: &&[u8]| (addr(&it[0]), it[1..].iter().map(addr).collect());
+            VipTable::from_iter(vips.iter().map(entry))
+        };
+        let before = table(&[&[1, 5], &[2]]);
+        let can_wait = |after: &[&[u8]], before| {
+            let change = vip_change(&table(after), before, false);
+            change.expect("a change").only_spreads_load()
+        };
+        assert!(can_wait(&[&[1, 5, 6], &[2]], Some(&before)));
+        assert!(!can_wait(&[&[1, 5, 6], &[2]], None));
+        for after in [
+            &[&[1, 5, 6][..], &[2, 7]][..],
+            &[&[1, 6, 7], &[2]],
+            &[&[1, 5, 6]],
+            &[&[1, 5], &[2], &[3]],
+        ] {
+            assert!(!can_wait(after, Some(&before)), "{after:?}");
+        }
     }
 }

@@ -15,7 +15,7 @@ use std::{collections::VecDeque, fs, io, path::Path, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     task::JoinError,
-    time::sleep_until,
+    time::{Instant, sleep_until},
 };
 
 /// Maximum number of jobs at once. Above it, commands wait.
@@ -96,6 +96,7 @@ impl Actor {
                         continue;
                     }
                 }
+                () = sleep_until(state.vip_pause_end), if state.are_vips_behind => {}
                 () = sleep_until(state.next_resync), if resync.is_empty() => {
                     resync = state.begin_resync();
                     continue;
@@ -115,13 +116,18 @@ impl Actor {
             self.state.reconcile().await;
             self.confirm();
         }
+        // The tasks go on without a daemon.
+        if self.state.are_vips_behind {
+            self.state.vip_pause_end = Instant::now();
+            self.state.reconcile().await;
+        }
         self.state.saved_names.finish().await;
         self.state.stop_tasks().await;
     }
 
-    /// Publishes the view's revision, unless tasks that have left the routes still answer requests.
+    /// Publishes the view's revision, unless a change waits, or tasks that have left the routes still answer requests.
     fn confirm(&self) {
-        if self.state.routes.finishing.is_empty() {
+        if self.state.routes.finishing.is_empty() && !self.state.are_vips_behind {
             let revision = self.state.view.revision;
             self.applied.send_if_modified(|applied| {
                 let is_new = *applied != revision;

@@ -9,18 +9,24 @@ use super::{
 use crate::{
     Error, Result, TaskId,
     linux::{
-        NftSocket, Ns, Rtnl, blocking, create_bridge, create_gateway, create_vxlan, delete_link,
-        join_bridge, merge_segments, read_network, restore_route, set_fdb, set_neigh, set_sysctl,
+        Ns, Rtnl, blocking, create_bridge, create_gateway, create_vxlan, delete_link, join_bridge,
+        merge_segments, read_network, restore_route, set_fdb, set_neigh, set_sysctl,
     },
     plan::{
         self, BRIDGE, GATEWAY_BRIDGE, NetworkOp, NodeState, Op, TaskNetState, TaskOp, VXLAN,
         VipChange,
     },
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::time::Instant;
 
-/// Changes of tasks' virtual addresses, with the sockets to make them by.
-type VipChanges = Vec<(TaskId, NftSocket, Arc<VipChange>)>;
+/// Pause after a change of virtual addresses, as a multiple of its duration. Each task that starts anywhere changes all
+/// namespaces of its network, so a busy node collects such changes.
+const VIP_PAUSE_FACTOR: u32 = 20;
+const VIP_PAUSE_MAX: Duration = Duration::from_secs(3);
+
+/// Changes of tasks' virtual addresses.
+type VipChanges = Vec<(TaskId, Arc<VipChange>)>;
 
 impl State {
     /// Changes the node from its actual to the desired state. Returns the changes that failed.
@@ -33,8 +39,7 @@ impl State {
         for op in plan::diff(desired, &self.actual) {
             let done = match &op {
                 Op::Task(id, TaskOp::Vips(change)) => {
-                    let nft = self.tasks.get_mut(id).and_then(|e| e.nft.take());
-                    vips.extend(nft.map(|nft| (id.clone(), nft, change.clone())));
+                    vips.push((id.clone(), change.clone()));
                     continue;
                 }
                 Op::Task(id, task_op) => self.task_op(id, task_op, &mut rtnls).await,
@@ -192,9 +197,18 @@ impl State {
 
     /// Changes tasks' virtual addresses: one transaction per namespace, all on one blocking thread.
     async fn change_vips(&mut self, changes: VipChanges, desired: &NodeState) -> Vec<Error> {
-        if changes.is_empty() {
+        let start = Instant::now();
+        self.are_vips_behind = !changes.is_empty()
+            && start < self.vip_pause_end
+            && self.pending.is_empty()
+            && changes.iter().all(|(_, it)| it.only_spreads_load());
+        if changes.is_empty() || self.are_vips_behind {
             return Vec::new();
         }
+        let changes = Vec::from_iter(changes.into_iter().filter_map(|(id, change)| {
+            let nft = self.tasks.get_mut(&id)?.nft.take()?;
+            Some((id, nft, change))
+        }));
         let done = blocking(move || {
             let each = changes.into_iter().map(|(id, mut nft, change)| {
                 let done = nft.change_vips(&change);
@@ -203,6 +217,7 @@ impl State {
             Ok(each.collect::<Vec<_>>())
         })
         .await;
+        self.vip_pause_end = start + (start.elapsed() * VIP_PAUSE_FACTOR).min(VIP_PAUSE_MAX);
         let done = match done {
             Ok(done) => done,
             Err(e) => return vec![e],

@@ -108,6 +108,8 @@ impl State {
             problems: Problems::new(report.clone()),
             report,
             next_resync: Instant::now() + context.config.resync_every,
+            vip_pause_end: Instant::now(),
+            are_vips_behind: false,
             context,
         };
         state.adopt_host().await?;

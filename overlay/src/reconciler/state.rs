@@ -141,6 +141,10 @@ pub(super) struct State {
     pub report: watch::Sender<Report>,
     pub problems: Problems,
     pub next_resync: Instant,
+    /// Until then, changes of virtual addresses that only spread load are collected.
+    pub vip_pause_end: Instant,
+    /// True while such changes wait.
+    pub are_vips_behind: bool,
 }
 
 impl State {

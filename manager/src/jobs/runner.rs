@@ -79,8 +79,12 @@ async fn work<J: Work>(leader: &Leader, job: J, task: Task) -> Outcome {
                 let due = J::due(state, rpc::now());
                 due.jobs.contains(&job).then(|| state.clone())
             };
-            let state = leader.read(if_due).await.map_err(Failure::passing)?;
-            (job.perform(leader, state.ok_or_else(Failure::outdated)?, history)).await
+            let Some(state) = leader.read(if_due).await.map_err(Failure::passing)? else {
+                // Or a stream of writes would start one attempt after the other, each with a read by a quorum.
+                sleep(Duration::from_millis(J::SETTLE_MS)).await;
+                return Err(Failure::outdated());
+            };
+            job.perform(leader, state, history).await
         }
         Task::Undo(reason) => {
             tracing::warn!(reason, "undoing an operation");

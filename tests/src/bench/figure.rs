@@ -128,7 +128,10 @@ pub fn table(figures: &[Figure]) -> String {
         }
     }
     let has = |peer: &&str| figures.iter().any(|f| f.system == *peer);
-    let peers: Vec<&str> = ["swarm", "earlier"].into_iter().filter(has).collect();
+    let peers: Vec<&str> = ["swarm", "earlier", "same-build"]
+        .into_iter()
+        .filter(has)
+        .collect();
     let mut out = format!("{:<34} {:>8} {:>12} {:>12}", "", "", "ours", "at worst");
     for peer in &peers {
         out += &format!(" {peer:>12} {:>10}", "better by");

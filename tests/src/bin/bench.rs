@@ -43,6 +43,9 @@ struct Cli {
     /// Also measure the programs of this commit, which the first run builds
     #[arg(long, value_name = "COMMIT")]
     earlier: Option<String>,
+    /// Measure that commit a second time, built with this checkout's compiler settings
+    #[arg(long, requires = "earlier")]
+    same_build: bool,
     /// Number of rounds; each round measures all systems
     #[arg(long, default_value_t = 1)]
     rounds: usize,
@@ -72,12 +75,22 @@ fn run(cli: &Cli) -> Result<()> {
             .with_context(|| format!("cannot use --bin-dir {}", dir.display()))?,
         None => paths::bin_dir()?,
     };
-    let earlier = cli.earlier.as_deref().map(files::optimised_release);
-    let earlier = earlier.map(|folder| Programs::of(&folder?)).transpose()?;
+    let mut earlier = Vec::new();
+    if let Some(commit) = &cli.earlier {
+        let programs = |same_build| Programs::of(&files::optimised_release(commit, same_build)?);
+        earlier.push(("earlier", programs(false)?));
+        if cli.same_build {
+            earlier.push(("same-build", programs(true)?));
+        }
+    }
     let mut releases = Vec::new();
     if cli.system != Some(Which::Swarm) {
         releases.push(("ours", bin_dir.clone()));
-        releases.extend(earlier.iter().map(|old| ("earlier", old.dir().to_owned())));
+        releases.extend(
+            earlier
+                .iter()
+                .map(|(name, old)| (*name, old.dir().to_owned())),
+        );
     }
     let both = rows.iter().any(|row| measure::ROWS.contains(row));
     let has_peer = both && cli.system != Some(Which::Ours);
@@ -119,7 +132,7 @@ fn run(cli: &Cli) -> Result<()> {
             let count = if ["scale-tasks", "floor-100", "guard"].contains(row) {
                 1
             } else {
-                2
+                releases.len()
             };
             for (name, dir) in releases.iter().take(count) {
                 let found = own_row(row, dir);

@@ -40,17 +40,24 @@ pub fn root() -> Result<PathBuf> {
 
 /// Returns a folder with `clusterd`, `clusterctl` and the systemd units of an earlier commit.
 pub fn release(commit: &str) -> Result<PathBuf> {
-    build_release(commit, cache()?.join(commit), "dev")
+    build_release(commit, cache()?.join(commit), "dev", false)
 }
 
-/// Does the same as [`release`], with the programs as that commit's `make build` optimises them.
-pub fn optimised_release(commit: &str) -> Result<PathBuf> {
-    let folder = cache()?.join(format!("{commit}-release"));
-    build_release(commit, folder, "release")
+/// Does the same as [`release`], with the programs as that commit's `make build` optimises them, or as this one's does.
+pub fn optimised_release(commit: &str, same_build: bool) -> Result<PathBuf> {
+    let kind = if same_build { "same-build" } else { "release" };
+    let folder = cache()?.join(format!("{commit}-{kind}"));
+    build_release(commit, folder, "release", same_build)
 }
 
-fn build_release(commit: &str, folder: PathBuf, profile: &str) -> Result<PathBuf> {
+fn build_release(
+    commit: &str,
+    folder: PathBuf,
+    profile: &str,
+    same_build: bool,
+) -> Result<PathBuf> {
     let mut command = Command::new(script("build-release"));
+    command.env("SAME_BUILD", if same_build { "1" } else { "" });
     build(command.arg(commit).arg(&folder).arg(profile))?;
     Ok(folder)
 }

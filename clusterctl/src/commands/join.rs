@@ -65,6 +65,15 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             if !done.local_addr.is_empty() {
                 output::line(nat_notice(&done.local_addr))?;
             }
+            if !client.host.starts_with("ssh:")
+                && let Ok(Some(group)) = nix::unistd::Group::from_name("clusterd")
+                && !group.mem.is_empty()
+            {
+                output::line(format!(
+                    "The members of this machine's group clusterd can now control the cluster: {}. To exclude one, run `gpasswd --delete NAME clusterd`.",
+                    group.mem.join(", ")
+                ))?;
+            }
             return Ok(());
         }
         progress.show(&step.message);

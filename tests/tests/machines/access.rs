@@ -70,11 +70,19 @@ fn scenario(machines: &Machines) -> Result<()> {
             Ok(machines.machine(number).run("pgrep -u ann")?.code() == 1)
         })?;
     }
+    client.ok("clusterctl machine rm node4")?;
     client.ok(revoke)?;
-    for list in &lists {
+    let added = client.ok(&format!("clusterctl machine add root@{fourth} 2>&1"))?;
+    contains(&added, &["account ann is removed from the group clusterd"])?;
+    let refusals = [
+        "Permission denied",
+        "Permission denied",
+        "permission denied on /run",
+    ];
+    for (list, refusal) in lists.iter().zip(refusals) {
         let output = ann(list)?;
         ensure!(!output.success(), "{output:?}");
-        contains(&output.stderr, &["Permission denied"])?;
+        contains(&output.stderr, &[refusal])?;
     }
     same(nodes(client, "/status/state")?, "ready ready ready")
 }

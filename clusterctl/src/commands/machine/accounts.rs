@@ -1,6 +1,7 @@
 //! Copies the accounts of colleagues and pipelines from a manager to new machines.
 //!
-//! A member of a manager's group `clusterd` can already become root on every node, so a copy grants no new rights.
+//! A member of a manager's group `clusterd` can already become root on every node, so a copy grants no new rights. Other members
+//! of a new machine's group would gain them, such as a colleague who has left while the machine was outside the cluster.
 
 use super::facts::Machine;
 use super::logins::{Logins, SshArg};
@@ -11,14 +12,17 @@ use crate::exit;
 use crate::ssh::quote;
 use anyhow::{Context, Result};
 
-/// Prints the name and the encoded keys of each local member. Skips accounts with an expiry date or without a shell.
+/// Prints the name of each member whose account works, and its encoded keys if it has some. The third word says if it is copied.
 const LIST: &str = r#"
 for name in $(getent group clusterd | cut -d: -f4 | tr , ' '); do
-    entry=$(grep "^$name:" /etc/passwd) || continue
-    case $entry in */nologin | */false) continue ;; esac
-    [ -z "$(getent shadow "$name" | cut -d: -f8)" ] || continue
+    entry=$(getent passwd "$name") || continue
+    expiry=$(getent shadow "$name" | cut -d: -f8)
+    [ -z "$expiry" ] || [ "$expiry" -gt $(($(date +%s) / 86400)) ] || continue
+    case $entry in */nologin | */false) echo "$name" && continue ;; esac
     keys=$(echo "$entry" | cut -d: -f6)/.ssh/authorized_keys
-    if [ -s "$keys" ]; then echo "$name $(base64 -w0 "$keys")"; fi
+    [ -s "$keys" ] || { echo "$name" && continue; }
+    [ -z "$expiry" ] && grep -q "^$name:" /etc/passwd && use=copy || use=
+    echo "$name $(base64 -w0 "$keys") $use"
 done"#;
 /// Creates the account `$name` with `$keys`, and prints the result. An existing account may be another person's.
 const CREATE: &str = r#"
@@ -58,8 +62,15 @@ async fn try_copy(
     let opened = logins.open(&[row]).await?;
     logins.store(client, &opened).await?;
     let accounts = opened[0].session.run(LIST).await?;
-    let source = quote(&row.node.description.hostname);
-    for (name, keys) in accounts.lines().filter_map(|line| line.split_once(' ')) {
+    let source = &row.node.description.hostname;
+    for machine in machines.iter().filter(|it| it.facts.member().is_none()) {
+        dismiss_strangers(machine, &accounts, source).await?;
+    }
+    let source = quote(source);
+    for line in accounts.lines() {
+        let [name, keys, "copy"] = Vec::from_iter(line.split_whitespace())[..] else {
+            continue;
+        };
         let script = format!(
             "name={} keys={} source={source}{CREATE}",
             quote(name),
@@ -73,4 +84,33 @@ async fn try_copy(
         }
     }
     Ok(())
+}
+
+/// Takes those out of a new machine's group who aren't members on the manager `source`, with the same keys.
+async fn dismiss_strangers(machine: &Machine, accounts: &str, source: &str) -> Result<()> {
+    let Machine { session, facts } = machine;
+    let known = Vec::from_iter(accounts.lines().map(name_and_keys));
+    for line in session.run(LIST).await?.lines() {
+        let (name, keys) = name_and_keys(line);
+        if known.contains(&(name, keys)) || session.sudo_user.as_deref() == Some(name) {
+            continue;
+        }
+        let reason = match known.iter().any(|it| it.0 == name) {
+            true => "has other SSH keys",
+            false => "isn't in that group",
+        };
+        let (quoted, host) = (quote(name), &facts.name);
+        let script = format!("gpasswd --delete {quoted} clusterd");
+        let removed = session.run(&script).await;
+        removed.with_context(|| format!("{name} on {host} can control the cluster"))?;
+        board::print(format_args!(
+            "{host}: account {name} is removed from the group clusterd, because it {reason} on {source}\n  to let it control the cluster, run on {host}: gpasswd --add {quoted} clusterd"
+        ));
+    }
+    Ok(())
+}
+
+fn name_and_keys(line: &str) -> (&str, Option<&str>) {
+    let mut words = line.split_whitespace();
+    (words.next().unwrap_or_default(), words.next())
 }

@@ -12,7 +12,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// Bytes of sled's cache. Small, since only the start and followers that are behind read from sled.
-const CACHE: u64 = 8 << 20;
+const CACHE: u64 = 1 << 20;
 /// Name of the file that records how far the log is durable (`durable_position.rs`).
 pub(super) const MARK: &str = "mark";
 /// Time limit of [`wait_until_free`].

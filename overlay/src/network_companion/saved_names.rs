@@ -14,7 +14,7 @@ use std::{
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 
 /// Pause after a write, as a multiple of its duration. Limits the share of processor time in large clusters.
-const PAUSE_FACTOR: u32 = 20;
+const PAUSE_FACTOR: u32 = 500;
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 
 type Networks = BTreeMap<NetworkId, Arc<Network>>;

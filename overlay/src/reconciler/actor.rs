@@ -125,9 +125,9 @@ impl Actor {
         self.state.stop_tasks().await;
     }
 
-    /// Publishes the view's revision, unless a change waits, or tasks that have left the routes still answer requests.
+    /// Publishes the view's revision, unless tasks that have left the routes still answer requests.
     fn confirm(&self) {
-        if self.state.routes.finishing.is_empty() && !self.state.are_vips_behind {
+        if self.state.routes.finishing.is_empty() {
             let revision = self.state.view.revision;
             self.applied.send_if_modified(|applied| {
                 let is_new = *applied != revision;

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 /// Pause after a change of virtual addresses, as a multiple of its duration. Each task that starts anywhere changes all
 /// namespaces of its network, so a busy node collects such changes.
-const VIP_PAUSE_FACTOR: u32 = 20;
+const VIP_PAUSE_FACTOR: u32 = 200;
 const VIP_PAUSE_MAX: Duration = Duration::from_secs(3);
 
 /// Changes of tasks' virtual addresses.

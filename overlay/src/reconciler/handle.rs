@@ -81,7 +81,7 @@ impl Overlay {
     }
 
     /// Subscribes to the revision of the last view that is in effect: names, virtual addresses, published ports and routes
-    /// lead where it says. Changes that have failed are tried again, and don't delay it.
+    /// lead where it says. Neither further endpoints of a working address nor changes that have failed delay it.
     #[must_use]
     pub fn watch_applied(&self) -> watch::Receiver<u64> {
         self.applied.clone()

@@ -171,19 +171,22 @@ fn pages(node: Node<'_>, name: &str, is_limited: bool) -> Result<()> {
         all += &text;
     }
     // The regions that arrive after the page.
-    for view in [
+    let views = [
         "routes",
         "volumes",
         "events",
         "service&name=shop_typo",
         "service&name=shop_share",
         "node&name=node1",
-    ] {
-        // The stream has no end. curl ends at its next write after the first detail.
-        let script = format!(
-            "{curl} -N -m 60 'https://dash.test/live?view={view}' | sed '/^event: detail/,/^$/{{/^$/q}}'"
-        );
-        let text = sh(node, &script)?;
+    ];
+    // The stream has no end. curl ends at its next write after the first detail, which takes a while.
+    let reads = views.map(|view| format!(
+        "{curl} -N -m 60 'https://dash.test/live?view={view}' | sed '/^event: detail/,/^$/{{/^$/q}}' >'/run/view-{view}' &"
+    ));
+    sh(node, &(reads.join("\n") + " wait"))?;
+    for view in views {
+        let text = sh(node, &format!("cat '/run/view-{view}'"))?;
+        ensure!(text.contains("event: "), "{name}: {view}: {text}");
         check(&text, "", is_limited, &format!("{name}: {view}"))?;
         all += &text;
     }

@@ -70,7 +70,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
                 && !group.mem.is_empty()
             {
                 output::line(format!(
-                    "The members of this machine's group clusterd can now control the cluster: {}. To exclude one, run `gpasswd --delete NAME clusterd`.",
+                    "The members of this machine's group clusterd can now control the cluster: {}. To exclude one, run `gpasswd --delete NAME clusterd` and `pkill -KILL -u NAME`.",
                     group.mem.join(", ")
                 ))?;
             }

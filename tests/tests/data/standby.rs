@@ -233,7 +233,10 @@ mod long {
             manager.ok("c stack rm s")?;
             second.ok(&format!("rm -r {VOLUMES}/s_data"))?;
             second.0.reboot()?;
-            manager.prints_soon("c status || true", "volume s_data has disappeared from node node2")?;
+            manager.prints_soon(
+                "c status || true",
+                "volume s_data has disappeared from node node2",
+            )?;
             manager.write(&stack)?;
             manager.ok("c deploy --detach s")?;
             manager.waits("s_db", "clusterctl volume promote s_data")?;

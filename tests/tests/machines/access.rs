@@ -72,7 +72,16 @@ fn scenario(machines: &Machines) -> Result<()> {
     }
     client.ok("clusterctl machine rm node4")?;
     client.ok(revoke)?;
-    let added = client.ok(&format!("clusterctl machine add root@{fourth} 2>&1"))?;
+    let (add, old) = (
+        format!("clusterctl machine add root@{fourth} 2>&1"),
+        machines.machine(4),
+    );
+    old.ok("systemd-run --unit left --uid ann sleep 1000; until pgrep -u ann; do sleep 0.1; done")?;
+    let refused = client.run(&add)?;
+    ensure!(!refused.success(), "{refused:?}");
+    contains(&refused.stdout, &["has not joined", "still runs programs"])?;
+    old.ok("pkill -KILL -u ann; while pgrep -u ann; do sleep 0.1; done")?;
+    let added = client.ok(&add)?;
     contains(&added, &["account ann is removed from the group clusterd"])?;
     let refusals = [
         "Permission denied",

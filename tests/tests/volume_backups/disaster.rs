@@ -196,6 +196,9 @@ volumes: {data: {x-backup: {to: offsite, schedule: '0 3 29 2 *', keep: {last: 1}
         super::tasks(real, "s_db")? == task,
         "the real task has ended"
     );
-    real.prints("c volume restore s_data", ", another cluster): clusterctl volume restore")?;
+    real.prints(
+        "c volume restore s_data",
+        ", another cluster): clusterctl volume restore",
+    )?;
     real.prints("c exec s_db cat /data/f", "real")
 }

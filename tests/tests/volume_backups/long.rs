@@ -197,7 +197,10 @@ volumes: {data: {x-backup: {to: spare, schedule: '0 3 29 2 *', before: 'true'}}}
         manager.ok("c volume restore --as t_data --node node1 --snapshot $(c volume snapshots -q | sed -n 2p) s_data")?;
         manager.write("services: {db: {<<: *idle, volumes: ['data:/data']}}\nvolumes: {data: }")?;
         manager.prints("c deploy t; c exec t_db cat /data/file", "node3")?;
-        manager.prints("c doctor || true", "t_data loses the changes since the backup")?;
+        manager.prints(
+            "c doctor || true",
+            "t_data loses the changes since the backup",
+        )?;
         manager.ok("c volume move t_data node2; c volume backup t_data")?;
 
         third.0.power_off()?;

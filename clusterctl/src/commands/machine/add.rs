@@ -71,7 +71,7 @@ pub async fn run(target: &Target, args: Args) -> Result<()> {
     };
     let before = cluster::nodes(&manager).await?;
     growth.install(&offer, Some(cluster), &before).await?;
-    accounts::copy(&manager, &args.ssh, &before, &machines).await;
+    accounts::align(&manager, &args.ssh, &before, &machines).await?;
     logins::store_own(&manager).await?;
     let nodes = growth.join(&manager, cluster).await?;
     target.learn(&manager).await;

@@ -177,7 +177,7 @@ pub async fn run(target: &Target, args: Args) -> Result<u8> {
         }),
     };
     growth.install(&offer, Some(cluster), &nodes).await?;
-    accounts::copy(&client, &args.ssh, &nodes, &machines).await;
+    accounts::align(&client, &args.ssh, &nodes, &machines).await?;
     if old.is_some() && working.is_none() {
         give_up(&client, &former).await?;
     }

@@ -127,7 +127,7 @@ fn a_standby_from_before_a_restore_is_promoted_only_after_a_question() {
         )?;
         manager.ok(
             "c exec s_db sh -c 'head -c 9000000 /dev/urandom >/data/rows'; c volume backup --to spare s_data
-            c exec s_db rm /data/rows; c volume sync --overwrite s_data; c volume restore s_data",
+            c exec s_db sh -c 'touch /data/small; rm /data/rows'; c volume sync s_data; c volume restore s_data",
         )?;
         worker.0.power_off()?;
         manager.prints_soon("c status", "out of reach")?;

@@ -15,11 +15,16 @@ pub struct Shell<'a>(pub Node<'a>);
 
 impl Shell<'_> {
     pub fn run(self, script: &str) -> Result<cluster_tests::Output> {
-        self.0.run([
+        let mut output = self.0.run([
             "sh",
             "-ec",
             &format!("exec 2>&1; cd /srv; c() {{ clusterctl \"$@\"; }}; {script}"),
-        ])
+        ])?;
+        // On a busy machine, any command may print this notice.
+        let lines = output.stdout.split_inclusive('\n');
+        let kept = lines.filter(|line| !line.contains("waiting for a reply from a manager;"));
+        output.stdout = kept.collect();
+        Ok(output)
     }
 
     /// Returns both outputs of a script that must succeed.

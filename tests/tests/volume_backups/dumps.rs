@@ -81,7 +81,6 @@ fn dump_under_writes(node: Shell<'_>, database: &Database) -> Result<()> {
     ))?;
     let count = sql("select count(*) from s.a;");
     node.prints_soon(&format!("test $({count}) -gt 100"), "")?;
-    let count = format!("{count} 2>/dev/null");
     let before = node.ok(&count)?;
     let before: u64 = before.parse().context(before)?;
     node.prints("c volume backup s_data", "with the dump of s_data")?;

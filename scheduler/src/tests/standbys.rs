@@ -409,6 +409,20 @@ fn a_restore_sets_the_standby_of_an_emptied_or_missing_volume_aside() {
 }
 
 #[test]
+fn a_report_during_the_switch_of_a_restore_costs_no_standby() {
+    let reports: [&[(&str, u128)]; 2] = [&[("data", 9), ("log", 8)], &HOME[1..]];
+    for volumes in reports {
+        let (mut cluster, _) = database(1);
+        restores::begin(&mut cluster, Some(1), 1);
+        restores::filled(&mut cluster);
+        cluster.settle();
+        report(&mut cluster, 1, volumes);
+        restores::switched(&mut cluster, 1);
+        assert_eq!(removals(&cluster), []);
+    }
+}
+
+#[test]
 fn the_download_of_a_restore_holds_up_no_failover() {
     let (mut cluster, _) = database(1);
     restores::begin(&mut cluster, Some(1), 1);

@@ -10,8 +10,8 @@ use super::{Scope, standby};
 use crate::view::{is_live, newest_first};
 use api::model::{
     ClusterVolume, CopyState, LEVEL_0_2, LEVEL_0_2_PRE, LEVEL_0_4, Node, NodeState, PathKind,
-    REPORTED_VOLUMES_MAX, Service, Standby, StandbyState, Task, TaskState, Timestamp, VolumeCopy,
-    VolumeUser, is_folder, split_slot,
+    REPORTED_VOLUMES_MAX, RestoreStep, Service, Standby, StandbyState, Task, TaskState, Timestamp,
+    VolumeCopy, VolumeUser, is_folder, split_slot,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -287,6 +287,12 @@ fn copy_on<'v>(volume: &'v mut ClusterVolume, node: &Node) -> &'v mut VolumeCopy
     &mut volume.copies[at]
 }
 
+/// Returns true while a restore renames the copy on a node. A report between two renames doesn't mean that the copy is lost.
+fn is_switching(volume: &ClusterVolume, node: &Node) -> bool {
+    let restore = volume.restoring();
+    restore.is_some_and(|it| it.step == RestoreStep::Switching && it.to == node.id)
+}
+
 /// Records that a node has a named volume.
 fn note_report(state: &State, volume: &mut ClusterVolume, node: &Node) {
     let report = node.description.volume_reports.get(&volume.name);
@@ -299,6 +305,8 @@ fn note_report(state: &State, volume: &mut ClusterVolume, node: &Node) {
     let restore = volume.restoring().filter(|restore| restore.to == node.id);
     if let Some(new) = id.filter(|id| restore.is_some_and(|restore| restore.copy == *id)) {
         volume.supersede_held_standbys(node.id, new);
+    } else if is_switching(volume, node) {
+        return;
     }
     // A machine that joins again is a new node. A clone of its disk, which has the same identities, is told apart by its
     // host name and by having been a member at the same time.
@@ -353,6 +361,7 @@ fn check_copies(state: &State, demand: &Demand<'_>, volume: &mut ClusterVolume) 
             None => (copy.state.holds_data() && (has_slots() || is_awaited()))
                 .then_some(CopyState::Missing),
             Some(node) if !is_data_on(node, &volume.name) => None,
+            Some(node) if is_switching(volume, node) => Some(copy.state),
             Some(node) if is_folder(&volume.name) => {
                 folder_state(node, volume, &copy, is_awaited())
             }

@@ -6,11 +6,15 @@ use crate::leader::Leader;
 use crate::leader::repositories::{find, series_suffix};
 use crate::refusal::Refusal;
 use api::model::{
-    BackupKeep, RELEASES_KEPT, RecordKind, Release, ReleaseData, Timestamp, release_text,
+    BackupKeep, RELEASES_KEPT, RecordKind, Release, ReleaseData, TaskId, Timestamp, release_text,
 };
 use api::state::{Event, State};
-use scheduler::volumes::backups::current_copies;
+use scheduler::volumes::backups::{current_copies, writers};
 use scheduler::volumes::{observe, policies};
+use std::time::Duration;
+
+/// Longest wait for the report that a task has ended during a backup.
+const END_BOUND: Duration = Duration::from_secs(5);
 
 /// The next backup of the release with this record.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,8 +61,8 @@ impl Work for Job {
             .record::<Release>(&self.0)
             .ok_or_else(Failure::outdated)?;
         let data = next(release.content).ok_or_else(Failure::outdated)?;
-        let saved = async {
-            let backup = backup(&state, data, release.meta.created_at)?;
+        let save = async |is_up: bool| {
+            let backup = backup(&state, data, release.meta.created_at, is_up)?;
             let is_dump = backup.request.options.iter().any(|it| !it.dump.is_empty());
             let report = backup.run(leader, None, drop).await?;
             Ok::<_, tonic::Status>((
@@ -66,7 +70,16 @@ impl Work for Job {
                 is_dump,
             ))
         };
-        let saved = saved.await;
+        let running = running_writers(&state, &data.volume);
+        let mut saved = save(!running.is_empty()).await;
+        // A service that keeps crashing has a running task now and then, but a command fails in it.
+        let have_ended = |state: &State| {
+            let mut tasks = running.iter().filter_map(|id| state.tasks().get(id));
+            !tasks.any(|it| it.is_running())
+        };
+        if saved.is_err() && !running.is_empty() && leader.wait_until(END_BOUND, have_ended).await {
+            saved = save(false).await;
+        }
         let note = |_: &State, release: &mut Release, _| {
             for own in release.data.iter_mut().filter(|it| it.snapshot.is_empty()) {
                 match &saved {
@@ -92,8 +105,19 @@ impl Work for Job {
     }
 }
 
-/// Returns the backup for a release of this time.
-fn backup(state: &State, data: &ReleaseData, at: Timestamp) -> Result<Backup, Refusal> {
+fn running_writers(state: &State, volume: &str) -> Vec<TaskId> {
+    let services = writers(&observe(state), volume).into_iter();
+    let tasks = services.flat_map(|it| state.tasks_of_service(it.id));
+    Vec::from_iter(tasks.filter(|it| it.is_running()).map(|it| it.id))
+}
+
+/// Returns the backup for a release of this time. `is_up` means that a task can run the policy's commands.
+fn backup(
+    state: &State,
+    data: &ReleaseData,
+    at: Timestamp,
+    is_up: bool,
+) -> Result<Backup, Refusal> {
     let (observed, name) = (observe(state), data.volume.as_str());
     let mut copies = observed
         .volumes
@@ -107,10 +131,7 @@ fn backup(state: &State, data: &ReleaseData, at: Timestamp) -> Result<Backup, Re
     let repository = find(state, &data.repository)?;
     let mut options = policy.unwrap_or_default().options;
     // The release may be the cure for a service that is down. Its files are then at rest, and no task could run a command.
-    let mut tasks = scheduler::volumes::backups::writers(&observed, name)
-        .into_iter()
-        .flat_map(|it| state.tasks_of_service(it.id));
-    if !tasks.any(|it| it.is_running()) {
+    if !is_up {
         (options.before, options.after, options.dump) = Default::default();
     }
     let mut backup = Backup::new(state, &observed, (name, copy.node), repository, options)?;

@@ -99,6 +99,24 @@ fn no_version_starts_on_data_that_a_migration_or_a_restore_has_changed() {
 }
 
 #[test]
+fn a_release_mends_a_service_that_crashes_during_its_backup() {
+    in_lab(1, |[node]: [Shell<'_>; 1]| {
+        node.ok(&format!("{} local /srv/repository", create(node)?))?;
+        node.write(r#"
+services:
+  db:
+    <<: *idle
+    command: sh -c 'until test -e /data/$FATAL; do sleep 0.1; done; exit 1'
+    volumes: ['data:/data']
+    deploy: {update_config: {monitor: 1s}}
+volumes:
+  data: {x-backup: {to: local, schedule: '0 3 1 1 *', before_release: true, before: 'touch /data/flushed; sleep 100'}}"#)?;
+        node.ok("FATAL=flushed c deploy s; FATAL=other c deploy s")?;
+        node.prints("c volume snapshots s_data", "local")
+    });
+}
+
+#[test]
 fn a_release_fails_if_real_requests_fail_that_worked_before() {
     in_lab(1, |[node]: [Shell<'_>; 1]| {
         node.write(r##"

@@ -1,10 +1,13 @@
-//! A cluster in the middle of an upgrade from 8d19223 or from 0.2.0. The first run builds these releases.
+//! A cluster in the middle of an upgrade from 8d19223, 0.2.0 or 0.3.0. The first run builds these releases.
 
 use crate::shell::{Shell, in_lab_of};
 use anyhow::Result;
-use api::model::{LEVEL, LEVEL_0_2};
+use api::model::{LEVEL, LEVEL_0_2, LEVEL_0_3};
 use cluster_tests::machines::files;
-use cluster_tests::{Lab, lab::Programs};
+use cluster_tests::{
+    Lab,
+    lab::{Programs, links::Cut},
+};
 
 const WEB: &str = "services:
   web: {<<: *idle, deploy: {mode: global}}";
@@ -21,6 +24,9 @@ const WITH_DATA: &str = "services:
     x-routes: ['http://db.test -> 80']
     deploy: {placement: {constraints: [node.hostname!=node1]}}
 volumes: {db: {x-standby: {every: 1h}}}";
+const BACKED_UP: &str = "services:
+  db: {<<: *idle, volumes: ['db:/data'], environment: [V=$V], deploy: {update_config: {monitor: 1s}}}
+volumes: {db: {x-backup: {to: spare, schedule: '0 3 1 1 *', before_release: true}}}";
 const TOO_EARLY: &str = "a manager runs an earlier release";
 
 fn upgrade(node: Shell<'_>) -> Result<()> {
@@ -72,7 +78,7 @@ fn new_settings_wait([manager, new, _]: [Shell<'_>; 3]) -> Result<()> {
     new.ok("c service create -d --name nowhere --constraint node.labels.disk==ssd busybox:1 true")?;
     new.fails(
         "c status --check",
-        "Warning: service nowhere runs 0 of 1 task",
+        "Fault: service nowhere runs 0 of 1 task",
     )?;
     new.ok("c service rm nowhere")?;
 
@@ -99,6 +105,36 @@ fn settings_of_level_4_work([manager, new, old]: [Shell<'_>; 3]) -> Result<()> {
     new.fails("c node promote node3", "upgrade")
 }
 
+/// Managers of 0.3.0 have another version of the Raft library. Each version leads the other, and an old worker keeps its data.
+fn managers_of_level_5_lead_and_follow([manager, new, old]: [Shell<'_>; 3]) -> Result<()> {
+    let level = "c status --format json | jq .level";
+    new.ok("c deploy logs; c node promote node3")?;
+    new.prints_soon("c --stale service ls", "logs_logged")?;
+    old.prints_soon("c --stale service ls", "logs_logged")?;
+
+    upgrade(manager)?;
+    old.0.cut(Cut::Silent)?;
+    new.prints_soon(
+        "c config inspect missed || c config create missed /etc/hosts; c config ls",
+        "missed",
+    )?;
+    old.0.heal()?;
+    old.prints_soon("c --stale config ls", "missed")?;
+    new.prints(level, &LEVEL_0_3.to_string())?;
+    new.write(BACKED_UP)?;
+    new.ok("CLUSTERCTL_PASSPHRASE='of a repository' c repository create spare /srv/backups")?;
+    new.fails("V=1 c deploy data", TOO_EARLY)?;
+
+    new.ok("c node demote node3")?;
+    new.prints_soon(level, &LEVEL.to_string())?;
+    new.ok(
+        "c volume create --node node3 data_db; V=1 c deploy data; c exec data_db touch /data/kept",
+    )?;
+    new.ok("V=2 c deploy data; c exec data_db rm /data/kept; c stack rollback --data --yes data")?;
+    new.runs_on("data_db", "node3")?;
+    new.prints_soon("c exec data_db ls /data", "kept")
+}
+
 mod long {
     use super::*;
 
@@ -112,5 +148,11 @@ mod long {
     #[ignore = "long: make test-long"]
     fn nodes_of_0_2_0_keep_their_features_and_tasks() -> Result<()> {
         from("c822373f", settings_of_level_4_work)
+    }
+
+    #[test]
+    #[ignore = "long: make test-long"]
+    fn nodes_of_0_3_0_keep_their_quorum_and_data() -> Result<()> {
+        from("9e654cf8", managers_of_level_5_lead_and_follow)
     }
 }

@@ -123,7 +123,10 @@ fn answer(stream: TcpStream, shared: &Shared) -> Result<()> {
     requests.push(Request { head, body, name });
     drop(requests);
     match response {
-        Some(start) => write!(&stream, "HTTP/1.1 {start}\r\ncontent-length: 0\r\n\r\n")?,
+        Some(start) => write!(
+            &stream,
+            "HTTP/1.1 {start}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
+        )?,
         None => drop(reader.read_to_end(&mut Vec::new())?),
     }
     Ok(())

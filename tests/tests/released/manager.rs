@@ -1,7 +1,8 @@
 //! Records a backup and a manager's store, which the tests of the crates `manager` and `raft-store` read.
 
+use crate::alerts::webhook::Webhook;
 use anyhow::Result;
-use cluster_tests::{Lab, paths, wait_for};
+use cluster_tests::{Lab, git::Repository, paths, wait_for};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -58,6 +59,20 @@ volumes:
   pages: {x-backup: {to: spare, schedule: '0 3 * * *'}, x-standby: {every: 1m}}
 ";
 
+/// A stack whose later deploys leave a backup before a release, a kept policy and a change of data.
+const NOTES: &str = "
+services:
+  db:
+    image: busybox:1
+    command: sleep 100000
+    stop_signal: SIGKILL
+    environment: ['V=${V:-1}']
+    volumes: ['NAME:/data']
+    deploy: {update_config: {monitor: 1s}}
+volumes:
+  NAME: {x-backup: {to: spare, schedule: '0 3 * * *', before_release: true}}
+";
+
 #[test]
 #[ignore = "writes the fixtures of manager and raft-store"]
 fn record_release() -> Result<()> {
@@ -74,7 +89,17 @@ fn record_release() -> Result<()> {
     fs::write(srv.join("shop.yml"), SHOP)?;
     fs::write(srv.join("tools.yml"), TOOLS)?;
     fs::write(srv.join("password"), "sesame")?;
-    let script = "cd /srv
+    for name in ["first", "second"] {
+        fs::write(srv.join(format!("{name}.yml")), NOTES.replace("NAME", name))?;
+    }
+    let (git, provider) = (Repository::start(&lab)?, Webhook::start(&lab)?);
+    git.push(
+        "Add a page",
+        "echo 'services: {page: {image: busybox:1, command: sleep 100000}}' >compose.yml",
+    )?;
+    let (source, dns) = (&git.url, provider.url("dns"));
+    // The store has to get every kind of record.
+    let script = format!("cd /srv
         clusterctl deploy -c shop.yml shop
         CLUSTERCTL_PASSPHRASE='fixture of a backup' clusterctl backup shop.backup
         CLUSTERCTL_PASSPHRASE='fixture of a repository' clusterctl repository create spare /srv/backups
@@ -84,8 +109,14 @@ fn record_release() -> Result<()> {
         clusterctl service update --env-add B=2 tools_monitor
         clusterctl network create -d overlay --attachable back
         clusterctl run -d --name solo --network back busybox:1 sleep 100000
-        clusterctl node demote node2";
-    node.run_ok(["sh", "-ec", script])?;
+        clusterctl cluster update --trusted-proxy 192.0.2.0/24
+        echo user:fixture | clusterctl dns add example.test --provider http --server {dns} --credentials -
+        clusterctl stack link blog {source} --allow image:busybox
+        clusterctl deploy -c first.yml notes
+        V=2 clusterctl deploy -c first.yml notes
+        clusterctl deploy -c second.yml notes
+        clusterctl node demote node2");
+    node.run_ok(["sh", "-ec", &script])?;
     // The store must accept writes without a second manager.
     wait_for("node2 has no store", Duration::from_secs(60), || {
         Ok(!lab.record().node_dir("node2")?.join("state/raft").exists())

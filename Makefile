@@ -13,8 +13,11 @@ RELEASE := $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 # One step of the release build needs up to 2.5 GiB, so a machine with little memory runs fewer at a time.
 JOBS ?= $(shell awk -v most=$$(nproc) '/^MemTotal/ { n = int($$2 / 2500000); print (n < 1 ? 1 : n > most ? most : n) }' /proc/meminfo)
 build packages bench: export CARGO_BUILD_JOBS ?= $(or $(JOBS),default)
+# Incremental compilation makes a first build slower. Set it to 1 while you edit the code.
+export CARGO_INCREMENTAL ?= 0
 # The images are made while the compiler runs. `--workspace` gives the libraries the same features as in the other targets.
-DEMO_BUILD = $(CARGO) build --workspace $(addprefix --bin ,clusterd clusterctl lab mkimage) & tests/images/build && wait $$!
+DEMO_BINS := $(addprefix --bin=,clusterd clusterctl lab mkimage)
+demo_build = TARGETS='$(DEMO_BINS)' tests/images/build $1 && $(CARGO) build --workspace $(DEMO_BINS)
 
 help: ## Show this
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 15
@@ -41,12 +44,12 @@ macos: ## Write clusterctl for macOS on Apple silicon to target/packages
 
 demo: ## Show a cluster of three hosts on this machine: HTTPS, a bad release and a lost node (root); KEEP=1 leaves it running
 	@tests/deps demo
-	@$(DEMO_BUILD)
+	@$(call demo_build,demo)
 	@tests/demo.sh
 
 tour: ## Show more, with Docker's tutorials for Flask and WordPress, on two hosts (root); KEEP=1 leaves them running
 	@tests/deps demo
-	@$(DEMO_BUILD)
+	@$(call demo_build,all)
 	@tests/tour.sh
 
 images: ## Build the test images from Debian packages: target/images (root)

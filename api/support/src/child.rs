@@ -10,6 +10,8 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 use std::ptr::null;
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Mutex, PoisonError};
 
 /// The user `nobody`.
 pub const NOBODY: u32 = 65_534;
@@ -67,7 +69,31 @@ pub fn limit_self() {
     }
 }
 
-/// Gives a program the limits and a user. It is killed when the thread that has started it ends.
+/// Runs `start` on a thread that lasts as long as this process. A program with a [`limit`] needs that, unless its caller blocks
+/// until it has ended: a pool, such as tokio's, ends idle threads.
+///
+/// # Errors
+/// The error of `start`, or if the thread can't be created.
+pub fn start_lasting<T: Send + 'static>(
+    start: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    static STARTS: Mutex<Option<Sender<Box<dyn FnOnce() + Send>>>> = Mutex::new(None);
+    let (done, result) = channel();
+    let start = Box::new(move || drop(done.send(start())));
+    let mut starts = STARTS.lock().unwrap_or_else(PoisonError::into_inner);
+    if starts.is_none() {
+        let (sender, queue) = channel::<Box<dyn FnOnce() + Send>>();
+        let thread = std::thread::Builder::new().name("children".into());
+        thread.spawn(|| queue.into_iter().for_each(|start| start()))?;
+        *starts = Some(sender);
+    }
+    // A failure drops `done`, which `recv` reports.
+    let _ = starts.as_ref().map(|it| it.send(start));
+    drop(starts);
+    result.recv().map_err(io::Error::other)?
+}
+
+/// Gives a program the limits and a user. It is killed when the thread that has started it ends; see [`start_lasting`].
 pub fn limit<'c>(command: &'c mut Command, user: User<'_>) -> &'c mut Command {
     let folder = match user {
         User::Nobody(Some(path)) => {

@@ -352,7 +352,7 @@ async fn deploy(
     command
         .args((run.cause == RunCause::Schedule).then_some("--pull"))
         .args(["--", stack]);
-    let mut group = match program::start(&mut command) {
+    let mut group = match program::start(command) {
         Ok(group) => group,
         Err(text) => return failed(text, false),
     };

@@ -45,7 +45,7 @@ pub(crate) async fn deploy_key(stack: &str) -> Result<(String, String), String> 
     let mut command = program::command("ssh-keygen", User::Nobody(None));
     let fd = file.pass_to(&mut command);
     command.args(["-y", "-f", &format!("/proc/self/fd/{fd}")]);
-    let public = program::output(&mut command, POLL_TIMEOUT, |words| {
+    let public = program::output(command, POLL_TIMEOUT, |words| {
         format!("ssh-keygen has failed: {words}")
     })
     .await?;
@@ -63,7 +63,7 @@ pub(crate) async fn host_keys(
     for kind in ["ed25519", "ecdsa", "rsa"] {
         let mut command = program::command("ssh-keyscan", User::Nobody(None));
         command.args(["-T", "5", "-t", kind, "-p", &port.to_string(), "--", host]);
-        let lines = program::output(&mut command, POLL_TIMEOUT, str::to_owned)
+        let lines = program::output(command, POLL_TIMEOUT, str::to_owned)
             .await
             .unwrap_or_else(|text| {
                 words = text;
@@ -215,7 +215,7 @@ impl<'a> Git<'a> {
             &reference,
             &format!("{reference}^{{}}"),
         ]));
-        let listed = program::output(&mut command, POLL_TIMEOUT, |words| {
+        let listed = program::output(command, POLL_TIMEOUT, |words| {
             self.unreadable(url, words)
         })
         .await?;
@@ -271,7 +271,7 @@ impl<'a> Git<'a> {
         command
             .env("GIT_DIR", format!("{FOLDER}/git"))
             .env("GIT_WORK_TREE", format!("{FOLDER}/{FILES}"));
-        program::output(&mut command, FETCH_TIMEOUT, explain).await
+        program::output(command, FETCH_TIMEOUT, explain).await
     }
 
     async fn local(&self, folder: &Path, arguments: &[&str]) -> Result<String, String> {
@@ -464,7 +464,7 @@ async fn give(folder: &Path, user: u32) -> Result<(), String> {
     command.args(["-RPh", &format!("{user}:0")]).arg(folder);
     let explain =
         |words: &str| format!("the leader can't change the owner of the checkout: {words}");
-    program::output(&mut command, FETCH_TIMEOUT, explain)
+    program::output(command, FETCH_TIMEOUT, explain)
         .await
         .map(drop)
 }

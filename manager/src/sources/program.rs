@@ -10,7 +10,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::{PermissionsExt, fchown};
 use std::process::Stdio;
 use std::time::Duration;
-use support::child::{NOBODY, User, limit};
+use support::child::{NOBODY, User, limit, start_lasting};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
@@ -61,9 +61,14 @@ pub(crate) fn command(program: impl AsRef<OsStr>, user: User<'_>) -> Command {
     command
 }
 
-pub(crate) fn start(command: &mut Command) -> Result<Group, String> {
-    command.spawn().map(Group).map_err(|error| {
-        let name = command.as_std().get_program().display();
+pub(crate) fn start(mut command: Command) -> Result<Group, String> {
+    let name = command.as_std().get_program().display().to_string();
+    let runtime = tokio::runtime::Handle::current();
+    let started = start_lasting(move || {
+        let _entered = runtime.enter();
+        command.spawn()
+    });
+    started.map(Group).map_err(|error| {
         format!("{name} can't be started on the leader ({error}); install the packages git and openssh-client on all managers")
     })
 }
@@ -81,7 +86,7 @@ pub(crate) async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes_max: u64) -
 
 /// Returns the output of a command. `explain` gets the words of its failure.
 pub(crate) async fn output(
-    command: &mut Command,
+    command: Command,
     time: Duration,
     explain: impl FnOnce(&str) -> String,
 ) -> Result<String, String> {
@@ -124,5 +129,27 @@ impl MemoryFile {
         let fd = self.0.as_raw_fd();
         support::child::keep_open(command.as_std_mut(), fd);
         fd
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_program_outlasts_the_thread_of_its_caller() {
+        let mut cat = command("cat", User::Same);
+        cat.stdin(Stdio::piped());
+        let runtime = tokio::runtime::Handle::current();
+        let caller = std::thread::spawn(move || {
+            let _entered = runtime.enter();
+            (start(cat).unwrap(), nix::unistd::gettid())
+        });
+        let (mut group, thread) = caller.join().unwrap();
+        // The kernel sends the signal after `join` has returned.
+        while std::path::Path::new(&format!("/proc/self/task/{thread}")).exists() {
+            tokio::task::yield_now().await;
+        }
+        assert!(group.0.wait().await.unwrap().success());
     }
 }

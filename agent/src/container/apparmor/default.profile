@@ -12,10 +12,13 @@ profile clusterd-default flags=(attach_disconnected,mediate_deleted) {
   deny mount,
 
   # Processes outside of containers can be neither signalled nor inspected. `ps` tries the latter, which is not logged.
+  # With kernel.apparmor_restrict_unprivileged_unconfined, the kernel stacks this profile on `unconfined`.
   signal (receive),
   signal (send) peer=clusterd-default,
+  signal (send) peer=clusterd-default//&unconfined,
   ptrace (readby, tracedby),
   ptrace (read, trace) peer=clusterd-default,
+  ptrace (read, trace) peer=clusterd-default//&unconfined,
   deny ptrace (read) peer=unconfined,
 
   # In /proc, only the folders of processes and the limits of shared memory are writable.

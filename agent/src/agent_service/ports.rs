@@ -30,6 +30,7 @@ async fn try_one(node: &NodeContext, backend: RouteBackend) -> Option<ClosedPort
     Some(ClosedPort {
         task: backend.task,
         port: backend.port,
+        path_failure: String::new(),
         open_ports: open.into_iter().take(PORTS_MAX).collect(),
         has_other_address: listeners.iter().any(|other| other.port() == addr.port()),
     })

@@ -14,9 +14,7 @@ mod tests;
 
 pub use groups::{Group, groups};
 pub use report::{COMMAND_INDENT, Problem, counts, cure_lines, problems, sentence, titled};
-pub use services::{
-    START_TIME_MS, has_no_node, is_slow_start, of_update, tasks_missing, update_effect,
-};
+pub use services::{has_no_node, is_slow_start, of_update, tasks_missing, update_effect};
 
 use crate::model::{
     Cure, Finding, FindingKey, FindingKind, Severity, Subject, SubjectKind, Timestamp,

@@ -8,8 +8,6 @@ use crate::model::{
 };
 use crate::text::plural;
 
-/// Milliseconds that a service gets for its first ready task, besides the start period of its health check.
-pub const START_TIME_MS: u64 = 60_000;
 /// Milliseconds after which a start that hasn't failed is a problem all the same.
 const START_MAX_MS: u64 = 10 * 60_000;
 

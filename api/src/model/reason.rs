@@ -27,9 +27,11 @@ pub enum Reason {
     AwaitsReplicas,
     /// The tasks of a release wait for the backup or the restore of a volume.
     AwaitsData,
+    /// A task doesn't listen on the port of its route, or fails its health path.
+    ClosedRoute,
 }
 
-const TEXTS: [(Reason, &str); 10] = [
+const TEXTS: [(Reason, &str); 11] = [
     (
         Reason::AwaitsPaths,
         "waits for the nodes to report whether they have",
@@ -46,6 +48,7 @@ const TEXTS: [(Reason, &str); 10] = [
     (Reason::RestoreCancelled, "a user has cancelled it"),
     (Reason::AwaitsReplicas, "waits for other replicas"),
     (Reason::AwaitsData, "the release waits for the"),
+    (Reason::ClosedRoute, "it doesn't serve its route"),
 ];
 
 impl Reason {

@@ -1,8 +1,10 @@
 //! Routes: URLs at which the nodes' proxies accept requests for a service.
 
 mod check;
+mod trial;
 
 pub use check::{ROUTE_SUBNETS_MAX, RouteProblem};
+pub use trial::START_TIME_MS;
 
 use super::{Constraint, NodeId, PayloadId, PayloadKey, PayloadKind, TaskId};
 use crate::wire::Proto;
@@ -99,6 +101,9 @@ pub struct Route {
     /// The tasks speak HTTPS on `port`.
     #[serde(skip_serializing_if = "Not::not")]
     pub task_https: bool,
+    /// Path and query that a new task must answer before it is ready. Needs [`LEVEL_0_5`](super::LEVEL_0_5).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub health_path: Option<String>,
 }
 
 /// A service that admits or refuses the requests of a route.

@@ -261,6 +261,19 @@ pub(crate) fn backend(
         task: convert::id_bytes(task.id.0),
         addr: held.addr.into(),
         port: earlier.unwrap_or(route).port.into(),
+        health: None,
+    })
+}
+
+/// Returns the address at which a node tries whether a task with the service's configuration serves a route.
+pub(crate) fn trial(state: &State, route: &Route, task: &Task) -> Option<RouteBackend> {
+    let network = state.route_network(state.template(task)?)?.id;
+    let held = task.addresses.iter().find(|held| held.network == network)?;
+    Some(RouteBackend {
+        task: convert::id_bytes(task.id.0),
+        addr: held.addr.into(),
+        port: route.port.into(),
+        health: route.health_request(),
     })
 }
 

@@ -40,15 +40,25 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
         .flat_map(|stack| state.services_of_stack(stack));
     let is_awaited = of_stack.any(|other| other.spec.depends_on.iter().any(awaits));
     drop(of_stack);
+    let is_on_trial = service
+        .and_then(|it| it.proven.as_ref())
+        .is_some_and(|it| task.template_revision > it.revision);
+    // Without an earlier version, a task that starts slowly must not be stopped, unless its route asks for that.
+    let routes = service.filter(|it| state.is_current(it, task)).into_iter();
+    let routes = routes.flat_map(|it| it.spec.served_routes());
+    let mut awaited_routes = Vec::new();
+    for route in routes.filter(|it| is_on_trial || it.health_path.is_some()) {
+        let trial = super::routes::trial(state, route, task);
+        awaited_routes.extend(trial.filter(|it| !awaited_routes.contains(it)));
+    }
     Some(AssignedTask {
         task: Some(task.into()),
         template: Some((&**template).into()),
         stack,
         is_awaited,
         has_dependencies: spec.is_some_and(|spec| !spec.depends_on.is_empty()),
-        is_on_trial: service
-            .and_then(|it| it.proven.as_ref())
-            .is_some_and(|it| task.template_revision > it.revision),
+        is_on_trial,
+        awaited_routes,
         keeps_logs: service.is_some_and(|service| state.removed_stack(service).is_none()),
     })
 }

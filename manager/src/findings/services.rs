@@ -13,7 +13,7 @@ mod tests;
 
 use super::down_node;
 use super::slots::{slots, trouble};
-use api::findings::{START_TIME_MS, has_no_node, is_slow_start, of_update, tasks_missing};
+use api::findings::{has_no_node, is_slow_start, of_update, tasks_missing};
 use api::model::{
     CRASH_LOOP_MS, Cure, Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState,
     Timestamp,
@@ -102,7 +102,7 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
     let since = unready_since.into_iter().min();
     let since = since.unwrap_or(service.meta.updated_at);
     let is_late = match running {
-        0 => now.since_ms(since) >= start_time_ms(service),
+        0 => now.since_ms(since) >= service.spec.template.start_time_ms(),
         _ => is_slow_start(since, now),
     };
     // The slots of a job may wait for their turn for any time.
@@ -150,13 +150,6 @@ fn read_output(service: &Service) -> Cure {
         "to find the reason, read its output",
         format!("clusterctl service logs {}", service.spec.name),
     )
-}
-
-/// Returns the time for which a service may be without a ready task while nothing fails.
-fn start_time_ms(service: &Service) -> u64 {
-    let check = service.spec.template.container.healthcheck.as_ref();
-    let start_period_ms = check.and_then(|check| check.start_period_ms);
-    START_TIME_MS.saturating_add(start_period_ms.unwrap_or(0))
 }
 
 /// Returns the time since which a slot waits for a ready task, however often its tasks were replaced meanwhile. `tasks`

@@ -215,10 +215,8 @@ impl<'a> Git<'a> {
             &reference,
             &format!("{reference}^{{}}"),
         ]));
-        let listed = program::output(command, POLL_TIMEOUT, |words| {
-            self.unreadable(url, words)
-        })
-        .await?;
+        let listed =
+            program::output(command, POLL_TIMEOUT, |words| self.unreadable(url, words)).await?;
         let lines = listed.lines().filter_map(|line| line.split_once('\t'));
         let lines = Vec::from_iter(
             lines.filter(|(id, _)| id.len() <= 64 && id.bytes().all(|b| b.is_ascii_hexdigit())),

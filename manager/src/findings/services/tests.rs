@@ -4,6 +4,7 @@ use super::*;
 use crate::testing::{node, service};
 use api::findings::{EVENT_SHOWN_MS, EVENT_WARNS_MS};
 use api::model::Reason;
+use api::model::START_TIME_MS;
 use api::model::{
     HealthCheck, Meta, NodeId, NodeState, RestartCondition, ServiceMode, TaskId, TaskStatus,
     UpdateState, UpdateStatus,

@@ -44,6 +44,7 @@ mod payloads;
 mod project_files;
 mod reconciler;
 mod repositories;
+mod route_trial;
 mod route_view;
 mod running_task;
 mod saved_state;

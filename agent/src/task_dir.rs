@@ -79,6 +79,12 @@ impl TaskDir {
         self.0.join("begun")
     }
 
+    /// Returns the file with the routes that the task has yet to serve.
+    #[must_use]
+    pub fn awaited_routes(&self) -> PathBuf {
+        self.0.join("awaited-routes")
+    }
+
     /// Returns the file with the state of the task's volumes before its start.
     #[must_use]
     pub fn data_stamp(&self) -> PathBuf {

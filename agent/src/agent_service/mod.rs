@@ -4,7 +4,6 @@
 mod attach;
 mod exec;
 mod logs;
-mod ports;
 mod proxy;
 mod volumes;
 
@@ -97,9 +96,9 @@ impl agent_server::Agent for AgentService {
         &self,
         request: Request<TryPortsRequest>,
     ) -> Result<Response<TryPortsReply>, Status> {
-        Ok(Response::new(
-            ports::try_all(&self.node, request.into_inner()).await,
-        ))
+        let closed =
+            crate::route_trial::try_all(&self.node, request.into_inner().backends, true).await;
+        Ok(Response::new(TryPortsReply { closed }))
     }
 
     async fn read_proxy_log(

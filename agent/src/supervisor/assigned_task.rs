@@ -20,6 +20,8 @@ pub(crate) struct AssignedTask {
     pub has_dependencies: bool,
     /// True if the task's revision has not worked yet, and an earlier one has.
     pub is_on_trial: bool,
+    /// Routes that a new task must serve before it is ready.
+    pub awaited_routes: Vec<api::proto::RouteBackend>,
     /// False once the service or its stack is removed.
     pub keeps_logs: bool,
     /// Address on the link to this node, once the task is attached. Clones share it.
@@ -62,6 +64,7 @@ impl AssignedTask {
             is_awaited: sent.is_awaited,
             has_dependencies: sent.has_dependencies,
             is_on_trial: sent.is_on_trial,
+            awaited_routes: sent.awaited_routes.clone(),
             keeps_logs: sent.keeps_logs,
             link_addr: Default::default(),
             task,

@@ -2,22 +2,27 @@
 
 use super::assigned_task::AssignedTask;
 use super::cleanup::{mark_crash_loop, remove_task};
-use super::container_end;
 use super::prepare::{self, Prepared};
 use super::probe::{CheckResult, Prober};
 use super::saved_end::save_end;
 use super::start::Start;
 use super::task_state::{Action, End, InitialState, Input, TaskMachine};
+use super::{awaited_routes, container_end};
 use crate::node_context::NodeContext;
+use crate::route_trial;
 use crate::running_task::HealthReport;
 use crate::volumes::docker_folder_notice;
 use api::model::TaskState;
+use api::proto::RouteBackend;
 use rpc::now;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+
+/// Shortest pause between trials of routes that list the task's listeners. The pause reaches it a second before the first message.
+const LISTING_PAUSE_MS: u64 = 50;
 
 /// Drives a task until it has ended, or until `stop` is cancelled. The container then runs on.
 pub(super) async fn drive(
@@ -30,11 +35,15 @@ pub(super) async fn drive(
     let first_desired = *desired.borrow_and_update();
     let offline = matches!(initial, InitialState::Restarted(_));
     let not_before = assigned.task.not_before;
-    let (machine, actions) = TaskMachine::begin(first_desired, not_before, initial, now());
+    let routes = awaited_routes::load(&node.task_dir(assigned.task.id), &assigned, &initial);
+    let route_time_ms = (!routes.is_empty()).then(|| assigned.template.start_time_ms());
+    let (machine, actions) =
+        TaskMachine::begin(first_desired, not_before, route_time_ms, initial, now());
     let mut driver = Driver {
         node,
         assigned: Arc::new(assigned),
         machine,
+        routes,
         prepared: None,
         prober: Arc::default(),
         steps: JoinSet::new(),
@@ -113,6 +122,7 @@ struct Driver {
     node: Arc<NodeContext>,
     assigned: Arc<AssignedTask>,
     machine: TaskMachine,
+    routes: Vec<RouteBackend>,
     prepared: Option<Prepared>,
     prober: Arc<Mutex<Prober>>,
     steps: JoinSet<StepResult>,
@@ -210,6 +220,22 @@ impl Driver {
                         StepResult::Checked(
                             prober.check(&node.runtime, &id.to_string(), &check).await,
                         )
+                    });
+                }
+                Action::TryRoutes(delay_ms) => {
+                    let routes = self.routes.clone();
+                    self.steps.spawn(async move {
+                        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+                        let closed =
+                            route_trial::try_all(&node, routes, delay_ms >= LISTING_PAUSE_MS)
+                                .await
+                                .into_iter()
+                                .next();
+                        if closed.is_none() {
+                            // If the file stays, the next clusterd tries the routes again.
+                            let _ = std::fs::remove_file(node.task_dir(id).awaited_routes());
+                        }
+                        StepResult::Input(Input::RoutesTried(closed))
                     });
                 }
                 Action::Stop => {

@@ -2,12 +2,13 @@
 //!
 //! - `task_state` decides what happens to a task; `driver` carries it out with `prepare`, `start`, `container_end` and
 //!   `cleanup`.
-//! - `adopt` and `saved_end` continue tasks after a restart of clusterd.
+//! - `adopt`, `awaited_routes` and `saved_end` continue tasks after a restart of clusterd.
 //! - `health` decides when a container is checked and what the results mean; `probe` runs the check.
 //! - `offline_restart` decides on restarts while no manager can be reached.
 
 mod adopt;
 mod assigned_task;
+mod awaited_routes;
 mod cleanup;
 mod container_end;
 mod data_stamp;

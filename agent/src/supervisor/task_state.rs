@@ -7,18 +7,23 @@
 //! found ended, preparation failed, start failed, or stopped at any point ────────┘
 //! ```
 //!
+//! A running container is ready once its health check has passed, and then `TryRoutes` if the task awaits routes.
+//!
 //! A task whose desired state is `Ready` is a prefetch: it waits after `Prepared` until it is stopped.
 //!
 //! Invariants: reported states only move forward. The end of a task is reported after everything of it has been removed from
 //! the node, or with a note about the parts that can't be removed. After `done` there are no more actions.
 
 mod end;
+mod route_wait;
 
 use api::model::Reason;
 pub use end::{End, Exit};
 
 use super::health::{Health, HealthProbe, Verdict};
 use api::model::{TaskState, TaskStatus, Timestamp};
+use api::proto::ClosedPort;
+use route_wait::RouteWait;
 
 /// Result of a health check; the error says why it failed.
 pub type ProbeResult = Result<(), String>;
@@ -79,6 +84,8 @@ pub enum Input {
     },
     /// A health check has ended.
     Probed(ProbeResult),
+    /// The routes were tried, with this first failure.
+    RoutesTried(Option<ClosedPort>),
     /// The start failed for this reason.
     StartFailed(String),
     /// The container ended.
@@ -104,6 +111,8 @@ pub enum Action {
     Watch,
     /// Check the container's health after this number of milliseconds. Answer with [`Input::Probed`].
     Probe(u64, HealthProbe),
+    /// Try the awaited routes after this number of milliseconds. Answer with [`Input::RoutesTried`].
+    TryRoutes(u64),
     /// Stop the container.
     Stop,
     /// Remove everything of the task after this number of milliseconds. Answer with [`Input::Cleaned`].
@@ -145,20 +154,24 @@ pub struct TaskMachine {
     /// Process id and start time of the container.
     container: Option<(u32, Timestamp)>,
     health: Option<Health>,
+    /// Time from the container's start in which it must serve its routes; `None` if it awaits none.
+    route_time_ms: Option<u64>,
+    route_wait: Option<RouteWait>,
     /// Time at which the task became ready.
     ready_at: Option<Timestamp>,
-    /// Reason for stopping an unhealthy container.
+    /// Reason for stopping a container that is unhealthy, or doesn't serve its routes.
     unhealthy: Option<String>,
     /// Time of the last message about a failed health check.
     complained_at: Option<Timestamp>,
 }
 
 impl TaskMachine {
-    /// Creates the machine and returns its first actions.
+    /// Creates the machine and returns its first actions. A task with `route_time_ms` must serve its routes within that time.
     #[must_use]
     pub fn begin(
         desired: TaskState,
         not_before: Timestamp,
+        route_time_ms: Option<u64>,
         initial: InitialState,
         now: Timestamp,
     ) -> (Self, Vec<Action>) {
@@ -170,6 +183,8 @@ impl TaskMachine {
             note: String::new(),
             container: None,
             health: None,
+            route_time_ms,
+            route_wait: None,
             ready_at: None,
             unhealthy: None,
             complained_at: None,
@@ -257,6 +272,13 @@ impl TaskMachine {
                 self.running(out, now, (pid, since), health);
             }
             (Phase::Running, Input::Probed(result)) => self.probed(out, now, result),
+            (Phase::Running, Input::RoutesTried(None)) => {
+                (self.route_time_ms, self.route_wait) = (None, None);
+                self.ready(out, now);
+            }
+            (Phase::Running, Input::RoutesTried(Some(closed))) => {
+                self.route_failed(out, now, &closed)
+            }
             (Phase::Starting, Input::StartFailed(reason)) => {
                 self.fail(out, now, TaskState::Failed, &reason);
             }
@@ -305,22 +327,54 @@ impl TaskMachine {
     ) {
         self.phase = Phase::Running;
         self.container = Some((pid, since));
+        if health.is_some() || self.route_time_ms.is_some() {
+            // The managers learn that the container runs, though the task isn't ready.
+            self.last_reported = self.last_reported.max(TaskState::Starting);
+            out.push(Action::Report(
+                self.container_status(TaskState::Starting, ""),
+            ));
+        }
         match health {
             Some(probe) => {
                 let health = Health::new(probe, since);
-                // The managers learn that the container runs, though the task isn't ready.
-                self.last_reported = self.last_reported.max(TaskState::Starting);
-                out.push(Action::Report(
-                    self.container_status(TaskState::Starting, ""),
-                ));
                 out.push(Action::Probe(health.delay_ms(now), health.probe().clone()));
                 self.health = Some(health);
             }
+            None if self.route_time_ms.is_some() => self.healthy(out, now),
             None => self.ready(out, since),
         }
         out.push(Action::Watch);
         if self.must_stop() {
             self.stop(out, now);
+        }
+    }
+
+    /// Makes the task ready, or begins the wait for its routes.
+    fn healthy(&mut self, out: &mut Vec<Action>, now: Timestamp) {
+        match self.route_time_ms.zip(self.container) {
+            None => self.ready(out, now),
+            Some(_) if self.route_wait.is_some() => {}
+            Some((time_ms, (_, since))) => {
+                self.route_wait = Some(RouteWait::new(since.plus_ms(time_ms), now));
+                out.push(Action::TryRoutes(0));
+            }
+        }
+    }
+
+    fn route_failed(&mut self, out: &mut Vec<Action>, now: Timestamp, closed: &ClosedPort) {
+        let Some(wait) = &mut self.route_wait else {
+            return;
+        };
+        match wait.on_failure(closed, now) {
+            Ok((pause_ms, message)) => {
+                let status = message.map(|text| self.container_status(TaskState::Starting, &text));
+                out.extend(status.map(Action::Report));
+                out.push(Action::TryRoutes(pause_ms));
+            }
+            Err(message) => {
+                self.unhealthy = Some(message);
+                self.stop(out, now);
+            }
         }
     }
 
@@ -342,7 +396,7 @@ impl TaskMachine {
         match verdict {
             Verdict::Healthy => {
                 out.push(next);
-                self.ready(out, now);
+                self.healthy(out, now);
             }
             Verdict::Failing => {
                 out.push(next);

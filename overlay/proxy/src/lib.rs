@@ -33,7 +33,7 @@ mod stall;
 mod table;
 mod upload;
 
-pub use backend::{Connecting, Connector, Tcp};
+pub use backend::{Connecting, Connector, Probe, Tcp};
 pub use failure::Failure;
 pub use limits::Limits;
 pub use metrics::{

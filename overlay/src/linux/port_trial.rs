@@ -13,13 +13,24 @@ use std::{
 /// A connection inside one namespace takes longer only if the listener's queue is full.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Returns `None` unless a connection to `addr` is refused, and then the addresses on which the task listens. Blocks.
-pub(crate) fn try_port(netns: &Path, addr: SocketAddr) -> Result<Option<BTreeSet<SocketAddr>>> {
+/// Result of a connection to a task.
+#[derive(Debug)]
+pub enum PortTrial {
+    /// The task listens. The connection may have failed all the same, if its queue is full.
+    Open(io::Result<TcpStream>),
+    /// The task refuses the connection, and listens on these addresses.
+    Refused(BTreeSet<SocketAddr>),
+}
+
+/// Blocks.
+pub(crate) fn try_port(netns: &Path, addr: SocketAddr, lists: bool) -> Result<PortTrial> {
     Ns::open(netns)?.run(|| {
-        let connected = TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT);
-        let is_refused =
-            connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused);
-        Ok(is_refused.then(listeners))
+        Ok(match TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT) {
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                PortTrial::Refused(lists.then(listeners).unwrap_or_default())
+            }
+            connected => PortTrial::Open(connected),
+        })
     })
 }
 

@@ -7,10 +7,10 @@ use super::{
 use crate::{
     Attached, Config, DashboardSocket, Error, LocalNetworks, ProxyClient, Report, Result,
     TakenPort, TaskId, TaskNet, View,
-    linux::{blocking, try_port},
+    linux::{PortTrial, blocking, try_port},
 };
 use futures_util::future::BoxFuture;
-use std::{collections::BTreeSet, net::SocketAddr, os::fd::OwnedFd, sync::Arc};
+use std::{net::SocketAddr, os::fd::OwnedFd, sync::Arc};
 use tokio::{
     sync::{Mutex, mpsc, oneshot, watch},
     task::JoinHandle,
@@ -113,17 +113,14 @@ impl Overlay {
         self.call(|reply| Command::TakenPorts(ports, reply)).await
     }
 
-    /// Connects to an address of a task. If the task refuses, returns the addresses on which it listens.
+    /// Connects to an address of a task, from inside its namespace. A refusal has the task's listeners only with `lists`,
+    /// because the kernel needs milliseconds to find them.
     ///
     /// # Errors
     /// If the task isn't attached.
-    pub async fn try_port(
-        &self,
-        task: TaskId,
-        addr: SocketAddr,
-    ) -> Result<Option<BTreeSet<SocketAddr>>> {
+    pub async fn try_port(&self, task: TaskId, addr: SocketAddr, lists: bool) -> Result<PortTrial> {
         let netns = self.call(|reply| Command::Netns(task, reply)).await?;
-        blocking(move || try_port(&netns, addr)).await
+        blocking(move || try_port(&netns, addr, lists)).await
     }
 
     /// Attaches a task to its networks and publishes its ports, or changes nothing. Attaching a task again with the

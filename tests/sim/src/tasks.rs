@@ -229,7 +229,8 @@ impl World {
         let (now, run) = (self.clock(host), self.checker.next_number());
         let id = task.id;
         let is_offline_restart = matches!(found, InitialState::Restarted(_));
-        let (machine, actions) = TaskMachine::begin(task.desired, task.not_before, found, now);
+        let (machine, actions) =
+            TaskMachine::begin(task.desired, task.not_before, None, found, now);
         let disconnect = template.disconnect;
         let terms = terms_of(&disconnect);
         let driver = Driver {
@@ -310,6 +311,7 @@ impl World {
                     };
                     self.step_later(host, task, duration, step);
                 }
+                Action::TryRoutes(_) => unreachable!("no simulated task awaits routes"),
                 // The preparation runs to its end.
                 Action::CancelPrepare => {}
                 Action::Delay(ms) => self.step_later(host, task, ms, Step::DelayOver),

@@ -20,7 +20,7 @@ fn states(actions: &[Action]) -> Vec<TaskState> {
 }
 
 fn new(desired: TaskState, initial: InitialState) -> (TaskMachine, Vec<Action>) {
-    TaskMachine::begin(desired, Timestamp(0), initial, NOW)
+    TaskMachine::begin(desired, Timestamp(0), None, initial, NOW)
 }
 
 fn exit(code: i32) -> Exit {
@@ -118,8 +118,13 @@ fn the_end_is_reported_after_the_cleanup() {
 
 #[test]
 fn a_task_can_be_stopped_in_every_phase() {
-    let (mut waiting, _) =
-        TaskMachine::begin(TaskState::Running, Timestamp(5_000), InitialState::New, NOW);
+    let (mut waiting, _) = TaskMachine::begin(
+        TaskState::Running,
+        Timestamp(5_000),
+        None,
+        InitialState::New,
+        NOW,
+    );
     assert!(
         waiting
             .on(Input::Prepared, NOW)
@@ -252,7 +257,7 @@ proptest! {
     #[test]
     fn states_only_move_forward(inputs in proptest::collection::vec(input(), 0..30), late in any::<bool>()) {
         let not_before = Timestamp(if late { 9_000 } else { 0 });
-        let (mut machine, mut all) = TaskMachine::begin(TaskState::Running, not_before, InitialState::New, NOW);
+        let (mut machine, mut all) = TaskMachine::begin(TaskState::Running, not_before, None, InitialState::New, NOW);
         for input in inputs {
             let done = machine.is_done();
             let actions = machine.on(input, NOW);
@@ -389,5 +394,67 @@ fn a_reboot_or_an_expired_lease_is_reported_as_an_interruption() {
             (end.state, end.interrupted),
             (TaskState::Failed, interrupted)
         );
+    }
+}
+
+/// Returns a task that was started at [`NOW`], and has a minute to serve its routes.
+fn awaiting_routes(health: Option<HealthProbe>) -> (TaskMachine, Vec<Action>) {
+    let running = InitialState::Running {
+        pid: 7,
+        since: NOW,
+        health,
+    };
+    TaskMachine::begin(TaskState::Running, Timestamp(0), Some(60_000), running, NOW)
+}
+
+#[test]
+fn routes_are_tried_after_the_health_check_and_until_they_pass() {
+    let (mut machine, first) = awaiting_routes(Some(probe()));
+    assert!(!first.contains(&Action::TryRoutes(0)));
+    let (late, next) = (NOW.plus_ms(90_000), [Action::Probe(1_000, probe())]);
+    assert_eq!(
+        machine.on(Input::Probed(Ok(())), late)[1..],
+        [Action::TryRoutes(0)]
+    );
+    assert_eq!(machine.on(Input::Probed(Ok(())), late), next);
+    let closed = Input::RoutesTried(Some(ClosedPort::default()));
+    assert_eq!(machine.on(closed, late), [Action::TryRoutes(10)]);
+    assert_eq!(
+        states(&machine.on(Input::RoutesTried(None), late)),
+        [TaskState::Running]
+    );
+    assert_eq!(machine.on(Input::Probed(Ok(())), late), next);
+}
+
+#[test]
+fn a_task_that_never_serves_its_route_fails_without_having_been_ready() {
+    // The seconds in which it listens at another address, those of its messages, and that of its stop.
+    for (elsewhere, messages, stop) in [
+        (0..0, &[2][..], 60),
+        (5..99, &[2, 5], 15),
+        (0..10, &[2, 10], 60),
+    ] {
+        let (mut machine, first) = awaiting_routes(None);
+        assert_eq!(states(&first), [TaskState::Starting]);
+        assert_eq!(reports(&first)[0].pid, Some(7));
+        let mut reported = Vec::new();
+        let stopped = (0..99).find(|second| {
+            let closed = ClosedPort {
+                has_other_address: elsewhere.contains(second),
+                ..ClosedPort::default()
+            };
+            let actions = machine.on(
+                Input::RoutesTried(Some(closed)),
+                NOW.plus_ms(second * 1_000),
+            );
+            reported.extend(reports(&actions).iter().map(|_| *second));
+            actions == [Action::Stop]
+        });
+        assert_eq!((&reported[..], stopped), (messages, Some(stop)));
+        let _ = machine.on(Input::Exited(exit(0)), NOW);
+        let actions = machine.on(Input::Cleaned(Ok(())), NOW);
+        let end = reports(&actions)[0];
+        assert_eq!((end.state, end.ready_ms), (TaskState::Failed, None));
+        assert!(Reason::ClosedRoute.is_in(&end.message), "{end:?}");
     }
 }

@@ -4,11 +4,13 @@ mod connector;
 mod http1;
 mod http2;
 mod pool;
+mod probe;
 mod tls;
 mod wire;
 
 pub use connector::{Connecting, Connector, Tcp};
 pub(crate) use pool::{Download, Link, Need, Pool};
+pub use probe::Probe;
 pub(crate) use wire::Wire;
 
 use crate::rules::retry::Loss;

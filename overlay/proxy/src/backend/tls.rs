@@ -1,6 +1,5 @@
 //! TLS to back ends.
 
-use super::wire::Socket;
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
     client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -8,14 +7,15 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 use std::{io, net::Ipv4Addr, sync::Arc};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 /// Completes a handshake. A wildcard is no valid name, and is left out.
-pub(super) async fn connect(
-    socket: Socket,
+pub(super) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+    socket: S,
     name: &str,
     is_http2: bool,
-) -> io::Result<TlsStream<Socket>> {
+) -> io::Result<TlsStream<S>> {
     let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?

@@ -1,0 +1,57 @@
+//! The wait of a healthy task until it serves its routes.
+
+use api::model::{Reason, Timestamp};
+use api::proto::ClosedPort;
+
+/// Shortest and longest pause between two trials. In between it is a twentieth of the wait.
+const PAUSE_MS: (u64, u64) = (10, 1_000);
+/// Time for which a failure is a normal part of a start.
+const SILENT_MS: u64 = 2_000;
+/// Time for which a task may listen only at another address. It is also the shortest wait after a late health check.
+const GRACE_MS: u64 = 10_000;
+
+/// Trials that have failed so far.
+#[derive(Debug)]
+pub(super) struct RouteWait {
+    began: Timestamp,
+    deadline: Timestamp,
+    other_address_since: Option<Timestamp>,
+    reported: String,
+}
+
+impl RouteWait {
+    pub fn new(deadline: Timestamp, now: Timestamp) -> Self {
+        Self {
+            began: now,
+            deadline: deadline.max(now.plus_ms(GRACE_MS)),
+            other_address_since: None,
+            reported: String::new(),
+        }
+    }
+
+    /// Returns the pause before the next trial, and the message to report if it is new.
+    ///
+    /// # Errors
+    /// The message with which the task fails.
+    pub fn on_failure(
+        &mut self,
+        closed: &ClosedPort,
+        now: Timestamp,
+    ) -> Result<(u64, Option<String>), String> {
+        let message = format!("{}: it {}", Reason::ClosedRoute, closed.text());
+        let since = self.other_address_since.unwrap_or(now);
+        self.other_address_since = closed.has_other_address.then_some(since);
+        if now >= self.deadline || (closed.has_other_address && now.since_ms(since) >= GRACE_MS) {
+            return Err(message);
+        }
+        let waited_ms = now.since_ms(self.began);
+        let is_new = waited_ms >= SILENT_MS && message != self.reported;
+        if is_new {
+            self.reported.clone_from(&message);
+        }
+        Ok((
+            (waited_ms / 20).clamp(PAUSE_MS.0, PAUSE_MS.1),
+            is_new.then_some(message),
+        ))
+    }
+}

@@ -106,6 +106,7 @@ pub(super) const ROUTE: Keys = Keys::new(&[
     "error_page",
     "compress",
     "task_https",
+    "health_path",
 ]);
 
 pub(super) const FORWARD_AUTH: Keys = Keys::new(&["url", "headers"]);

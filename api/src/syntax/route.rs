@@ -229,6 +229,7 @@ pub fn describe(route: &Route) -> String {
         ("error_page", error_page),
         ("compress", flag(route.compress)),
         ("task_https", flag(route.task_https)),
+        ("health_path", route.health_path.clone()),
     ];
     let options = options.into_iter();
     let options = options.filter_map(|(key, value)| Some(format!(", {key}: {}", value?)));

@@ -356,6 +356,9 @@ async fn note_slot_data(client: &Client, stack: &str, mut printed: Vec<String>) 
 
 /// Refuses settings that a leader of an earlier release would drop without an error.
 async fn check_level(client: &Client, stack: &api::model::StackSpec) -> Result<()> {
+    if stack.services.values().any(|it| it.spec.has_health_path()) {
+        super::level::require(client, api::model::LEVEL_0_5, "health_path").await?;
+    }
     let mut backups = stack.policies.values().filter_map(|it| it.backup.as_ref());
     if backups.clone().any(|backup| backup.before_release) {
         super::level::require(client, api::model::LEVEL_0_4, "before_release").await?;

@@ -140,6 +140,7 @@ fn option(scope: &Scope<'_, '_>, key: &Field<'_>, route: &mut Route, report: &mu
         "error_page" => route.error_page = payload(scope, Config, key, report),
         "compress" => route.compress = key.flag(report).unwrap_or_default(),
         "task_https" => route.task_https = key.flag(report).unwrap_or_default(),
+        "health_path" => route.health_path = key.text(report, "a path such as /up").map(Into::into),
         _ => keys::refuse(report, key, &ROUTE),
     }
 }

@@ -32,17 +32,23 @@ fn urls_are_normalised_and_sorted() {
 fn all_options_are_read() {
     let list = "[{url: 'https://a.test/v${TWO}', port: '${TWO}', strip_path: true, sticky_cookie: s, \
         allow: ['2001:DB8::/32', 10.0.0.1], basic_auth: users, max_body_size: 1k, wait_timeout: 0s, \
-        response_timeout: 1m, idle_timeout: 1500ms, certificate: tls, key: tls}, \
+        response_timeout: 1m, idle_timeout: 1500ms, certificate: tls, key: tls, health_path: '/up?a=1'}, \
         {url: 'https://b.test', redirect: {to: 'https://a.test:8443', permanent: true}}]";
     assert_eq!(
         routes(list),
         [
             "https://a.test/v2 -> 2, strip_path: true, sticky_cookie: s, allow: 10.0.0.1/32 2001:db8::/32, \
              basic_auth: shop_users, max_body_size: 1024, wait_timeout: 0s, response_timeout: 60s, \
-             idle_timeout: 1500ms, certificate: tls, key: tls",
+             idle_timeout: 1500ms, certificate: tls, key: tls, health_path: /up?a=1",
             "https://b.test -> https://a.test:8443, permanent: true"
         ]
     );
+}
+
+#[test]
+fn a_start_period_without_a_test_extends_the_time_to_serve_a_route() {
+    let service = taken(&web("healthcheck: {start_period: 5m}")).0;
+    assert_eq!(service.spec.template.start_time_ms(), 360_000);
 }
 
 #[test]
@@ -66,6 +72,18 @@ fn each_mistake_is_one_error_with_its_line() {
         ("https://a.test/x%2Fy -> 80", "path is not valid"),
         ("https://a.test -> https://a.test/", "to itself"),
         ("{port: 80}", "add url:"),
+        (
+            "{url: 'http://a.test', port: 1, health_path: up}",
+            "such as /up",
+        ),
+        (
+            "{url: 'http://a.test', port: 1, health_path: '/a b'}",
+            "such as /up",
+        ),
+        (
+            "{url: 'http://a.test', redirect: 'http://b', health_path: /}",
+            "reaches no task",
+        ),
         ("{url: 'https://a.test'}", "add port:"),
         ("{url: 'https://a.test', port: 0}", "from 1 to 65535"),
         ("{url: 'https://a.test', prot: 1}", "did you mean port?"),

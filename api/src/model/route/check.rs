@@ -77,6 +77,7 @@ impl Route {
                     (self.sticky_cookie.is_some(), "sticky_cookie"),
                     (self.forward_auth.is_some(), "forward_auth"),
                     (self.task_https, "task_https"),
+                    (self.health_path.is_some(), "health_path"),
                 ] {
                     let cure = format!("remove {key} or redirect");
                     check(is_set, key, "a redirect reaches no task", &cure);
@@ -157,6 +158,16 @@ impl Route {
                 |b: u8| b.is_ascii_alphanumeric() || b"/-._~!$&'()*+,;=:@%?".contains(&b);
             path.starts_with('/') && path.len() <= PATH_MAX && path.bytes().all(is_allowed)
         };
+        check(
+            self.health_path
+                .as_deref()
+                .is_some_and(|path| !is_resource(path)),
+            "health_path",
+            "the path is not valid",
+            &format!(
+                "use a path such as /up, of up to {PATH_MAX} characters, with escapes such as %20"
+            ),
+        );
         check(
             (self.forward_auth.as_ref())
                 .is_some_and(|it| it.service.is_empty() || it.port == 0 || !is_resource(&it.path)),

@@ -27,6 +27,12 @@ impl ServiceSpec {
         self.routes.iter().filter(|route| route.redirect.is_none())
     }
 
+    /// Returns true if a route has a health path, which needs [`LEVEL_0_5`](crate::model::LEVEL_0_5).
+    #[must_use]
+    pub fn has_health_path(&self) -> bool {
+        self.routes.iter().any(|route| route.health_path.is_some())
+    }
+
     /// Returns the routes that need a port or a health path which no route of `earlier` has.
     pub fn routes_beyond<'a>(&'a self, earlier: &'a Self) -> impl Iterator<Item = &'a Route> {
         self.served_routes().filter(|new| {

@@ -115,14 +115,20 @@ async fn check_level(session: &Session, spec: &StackSpec) -> Result<(), Status> 
         .any(|service| service.spec.guards_setting().is_some())
         || spec.payloads.iter().any(|payload| payload.is_template)
         || !spec.policies.is_empty();
-    if is_new
+    let has_health_path = spec.services.values().any(|it| it.spec.has_health_path());
+    let level = if has_health_path {
+        api::model::LEVEL_0_5
+    } else {
+        LEVEL_0_2
+    };
+    if (is_new || has_health_path)
         && session
             .write()
             .get_status(GetStatusRequest::default())
             .await?
             .get_ref()
             .level
-            < LEVEL_0_2
+            < level
     {
         return Err(Status::failed_precondition(
             "the file has settings that a manager's release lacks; upgrade clusterd on all managers first",

@@ -10,8 +10,8 @@ use super::{Ids, OLD_MANAGER, Plan};
 use crate::certificates;
 use crate::leader::proxies::serving_nodes;
 use api::model::{
-    LEVEL_0_2, NetworkAttachment, NetworkId, NetworkSpec, Protocol, ROUTE_CA_NOTE, Route, Service,
-    ServiceSpec, StackSpec,
+    LEVEL_0_2, LEVEL_0_5, NetworkAttachment, NetworkId, NetworkSpec, Protocol, ROUTE_CA_NOTE,
+    Route, Service, ServiceSpec, StackSpec,
 };
 use api::state::{Op, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,6 +89,11 @@ impl Plan {
         if !spec.routes.is_empty() && self.state.level() < LEVEL_0_2 {
             self.problems
                 .push(format!("service {name}: routes: {OLD_MANAGER}"));
+            return false;
+        }
+        if spec.has_health_path() && self.state.level() < LEVEL_0_5 {
+            self.problems
+                .push(format!("service {name}: health_path: {OLD_MANAGER}"));
             return false;
         }
         for secret in spec.routes.iter_mut().flat_map(Route::secrets_mut) {
@@ -218,6 +223,15 @@ pub(in crate::control) fn notes(state: &State, routes: &[&Route]) -> Vec<String>
     let mut notes = Vec::new();
     if serving_nodes(state).is_empty() {
         notes.push(api::model::NO_ROUTE_NODE_NOTE.to_owned());
+    }
+    let mut nodes = state.nodes().values().map(|node| &node.description);
+    if routes.iter().any(|route| route.health_path.is_some())
+        && let Some(old) = nodes.find(|node| node.feature_level() < LEVEL_0_5)
+    {
+        notes.push(format!(
+            "Warning: node {} runs an earlier release, so its tasks ignore health_path; upgrade clusterd there",
+            old.hostname
+        ));
     }
     let hosts = state.https_hosts();
     let secure = routes.iter().filter(|route| route.https);

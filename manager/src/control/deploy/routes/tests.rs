@@ -248,6 +248,21 @@ fn the_reply_names_the_missing_steps() {
 }
 
 #[test]
+fn a_health_path_needs_current_managers_and_warns_of_older_nodes() {
+    let web = ["web: {x-routes: [{url: 'http://a.test', port: 1, health_path: /up}]}"];
+    let node = Op::CreateNode(Box::new(testing::node(1, "old")));
+    let mut state = testing::state_of(vec![node, Op::RaiseLevel(api::model::LEVEL_0_4)]);
+    let error = deploy(&mut state, "s", &web).unwrap_err();
+    assert!(error.contains("health_path: a manager of"), "{error}");
+    apply(&mut state, vec![Op::RaiseLevel(LEVEL)]);
+    let notes = deploy(&mut state, "s", &web).unwrap().notes.join("\n");
+    assert!(
+        notes.contains("node old runs an earlier release"),
+        "{notes}"
+    );
+}
+
+#[test]
 fn a_service_without_a_network_gets_one() {
     let mut state = cluster();
     for name in ["a", "b"] {

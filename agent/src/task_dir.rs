@@ -85,10 +85,16 @@ impl TaskDir {
         self.0.join("awaited-routes")
     }
 
-    /// Returns the file with the state of the task's volumes before its start.
+    /// Returns the file with the state of the task's volumes before its start. All tasks of a revision use the same name.
     #[must_use]
-    pub fn data_stamp(&self) -> PathBuf {
-        self.0.join("data-stamp")
+    pub fn data_stamp(&self, (service, revision): (api::model::ServiceId, u64)) -> PathBuf {
+        self.0.join(format!("data-stamp-{service}-{revision}"))
+    }
+
+    /// Returns the file that marks a container that has opened no file of its volumes for writing.
+    #[must_use]
+    pub fn no_writes_marker(&self) -> PathBuf {
+        self.0.join("no-writes")
     }
 
     /// Returns the file that marks an ended task that has changed no file in its volumes.

@@ -61,7 +61,7 @@ pub use resources::{TICK_NS, Usage};
 pub use seccomp::{BpfInstruction, SeccompFilter};
 pub use shim::shim_main;
 pub use signal::Signal;
-pub use spec::{ContainerSpec, ExecSpec, LogConfig, User};
+pub use spec::{ContainerSpec, ExecSpec, LogConfig, User, WriteWatch};
 pub use start::Started;
 pub use start_hold::StartHold;
 pub use terminal::TerminalSize;

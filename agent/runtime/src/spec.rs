@@ -70,6 +70,18 @@ pub struct ContainerSpec {
     /// Lets processes wait instead of killing one when the container reaches its memory limit. Only with cgroup v1.
     #[serde(default)]
     pub oom_kill_disable: bool,
+    /// Folders for which the shim finds out whether the container writes to a file there.
+    #[serde(default)]
+    pub write_watch: Option<WriteWatch>,
+}
+
+/// Watch over the writes of one container. It doesn't see deletions, renames, new links, or `truncate` by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteWatch {
+    /// Folders and files of the node that the container mounts.
+    pub sources: Vec<PathBuf>,
+    /// File that the shim removes before the container runs, and creates at its end if it has opened no file for writing.
+    pub marker: PathBuf,
 }
 
 impl ContainerSpec {
@@ -92,6 +104,7 @@ impl ContainerSpec {
             seccomp: None,
             cgroup_parent: None,
             oom_kill_disable: false,
+            write_watch: None,
         }
     }
 

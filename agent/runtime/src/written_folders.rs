@@ -53,6 +53,16 @@ impl Folders {
         }
     }
 
+    /// Returns the paths in a process's root at which it can write to the folders, with the mounts below them.
+    pub fn mount_points(&self, pid: i32) -> io::Result<Vec<PathBuf>> {
+        let mounts = read_mounts(&pid.to_string())?;
+        let own = Vec::from_iter(mounts.iter().filter(|mount| self.are_written_in(mount)));
+        let below = mounts
+            .iter()
+            .filter(|mount| own.iter().any(|own| mount.point.starts_with(&own.point)));
+        Ok(below.map(|mount| mount.point.clone()).collect())
+    }
+
     /// Returns true if a container with these mounts would have a writable mount in or above a folder.
     pub fn would_be_written_by(&self, wanted: &[oci::Mount]) -> io::Result<bool> {
         let mounts = read_mounts("self")?;

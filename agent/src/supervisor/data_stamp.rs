@@ -1,12 +1,18 @@
 //! Finds out whether a task has changed the content of its volumes, without a copy of them.
 //!
-//! A stamp is a digest of the name, inode, size and time of modification of each file. Owners, modes and the times of folders
-//! don't count: entry points set those at each start, and a lock file may come and go. Without a stamp, the data counts as changed.
+//! A stamp has the name, inode, size and time of modification of each file. Owners, modes and folders don't count: entry points
+//! set and create those at each start, and a lock file may come and go. Without a stamp, the data counts as changed.
+//!
+//! Other containers may write to the same volume. A difference is theirs if the task has opened no file for writing
+//! ([`WriteWatch`]), and if only such a write can cause it: a new file with content, or an earlier one that is no shorter.
 
+use crate::ended_logs::task_dirs;
 use crate::task_dir::TaskDir;
-use api::model::TaskTemplate;
+use api::model::{ServiceId, TaskTemplate};
+use runtime::WriteWatch;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -18,8 +24,13 @@ const TIME_MAX: Duration = Duration::from_secs(2);
 #[derive(Serialize, Deserialize)]
 struct Stamp {
     sources: Vec<PathBuf>,
-    digest: [u8; 32],
+    files: Files,
 }
+
+/// A service, and the revision of its template.
+type Revision = (ServiceId, u64);
+/// Size and time of modification of each file, by a digest of its path and inode.
+type Files = BTreeMap<u64, (u64, i64)>;
 
 /// Returns the paths of this node behind a container's data. `unnamed` are the paths of its volumes without a name. Returns `None`
 /// if other machines may write there.
@@ -59,117 +70,154 @@ pub(super) fn sources(
         .collect()
 }
 
-/// Stores the stamp before a start. Blocks.
-pub(super) fn take(dir: &TaskDir, sources: Vec<PathBuf>) {
-    let stamp = digest(&sources, TIME_MAX).map(|digest| Stamp { sources, digest });
-    if let Some(Ok(json)) = stamp.as_ref().map(serde_json::to_vec) {
-        // Without the file, the data counts as changed.
-        let _ = fs::write(dir.data_stamp(), json);
-    }
+/// Returns true if a container can make mounts of its own, which a watch would miss.
+pub(super) fn may_mount(config: &runtime::oci::Spec) -> bool {
+    let capabilities = config.process().iter().flat_map(|it| it.capabilities());
+    capabilities
+        .flat_map(|it| it.bounding())
+        .any(|set| set.contains(&runtime::oci::Capability::SysAdmin))
 }
 
-/// Marks a task that has ended if its data is as it was before the start.
-pub(super) async fn conclude(dir: TaskDir) {
-    if dir.data_stamp().exists() {
+/// Stores the stamp before a start, and returns the watch for the container. Blocks.
+pub(super) fn take(dir: &TaskDir, revision: Revision, sources: Vec<PathBuf>) -> Option<WriteWatch> {
+    let files = list(&sources, TIME_MAX, |_, _| {})?;
+    let stamp = Stamp { sources, files };
+    fs::write(dir.data_stamp(revision), serde_json::to_vec(&stamp).ok()?).ok()?;
+    Some(WriteWatch {
+        sources: stamp.sources,
+        marker: dir.no_writes_marker(),
+    })
+}
+
+/// Marks a task that has ended if it has changed no data.
+pub(super) async fn conclude(dir: TaskDir, revision: Revision) {
+    if dir.data_stamp(revision).exists() {
         // After a panic, there is no mark.
-        let _ = tokio::task::spawn_blocking(move || compare(&dir)).await;
+        let _ = tokio::task::spawn_blocking(move || compare(&dir, revision)).await;
     }
 }
 
-fn compare(dir: &TaskDir) {
-    let stamp = serde_json::from_slice::<Stamp>(&fs::read(dir.data_stamp()).unwrap_or_default());
-    if stamp.is_ok_and(|it| digest(&it.sources, 5 * TIME_MAX) == Some(it.digest)) {
-        // As above.
-        let _ = fs::rename(dir.data_stamp(), dir.unchanged_marker());
-    }
+fn compare(dir: &TaskDir, revision: Revision) -> Option<()> {
+    let stamp: Stamp = serde_json::from_slice(&fs::read(dir.data_stamp(revision)).ok()?).ok()?;
+    let mut are_new_files_written = true;
+    let files = list(&stamp.sources, 5 * TIME_MAX, |key, meta| {
+        are_new_files_written &= stamp.files.contains_key(&key)
+            || (meta.is_file() && meta.nlink() == 1 && meta.len() > 0);
+    })?;
+    let is_kept =
+        |(key, old): (&u64, &(u64, i64))| files.get(key).is_some_and(|new| new.0 >= old.0);
+    // The writer may be another replica of the new revision.
+    let mut dirs = task_dirs(dir.path().parent()?).into_iter();
+    let is_of_others = dir.no_writes_marker().exists()
+        && are_new_files_written
+        && stamp.files.iter().all(is_kept)
+        && dirs
+            .all(|(_, other)| other.path() == dir.path() || !other.data_stamp(revision).exists());
+    (files == stamp.files || is_of_others)
+        .then(|| fs::rename(dir.data_stamp(revision), dir.unchanged_marker()).ok())?
 }
 
-/// Returns `None` after an error, or after `time_max`. The order of a folder's entries doesn't matter.
-fn digest(sources: &[PathBuf], time_max: Duration) -> Option<[u8; 32]> {
-    let (start, mut sum) = (Instant::now(), [0; 32]);
-    let mut add = |path: &Path, meta: &fs::Metadata| {
-        let mut entry = Sha256::new_with_prefix(path.as_os_str().as_encoded_bytes());
-        if !meta.is_dir() {
-            entry.update(format!(
-                "\0{:?}",
-                (meta.ino(), meta.len(), meta.mtime(), meta.mtime_nsec())
-            ));
-        }
-        // Sockets and pipes have no content.
-        if meta.is_dir() || meta.is_file() || meta.is_symlink() {
-            sum.iter_mut()
-                .zip(entry.finalize())
-                .for_each(|(sum, byte)| *sum ^= byte);
-        }
-    };
+/// Passes each file to `visit` with its key. Returns `None` after an error, or after `time_max`.
+fn list(
+    sources: &[PathBuf],
+    time_max: Duration,
+    mut visit: impl FnMut(u64, &fs::Metadata),
+) -> Option<Files> {
+    let (start, mut files) = (Instant::now(), Files::new());
     let mut left = Vec::new();
     for source in sources {
-        // An entry that counted twice would cancel itself out.
-        if !sources
-            .iter()
-            .any(|other| other != source && source.starts_with(other))
-            && !left.iter().any(|(path, _)| path == source)
-        {
-            left.push((source.clone(), fs::metadata(source).ok()?));
-        }
+        left.push((source.clone(), fs::metadata(source).ok()?));
     }
     while let Some((path, meta)) = left.pop() {
-        add(&path, &meta);
-        for entry in meta
-            .is_dir()
-            .then(|| fs::read_dir(&path))
-            .transpose()
-            .ok()?
-            .into_iter()
-            .flatten()
-        {
-            let entry = entry.ok().filter(|_| start.elapsed() < time_max)?;
-            match entry.metadata().ok()? {
-                meta if meta.is_dir() => left.push((entry.path(), meta)),
-                meta => add(&entry.path(), &meta),
+        if start.elapsed() > time_max {
+            return None;
+        } else if meta.is_dir() {
+            for entry in fs::read_dir(&path).ok()? {
+                let entry = entry.ok().filter(|_| start.elapsed() < time_max)?;
+                left.push((entry.path(), entry.metadata().ok()?));
             }
+        } else if meta.is_file() || meta.is_symlink() {
+            // A new file may get the inode of a deleted one, but not its time of birth.
+            let digest = Sha256::digest(format!("{:?}", (path, meta.ino(), meta.created().ok())));
+            let key = u64::from_le_bytes(*digest.first_chunk()?);
+            let modified_ns = meta
+                .mtime()
+                .wrapping_mul(1_000_000_000)
+                .wrapping_add(meta.mtime_nsec());
+            files.insert(key, (meta.len(), modified_ns));
+            visit(key, &meta);
         }
     }
-    Some(sum)
+    Some(files)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use api::model::TaskId;
+
+    /// Runs a script between the start and the end of a task. `replicas` tasks of its revision have started.
+    fn is_unchanged(script: &str, has_written: bool, replicas: u128) -> bool {
+        let root = tempfile::tempdir().unwrap();
+        let data = root.path().join("data");
+        fs::create_dir(&data).unwrap();
+        let run = |script| {
+            let output = std::process::Command::new("sh")
+                .args(["-ec", script])
+                .current_dir(&data)
+                .output();
+            assert!(output.unwrap().status.success(), "{script}");
+        };
+        run("mkdir a; echo old >a/file; touch -d 2020-01-01 a/file");
+        let revision = (ServiceId(1), 2);
+        let dir = |n| TaskDir::new(root.path(), TaskId(n));
+        for n in 1..=replicas {
+            fs::create_dir(dir(n).path()).unwrap();
+            take(
+                &dir(n),
+                revision,
+                vec![data.clone(), data.join("a"), data.clone()],
+            )
+            .unwrap();
+        }
+        run(script);
+        if !has_written {
+            fs::write(dir(1).no_writes_marker(), "").unwrap();
+        }
+        compare(&dir(1), revision);
+        dir(1).unchanged_marker().exists()
+    }
 
     #[test]
-    fn only_a_change_of_content_counts() {
-        for (script, is_unchanged) in [
-            ("true", true),
-            (
-                "chmod -R 700 .; cat a/file; touch lock; rm lock; mkfifo pipe",
-                true,
-            ),
-            ("echo new >a/file", false),
-            (
-                "echo longer >b; touch -r a/file b; cp -p b a/file; rm b",
-                false,
-            ),
-            ("cp -p a/file b; mv b a/file", false),
-            ("mv a/file a/other", false),
-            ("rm a/file", false),
-            ("mkdir empty", false),
+    fn only_a_change_of_content_by_the_new_revision_counts() {
+        for script in [
+            "true",
+            "chmod -R 700 .; cat a/file; touch lock; rm lock; mkfifo pipe",
+            "mkdir -p empty/nested",
         ] {
-            let root = tempfile::tempdir().unwrap();
-            let (dir, data) = (TaskDir::new(root.path(), ""), root.path().join("data"));
-            fs::create_dir(&data).unwrap();
-            let run = |script| {
-                let output = std::process::Command::new("sh")
-                    .args(["-ec", script])
-                    .current_dir(&data)
-                    .output();
-                assert!(output.unwrap().status.success(), "{script}");
-            };
-            run("mkdir a; echo old >a/file; touch -d 2020-01-01 a/file");
-            take(&dir, vec![data.clone(), data.join("a"), data.clone()]);
-            run(script);
-            compare(&dir);
-            assert_eq!(dir.unchanged_marker().exists(), is_unchanged, "{script}");
+            assert!(is_unchanged(script, true, 2), "{script}");
+        }
+        for script in [
+            "echo new >a/file",
+            "echo more >>a/file",
+            "mkdir b; echo new >b/file",
+        ] {
+            assert!(!is_unchanged(script, true, 1), "{script}");
+            assert!(!is_unchanged(script, false, 2), "{script}");
+            assert!(is_unchanged(script, false, 1), "{script}");
+        }
+        // A task can do these without opening a file for writing.
+        for script in [
+            "cp -p a/file b; mv b a/file",
+            "mv a/file a/other",
+            "rm a/file",
+            "rm a/file; sleep 0.05; echo longer >a/file",
+            "truncate -s 1 a/file",
+            "ln a/file b",
+            "ln -s a/file b",
+            "touch b",
+        ] {
+            assert!(!is_unchanged(script, false, 1), "{script}");
         }
     }
 }

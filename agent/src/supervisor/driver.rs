@@ -207,7 +207,11 @@ impl Driver {
                         // A task that the managers have stopped has not failed, and its successor waits.
                         let is_wanted = *desired.borrow() <= TaskState::Running;
                         if is_wanted {
-                            super::data_stamp::conclude(node.task_dir(id)).await;
+                            super::data_stamp::conclude(
+                                node.task_dir(id),
+                                (assigned.task.service, assigned.task.template_revision),
+                            )
+                            .await;
                         }
                         StepResult::Input(Input::Exited(exit))
                     });

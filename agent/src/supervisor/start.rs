@@ -29,16 +29,29 @@ pub(super) struct Start {
 
 impl Start {
     /// Starts the container. Returns [`Input::Started`] or [`Input::StartFailed`].
-    pub async fn run(self, prepared: Prepared) -> Input {
+    pub async fn run(self, mut prepared: Prepared) -> Input {
         let health = prepared.health.clone();
         let dir = self.node.task_dir(self.assigned.task.id);
+        let revision = (
+            self.assigned.task.service,
+            self.assigned.task.template_revision,
+        );
         if self.assigned.is_on_trial {
             let unnamed = self.node.slot_dir(&self.assigned.task).targets();
             let sources = data_stamp::sources(&self.assigned.template, &unnamed, &prepared.config);
             if let Some(sources) = sources.filter(|it| !it.is_empty()) {
                 let dir = dir.clone();
                 // After a panic, there is no stamp.
-                let _ = tokio::task::spawn_blocking(move || data_stamp::take(&dir, sources)).await;
+                let taken =
+                    tokio::task::spawn_blocking(move || data_stamp::take(&dir, revision, sources));
+                let watch = taken
+                    .await
+                    .ok()
+                    .flatten()
+                    .filter(|_| !data_stamp::may_mount(&prepared.config));
+                // The marker stays if the container's program never runs.
+                prepared.spec.write_watch =
+                    watch.filter(|it| std::fs::write(&it.marker, "").is_ok());
             }
         }
         match self.try_run(prepared).await {
@@ -48,7 +61,7 @@ impl Start {
                 health,
             },
             Err(reason) => {
-                data_stamp::conclude(dir).await;
+                data_stamp::conclude(dir, revision).await;
                 Input::StartFailed(reason)
             }
         }

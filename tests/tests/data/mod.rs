@@ -1,6 +1,7 @@
 //! A service never loses its data, and its data can move. Each node has its own file system, so no test passes by
 //! shared files or by another node's sync.
 
+mod beside_a_writer;
 mod binds;
 mod edits;
 mod faults;

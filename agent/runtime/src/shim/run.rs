@@ -7,6 +7,7 @@ use super::process_setup::{DefaultSignals, NeutralOomScore, become_subreaper, re
 use super::program::Program;
 use super::start_error::{exit_code, with_causes, without_prefix};
 use super::streams::{self, Streams};
+use super::write_watch;
 use crate::cgroup;
 use crate::container_dir::{
     ContainerDir, EXIT, ExitRecord, LIBCONTAINER_STATE, RUNNING, RunningRecord, START, StartRecord,
@@ -26,7 +27,7 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{ForkResult, Pid, fork, setsid};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -107,6 +108,16 @@ fn supervise(dir: &ContainerDir, record: &StartRecord, status: StatusPipe) -> i3
     memory::release_unused();
     let mut lease = LeaseEnforcer::new(dir, record);
     let (code, signal) = run_until_end(&mut started, &record.spec, &signals, &mut lease);
+    if let Some((watch, events)) = record
+        .spec
+        .write_watch
+        .as_ref()
+        .zip(started.writes.as_ref())
+        && !write_watch::has_written(events)
+    {
+        // Without the marker, the container counts as a writer.
+        let _ = std::fs::write(&watch.marker, "");
+    }
     let oom_killed = cgroup::was_oom_killed(&started.running.cgroups);
     let exit = ExitRecord {
         // A container that ends with 0 after the stop signal has not completed its work.
@@ -159,6 +170,8 @@ struct StartedContainer {
     container: Container,
     running: RunningRecord,
     streams: Streams,
+    /// Events of the write watch, until the first one.
+    writes: Option<OwnedFd>,
 }
 
 /// Refuses the start of a container whose lease has expired.
@@ -231,16 +244,21 @@ fn start(dir: &ContainerDir, record: &StartRecord) -> Result<StartedContainer, S
             cgroup::disable_oom_kill(&running.cgroups)
                 .map_err(|e| format!("oom_kill_disable can't be set: {e}"))?;
         }
+        let writes = spec
+            .write_watch
+            .as_ref()
+            .and_then(|watch| write_watch::begin(watch, pid));
         // Checked again, because creating the container takes time.
         check_lease(dir, spec)?;
         container.start().map_err(|e| with_causes(&e))?;
-        Ok::<_, String>((running, streams))
+        Ok::<_, String>((running, streams, writes))
     })();
     match started {
-        Ok((running, streams)) => Ok(StartedContainer {
+        Ok((running, streams, writes)) => Ok(StartedContainer {
             container,
             running,
             streams,
+            writes,
         }),
         Err(text) => {
             // The first error is reported; the daemon removes what is left.
@@ -294,6 +312,10 @@ fn run_until_end(
                 PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO)
             }
         };
+        // Queued events would keep deleted files on the disk.
+        started
+            .writes
+            .take_if(|events| write_watch::has_written(events));
         // A running container waits for its slowest client.
         let may_read = ended.is_some() || !attachments.is_behind();
         let outputs = [&started.streams.stdout]
@@ -306,7 +328,8 @@ fn run_until_end(
         let readable = outputs
             .iter()
             .map(|(_, fd)| fd.as_fd())
-            .chain([signals.as_fd()]);
+            .chain([signals.as_fd()])
+            .chain(started.writes.as_ref().map(AsFd::as_fd));
         let mut fds: Vec<_> = readable
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
             .collect();

@@ -2,8 +2,8 @@
 
 use super::Run;
 use crate::model::{
-    LEVEL_0_3, LEVEL_0_4, Proven, ReleaseResult, Service, ServiceSpec, SlotWriter, Task, TaskState,
-    UpdateStatus,
+    LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, Proven, ReleaseResult, Service, ServiceSpec, SlotWriter, Task,
+    TaskState, UpdateStatus,
 };
 use std::sync::Arc;
 
@@ -116,7 +116,7 @@ impl Run<'_> {
                     && other.is_running()
             })
         };
-        // A migration, or another service, may have changed the data before this task's start.
+        // A migration, or another changed service, may have changed the data.
         let is_shared = || {
             let own = &service.spec.template.container.mounts;
             let since = service.update.as_ref().map(|it| it.started_at);
@@ -130,7 +130,20 @@ impl Run<'_> {
                 mounts.any(|mount| {
                     mount.is_writable_data() && own.iter().any(|it| it.source == mount.source)
                 }) && state.tasks_of_service(other.id).any(|it| {
-                    Some(it.meta.created_at) >= since && it.status.state >= TaskState::Starting
+                    let is_recent = Some(it.meta.created_at) >= since;
+                    // The restart of an unchanged service changes nothing. An unchanged migration may run again.
+                    let is_change = it.template_revision >= task.template_revision
+                        || other
+                            .proven
+                            .iter()
+                            .any(|old| it.template_revision > old.revision)
+                        || (is_recent && other.spec.job && other.spec.schedule.is_none());
+                    let counts = if state.level < LEVEL_0_5 {
+                        is_recent
+                    } else {
+                        is_change
+                    };
+                    counts && it.status.state >= TaskState::Starting
                 })
             })
         };

@@ -9,6 +9,7 @@ mod references;
 mod rules;
 mod templates;
 mod whole_or_nothing;
+mod writes;
 
 use super::*;
 use crate::model::*;

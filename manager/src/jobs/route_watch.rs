@@ -17,6 +17,8 @@ const REQUESTS_MAX: usize = 500;
 /// Fewest failures that fail an update, and the shortest time over which they have to occur.
 const FAILURES_MIN: usize = 3;
 const SPAN_MIN_MS: i64 = 2_000;
+/// Number of the latest earlier requests that show whether the working version has just begun to fail.
+const LATEST: usize = 8;
 
 /// The update of a service to this revision.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,18 +97,29 @@ impl Work for Job {
 /// The responses of a service's tasks, the oldest first.
 #[derive(Default)]
 struct Seen {
+    /// Responses of the last revision that worked.
     earlier: Vec<RouteRequest>,
     new: Vec<RouteRequest>,
 }
 
 impl Seen {
     fn add(&mut self, state: &State, service: &Service, mut requests: Vec<RouteRequest>) {
-        let current = state
-            .tasks_of_service(service.id)
-            .filter(|it| state.is_current(service, it));
-        let current = BTreeSet::from_iter(current.map(|it| it.id.to_string()));
+        let (mut current, mut proven) = (BTreeSet::new(), BTreeSet::new());
+        let worked = service.previous.as_ref().map(|spec| &spec.template);
+        // The proxies also have records of releases that have failed, perhaps with the same template.
+        for task in state.tasks_of_service(service.id) {
+            let is_left_over =
+                task.status.state.is_ended() && task.template_revision != service.template_revision;
+            if state.is_current(service, task) && !is_left_over {
+                current.insert(task.id.to_string());
+            } else if state.template(task).map(|it| &**it) == worked {
+                proven.insert(task.id.to_string());
+            }
+        }
         // The proxy's own errors, such as those during a start, say nothing about the new version.
-        requests.retain(|it| it.error.is_empty() && !it.task.is_empty());
+        requests.retain(|it| {
+            it.error.is_empty() && (current.contains(&it.task) || proven.contains(&it.task))
+        });
         requests.sort_by_key(|it| it.at);
         let (new, earlier): (Vec<_>, Vec<_>) = requests
             .into_iter()
@@ -131,23 +144,28 @@ impl Seen {
         }
     }
 
-    /// Returns the reason to fail the update: at least half of the requests fail that the earlier tasks always answered.
+    /// Returns the reason to fail the update: at least half of the requests fail that the earlier tasks rarely failed.
     fn verdict(&self) -> Option<String> {
         // A program answers with 503 while it starts, or during maintenance.
         let fails = |it: &RouteRequest| it.status >= 500 && it.status != 503;
-        // The earlier tasks may have just begun to fail too.
-        self.earlier.last().filter(|it| it.status < 500)?;
-        let mut worked = BTreeMap::new();
+        let page = |it: &RouteRequest| (it.method.clone(), it.host.clone(), it.path.clone());
+        let mut pages = BTreeMap::<_, Vec<u32>>::new();
         for it in &self.earlier {
-            *worked
-                .entry((&it.method, &it.host, &it.path))
-                .or_insert(true) &= it.status < 500;
+            pages.entry(page(it)).or_default().push(it.status);
         }
-        let known = Vec::from_iter(
-            self.new
-                .iter()
-                .filter(|it| worked.get(&(&it.method, &it.host, &it.path)) == Some(&true)),
-        );
+        // Anyone can ask for a page that always fails.
+        pages.retain(|_, statuses| statuses.iter().any(|status| *status < 500));
+        // The earlier tasks may have just begun to fail too.
+        let latest = self
+            .earlier
+            .iter()
+            .rev()
+            .filter(|it| pages.contains_key(&page(it)));
+        if fails_often(&Vec::from_iter(latest.take(LATEST).map(|it| it.status))) {
+            return None;
+        }
+        pages.retain(|_, statuses| !fails_often(statuses));
+        let known = Vec::from_iter(self.new.iter().filter(|it| pages.contains_key(&page(it))));
         let failed = Vec::from_iter(known.iter().filter(|it| fails(it)));
         let (first, last) = (failed.first()?, failed.last()?);
         let is_failure = failed.len() >= FAILURES_MIN
@@ -160,9 +178,66 @@ impl Seen {
     }
 }
 
+/// Returns true if more than one of these responses is an error, and at least a quarter.
+fn fails_often(statuses: &[u32]) -> bool {
+    let errors = statuses.iter().filter(|status| **status >= 500).count();
+    errors > 1 && 4 * errors >= statuses.len()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_responses_of_failed_releases_are_ignored() {
+        use crate::testing::{apply, node, running, service, state_of};
+        use api::model::{TaskId, TaskState, TaskStatus};
+        use api::state::Op;
+
+        let mut web = service(1, "web");
+        let worked = web.spec.clone();
+        let mut state = state_of(vec![
+            Op::CreateNode(Box::new(node(1, "a"))),
+            Op::CreateService(Box::new(web.clone())),
+        ]);
+        let mut requests = Vec::new();
+        for (id, image) in (1..).zip(["busybox", "bad", "worse", "bad"]) {
+            web.spec.template.container.image = image.into();
+            let update = Op::UpdateService {
+                id: web.id,
+                spec: Box::new(web.spec.clone()),
+                vips: BTreeMap::new(),
+                at_revision: state.services()[&web.id].meta.revision,
+                update: None,
+            };
+            apply(&mut state, vec![update]);
+            web = (*state.services()[&web.id]).clone();
+            running(&mut state, id, 1, u32::try_from(id).unwrap(), 1);
+            let status = TaskStatus {
+                state: TaskState::Failed,
+                ..TaskStatus::default()
+            };
+            apply(
+                &mut state,
+                vec![Op::SetTaskStatus {
+                    id: TaskId(id),
+                    status,
+                }],
+            );
+            requests.push(RouteRequest {
+                task: TaskId(id).to_string(),
+                path: id.to_string(),
+                ..RouteRequest::default()
+            });
+        }
+        web.previous = Some(Box::new(worked));
+        let mut seen = Seen::default();
+        seen.add(&state, &web, requests.clone());
+        assert_eq!(
+            (&seen.earlier[..], &seen.new[..]),
+            (&requests[..1], &requests[3..])
+        );
+    }
 
     #[test]
     fn only_pages_that_worked_and_keep_failing_fail_an_update() {
@@ -187,7 +262,20 @@ mod tests {
                 "x500 x500 x500 y500 y500 y500 a200",
                 false,
             ),
-            ("a200 b500", "a500 a500 a500", false),
+            ("a200 x500 x500", "a500 a500 a500", true),
+            // One error exempts nothing, even if it is the latest response.
+            ("a200 a500", "a500 a500 a500", true),
+            (
+                "a500 a500 a200 a200 a200 a200 a200 a200 a200",
+                "a500 a500 a500",
+                true,
+            ),
+            (
+                "a500 a500 a200 b200 b200 b200 b200 b200 b200 b200",
+                "a500 a500 a500",
+                false,
+            ),
+            ("a200 b200 b500 b500", "a500 a500 a500", false),
             ("", "a500 a500 a500", false),
         ] {
             let seen = Seen {

@@ -8,7 +8,7 @@ use crate::volumes::instant::{Hook, InstantError, Options, Source};
 use api::convert;
 use api::model::{BackupOptions, DataCopy, Timestamp, data_title, is_folder, rank, short_snapshot};
 use api::proto::{SaveRequest, SavedSnapshot, SnapshotPart};
-use repository::{Backup, Folder, Forget, Keep, List, Snapshot};
+use repository::{Backup, FREE_SPACE, Folder, Forget, Keep, List, Snapshot};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use tonic::Status;
@@ -55,7 +55,7 @@ pub(super) async fn run(
     {
         tracing::warn!(reason = status.message(), "can't make room in a repository");
     }
-    let snapshot = made?;
+    let snapshot = made.map_err(|status| with_cure(status, &link, &earlier))?;
     if let Some(forget) = retention(&request, &earlier, Some(&snapshot)) {
         match link.run(forget, reporter).await {
             Ok(forgotten) => {
@@ -70,6 +70,27 @@ pub(super) async fn run(
     }
     saved.snapshot = Some(snapshots::describe(&snapshot));
     Ok(saved)
+}
+
+/// Adapts the cure for a full repository to a series. Only scheduled backups follow `keep`, and the last one stays.
+fn with_cure(status: Status, link: &Link, earlier: &[Snapshot]) -> Status {
+    let oldest = earlier.iter().min_by_key(|it| (it.place(), it.time));
+    let general = link.named(FREE_SPACE);
+    let cure = match oldest
+        .filter(|_| earlier.len() > 1)
+        .map(snapshots::describe)
+    {
+        Some(oldest) if oldest.is_before_release => format!(
+            "free space there, or delete the oldest backup before a release with `clusterctl repository prune --snapshot {} {}`",
+            short_snapshot(&oldest.id),
+            link.name
+        ),
+        Some(oldest) if oldest.is_scheduled => {
+            general.replacen(", ", ", lower keep in x-backup, ", 1)
+        }
+        _ => return status,
+    };
+    Status::new(status.code(), status.message().replace(&general, &cure))
 }
 
 /// Saves a new dump, and enters its time and remarks in `saved`.

@@ -96,6 +96,13 @@ pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Returns true for a series of backups before releases. A scheduled series lists its volumes, each after a `+`.
+fn is_release_series<'a>(series: &str, volumes: impl Iterator<Item = &'a str>) -> bool {
+    let mut similar =
+        volumes.filter(|name| name.starts_with("releases") && !series.starts_with(name));
+    series.contains("+releases") && !similar.any(|name| series.contains(&format!("+{name}")))
+}
+
 /// Returns a snapshot as the leader gets it. One without volumes has no parts.
 pub(super) fn describe(snapshot: &Snapshot) -> VolumeSnapshot {
     let value = |key: &str| snapshot.metadata.get(key).cloned().unwrap_or_default();
@@ -111,6 +118,8 @@ pub(super) fn describe(snapshot: &Snapshot) -> VolumeSnapshot {
         })
     };
     let age = snapshot.time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let names = snapshot.paths.iter().filter_map(|path| name_of(path));
+    let is_before_release = is_release_series(&snapshot.group, names);
     VolumeSnapshot {
         id: snapshot.id.clone(),
         at: Timestamp(0).plus_ms(millis(age)).0,
@@ -121,7 +130,8 @@ pub(super) fn describe(snapshot: &Snapshot) -> VolumeSnapshot {
         bytes: snapshot.bytes,
         bytes_added: snapshot.bytes_added,
         pause_ms: value(PAUSE_MS).parse().unwrap_or(0),
-        is_scheduled: snapshot.metadata.contains_key(DUE),
+        is_scheduled: snapshot.metadata.contains_key(DUE) && !is_before_release,
+        is_before_release,
         repository: String::new(),
         restored_at: series_restored_at(&snapshot.group),
     }
@@ -130,6 +140,20 @@ pub(super) fn describe(snapshot: &Snapshot) -> VolumeSnapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_series_tells_a_release_from_a_schedule() {
+        for (series, expected) in [
+            ("db", false),
+            ("db+releases_files", false),
+            ("manual:db", false),
+            ("db@1+releases", true),
+            ("releases_files+releases-retry", true),
+        ] {
+            let volumes = ["db", "releases_files"].into_iter();
+            assert_eq!(is_release_series(series, volumes), expected, "{series}");
+        }
+    }
 
     #[test]
     fn only_the_paths_of_volumes_and_folders_have_a_name() {

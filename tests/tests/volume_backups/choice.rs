@@ -115,6 +115,36 @@ fn a_lower_keep_frees_a_full_repository() {
 }
 
 #[test]
+fn the_printed_command_frees_a_repository_that_releases_have_filled() {
+    on_own_disks(1, |[node]| {
+        node.ok("mkdir /srv/disk; mount -t tmpfs -o size=5m none /srv/disk")?;
+        node.ok(&format!("{} spare /srv/disk/backups", create(node)?))?;
+        let release = |version: u32| {
+            format!(
+                "services: {{db: {{<<: *idle, environment: {{V: {version}}}, volumes: ['data:/data'], deploy: {{update_config: {{monitor: 100ms}}}}}}}}
+volumes: {{data: {{x-backup: {{to: spare, schedule: '@yearly', before_release: true}}}}}}"
+            )
+        };
+        for version in 1..=3 {
+            node.deploy(&release(version))?;
+            node.prints_soon("c volume snapshots", "scheduled")?;
+            node.ok("c exec s_db sh -c 'head -c 2000000 /dev/urandom >/data/rows'")?;
+        }
+        node.prints(
+            "echo $(c volume snapshots | grep -ow 'scheduled\\|release')",
+            "scheduled release release",
+        )?;
+        node.write(&release(4))?;
+        let said = node.run("c deploy s")?.stdout;
+        anyhow::ensure!(!said.contains("keep"), "{said}");
+        let mut quoted = said.split(['`', '\'']);
+        let command = quoted.find(|it| it.starts_with("clusterctl repository prune"));
+        node.ok(anyhow::Context::context(command, said.clone())?)?;
+        node.deploy(&release(4)).map(drop)
+    });
+}
+
+#[test]
 #[ignore = "long: make test-long"]
 fn a_standby_from_before_a_restore_is_promoted_only_after_a_question() {
     on_own_disks(1, |[manager, worker]| {

@@ -64,7 +64,8 @@ pub fn lost(problem: impl std::fmt::Display) -> Error {
 }
 
 /// The cure for a full storage.
-pub const FREE_SPACE: &str = "free space there, lower keep in x-backup, or delete a snapshot with `clusterctl repository prune --snapshot ID NAME`";
+pub const FREE_SPACE: &str =
+    "free space there, or delete a snapshot with `clusterctl repository prune --snapshot ID NAME`";
 
 /// For errors that name their file.
 pub fn files(error: io::Error) -> Error {

@@ -48,6 +48,7 @@ pub struct Row {
     pub bytes_added: u64,
     pub pause_ms: u64,
     scheduled: bool,
+    before_release: bool,
 }
 
 /// A volume or folder in a snapshot.
@@ -82,6 +83,7 @@ impl From<VolumeSnapshot> for Row {
             bytes_added: snapshot.bytes_added,
             pause_ms: snapshot.pause_ms,
             scheduled: snapshot.is_scheduled,
+            before_release: snapshot.is_before_release,
         }
     }
 }
@@ -133,6 +135,11 @@ fn columns(row: &Row) -> Vec<String> {
         }
     });
     let restored = row.restored_at.map(time::format_timestamp);
+    let kind = match (row.before_release, row.scheduled) {
+        (true, _) => "release",
+        (_, true) => "scheduled",
+        _ => "manual",
+    };
     let cells = [
         short_snapshot(&row.id).into(),
         time::format_timestamp(row.taken_at),
@@ -140,7 +147,7 @@ fn columns(row: &Row) -> Vec<String> {
         output::short_id(&row.cluster)
             + &restored.map_or_else(String::new, |at| format!(" (restored {at})")),
         row.node.clone(),
-        if row.scheduled { "scheduled" } else { "manual" }.into(),
+        kind.into(),
         output::bytes(row.bytes),
         output::join(volumes),
     ];

@@ -26,6 +26,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "dns",
         "sources",
         "load",
+        "progress",
     ]
     .map(|name| format!("proto/clusterd/v1/{name}.proto"));
     let descriptors = protox::compile(files, ["proto"])?;

@@ -154,7 +154,7 @@ pub fn matters(event: &Event) -> bool {
         Event::Record(key, _, new) => {
             let release = new.as_ref().and_then(|new| Release::of(&new.body));
             key.kind == RecordKind::RouteSettings
-                || release.is_some_and(|release| release.result == ReleaseResult::Deploying)
+                || release.is_some_and(|it| it.result != ReleaseResult::Succeeded)
         }
         Event::Level(..)
         | Event::Volume(..)

@@ -41,7 +41,7 @@ impl Batch {
     }
 
     /// Adds changes that may conflict with others of the pass. Their refusal then takes nothing else along.
-    pub fn add_alone<const N: usize>(&mut self, ops: [Op; N]) {
+    pub fn add_alone(&mut self, ops: impl IntoIterator<Item = Op, IntoIter: ExactSizeIterator>) {
         if !self.open.ops.is_empty() {
             self.close();
         }

@@ -80,7 +80,6 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
         .chain(standby_at)
         .min();
     batch.add_each(rebalance);
-    batch.add_each(results);
     batch.add_each(raised_level(state).map(Op::RaiseLevel));
     let mut changed = volumes::changes(state, &observed, now);
     for moved in volumes::moves::advance(state, &observed) {
@@ -91,6 +90,7 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
         batch.add_together(restored.into_iter(), now);
     }
     batch.add_each(changed.into_iter().map(volumes::put));
+    results.into_iter().for_each(|ops| batch.add_alone(ops));
     let mut placer = Placer::new(&view, observed, now);
     for plan in &mut plans {
         for op in plan.ops.drain(..) {
@@ -145,7 +145,7 @@ pub fn has_completed(
     now: Timestamp,
 ) -> bool {
     tasks.sort_unstable_by_key(|task| view::newest_first(task));
-    orchestrate::has_completed(state, service, &tasks, now)
+    orchestrate::ended_for_good(state, service, &tasks, now) == Some(false)
 }
 
 /// Returns the volume whose data keeps a task on its node. None if there is none, or its service ignores volumes.

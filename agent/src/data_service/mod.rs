@@ -151,7 +151,7 @@ impl Data for DataService {
 
     async fn fetch_image(&self, request: Request<ContainerSpec>) -> Reply<Done> {
         let spec = request.into_inner().try_into().map_err(invalid)?;
-        // No task has this id, so the leader sends no credentials.
+        // No task has this id, so the leader sends credentials only while it waits for this call.
         let fetched = self.0.images.for_task(&spec, TaskId(0)).await;
         fetched
             .map(done)

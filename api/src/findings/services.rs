@@ -133,6 +133,7 @@ fn obstacle(task: &Task, now: Timestamp) -> Option<String> {
 #[must_use]
 pub fn update_effect(service: &Service, has_earlier: bool) -> &'static str {
     match (service.is_halted(), has_earlier) {
+        _ if service.update.iter().any(|it| it.state.is_rollback()) => "is paused",
         _ if !service.may_return_all() => {
             "has failed, and doesn't go back by itself because the new version may have changed its data"
         }

@@ -1,6 +1,6 @@
 //! Releases: the services of a stack as one deploy or rollback has left them.
 
-use super::{Route, ServiceId, ServiceSpec, TaskTemplate};
+use super::{CopyId, FailureCause, Route, ServiceId, ServiceSpec, Stack, TaskTemplate, Timestamp};
 use crate::proto;
 use crate::wire::Proto;
 use serde::Serialize;
@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 /// Number of a stack's newest releases that are kept. The last one that worked is kept, too.
 pub const RELEASES_KEPT: usize = 10;
-/// Milliseconds after which a release fails if its tasks still crash or get no node. Their database may be starting.
+/// Milliseconds for which a release outlasts a trouble that may pass, such as a task without a node.
 pub const RELEASE_PATIENCE_MS: u64 = 30_000;
 /// Label of an image that a deploy has built. Its value is the names that it was built with, separated by spaces.
 pub const DEPLOY_BUILD_LABEL: &str = "clusterd.deploy.names";
@@ -29,21 +29,68 @@ pub struct Release {
     pub restores: Option<u32>,
     /// Outcome so far.
     pub result: ReleaseResult,
-    /// Reason of a failure.
+    /// Reason of a failure, or the error of a step that the leader repeats.
     pub reason: String,
     /// Configurations of all services, by name.
     pub services: Vec<ServiceSpec>,
     /// Digests of the notices that the stack's last deploy has printed; see [`notice_digest`].
     pub notices: BTreeSet<u64>,
-    /// The result stays, whatever its tasks do: the deploy has found that a route doesn't answer.
+    /// The failure stays, whatever its tasks do.
     pub is_final: bool,
     /// Commit that the stack's source has deployed; empty for a user's deploy.
     pub commit: String,
     /// Services that it removes once it has worked. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
     pub leaving: Vec<Leaving>,
-    /// Backups that are taken before its tasks start, or in a rollback those that are restored. Needs
-    /// [`LEVEL_0_4`](super::LEVEL_0_4).
+    /// Its restore point, or the one that a rollback with data restores. Needs [`LEVEL_0_4`](super::LEVEL_0_4).
     pub data: Vec<ReleaseData>,
+    /// Phase in which it is, or has ended. Those before `Switching` need [`LEVEL_0_5`](super::LEVEL_0_5).
+    #[proto(default)]
+    pub phase: ReleasePhase,
+    /// Kind of `reason`.
+    #[proto(default)]
+    pub cause: FailureCause,
+    /// Service or volume that `reason` concerns.
+    pub culprit: String,
+    /// Start of its present trouble.
+    pub troubled_at: Option<Timestamp>,
+    /// Services whose images are still to be fetched before the switch.
+    pub unfetched: Vec<String>,
+    /// Services whose routes are still to be tried: on the present tasks before the switch, and on the new ones after it.
+    pub untried: Vec<String>,
+    /// Volumes and policies that the stack gets at the switch of a deploy.
+    pub file: Option<Stack>,
+    /// Services that don't run while a rollback switches the volumes.
+    pub stops: Vec<String>,
+    /// `data` is its own restore point, although it is a rollback.
+    pub saves_data: bool,
+}
+
+/// Phase of a [`Release`]. It only moves forward.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Proto)]
+#[serde(rename_all = "lowercase")]
+pub enum ReleasePhase {
+    /// Images are fetched, and data is saved or downloaded. No service has changed.
+    Preparing,
+    /// A rollback with data stops the services that can reach it, and switches the volumes.
+    Restoring,
+    /// The services have their new configurations, and their tasks are replaced.
+    #[default]
+    Switching,
+    /// All new tasks are ready, and are watched for failures.
+    Watching,
+}
+
+impl ReleasePhase {
+    /// Returns the name, as in tables and JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Preparing => "preparing",
+            Self::Restoring => "restoring",
+            Self::Switching => "switching",
+            Self::Watching => "watching",
+        }
+    }
 }
 
 /// The backup of one copy of a volume that belongs to a release.
@@ -55,12 +102,16 @@ pub struct ReleaseData {
     pub repository: String,
     /// Id of the snapshot; empty until the backup has succeeded.
     pub snapshot: String,
-    pub taken_at: super::Timestamp,
+    pub taken_at: Timestamp,
     pub is_dump: bool,
     /// Error of the backup, which is not repeated.
     pub failure: String,
-    /// Id of the volume's last restore before the rollback.
-    pub earlier_restore: Option<super::CopyId>,
+    /// Only 0.4.0 uses this.
+    pub earlier_restore: Option<CopyId>,
+    /// Id of the restore that a rollback has started.
+    pub restore: Option<CopyId>,
+    /// Present once that restore is done. The text says where the replaced data is.
+    pub restored: Option<String>,
 }
 
 /// A service that runs until the release that removes it has worked.
@@ -76,12 +127,12 @@ pub struct Leaving {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Proto)]
 #[serde(rename_all = "lowercase")]
 pub enum ReleaseResult {
-    /// Its tasks start, or are watched for failures.
+    /// It is under way; see its phase.
     #[default]
     Deploying,
     /// All of its services have worked.
     Succeeded,
-    /// A service has failed or can't start. The newest release still succeeds if that ends.
+    /// A service has failed or can't start. The release still succeeds if that ends, unless it is final.
     Failed,
     /// The stack was changed again before the release had a result.
     Replaced,
@@ -107,14 +158,44 @@ impl Release {
         format!("{}/{:010}", self.stack, self.number)
     }
 
-    /// Returns the release with another result.
+    /// Returns the release with a result other than a failure.
     #[must_use]
-    pub fn with_result(&self, result: ReleaseResult, reason: &str) -> Self {
+    pub fn with_result(&self, result: ReleaseResult) -> Self {
         Self {
             result,
-            reason: release_text(reason),
+            reason: String::new(),
+            cause: FailureCause::None,
+            culprit: String::new(),
+            troubled_at: None,
             ..self.clone()
         }
+    }
+
+    /// Returns true once the stack's services have had its configurations.
+    #[must_use]
+    pub fn is_applied(&self) -> bool {
+        self.phase >= ReleasePhase::Switching
+    }
+
+    /// Returns true while the leader works on it, provided that no later release has taken its place.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        matches!(
+            self.result,
+            ReleaseResult::Deploying | ReleaseResult::Failed
+        ) && !self.is_final
+    }
+
+    /// Returns true for a rollback with data.
+    #[must_use]
+    pub fn returns_data(&self) -> bool {
+        self.restores.is_some() && !self.saves_data && !self.data.is_empty()
+    }
+
+    /// Returns the backups that it has taken.
+    pub fn restore_point(&self) -> impl Iterator<Item = &ReleaseData> {
+        let saved = self.data.iter().filter(|it| !it.snapshot.is_empty());
+        saved.filter(|_| !self.returns_data())
     }
 
     /// Returns the configuration of a service.
@@ -173,6 +254,33 @@ impl proto::ReleaseRow {
     #[must_use]
     pub fn outcome(&self) -> ReleaseResult {
         self.result().try_into().unwrap_or_default()
+    }
+
+    /// Returns the phase; `None` for a leader before 0.5.0.
+    #[must_use]
+    pub fn known_phase(&self) -> Option<ReleasePhase> {
+        self.phase().try_into().ok()
+    }
+
+    /// Returns the cause of a failure.
+    #[must_use]
+    pub fn failure(&self) -> Option<FailureCause> {
+        let cause = FailureCause::try_from(self.cause()).ok();
+        cause.filter(|it| !it.is_none() && self.outcome() == ReleaseResult::Failed)
+    }
+
+    /// Returns the result with the phase or the cause, such as `deploying (preparing)` or `failed (route)`.
+    #[must_use]
+    pub fn label(&self) -> String {
+        let result = self.outcome();
+        let phase = self
+            .known_phase()
+            .filter(|_| result == ReleaseResult::Deploying);
+        let detail = phase.map(ReleasePhase::as_str);
+        match detail.or(self.failure().map(FailureCause::as_str)) {
+            Some(detail) => format!("{} ({detail})", result.as_str()),
+            None => result.as_str().into(),
+        }
     }
 
     /// Returns the images that the release `before` lacks, each once and with the start of its id.

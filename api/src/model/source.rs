@@ -1,6 +1,6 @@
 //! Sources: Git repositories from which the leader deploys stacks.
 
-use super::{Confidential, NodeId, Schedule, Timestamp};
+use super::{Confidential, FailureCause, NodeId, Schedule, Timestamp};
 use crate::wire::Proto;
 use serde::Serialize;
 
@@ -135,6 +135,13 @@ pub struct SourceRun {
     pub is_unchanged: bool,
     /// A rollback has left its release. Only replies have this.
     pub is_rolled_back: bool,
+    /// Phase of its release while that has no result; else empty. Only replies have this, and `failure`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub phase: String,
+    /// Cause of its release's failure.
+    #[serde(skip_serializing_if = "FailureCause::is_none")]
+    #[proto(with = lenient)]
+    pub failure: FailureCause,
     /// Paths of the repository that the deploy has read.
     #[serde(skip)]
     pub inputs: Vec<String>,
@@ -152,6 +159,16 @@ impl SourceRun {
             RunResult::Succeeded if self.is_rolled_back => "rolled back",
             RunResult::Succeeded if self.is_unchanged => "unchanged",
             result => result.as_str(),
+        }
+    }
+
+    /// Returns the label with the phase or the cause of its release, such as `running (preparing)`.
+    #[must_use]
+    pub fn long_label(&self) -> String {
+        match (self.phase.as_str(), self.failure) {
+            ("", FailureCause::None) => self.label().into(),
+            ("", cause) => format!("{} ({})", self.label(), cause.as_str()),
+            (phase, _) => format!("{} ({phase})", self.label()),
         }
     }
 

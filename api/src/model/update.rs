@@ -1,6 +1,6 @@
 //! Updates of services: the settings that a user chooses, and the progress.
 
-use super::{NodeId, TaskId, Timestamp};
+use super::{FailureCause, NodeId, TaskId, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 
@@ -108,6 +108,10 @@ pub struct UpdateStatus {
     /// worked, and a job gets no further task.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_final: bool,
+    /// Kind of the failure that has paused it, or has caused the rollback.
+    #[serde(default, skip_serializing_if = "FailureCause::is_none")]
+    #[proto(default)]
+    pub cause: FailureCause,
 }
 
 /// Step of a rebalance.

@@ -79,6 +79,13 @@ pub struct VolumeRestore {
     pub step: RestoreStep,
     /// Reason why the restore was undone or its switch fails, or the place of the replaced data once it is done.
     pub message: String,
+    /// Stack whose rollback has started it, and decides when it switches; empty for a user's. Needs
+    /// [`LEVEL_0_5`](super::LEVEL_0_5).
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub stack: String,
+    /// The files are on the disk, and it waits for that rollback.
+    #[serde(skip)]
+    pub is_filled: bool,
 }
 
 /// Step of a [`VolumeRestore`]. It only moves forward.

@@ -55,6 +55,15 @@ impl State {
         records.filter_map(|(_, record)| stored(record))
     }
 
+    /// Returns the releases of a stack whose configurations its services have had, the newest first.
+    pub fn applied_releases<'a>(
+        &'a self,
+        stack: &str,
+    ) -> impl DoubleEndedIterator<Item = &'a Release> + use<'a> {
+        let all = self.releases(stack).map(|it| it.content);
+        all.filter(|it| it.is_applied())
+    }
+
     /// Returns the policies of all stacks and those that were kept, each with its volume's name as the file had it.
     pub fn all_policies(&self) -> impl Iterator<Item = (&str, &VolumePolicy)> {
         let of_stacks = self

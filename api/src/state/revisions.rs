@@ -83,10 +83,12 @@ impl State {
     }
 
     /// Returns a service as it is with the last revision that worked, if it has a later one that has not worked yet. `None`
-    /// also if no task of that revision may start: something that it needs is gone, or its data has passed to another service.
+    /// also if no task of that revision may start: a rollback is leaving it, something that it needs is gone, or its data has
+    /// passed to another service.
     #[must_use]
     pub fn fallback(&self, service: &Service) -> Option<&Arc<Service>> {
-        service.proven.as_ref()?;
+        let is_left = service.update.iter().any(|it| it.state.is_rollback());
+        service.proven.as_ref().filter(|_| !is_left)?;
         let proven = self.indexes.proven_services.get(&service.id)?;
         let template = &proven.spec.template;
         let mounts = |of: &Service, data: &Mount| {
@@ -161,16 +163,18 @@ impl State {
     /// Returns the number of the newest release that gives a service this template.
     #[must_use]
     pub fn release_of(&self, service: &Service, template: &TaskTemplate) -> Option<u32> {
-        let mut releases = self.releases(service.spec.stack.as_deref()?);
-        let found = releases.find(|release| release.content.has(&service.spec.name, template))?;
-        Some(found.content.number)
+        let mut releases = self.applied_releases(service.spec.stack.as_deref()?);
+        let found = releases.find(|release| release.has(&service.spec.name, template))?;
+        Some(found.number)
     }
 
     /// Returns the entry of a service that runs only until its stack's newest release has worked.
     #[must_use]
     pub fn leaving(&self, service: &Service) -> Option<&Leaving> {
-        let newest = self.releases(service.spec.stack.as_deref()?).next()?;
-        let mut leaving = newest.content.leaving.iter();
+        let newest = self
+            .applied_releases(service.spec.stack.as_deref()?)
+            .next()?;
+        let mut leaving = newest.leaving.iter();
         leaving.find(|it| it.service == service.id)
     }
 
@@ -214,12 +218,15 @@ impl State {
     /// those in between.
     #[must_use]
     pub fn rollback_target(&self, stack: &str) -> Option<&Release> {
-        let mut releases = self.releases(stack).map(|stored| stored.content);
+        let releases = self.releases(stack).map(|stored| stored.content);
+        // A rollback that has not reached the services has left nothing.
+        let mut releases = releases.filter(|it| it.is_applied() || it.restores.is_none());
         let current = releases.next()?;
         if matches!(
             current.result,
             ReleaseResult::Succeeded | ReleaseResult::Replaced
-        ) && self.has_left(current)
+        ) && current.is_applied()
+            && self.has_left(current)
             && !crate::is_sabotaged!(RollbackSkipsRelease)
         {
             return Some(current);
@@ -244,8 +251,8 @@ impl State {
                 release.result != ReleaseResult::Succeeded
                     && release.has(&spec.name, &spec.template)
             };
-            let newest = self.releases(stack).next();
-            newest.is_some_and(|it| is_bad(it.content)) && self.rollback_target(stack).is_some()
+            let newest = self.applied_releases(stack).next();
+            newest.is_some_and(is_bad) && self.rollback_target(stack).is_some()
         })
     }
 

@@ -50,8 +50,8 @@ impl State {
             .spec
             .stack
             .iter()
-            .flat_map(|stack| self.releases(stack).take(1));
-        let leaving = newest.flat_map(|release| &release.content.leaving);
+            .flat_map(|stack| self.applied_releases(stack).take(1));
+        let leaving = newest.flat_map(|release| &release.leaving);
         leaving.flat_map(|it| {
             self.services
                 .get(&it.service)

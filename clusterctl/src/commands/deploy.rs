@@ -8,22 +8,20 @@ pub mod plan;
 mod project;
 pub mod report;
 
-use super::{build, wait};
+use super::build;
+use super::wait::{self, Goal, Wait};
 use crate::client::Client;
 use crate::credentials::RegistryAuthArg;
-use crate::exit::Failure;
 use crate::output::{self, Format};
 use crate::screen;
 use anyhow::{Context, Result, bail};
-use api::model::DEPLOY_BUILD_LABEL;
+use api::model::{DEPLOY_BUILD_LABEL, ReleaseResult};
 use api::proto::{
-    DeployStackReply, DeployStackRequest, ListServicesRequest, ListTasksRequest, ReleaseResult,
-    ReleaseRow, ReportRoutesRequest,
+    DeployStackReply, DeployStackRequest, ListServicesRequest, ListTasksRequest, ReleaseRow,
 };
 use checkout::Checkout;
 use notices::Notices;
 use report::Report;
-use std::time::Duration;
 
 /// Deploy a new stack from Compose files, or update an existing stack
 #[derive(Debug, clap::Args)]
@@ -103,9 +101,6 @@ impl Args {
     }
 }
 
-/// Time that all tasks must run without interruption before the deploy counts as successful.
-const STABLE_TIME: Duration = Duration::from_secs(1);
-
 pub async fn run(client: &Client, mut args: Args) -> Result<()> {
     let Some(stack) = args.stack.clone().filter(|_| args.checkout) else {
         return deploy(client, args, None).await;
@@ -114,16 +109,6 @@ pub async fn run(client: &Client, mut args: Args) -> Result<()> {
     let checkout = Checkout::read(stack.clone());
     let deployed = match &checkout {
         Err(error) => Err(anyhow::anyhow!("{error:#}")),
-        Ok(checkout) if checkout.is_released() => {
-            wait_for_stack(
-                client,
-                &stack,
-                &DeployStackReply::default(),
-                args.timeout,
-                false,
-            )
-            .await
-        }
         Ok(checkout) => deploy(client, args, Some(checkout)).await,
     };
     // The leader adds the reason to the run's output.
@@ -255,7 +240,7 @@ async fn deploy(client: &Client, args: Args, checkout: Option<&Checkout>) -> Res
     )
 }
 
-/// Waits until all services of a stack work. Covers unchanged ones too: tasks that an earlier deploy started may still fail.
+/// Waits for the result of a stack's release. If nothing has changed, waits until its services work.
 pub(super) async fn wait_for_stack(
     client: &Client,
     name: &str,
@@ -263,67 +248,25 @@ pub(super) async fn wait_for_stack(
     timeout: wait::TimeoutArg,
     await_jobs: bool,
 ) -> Result<()> {
-    let filter = ListServicesRequest {
-        stack: Some(name.to_owned()),
-        ..ListServicesRequest::default()
-    };
     let history = super::stack::history::fetch(client, name).await;
-    let history = history.unwrap_or_default();
-    let newest = history.releases.first().map(ReleaseRow::result);
-    let is_suspect = done.release.is_some() || newest != Some(ReleaseResult::Succeeded);
-    let rollback = history.rollback_to.filter(|_| is_suspect);
-    let rollback = rollback.map(|number| {
-        let purpose = format!("to take the whole stack back to release {number}");
-        api::model::Cure::new(purpose, format!("clusterctl stack rollback {name}"))
-    });
-    let wait = wait::WaitOptions {
-        timeout,
-        stable_time: STABLE_TIME,
-        await_surplus: false,
-        await_jobs,
-        await_update: true,
-        stack_rollback: rollback.as_ref(),
-        is_quiet: false,
-        undo: "",
+    let newest = history.unwrap_or_default().releases.into_iter().next();
+    // A leader before 0.5.0 leaves the routes to its client.
+    let newest = newest.filter(|it| it.known_phase().is_some());
+    let open = |it: ReleaseRow| {
+        done.release
+            .or((it.outcome() == ReleaseResult::Deploying).then_some(it.number))
     };
-    let explained = async |mut error: anyhow::Error, is_closed| {
-        if let Some(failure) = error.downcast_mut() {
-            report::explain(client, name, failure, is_closed).await;
+    let number = newest.and_then(open);
+    let goals = [number.map_or(Goal::Updated, Goal::Release)].into_iter();
+    for goal in goals.chain(await_jobs.then_some(Goal::Completed)) {
+        if let Err(mut error) = Wait::for_stack(name, goal, timeout).run(client).await {
+            if let Some(failure) = error.downcast_mut() {
+                report::explain(client, name, number, failure).await;
+            }
+            return Err(error);
         }
-        Err(error)
-    };
-    if let Err(error) = wait::services_running(client, &filter, wait).await {
-        return explained(error, false).await;
     }
-    if done.release.is_some() {
-        wait::leaving_removed(client, &filter).await?;
-    }
-    let answered = wait::routes::answer(client, &filter, wait).await;
-    let report = match &answered {
-        Err(error) => done.release.zip(
-            error
-                .downcast_ref()
-                .map(|it: &Failure| Some(it.facts[0].clone())),
-        ),
-        Ok(()) => {
-            let failed = history.releases.first();
-            let failed = failed.filter(|newest| newest.result() == ReleaseResult::Failed);
-            failed.map(|failed| (failed.number, None))
-        }
-    };
-    if let Some((number, failure)) = report {
-        let request = ReportRoutesRequest {
-            stack: name.to_owned(),
-            number,
-            failure,
-        };
-        // The outcome of the deploy stands without it.
-        drop(client.control().report_routes(request).await);
-    }
-    match answered {
-        Err(error) => explained(error, true).await,
-        Ok(()) => Ok(()),
-    }
+    Ok(())
 }
 
 /// Names the volumes of the tasks' images, which only their nodes have read. Leaves out remarks that were `printed`.

@@ -116,6 +116,9 @@ pub struct ServiceRow {
     /// Next due time of a scheduled job that is not suspended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_run: Option<Timestamp>,
+    /// Absent unless it was asked for, and from a leader before 0.5.0.
+    #[serde(skip)]
+    pub progress: Option<api::model::ServiceProgress>,
 }
 
 impl TryFrom<proto::ServiceRow> for ServiceRow {
@@ -134,6 +137,7 @@ impl TryFrom<proto::ServiceRow> for ServiceRow {
         });
         service.spec.ports.extend(ingress.collect::<Vec<_>>());
         Ok(Self {
+            progress: row.progress.map(TryInto::try_into).transpose()?,
             last_run: service
                 .runs
                 .as_ref()

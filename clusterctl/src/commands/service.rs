@@ -17,7 +17,6 @@ use anyhow::{Context, Result};
 use api::proto::{
     ListServicesRequest, ListTasksRequest, RemoveServiceRequest, ScaleServiceRequest,
 };
-use std::time::Duration;
 
 /// Manage services
 #[derive(Debug, clap::Args)]
@@ -182,23 +181,9 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
                 output::line(format!("{service} scaled to {replicas}"))?;
             }
             if !detach {
-                let filter = ListServicesRequest {
-                    services: names,
-                    stack: None,
-                    ..ListServicesRequest::default()
-                };
-                let wait = wait::WaitOptions {
-                    timeout,
-                    stable_time: Duration::ZERO,
-                    await_surplus: true,
-                    await_jobs: false,
-                    await_update: false,
-                    stack_rollback: None,
-                    is_quiet: false,
-                    undo: "",
-                };
-                wait::services_running(client, &filter, wait).await?;
-                schedule::print_next_runs(client, &filter).await?;
+                let wait = wait::Wait::for_services(names, wait::Goal::Scaled, timeout);
+                wait.run(client).await?;
+                schedule::print_next_runs(client, &wait.filter).await?;
             }
             Ok(())
         }

@@ -190,7 +190,12 @@ fn result(source: &StackSource, commit: &str, requested: u64) -> Option<(StatusC
         ),
         Some(run) => (
             StatusCode::UNPROCESSABLE_ENTITY,
-            format!("Commit {} has failed: {}", run.title(), run.reason),
+            format!(
+                "Commit {} has failed: {}\nResult: {}",
+                run.title(),
+                run.reason,
+                run.long_label()
+            ),
         ),
         None if source.is_paused => refusal("the source is paused"),
         None if !source.failure.is_empty() => refusal(&source.failure),

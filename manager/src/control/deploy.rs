@@ -17,6 +17,7 @@ mod rollback;
 mod route_ports;
 mod routes;
 mod stack_networks;
+mod switch;
 mod warnings;
 
 pub(super) use changes::between_releases;
@@ -24,6 +25,7 @@ pub use release::Author;
 pub use rollback::{Rollback, rollback};
 pub(super) use route_ports::{check_ports_free, check_route_ports, unchecked as unchecked_ports};
 pub(super) use routes::{host_port_conflict, notes as route_notes};
+pub use switch::{postponed, switch};
 
 use super::{guard, lookup, networks, scheduled_jobs, size_limit, validate, volumes};
 use crate::refusal::OLD_MANAGER;
@@ -55,9 +57,12 @@ struct Plan {
     failing_over: BTreeSet<String>,
     /// Services that run on until the release has worked.
     leaving: Vec<Leaving>,
+    /// Transaction that takes the place of `ops` if the release has to prepare first.
+    preparation: Option<Vec<Op>>,
 }
 
-/// Returns the transaction that makes the stack match the file. It is empty if nothing has changed.
+/// Returns the transaction that makes the stack match the file, or that begins a release which does so once it has prepared. It
+/// is empty if nothing has changed.
 ///
 /// # Errors
 /// All problems of the file, and all conflicts with the cluster.
@@ -66,15 +71,15 @@ pub fn plan(
     spec: &StackSpec,
     author: &Author,
     at: Timestamp,
-    new_id: impl FnMut() -> u128,
+    mut new_id: impl FnMut() -> u128,
 ) -> Result<(Vec<Op>, DeployStackReply), Refusal> {
-    let mut plan = build(state, spec, at, new_id)?;
-    plan.record(state, &spec.name, author);
+    let mut plan = build(state, spec, at, &mut new_id)?;
+    plan.record(state, &spec.name, author, Vec::new(), &mut new_id)?;
     // The tasks of a new service give their reasons themselves.
     plan.reply
         .notes
         .extend(warnings::of(&plan.state, &plan.ops, false));
-    Ok((plan.ops, plan.reply))
+    Ok((plan.preparation.unwrap_or(plan.ops), plan.reply))
 }
 
 /// Returns the change that creates a service without a Compose file, or replaces the configuration of an existing one.
@@ -152,17 +157,23 @@ pub fn dry_run(
     spec: &StackSpec,
     show_values: bool,
     at: Timestamp,
-    new_id: impl FnMut() -> u128,
+    mut new_id: impl FnMut() -> u128,
 ) -> Result<(Vec<Op>, DeployStackReply), Refusal> {
-    let mut plan = build(state, spec, at, new_id)?;
-    plan.record(state, &spec.name, &Author::default());
+    let mut plan = build(state, spec, at, &mut new_id)?;
+    plan.record(
+        state,
+        &spec.name,
+        &Author::default(),
+        Vec::new(),
+        &mut new_id,
+    )?;
     size_limit::check(state, &plan.ops)?;
     plan.reply
         .notes
         .extend(warnings::of(&plan.state, &plan.ops, true));
     let changes = changes::changes(state, &plan.state, spec, &plan.reply, show_values);
     Ok((
-        plan.ops,
+        plan.preparation.unwrap_or(plan.ops),
         DeployStackReply {
             changes,
             honours_show_values: true,
@@ -232,6 +243,7 @@ impl Plan {
             resumes: false,
             failing_over: BTreeSet::new(),
             leaving: Vec::new(),
+            preparation: None,
         }
     }
 
@@ -363,8 +375,14 @@ impl Plan {
         if !self.prepare_routes(&mut spec, ids, new_id) {
             return;
         }
-        match self.state.service_by_name(name).cloned() {
-            None => self.new_service(spec, ServiceId(new_id()), None),
+        self.put_service(spec, ServiceId(new_id()));
+    }
+
+    /// Creates a service with this id, or updates the one that has its name.
+    fn put_service(&mut self, spec: ServiceSpec, id: ServiceId) {
+        let name = spec.name.clone();
+        match self.state.service_by_name(&name).cloned() {
+            None => self.new_service(spec, id, None),
             Some(there) if there.spec.stack != spec.stack => {
                 let owner = there.spec.stack.as_ref().map_or_else(
                     || "belongs to no stack".to_owned(),
@@ -467,7 +485,10 @@ impl Plan {
         self.spare_old_nodes(there, &mut spec);
         // The number of forced restarts isn't part of a file.
         spec.template.force = spec.template.force.max(there.spec.template.force);
-        if spec.template != there.spec.template {
+        // A task that waits for the port of a route doesn't learn of its correction.
+        let corrects_route =
+            there.proven.is_some() && spec.routes_beyond(&there.spec).next().is_some();
+        if spec.template != there.spec.template || corrects_route {
             // Managers of an earlier release don't know all settings. This one shows them that the tasks change.
             spec.template.force = there.spec.template.force + 1;
             keep_proven_tasks(there, &mut spec);

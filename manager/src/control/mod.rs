@@ -65,9 +65,10 @@ mod validate;
 mod volumes;
 mod worker_view;
 
-pub use deploy::{Author, Rollback, plan, rollback, single};
+pub use deploy::{Author, Rollback, plan, postponed, rollback, single};
 pub use guard::{Verdict, judge as guard};
 pub use one_off::job::create as one_off_job;
+pub use releases::Switch;
 pub use repositories::restore_plan::begin as begin_restore;
 pub use services::scaling;
 pub use stacks::removal;
@@ -174,6 +175,11 @@ impl Control {
     /// Completes a transaction with the [`guard`], and tells the user its effects. Nobody reads what a commit is told, so that
     /// is refused instead.
     fn judge(&self, state: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<(), Refusal> {
+        if let Some((prepared, mut switch)) = deploy::postponed(state, ops, at)? {
+            self.check_may_run(&prepared, &switch)?;
+            self.judge(&prepared, &mut switch, at)?;
+            one_off::check_exclusive(&prepared, &switch)?;
+        }
         let verdict = guard::judge(state, ops, at)?;
         if let Some(stack) = &self.commit_of {
             sources::admit_effects(state, stack, &verdict)?;

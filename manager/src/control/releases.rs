@@ -1,15 +1,104 @@
-//! Releases of stacks: list, compare, roll back.
+//! Releases of stacks: list, compare, roll back, and the switch of one that has prepared.
 
 use super::deploy::{self, Author, Rollback};
-use super::{Change, Control, actor, images, lookup};
+use super::{Change, Control, actor, guard, images, lookup, one_off};
+use crate::jobs::{Due, History, Next, Outcome, Rules, Work};
+use crate::leader::Leader;
 use crate::refusal::Refusal;
-use api::model::{Release, ReleaseResult};
+use api::model::{LEVEL_0_5, RecordKind, Release, ReleaseResult, Timestamp, short_snapshot};
 use api::proto::{
     self, CompareReleasesReply, CompareReleasesRequest, DeployStackReply, Done, ListReleasesReply,
     ListReleasesRequest, ReleaseImage, ReleaseRow, ReportRoutesRequest, RollbackStackRequest,
 };
-use api::state::{State, Stored};
+use api::state::{Event, Op, State, Stored};
+use scheduler::releases::is_retried;
+use scheduler::releases::steps::{self, Setback, Step};
+use std::time::Duration;
 use tonic::Status;
+
+/// Longest time for which the reply to a client before 0.5.0 waits for the switch.
+const SWITCH_BOUND: Duration = Duration::from_secs(3_600);
+
+/// The switch of the release with this record.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Switch(pub String);
+
+impl Switch {
+    /// Returns the transaction that gives the services their configurations, or else the one that fails the release.
+    pub fn ops(&self, state: &State, now: Timestamp, ids: impl FnMut() -> u128) -> Vec<Op> {
+        let mut due = steps::due(state);
+        let Some((release, step)) =
+            due.find(|it| it.1 == Step::Switch && it.0.record_name() == self.0)
+        else {
+            return Vec::new();
+        };
+        let planned = deploy::switch(state, release, now, ids).and_then(|mut ops| {
+            guard::judge(state, &mut ops, now)?;
+            one_off::check_exclusive(state, &ops).map(|()| ops)
+        });
+        planned.unwrap_or_else(|refusal| {
+            let setback = Setback {
+                culprit: "",
+                reason: &refusal.text,
+                is_lasting: true,
+            };
+            vec![state.put_record(&self.0, steps::after_failure(release, &step, &setback, now))]
+        })
+    }
+}
+
+impl Rules for Switch {
+    fn due(state: &State, _: Timestamp) -> Due<Self> {
+        let due = steps::due(state).filter(|(_, step)| *step == Step::Switch);
+        Due::new(due.map(|(release, _)| Self(release.record_name())))
+    }
+
+    fn after(&self, _: &Outcome, _: &mut History, _: u64) -> Next {
+        Next::Repeat(1_000)
+    }
+}
+
+impl Work for Switch {
+    fn matters(event: &Event, _: bool) -> bool {
+        matches!(event, Event::Record(key, ..) if key.kind == RecordKind::Release)
+    }
+
+    async fn perform(&self, leader: &Leader, _: State, _: History) -> Outcome {
+        Ok(leader
+            .commit(|state, now| self.ops(state, now, rand::random))
+            .await?)
+    }
+}
+
+/// Holds the reply to a client before 0.5.0 until the services have their new configurations. It would take the old tasks for the result.
+pub(super) async fn await_switch(
+    control: &Control,
+    level: u32,
+    stack: &str,
+    number: Option<u32>,
+) -> Result<(), Status> {
+    let Some(number) = number.filter(|_| level < LEVEL_0_5) else {
+        return Ok(());
+    };
+    let unapplied = |state: &State| {
+        let release = lookup::release(state, stack, number).ok();
+        release
+            .filter(|it| !it.is_applied())
+            .map(|it| (it.result, it.reason.clone()))
+    };
+    let is_over =
+        |state: &State| unapplied(state).is_none_or(|it| it.0 != ReleaseResult::Deploying);
+    control.wait_until(SWITCH_BOUND, is_over).await;
+    match control.local.handle.read(unapplied) {
+        None => Ok(()),
+        Some((ReleaseResult::Failed, reason)) => Err(Status::failed_precondition(format!(
+            "release {number} has failed: {reason}"
+        ))),
+        Some(_) => Err(Status::failed_precondition(format!(
+            "release {number} has not reached the services; see `clusterctl stack history {stack}`"
+        ))),
+    }
+}
 
 pub async fn list(
     control: &Control,
@@ -20,7 +109,10 @@ pub async fn list(
         lookup::stack(state, name)?;
         let last = state.releases(name).take(1);
         Ok::<_, Refusal>(ListReleasesReply {
-            releases: state.releases(name).map(|it| row(control, &it)).collect(),
+            releases: state
+                .releases(name)
+                .map(|it| row(control, state, &it))
+                .collect(),
             rollback_to: state.rollback_target(name).map(|target| target.number),
             notices: last.flat_map(|it| it.content.notices.clone()).collect(),
         })
@@ -28,7 +120,7 @@ pub async fn list(
     Ok(reply.await??)
 }
 
-fn row(control: &Control, stored: &Stored<'_, Release>) -> ReleaseRow {
+fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> ReleaseRow {
     let release = stored.content;
     let images = release.services.iter().map(|spec| {
         let container = &spec.template.container;
@@ -53,6 +145,30 @@ fn row(control: &Control, stored: &Stored<'_, Release>) -> ReleaseRow {
         },
         images: images.collect(),
         commit: release.commit.clone(),
+        phase: proto::ReleasePhase::from(release.phase).into(),
+        cause: proto::FailureCause::from(release.cause).into(),
+        culprit: release.culprit.clone(),
+        is_retried: is_retried(state, release, rpc::now()),
+        activity: activity(control, release),
+        restored: Vec::from_iter(release.data.iter().filter_map(|it| {
+            let (kept, snapshot) = (it.restored.as_ref()?, short_snapshot(&it.snapshot));
+            Some(
+                format!("Restored {} from snapshot {snapshot}. {kept}", it.volume)
+                    .trim_end()
+                    .to_owned(),
+            )
+        })),
+    }
+}
+
+/// Returns the leader's present work for a release, with the error of a download that it repeats.
+fn activity(control: &Control, release: &Release) -> String {
+    let activity = steps::activity(release);
+    let restores = release.data.iter().filter_map(|it| it.restore);
+    let mut troubles = restores.map(|id| control.restores.of(id).trouble);
+    match troubles.find(|it| !it.is_empty() && !activity.is_empty() && !control.is_limited()) {
+        Some(trouble) => format!("{activity}, after an error: {trouble}"),
+        None => activity,
     }
 }
 
@@ -86,31 +202,14 @@ pub async fn compare(
     Ok(reply.await??)
 }
 
+/// Accepts the report of a client before 0.5.0. The leader tries the routes itself.
 pub async fn report_routes(
     control: &Control,
     request: ReportRoutesRequest,
 ) -> Result<Done, Status> {
-    let changed = control.change_stack(&request.stack, |state, _| {
-        let release = lookup::release(state, &request.stack, request.number)?;
-        let judged = match &request.failure {
-            Some(failure) => Release {
-                is_final: true,
-                ..release.with_result(ReleaseResult::Failed, failure)
-            },
-            // The scheduler judges it again.
-            None if release.is_final => Release {
-                is_final: false,
-                ..release.with_result(ReleaseResult::Deploying, "")
-            },
-            None => release.clone(),
-        };
-        let op = (judged != *release).then(|| state.put_record(&judged.record_name(), judged));
-        Ok(Change {
-            ops: Vec::from_iter(op),
-            answer: Done {},
-        })
-    });
-    changed.await
+    let find = |state: &State| lookup::release(state, &request.stack, request.number).map(drop);
+    control.read_visible(find).await??;
+    Ok(Done {})
 }
 
 pub async fn rollback(
@@ -158,6 +257,10 @@ pub async fn rollback(
         Ok(Change { ops, answer })
     });
     let mut reply = changed.await?;
+    if !request.dry_run {
+        reply.data.clear();
+        await_switch(control, request.level, &request.stack, reply.release).await?;
+    }
     if !control.principal.sees_values() {
         reply.changes.clear();
     }

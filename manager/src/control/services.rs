@@ -15,6 +15,7 @@ use api::proto::{
 use api::state::{Op, State, Transaction};
 use bytes::Bytes;
 use rpc::now;
+use scheduler::releases::progress;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;
@@ -47,6 +48,8 @@ pub async fn list(
                 health: severities
                     .as_ref()
                     .map_or(0, |it| api::proto::Health::from(it.health(service)).into()),
+                progress: (request.with_progress)
+                    .then(|| (&progress(state, service, now())).into()),
                 ..row(state, service)
             });
             Ok::<_, Refusal>(rows.collect())
@@ -73,6 +76,7 @@ fn row(state: &State, service: &api::model::Service) -> ServiceRow {
     };
     ServiceRow {
         health: 0,
+        progress: None,
         service: Some(without_credentials(service)),
         running: u32::try_from(running).unwrap_or(u32::MAX),
         wanted: state.desired_tasks(service),

@@ -2,7 +2,7 @@
 
 use super::deploy_images::Resolved;
 use super::services::task_ids;
-use super::{Change, Control, actor, deploy, lookup, sources};
+use super::{Change, Control, actor, deploy, lookup, releases, sources};
 use crate::refusal::Refusal;
 use api::model::{LEVEL_0_2, LEVEL_0_4, ServiceMode, StackSource, StackSpec};
 use api::proto::{
@@ -75,7 +75,7 @@ pub async fn deploy(
         _ => Resolved::of_commit(control, &spec, &request.pull).await?,
     };
     let commit_of = (request.source_run != 0).then(|| spec.name.clone());
-    Control {
+    let reply = Control {
         commit_of,
         ..control.clone()
     }
@@ -94,15 +94,26 @@ pub async fn deploy(
             author.commit = run.commit;
         }
         let plan = || deploy::plan(state, &pinned, &author, at, rand::random);
-        let (ops, mut answer) = match spec.services.len() {
+        let (mut ops, mut answer) = match spec.services.len() {
             ..=SMALL => plan(),
             _ => blocking(plan),
         }?;
         images.annotate(state, &pinned, &mut answer);
+        // From here on the run stays with its commit, whatever the branch has when a new leader takes it up.
+        if let Some(number) = answer.release.filter(|_| request.source_run != 0) {
+            let mut source = sources::find(state, &spec.name)?.clone();
+            source
+                .runs
+                .iter_mut()
+                .take(1)
+                .for_each(|run| run.release = number);
+            ops.push(state.put_record(&spec.name, source));
+        }
         Ok(Change { ops, answer })
     })
-    .await
-    .map(|reply| for_level(control, request.level, reply))
+    .await?;
+    releases::await_switch(control, request.level, &spec.name, reply.release).await?;
+    Ok(for_level(control, request.level, reply))
 }
 
 /// Moves the remarks of a deploy into its reply for a client that doesn't read them elsewhere.

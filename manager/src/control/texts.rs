@@ -144,10 +144,11 @@ texts! {
     Findings: it => [it.findings];
 
     ListReleasesReply: it => [it.releases];
-    ReleaseRow: it => [it.reason];
+    ReleaseRow: it => [it.reason, it.culprit, it.activity, it.restored];
     DeployStackReply: it => [it.notes];
     ListServicesReply: it => [it.services];
-    ServiceRow: it => [it.service];
+    ServiceRow: it => [it.service, it.progress];
+    ServiceProgress: it => [it.text];
     Service: it => [it.update, it.runs];
     UpdateStatus: it => [it.message];
     JobRuns: it => [it.list];

@@ -240,12 +240,7 @@ fn checkers(state: &State, owner: &Service, auth: &ForwardAuth) -> Vec<RouteBack
         .collect()
 }
 
-pub(crate) fn backend(
-    state: &State,
-    service: &Service,
-    route: &Route,
-    task: &Task,
-) -> Option<RouteBackend> {
+fn backend(state: &State, service: &Service, route: &Route, task: &Task) -> Option<RouteBackend> {
     let template = state.template(task)?;
     let network = state.route_network(template)?.id;
     let held = task.addresses.iter().find(|held| held.network == network)?;

@@ -46,8 +46,9 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
     // Without an earlier version, a task that starts slowly must not be stopped, unless its route asks for that.
     let routes = service.filter(|it| state.is_current(it, task)).into_iter();
     let routes = routes.flat_map(|it| it.spec.served_routes());
+    let has_earlier = is_on_trial || service.is_some_and(|it| state.stand_ins(it).next().is_some());
     let mut awaited_routes = Vec::new();
-    for route in routes.filter(|it| is_on_trial || it.health_path.is_some()) {
+    for route in routes.filter(|it| has_earlier || it.health_path.is_some()) {
         let trial = super::routes::trial(state, route, task);
         awaited_routes.extend(trial.filter(|it| !awaited_routes.contains(it)));
     }

@@ -17,17 +17,6 @@ const ADD_STANDBY: &str =
 const ADD_BACKUP: &str =
     "add `x-backup` to the volume in its Compose file, with a repository elsewhere";
 
-/// Returns a warning for each stack whose rollback waits for data that nobody restores.
-pub fn of_rollbacks(state: &State) -> impl Iterator<Item = Finding> {
-    state.stacks_with_policies().filter_map(|stack| {
-        let (name, release) = (&stack.name, scheduler::volumes::release_data::interrupted(state, &stack.name)?);
-        let number = release.restores?;
-        let cause = format!("the rollback of stack {name} to release {number} waits for its data, and no restore runs. A deploy of the version that runs ends the rollback");
-        let cure = Cure::new("restore the data, and complete the rollback", format!("clusterctl stack rollback --data --to {number} {name}"));
-        Some(Subject::named(api::model::SubjectKind::Stack, name, Some(name)).finding(Severity::Warning, FindingKind::Update, cause, cure))
-    })
-}
-
 /// Returns a note for each node whose loss would stop a service or lose data.
 #[must_use]
 pub fn of_nodes(state: &State, now: Timestamp) -> Vec<Finding> {

@@ -1,7 +1,7 @@
 //! Turns facts about the cluster and its machines into findings. Pure.
 //!
 //! - From the replicated state, at any time: `services` (with `slots`), `jobs`, `data_path`, `troubles`, `volumes`,
-//!   `backups`, `standbys`, `data_changes`, `proxies`, `load`, `dns` and `sources`. `leader::findings` calls them all.
+//!   `backups`, `standbys`, `data_changes`, `proxies`, `load`, `dns`, `releases` and `sources`. `leader::findings` calls them all.
 //! - From the survey of `clusterctl doctor`, which asks each node: `clocks`, `machine`, `nodes`, `paths` and `routes`.
 //! - `losses` says what a machine's loss would cost.
 //! - `causes` links the findings of either source.
@@ -25,6 +25,7 @@ mod nodes;
 mod paths;
 pub(crate) mod proxies;
 pub(crate) mod recovery;
+pub(crate) mod releases;
 mod routes;
 pub(crate) mod services;
 pub(crate) mod slots;

@@ -1,24 +1,38 @@
 //! Images that a strict worker may locate: those of its tasks, and those that the leader is telling it to fetch.
 
 use super::origin::key;
-use api::model::{ContainerSpec, NodeId};
+use api::model::{ContainerSpec, NodeId, RegistryAuth};
 use api::state::State;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-/// Permission of a node to locate a container's image, until it is dropped.
-pub type Grant = Arc<(NodeId, ContainerSpec)>;
+type Permission = (NodeId, ContainerSpec, Option<RegistryAuth>);
+/// Permission of a node to locate a container's image, and to pull it with a login, until it is dropped.
+pub type Grant = Arc<Permission>;
 
 /// Grants in use.
 #[derive(Default)]
-pub struct Grants(Mutex<Vec<Weak<(NodeId, ContainerSpec)>>>);
+pub struct Grants(Mutex<Vec<Weak<Permission>>>);
 
 impl Grants {
-    pub fn add(&self, node: NodeId, container: &ContainerSpec) -> Grant {
-        let grant = Arc::new((node, container.clone()));
+    pub fn add(
+        &self,
+        node: NodeId,
+        container: &ContainerSpec,
+        login: Option<&RegistryAuth>,
+    ) -> Grant {
+        let grant = Arc::new((node, container.clone(), login.cloned()));
         let mut grants = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         grants.retain(|grant| grant.strong_count() > 0);
         grants.push(Arc::downgrade(&grant));
         grant
+    }
+
+    /// Returns the login with which a node is to pull the image with this name or id.
+    pub fn login(&self, node: NodeId, name: &str) -> Option<RegistryAuth> {
+        let grants = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = grants.iter().filter_map(Weak::upgrade);
+        let mut own = own.filter(|grant| grant.0 == node && is_image_of(&grant.1, name));
+        own.find_map(|grant| grant.2.clone())
     }
 
     /// Returns whether a strict worker may locate the image with this name or id.

@@ -11,7 +11,7 @@ mod early_images;
 mod failure;
 pub mod moves;
 mod progress;
-mod release_backups;
+pub mod releases;
 pub mod restores;
 mod route_watch;
 mod runner;
@@ -27,7 +27,7 @@ pub(crate) use progress::Progress;
 use crate::leader::Leader;
 use api::model::Timestamp;
 use api::state::{Event, Op, State};
-use runner::run;
+pub(crate) use runner::run;
 
 /// Runs all kinds of job until it is dropped.
 pub(crate) async fn run_all(leader: &Leader) {
@@ -36,7 +36,7 @@ pub(crate) async fn run_all(leader: &Leader) {
         run::<moves::Job>(leader),
         run::<restores::Job>(leader),
         run::<backups::Job>(leader),
-        run::<release_backups::Job>(leader),
+        run::<releases::Job>(leader),
         run::<route_watch::Job>(leader),
         run::<early_images::Job>(leader),
         run::<checks::Job>(leader),

@@ -49,8 +49,9 @@ impl Rules for Job {
         let volumes = || state.volumes().values();
         let held = volumes().filter_map(|it| Some(restores::failed_without_data(it)?.id));
         let held = BTreeSet::from_iter(held);
-        // A scheduling pass ends the step `Stopping`.
+        // A scheduling pass ends the step `Stopping`, and the wait of a rollback's files.
         let all = volumes().flat_map(|it| &it.last_restore);
+        let all = all.filter(|it| !(it.is_filled && it.step == RestoreStep::Filling));
         let due = all.filter(|it| it.step != RestoreStep::Stopping && !held.contains(&it.id));
         Due::new(BTreeSet::from_iter(due.map(|it| Self(it.id, it.step))))
     }
@@ -85,7 +86,7 @@ impl Job {
         let mut all = restores::volumes_of(observed.volumes.values(), id).peekable();
         let node = all.peek().and_then(|(_, it)| state.nodes().get(&it.to));
         let changed = match (step, node) {
-            (RestoreStep::Filling, _) => restores::enter(&observed, id, RestoreStep::Stopping, ""),
+            (RestoreStep::Filling, _) => restores::filled(&observed, id),
             (RestoreStep::Switching, None) => Vec::new(),
             (RestoreStep::Switching, Some(node)) => {
                 restores::finish(&observed, (id, node), now, |volume, restore| {

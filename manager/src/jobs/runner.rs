@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 const WAIT_MAX_MS: u64 = 5_000;
 
 /// Runs until it is dropped, or the store ends.
-pub(super) async fn run<J: Work>(leader: &Leader) {
+pub(crate) async fn run<J: Work>(leader: &Leader) {
     let (handle, start) = (&leader.local.handle, Instant::now());
     let clock_ms = || u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX);
     let mut watcher = handle.watch();

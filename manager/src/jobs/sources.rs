@@ -30,8 +30,8 @@ const FETCHES_MAX: u32 = 3;
 const ATTEMPTS_MAX: u32 = 6;
 /// Longest time of the program that builds and deploys. It limits each of these steps itself.
 const DEPLOY_TIMEOUT: Duration = Duration::from_secs(7_200);
-/// Seconds that the program gets to explain a failed release. It would wait for a new service that keeps crashing.
-const EXPLAIN_S: u32 = 10;
+/// Longest wait for the release of a run that another leader has begun.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1_800);
 const REASON_BYTES_MAX: usize = 8 << 10;
 const OUTPUT_BYTES_MAX: u64 = 1 << 20;
 
@@ -155,6 +155,9 @@ impl Work for Deploy {
         let (source, me) = (source(&state, stack)?, leader.local.id);
         let git = Git::new(stack, source).map_err(|text| Failure::new(Cause::Other, text))?;
         let mut run = source.running().ok_or_else(Failure::outdated)?.clone();
+        if let Some(release) = results::release(&state, stack, &run).map(|it| it.number) {
+            return self.follow(leader, &run, release, &files).await;
+        }
         let commit = match git.fetch(&files.checkout, &run).await {
             Ok(commit) => commit,
             Err(text) if history.attempts + 1 < FETCHES_MAX => {
@@ -254,6 +257,54 @@ impl Deploy {
         Ok(leader.update_record(&self.0, edit).await?)
     }
 
+    /// Ends a run with the result of the release that it has already. A further deploy would run a failed migration again.
+    async fn follow(&self, leader: &Leader, run: &SourceRun, number: u32, files: &Run) -> Outcome {
+        files.write(
+            format!(
+                "Commit {}\nIts release {number} has begun already.\n",
+                run.title()
+            )
+            .as_bytes(),
+        );
+        self.update(leader, |_, run| run.manager = Some(leader.local.id))
+            .await?;
+        let result = |state: &State| {
+            let release = results::release(state, &self.0, run);
+            match release.map(|it| (it.result, &it.reason)) {
+                Some((ReleaseResult::Deploying, _)) => None,
+                Some((ReleaseResult::Succeeded, _)) => Some(Ok(())),
+                Some((ReleaseResult::Failed, reason)) => {
+                    let reason = format!("release {number} has failed: {reason}");
+                    Some(Err(plan::without_values(
+                        reason,
+                        source(state, &self.0).ok()?,
+                    )))
+                }
+                _ => Some(Err(format!("another change has replaced release {number}"))),
+            }
+        };
+        leader
+            .wait_until(RELEASE_TIMEOUT, |state| result(state).is_some())
+            .await;
+        let late = || {
+            Err(format!(
+                "release {number} has no result after {} minutes",
+                RELEASE_TIMEOUT.as_secs() / 60
+            ))
+        };
+        let result = leader.local.handle.read(result).unwrap_or_else(late);
+        let line = result.as_ref().map_or_else(
+            |it| format!("error: {it}\n"),
+            |()| format!("Release {number} has succeeded.\n"),
+        );
+        files.write(line.as_bytes());
+        let end = |_: &State, run: &mut SourceRun| {
+            end(run, &result);
+            run.release = number;
+        };
+        self.update(leader, end).await
+    }
+
     async fn fail(&self, leader: &Leader, reason: &str) -> Outcome {
         self.update(leader, |_, run| end(run, &Err(reason.into())))
             .await
@@ -323,7 +374,7 @@ async fn deploy(
         given_images: (settings.allowed.iter())
             .filter_map(|it| it.strip_prefix("image:").map(Into::into))
             .collect(),
-        is_released: results::release(state, stack, run).is_some(),
+        is_released: false,
         commit: run.commit.clone(),
         missing: missing.into_iter().collect(),
         allow_commit_command: limits::allow_commit_command(stack, source).unwrap_or_default(),
@@ -369,11 +420,7 @@ async fn deploy(
             tokio::join!(program::read(out, OUTPUT_BYTES_MAX), files.follow(progress));
         Some((group.0.wait().await.ok()?, reason))
     });
-    let ended = tokio::select! {
-    ended = ended => ended,
-    reason = failure_of_release(leader, stack, run) => return failed(reason, false),
-    };
-    match ended {
+    match ended.await {
         Ok(Some((status, text))) if status.success() || !text.is_empty() => {
             let (reason, facts) = text.rsplit_once('\0').unwrap_or((&text, ""));
             let facts = data_encoding::HEXLOWER.decode(facts.trim().as_bytes()).unwrap_or_default();
@@ -382,23 +429,5 @@ async fn deploy(
         }
         Ok(_) => failed("`clusterctl deploy` has ended without a reason; check the leader's memory, and that its clusterctl is of the release of its clusterd".into(), true),
         Err(_) => failed(format!("the deploy has not ended within {} minutes", DEPLOY_TIMEOUT.as_secs() / 60), false),
-    }
-}
-
-/// Returns the reason once the release of a run has stayed failed for a while, so that the next commit needn't wait.
-async fn failure_of_release(leader: &Leader, stack: &str, run: &SourceRun) -> String {
-    let find = |state: &State| {
-        results::release(state, stack, run)
-            .filter(|it| it.result == ReleaseResult::Failed)
-            .map(|it| it.reason.clone())
-    };
-    let mut failed_s = 0;
-    loop {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        match leader.local.handle.read(find) {
-            Some(reason) if failed_s >= EXPLAIN_S => return reason,
-            Some(_) => failed_s += 1,
-            None => failed_s = 0,
-        }
     }
 }

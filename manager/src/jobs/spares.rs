@@ -5,8 +5,8 @@ use crate::images::origin::{Trust, tagged_at};
 use crate::leader::{Leader, failed_on};
 use crate::lookup::are_workers_strict;
 use api::model::{
-    Availability, ContainerSpec, LEVEL_0_2_PRE, Node, NodeId, NodeState, Role, TaskTemplate,
-    Timestamp,
+    Availability, ContainerSpec, LEVEL_0_2_PRE, Node, NodeId, NodeState, PullPolicy, RegistryAuth,
+    Role, TaskTemplate, Timestamp,
 };
 use api::proto::{self, FilesRequest};
 use api::state::{Event, State};
@@ -125,13 +125,23 @@ pub(super) async fn fetch_image(
     node: &Node,
     container: &ContainerSpec,
 ) -> Result<(), Status> {
+    pull_image(leader, node, container, (PullPolicy::Never, None)).await
+}
+
+/// Does the same as [`fetch_image`], but the node may also use the registry, with this policy and login.
+pub(super) async fn pull_image(
+    leader: &Leader,
+    node: &Node,
+    container: &ContainerSpec,
+    (pull_policy, login): (PullPolicy, Option<&RegistryAuth>),
+) -> Result<(), Status> {
     let request = proto::ContainerSpec::from(&ContainerSpec {
         image: container.image.clone(),
         pinned_image: container.pinned_image.clone(),
-        pull_policy: api::model::PullPolicy::Never,
+        pull_policy,
         ..ContainerSpec::default()
     });
-    let _grant = leader.grants.add(node.id, container);
+    let _grant = leader.grants.add(node.id, container, login);
     leader
         .data_client(node)
         .fetch_image(request)

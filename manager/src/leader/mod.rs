@@ -6,6 +6,7 @@ pub(crate) mod findings;
 mod nodes;
 pub(crate) mod proxies;
 pub(crate) mod repositories;
+pub(crate) mod route_trials;
 
 pub(crate) use change::Change;
 pub(crate) use nodes::{address, data_node, failed_on};

@@ -6,7 +6,7 @@ use api::state::State;
 /// Returns the release that has the stack of a run's commit, while it is kept.
 pub(crate) fn release<'a>(state: &'a State, stack: &str, run: &SourceRun) -> Option<&'a Release> {
     let found = state.releases(stack).find(|it| match run.release {
-        // The run hasn't ended, or is from before 0.4.0.
+        // A leader before 0.5.0 has begun the run.
         0 => it.content.commit == run.commit && it.meta.created_at >= run.at,
         number => it.content.number == number,
     });
@@ -21,11 +21,17 @@ pub(crate) fn present(
     run: &SourceRun,
 ) -> SourceRun {
     let mut run = run.clone();
-    let Some(own) = release(state, stack, &run)
-        .filter(|_| run.result != RunResult::Running && !run.is_cancelled)
-    else {
+    let Some(own) = release(state, stack, &run).filter(|_| !run.is_cancelled) else {
         return run;
     };
+    match own.result {
+        ReleaseResult::Deploying => run.phase = own.phase.as_str().into(),
+        ReleaseResult::Failed => run.failure = own.cause,
+        ReleaseResult::Succeeded | ReleaseResult::Replaced => {}
+    }
+    if run.result == RunResult::Running {
+        return run;
+    }
     match (own.result, run.result) {
         (ReleaseResult::Succeeded, _) => {
             (run.result, run.reason) = (RunResult::Succeeded, String::new())
@@ -39,8 +45,7 @@ pub(crate) fn present(
         _ => {}
     }
     let mut later = state
-        .releases(stack)
-        .map(|it| it.content)
+        .applied_releases(stack)
         .filter(|it| it.number > own.number);
     // A rollback may restore an earlier rollback.
     let restored = later.find_map(|it| it.restores).map(|number| {

@@ -3,7 +3,8 @@
 //! | The next task is | It waits for |
 //! | --- | --- |
 //! | the service's first | each dependency to start, become healthy or complete |
-//! | the first of an update | jobs, and the new tasks of dependencies that changed with it or later |
+//! | the first of an update | jobs, and the new tasks of dependencies that changed with it or later, also behind unchanged ones |
+//! | the first of a rollback | the same, except jobs |
 //! | the successor of one whose machine restarted | each dependency to run now, for a limited time |
 //! | the successor of one whose node is lost | dependencies that are starting, for a limited time |
 //! | any other | nothing, so a dependency that fails later stops nothing |
@@ -15,16 +16,15 @@ use api::model::{
     TaskState, Timestamp,
 };
 use api::state::State;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 /// Returns the reason for which all new tasks of a service still have to wait.
 pub(crate) fn wait(state: &State, service: &Service) -> Option<String> {
-    crate::volumes::release_data::message(state, service)
-        .or_else(|| awaited(state, service).map(message))
+    crate::releases::wait_message(state, service).or_else(|| awaited(state, service).map(message))
 }
 
 /// Returns the first dependency that all new tasks of a service still have to wait for.
-pub(crate) fn awaited<'a>(state: &State, service: &'a Service) -> Option<&'a Dependency> {
+pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a Dependency> {
     let mut dependencies = service.spec.depends_on.iter().peekable();
     dependencies.peek()?;
     let begun = || {
@@ -44,17 +44,28 @@ pub(crate) fn awaited<'a>(state: &State, service: &'a Service) -> Option<&'a Dep
         task.template_revision == service.template_revision
             || (is_live(task) && state.is_current(service, task))
     };
-    if is_rollback || begun().any(|task| is_new(task)) {
+    if begun().any(|task| is_new(task)) {
         return None;
     }
-    let has_changed = |on: &Dependency| {
-        let other = state.service_by_name(&on.service);
-        other.is_some_and(|other| other.template_revision >= service.template_revision)
-    };
-    dependencies.find(|on| {
-        (on.condition == DependencyCondition::Completed || has_changed(on))
-            && !is_met(state, on, true)
-    })
+    let (mut open, mut seen) = (VecDeque::from_iter(dependencies), BTreeSet::new());
+    while let Some(on) = open.pop_front() {
+        let Some(other) = state.service_by_name(&on.service) else {
+            continue;
+        };
+        let is_awaited = match on.condition {
+            DependencyCondition::Completed => !is_rollback,
+            _ => other.template_revision >= service.template_revision,
+        };
+        if is_awaited && !is_met(state, on, true) {
+            return Some(on);
+        }
+        // A service that doesn't change, or a job that doesn't run, has waited for nothing.
+        if !is_awaited && seen.insert(other.id) {
+            let further = other.spec.depends_on.iter();
+            open.extend(further.filter(|it| it.condition != DependencyCondition::Completed));
+        }
+    }
+    None
 }
 
 /// Returns the dependency that the successor of `last` waits for after an outage, and the time at which that may change.

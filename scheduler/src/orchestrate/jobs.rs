@@ -7,7 +7,7 @@ use super::restart::{self, Restart, TaskEnd};
 use super::update::{Failure, reason};
 use super::{scheduled, slot};
 use crate::view::{Condition, ServiceTasks, Slot};
-use api::model::{RELEASE_PATIENCE_MS, Service, TaskState, Timestamp};
+use api::model::{FailureCause, RELEASE_PATIENCE_MS, Service, TaskState, Timestamp};
 use api::state::State;
 
 /// Number of slots that may begin to work in this pass.
@@ -112,6 +112,7 @@ fn slot_failure(
     };
     Some(Failure {
         reason: reason(last),
+        cause: FailureCause::Job,
         is_final,
     })
 }

@@ -24,7 +24,7 @@ use api::model::{ClusterSpec, ServiceMode, Timestamp};
 pub(crate) use plan::{Outgoing, Plan, TaskRequest, shut_down};
 pub use rollback::{fail_update, rollback};
 pub use runs::run_now;
-pub(crate) use slot::has_completed;
+pub(crate) use slot::ended_for_good;
 pub(crate) use teardown::{finished_stacks, removal};
 pub(crate) use update::{Placed, reason, starts_first, waits_for_failure};
 

@@ -42,7 +42,7 @@ impl<'a> Fallback<'a> {
         Some(Self {
             proven: state
                 .fallback(current)
-                .filter(|_| !crate::volumes::release_data::is_restored(state, current))?,
+                .filter(|_| crate::releases::wait_message(state, current).is_none())?,
             current,
             waits: dependencies::wait(state, current).is_some(),
         })

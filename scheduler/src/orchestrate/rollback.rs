@@ -1,7 +1,7 @@
 //! Return of a service to the configuration before its last update.
 
 use crate::allocate;
-use api::model::{PortAccess, Service, Timestamp, UpdateState, UpdateStatus};
+use api::model::{FailureCause, PortAccess, Service, Timestamp, UpdateState, UpdateStatus};
 use api::state::{Op, State};
 
 /// Like [`rollback`], but routes and ports keep their current guards and certificates: a failed image must not bring a
@@ -127,6 +127,7 @@ pub fn fail_update(state: &State, service: &Service, reason: &str, now: Timestam
         state,
         started_at,
         message: reason.to_owned(),
+        cause: FailureCause::Requests,
         ..UpdateStatus::default()
     };
     let rollback = automatic_rollback(state, service, status(UpdateState::RollingBack, now)).ok();

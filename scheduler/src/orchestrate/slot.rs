@@ -31,25 +31,26 @@ pub(super) fn ends<'a>(
         .collect()
 }
 
-/// Returns true if the slot's last task completed and gets no successor. `tasks` are all of the slot, the newest first.
-pub(crate) fn has_completed(
+/// Returns whether the slot's last task has failed, if it has ended and gets no successor. `tasks` are all of the slot, the
+/// newest first.
+pub(crate) fn ended_for_good(
     state: &State,
     service: &Service,
     tasks: &[&Task],
     now: Timestamp,
-) -> bool {
+) -> Option<bool> {
     let end = |task: &&'_ Task| TaskEnd::of(task, true, false, now).is_some();
     if !tasks.first().is_some_and(end) || tasks.iter().any(|task| is_live(task)) {
-        return false;
+        return None;
     }
     let ends = tasks
         .iter()
         .filter_map(|task| TaskEnd::of(task, state.is_current(service, task), false, now));
     let ends: Vec<TaskEnd<'_>> = ends.collect();
-    matches!(
-        restart::decide(&service.spec, &ends, now),
-        Restart::Never { failed: false }
-    )
+    match restart::decide(&service.spec, &ends, now) {
+        Restart::Never { failed } => Some(failed),
+        Restart::Now | Restart::At(_) => None,
+    }
 }
 
 /// Plans one slot. Returns true if the slot has a live task or requests one now.

@@ -12,8 +12,8 @@ use crate::members::Down;
 use crate::view::{ServiceTasks, Slot, TaskView, is_live};
 use api::model::Reason;
 use api::model::{
-    FailureAction, LEVEL_0_3, RestartCondition, Service, Task, TaskMove, TaskState, Timestamp,
-    UpdateOrder, UpdatePolicy, UpdateState, UpdateStatus,
+    FailureAction, FailureCause, LEVEL_0_3, RestartCondition, Service, Task, TaskMove, TaskState,
+    Timestamp, UpdateOrder, UpdatePolicy, UpdateState, UpdateStatus,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -74,6 +74,12 @@ pub(crate) fn starts_first(service: &Service) -> bool {
         policy(service)
     } else {
         &spec.update
+    };
+    // Without `rollback_config`, the way back interrupts a service no more than its update.
+    let policy = if policy.is_default() {
+        &spec.update
+    } else {
+        policy
     };
     policy.order == UpdateOrder::StartFirst
         && !spec.template.disconnect.exclusive
@@ -204,6 +210,7 @@ struct Progress<'a> {
 /// Reason to pause an update.
 pub(super) struct Failure {
     pub reason: String,
+    pub cause: FailureCause,
     /// True if the configuration is not tried again.
     pub is_final: bool,
 }
@@ -214,6 +221,7 @@ fn dependency_failure(state: &State, service: &Service) -> Option<Failure> {
     state.service_by_name(name)?.paused()?;
     Some(Failure {
         reason: format!("it waits for service {name}, which has failed"),
+        cause: FailureCause::Dependency,
         is_final: false,
     })
 }
@@ -240,6 +248,7 @@ fn interruption(plan: &Plan<'_, '_>) -> Option<Failure> {
     };
     Some(Failure {
         reason,
+        cause: service.paused().map(|it| it.cause).unwrap_or_default(),
         is_final: false,
     })
 }
@@ -261,13 +270,7 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
         plan.update.outdated.clear();
         return;
     }
-    let no_backup = crate::volumes::release_data::failure(state, service);
-    let mut held_up = no_backup
-        .map(|reason| Failure {
-            reason,
-            is_final: true,
-        })
-        .or_else(|| jobs::failure(plan, now));
+    let mut held_up = jobs::failure(plan, now);
     if known.is_none() && !has_outdated && held_up.is_none() {
         return;
     }
@@ -310,9 +313,13 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
     let fatal = progress.fatal.filter(|_| failure.is_some());
     let mut is_final = fatal.is_some();
     let failure = fatal.as_ref().or(failure);
+    let mut cause = failure
+        .map(|it| FailureCause::of(it.task))
+        .unwrap_or_default();
     let mut failure = failure.map(|failure| (policy.failure_action, reason(failure.task)));
     if let Some(held_up) = held_up.filter(|_| failure.is_none() && status.moves.is_empty()) {
         is_final = held_up.is_final && state.level() >= LEVEL_0_3;
+        cause = held_up.cause;
         failure = Some((FailureAction::Pause, held_up.reason));
     }
     let next = match failure {
@@ -328,6 +335,7 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 state: UpdateState::RollingBack,
                 started_at: now,
                 message: reason.clone(),
+                cause,
                 ..UpdateStatus::default()
             };
             match automatic_rollback(state, service, rolling_back) {
@@ -340,6 +348,7 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                     let message = format!("{reason}; it can't be rolled back: {problem}");
                     UpdateStatus {
                         is_final,
+                        cause,
                         ..with(status.clone(), UpdateState::Paused, message)
                     }
                 }
@@ -356,6 +365,7 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
             }
             UpdateStatus {
                 is_final,
+                cause,
                 ..with(status.clone(), paused, reason)
             }
         }
@@ -406,8 +416,10 @@ pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp
                 .waits_for_members
                 .take()
                 .filter(|_| has_outdated);
-            let message = waits.unwrap_or(message);
-            with(status.clone(), state, message)
+            UpdateStatus {
+                cause: FailureCause::None,
+                ..with(status.clone(), state, waits.unwrap_or(message))
+            }
         }
     };
     if next != status || known.is_none() {

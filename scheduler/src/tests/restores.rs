@@ -23,6 +23,8 @@ pub fn begin(cluster: &mut TestCluster, from: Option<u128>, to: u128) {
         from: from.map(NodeId),
         to: NodeId(to),
         step: RestoreStep::Filling,
+        stack: String::new(),
+        is_filled: false,
         message: String::new(),
     });
     cluster.apply(vec![put(volume)]);

@@ -6,7 +6,7 @@
 //! - `plugins` decides which volumes of plugins hold a task.
 //! - `retained` lists what each node must keep, and `policies` the protection that stacks ask for.
 //! - `protection` says what protects each piece of data, and `copies` from which copy it would continue.
-//! - `backups` finds the data of one instant, and the backups that are due; `release_data` those of releases.
+//! - `backups` finds the data of one instant, and the backups that are due.
 //! - `moves`, `restores` and `forget` change the node of a slot's data. Nothing else does that for a named volume.
 //! - `standby` keeps copies on other nodes, and promotes them.
 
@@ -21,7 +21,6 @@ mod observe;
 mod plugins;
 mod policies;
 pub mod protection;
-pub mod release_data;
 pub mod restores;
 mod retained;
 mod scope;

@@ -5,7 +5,8 @@
 //!    └─────────────────────────────────────┴─ cancelled, failed, or a node is lost ─┴─ only while nothing is replaced ─► undone
 //! ```
 //!
-//! Only a scheduling pass enters `switching`, so no task starts on the old files after that. No step deletes them.
+//! Only a scheduling pass enters `switching`, so no task starts on the old files after that. No step deletes them. The restores
+//! of a rollback stay in `filling` until their release lets all of them go on.
 
 use super::moves::tasks_with;
 use super::{Observed, put};
@@ -87,6 +88,17 @@ pub fn enter(
         ..volume.clone()
     });
     changed.collect()
+}
+
+/// Returns the volumes of a restore after its node has written the files.
+#[must_use]
+pub fn filled(observed: &Observed<'_>, id: CopyId) -> Vec<ClusterVolume> {
+    let mut changed = enter(observed, id, RestoreStep::Stopping, "");
+    let restores = changed.iter_mut().filter_map(|it| it.last_restore.as_mut());
+    for restore in restores.filter(|it| !it.stack.is_empty()) {
+        (restore.step, restore.is_filled) = (RestoreStep::Filling, true);
+    }
+    changed
 }
 
 /// Returns the volumes of a restore with the error of its switch. Empty if they have it already.
@@ -222,6 +234,9 @@ fn next_step(
     let Some(to) = state.nodes().get(&first.to) else {
         return Some((RestoreStep::Undone, "its node was removed".into()));
     };
+    if first.step < RestoreStep::Switching && crate::releases::is_abandoned(state, first) {
+        return Some((RestoreStep::Undone, Reason::RestoreCancelled.to_string()));
+    }
     let may_have_replaced =
         first.step == RestoreStep::Switching && all.iter().any(|(_, it)| it.from == Some(it.to));
     let is_down = |node: &Node| node.status.state == NodeState::Down;

@@ -9,7 +9,8 @@ use api::model::{
     UpdatePolicy,
 };
 use api::state::{Op, State};
-use manager::decisions::{Author, Rollback, plan, rollback};
+use manager::decisions::{Author, Rollback, Switch, plan, releases, rollback};
+use scheduler::releases::steps::{self, Step};
 use std::collections::BTreeMap;
 
 /// Placeholder of a task's slot.
@@ -48,9 +49,21 @@ pub fn volumes(template: &TaskTemplate, slot: u32) -> Vec<String> {
     template.container.mounts.iter().filter_map(name).collect()
 }
 
+/// Returns the next transaction of a release that prepares, if there is one. Each image can be fetched, and no stack has more to prepare.
+pub fn prepare(state: &State, random: &mut Random, at: Timestamp) -> Option<Vec<Op>> {
+    let (release, step) = steps::due(state).next()?;
+    Some(match step {
+        Step::Switch => Switch(release.record_name()).ops(state, at, || random.id()),
+        step => releases::Job(release.record_name(), step).fetched(state),
+    })
+}
+
 /// Returns the changes that deploy a random version of one of three stacks, or that roll it back. None if that is refused.
 #[must_use]
 pub fn deploy(state: &State, random: &mut Random, at: Timestamp) -> Option<Vec<Op>> {
+    if let Some(ops) = prepare(state, random, at).filter(|_| random.chance(90)) {
+        return Some(ops);
+    }
     let spec = stack(random);
     let author = Author::default();
     let planned = match state.rollback_target(&spec.name).is_some() && random.chance(25) {

@@ -65,9 +65,9 @@ impl Run<'_> {
         let releases = spec
             .stack
             .iter()
-            .flat_map(|stack| self.state.releases(stack));
-        let own = releases.filter(|release| release.content.has(&spec.name, &spec.template));
-        let results = own.map(|release| release.content.result == ReleaseResult::Succeeded);
+            .flat_map(|stack| self.state.applied_releases(stack));
+        let own = releases.filter(|release| release.has(&spec.name, &spec.template));
+        let results = own.map(|release| release.result == ReleaseResult::Succeeded);
         match results.max() {
             Some(has_succeeded) if spec.job => has_succeeded,
             Some(true) if service.proven.is_none() => true,

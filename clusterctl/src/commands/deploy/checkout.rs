@@ -81,11 +81,6 @@ impl Checkout {
         self.order.run
     }
 
-    /// Returns true if an earlier leader has deployed this run. A further deploy would run a failed migration again.
-    pub(super) fn is_released(&self) -> bool {
-        self.order.is_released
-    }
-
     /// Returns the end of the output, for the leader.
     pub(super) fn result(&self, error: Option<&anyhow::Error>) -> String {
         let is_passing = |cause: &(dyn std::error::Error + 'static)| {
@@ -99,7 +94,7 @@ impl Checkout {
             .iter()
             .filter(|it| !it.ancestors().skip(1).any(|above| read.contains(above)));
         let mut inputs = Vec::from_iter(outermost.map(|it| it.to_string_lossy().into_owned()));
-        if self.uses_commit.get() || self.order.is_released {
+        if self.uses_commit.get() {
             inputs.clear();
         } else if inputs.concat().len() > INPUT_BYTES_MAX {
             inputs = vec![String::new()];

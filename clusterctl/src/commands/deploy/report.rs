@@ -8,8 +8,8 @@ use crate::exit::Failure;
 use crate::output::{self, few, plural};
 use crate::screen;
 use anyhow::Result;
-use api::model::Health;
-use api::proto::{DeployStackReply, ListServicesRequest, ReleaseResult};
+use api::model::{Cure, FailureCause, Health, ReleasePhase, ReleaseResult};
+use api::proto::{DeployStackReply, ListServicesRequest};
 use std::time::Instant;
 
 /// Largest number of changed services that have a line each.
@@ -158,18 +158,44 @@ fn each_object(done: &DeployStackReply) -> Vec<String> {
         .collect()
 }
 
-/// Begins the error of a wait with the state of the release and of the site. `is_closed`: a route doesn't answer.
-pub async fn explain(client: &Client, stack: &str, failure: &mut Failure, is_closed: bool) {
-    let (rows, history) = (
-        services(client, stack).await,
-        history::fetch(client, stack).await,
-    );
-    let release = match history.unwrap_or_default().releases.first() {
-        Some(newest) if newest.result() == ReleaseResult::Failed => {
-            format!("release {} has failed", newest.number)
+/// Begins the error of a wait with the state of the release and of the site, and ends it with the way back. `number` is the
+/// release that was followed.
+pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure: &mut Failure) {
+    let rows = services(client, stack).await;
+    let history = history::fetch(client, stack).await.unwrap_or_default();
+    let own = history
+        .releases
+        .iter()
+        .find(|it| number.is_none_or(|number| it.number == number));
+    let is_applied = own.is_none_or(|it| {
+        it.known_phase()
+            .is_none_or(|it| it >= ReleasePhase::Switching)
+    });
+    let release = match own.map(|it| (it.number, it.outcome())) {
+        Some((_, ReleaseResult::Replaced)) if number.is_some() => return,
+        Some((number, ReleaseResult::Failed)) if is_applied => {
+            format!("release {number} has failed")
+        }
+        Some((number, ReleaseResult::Failed)) => {
+            format!("release {number} has failed before it changed any service")
         }
         _ => format!("stack {stack} is not ready"),
     };
+    let is_suspect = is_applied && own.is_some_and(|it| it.outcome() != ReleaseResult::Succeeded);
+    if let Some(target) = history.rollback_to.filter(|_| is_suspect) {
+        let purpose = format!("to take the whole stack back to release {target}");
+        failure.cure = Cure::new(purpose, format!("clusterctl stack rollback {stack}"));
+    } else if !is_applied {
+        failure.cure = Cure::new("to see the state of the cluster", "clusterctl status");
+    }
+    // Its tasks run, and take the route's requests.
+    let is_closed = own.is_some_and(|own| {
+        let mut culprits = rows.iter().filter(|it| it.service.spec.name == own.culprit);
+        is_applied
+            && FailureCause::try_from(own.cause()).is_ok_and(|it| it == FailureCause::Route)
+            && culprits
+                .any(|it| it.running > 0 && it.service.update.iter().all(|it| it.cause.is_none()))
+    });
     let lasting = || {
         rows.iter()
             .filter(|it| !it.service.spec.job && it.wanted > it.completed)
@@ -196,7 +222,8 @@ pub async fn explain(client: &Client, stack: &str, failure: &mut Failure, is_clo
             names(&|it| it.health == Some(Health::Fault))
                 .map(|it| format!("{it} partly or wholly down"))
         })
-        .or_else(|| names(&|_| !is_closed).map(|it| format!("{it} still up")));
+        // Without a release, the wait may have failed for a route.
+        .or_else(|| names(&|_| number.is_some()).map(|it| format!("{it} still up")));
     match site.filter(|_| !is_closed) {
         Some(site) => failure.facts.insert(0, format!("{release}, and {site}")),
         None => failure.facts[0] = format!("{release}, and {}", failure.facts[0]),

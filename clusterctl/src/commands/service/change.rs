@@ -18,7 +18,6 @@ use api::proto::{
     CreateNetworkRequest, ListServicesRequest, PutServiceRequest, RollbackServiceRequest,
 };
 use serde_json::{Value, json};
-use std::time::Duration;
 use tonic::Code;
 
 /// Network of services that name none.
@@ -369,26 +368,15 @@ impl Common {
         if self.detach {
             return Ok(());
         }
-        let filter = ListServicesRequest {
-            services,
-            stack: None,
-            ..ListServicesRequest::default()
-        };
-        let options = wait::WaitOptions {
-            timeout: self.timeout,
-            stable_time: Duration::from_secs(1),
-            await_surplus: false,
-            await_jobs: false,
-            await_update: true,
-            stack_rollback: None,
+        let wait = wait::Wait {
             is_quiet: self.quiet,
             undo,
+            ..wait::Wait::for_services(services, wait::Goal::Updated, self.timeout)
         };
-        wait::services_running(client, &filter, options).await?;
-        wait::routes::answer(client, &filter, options).await?;
+        wait.run(client).await?;
         match self.quiet {
             true => Ok(()),
-            false => schedule::print_next_runs(client, &filter).await,
+            false => schedule::print_next_runs(client, &wait.filter).await,
         }
     }
 }

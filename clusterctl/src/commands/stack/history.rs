@@ -5,7 +5,7 @@ use crate::commands::deploy::plan;
 use crate::output::{self, FormatArg};
 use crate::time::ago;
 use anyhow::{Result, anyhow};
-use api::model::{ReleaseResult, Timestamp};
+use api::model::{FailureCause, ReleasePhase, ReleaseResult, Timestamp};
 use api::proto::{
     CompareReleasesRequest, ListReleasesReply, ListReleasesRequest, ReleaseImage, ReleaseRow,
 };
@@ -63,6 +63,9 @@ struct Row<'a> {
     /// Release that a rollback has restored.
     restores: Option<u32>,
     result: ReleaseResult,
+    /// Phase in which it is, or has ended.
+    phase: Option<ReleasePhase>,
+    cause: Option<FailureCause>,
     reason: &'a str,
     images: BTreeMap<&'a str, Image<'a>>,
     /// Images that the release before it lacks.
@@ -111,6 +114,8 @@ fn row<'a>(release: &'a ReleaseRow, before: Option<&ReleaseRow>) -> Row<'a> {
         commit: Some(&*release.commit).filter(|id| !id.is_empty()),
         restores: release.restores,
         result: release.outcome(),
+        phase: release.known_phase(),
+        cause: release.failure(),
         reason: &release.reason,
         images: images.map(|it| (it.service.as_str(), image(it))).collect(),
         changed: release.new_images(before),
@@ -137,12 +142,26 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     match rows.first() {
         None => eprintln!("Stack {name} has no releases until `clusterctl deploy` changes it."),
         Some(newest) if newest.result == ReleaseResult::Failed => {
-            let back = history.rollback_to.map(|number| {
+            let is_applied = newest.phase.is_none_or(|it| it >= ReleasePhase::Switching);
+            let back = history.rollback_to.filter(|_| is_applied).map(|number| {
                 format!("; `clusterctl stack rollback {name}` returns to release {number}")
             });
             let (number, reason) = (newest.number, newest.reason);
             let back = back.unwrap_or_default();
-            eprintln!("Release {number} has failed: {reason}{back}");
+            let when = if is_applied {
+                ""
+            } else {
+                " before it changed any service"
+            };
+            eprintln!("Release {number} has failed{when}: {reason}{back}");
+        }
+        Some(Row {
+            number,
+            result: ReleaseResult::Deploying,
+            phase: Some(phase),
+            ..
+        }) => {
+            eprintln!("Release {number} is {}.", phase.as_str());
         }
         Some(_) => {}
     }

@@ -3,14 +3,14 @@
 use super::history::explained;
 use crate::client::Client;
 use crate::commands::deploy::{self, notices::Notices, plan, report::Report};
-use crate::commands::volume::restore;
+use crate::commands::level;
 use crate::commands::wait::TimeoutArg;
 use crate::output::{self, Format};
 use crate::screen;
 use crate::{terminal, time};
-use anyhow::{Context, Result, ensure};
-use api::model::short_snapshot;
-use api::proto::{DeployStackReply, ReleaseData, RestoreVolumeRequest, RollbackStackRequest};
+use anyhow::{Result, ensure};
+use api::model::{LEVEL, LEVEL_0_5, short_snapshot};
+use api::proto::{DeployStackReply, RollbackStackRequest};
 
 /// Return the services, jobs and routes of a stack to an earlier release
 #[derive(Debug, clap::Args)]
@@ -28,7 +28,7 @@ pub struct Args {
     #[arg(long, value_name = "N")]
     to: Option<u32>,
     /// Also return the volumes to their backups from before the next release; asks first
-    #[arg(long, conflicts_with = "detach")]
+    #[arg(long)]
     data: bool,
     /// Don't ask before --data replaces the data
     #[arg(short, long, requires = "data")]
@@ -65,8 +65,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
         dry_run: args.plan,
         message: args.message.unwrap_or_default(),
         show_values: args.show_values,
+        level: LEVEL,
     };
     if args.data {
+        level::require(client, LEVEL_0_5, "--data").await?;
         let asked = RollbackStackRequest {
             dry_run: true,
             ..request.clone()
@@ -77,7 +79,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             .await
             .map_err(explained)?
             .into_inner();
-        describe_data(&planned)?;
+        describe_data(&planned);
         if !args.plan && !args.yes {
             eprint!(
                 "Return stack {name} and this data to release {}? [y/N] ",
@@ -105,10 +107,10 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
     if args.detach {
         return output::line(format!("Stack {name} is returning to release {number}."));
     }
-    restore_data(client, &done.data).await.with_context(|| {
-    format!("stack {name} waits for its data; to try again, run `clusterctl stack rollback --data --to {number} {name}`")
-})?;
     deploy::wait_for_stack(client, name, &done, args.timeout, false).await?;
+    if !done.kept_data.is_empty() {
+        screen::remark(format!("Not restored: {}.", output::join(&done.kept_data)));
+    }
     report.success(
         &done,
         format!("Stack {name} is back at release {number}: all tasks run."),
@@ -116,11 +118,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
 }
 
 /// Prints what each volume loses.
-fn describe_data(planned: &DeployStackReply) -> Result<()> {
-    ensure!(
-        !planned.data.is_empty(),
-        "--data: the leader runs an earlier release; upgrade clusterd on all managers first"
-    );
+fn describe_data(planned: &DeployStackReply) {
     for data in &planned.data {
         let ago = time::ago(data.taken_at, jiff::Timestamp::now());
         screen::print(format_args!(
@@ -129,35 +127,14 @@ fn describe_data(planned: &DeployStackReply) -> Result<()> {
             short_snapshot(&data.snapshot)
         ));
     }
-    planned
-        .notes
-        .iter()
-        .filter(|it| it.starts_with("Warning"))
-        .for_each(screen::print);
-    screen::print(
-        "The present data is set aside, as is that of the other volumes of the same services, which return too.",
-    );
-    Ok(())
-}
-
-/// Restores each snapshot, with all its volumes.
-async fn restore_data(client: &Client, data: &[ReleaseData]) -> Result<()> {
-    let mut restored = Vec::new();
-    for data in data {
-        if restored.contains(&data.volume) {
-            continue;
-        }
-        let request = RestoreVolumeRequest {
-            name: data.volume.clone(),
-            repository: data.repository.clone(),
-            snapshot: data.snapshot.clone(),
-            ..RestoreVolumeRequest::default()
-        };
-        let first = client.uploads().restore_volume(request).await?.into_inner();
-        let status = restore::until_done(client, &data.volume, first).await?;
-        output::line(restore::outcome(&status))?;
-        output::lines(&status.notes)?;
-        restored.extend(status.volumes);
+    for name in &planned.kept_data {
+        screen::print(format_args!(
+            "Not restored, because the release has no backup of it: {name}."
+        ));
     }
-    Ok(())
+    let warnings = planned.notes.iter().filter(|it| it.starts_with("Warning"));
+    warnings.for_each(screen::print);
+    screen::print(
+        "The services that can reach this data stop meanwhile. The present data is set aside.",
+    );
 }

@@ -272,7 +272,10 @@ fn show(row: &Row, format: Format) -> Result<()> {
                 run.cause.as_str().into(),
                 run.title(),
                 run.label().into(),
-                run.reason.clone(),
+                match run.phase.as_str() {
+                    "" => run.reason.clone(),
+                    phase => format!("release {} is {phase}", run.release),
+                },
             ]
         },
     )

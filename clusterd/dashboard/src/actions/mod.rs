@@ -88,6 +88,7 @@ async fn call(
             let request = RollbackStackRequest {
                 stack: name.clone(),
                 to: Some(number),
+                level: api::model::LEVEL,
                 ..RollbackStackRequest::default()
             };
             let reply = client.rollback_stack(request).await?;

@@ -26,7 +26,7 @@ pub(super) async fn card(session: &Session, stack: &str) -> Option<Markup> {
             @let tone = match run.result { _ if run.is_cancelled || run.is_rolled_back => Tone::Idle, RunResult::Running => Tone::Busy, RunResult::Succeeded => Tone::Good, RunResult::Failed => Tone::Bad };
             tr id={ "run-" (run.number) } {
                 td { (run.number) }
-                td { (parts::badge(tone, run.label())) }
+                td { (parts::badge(tone, &run.long_label())) }
                 td { (text::ago(run.at.0)) }
                 td.reason { div { (run.title()) } div.muted { (parts::prose(&run.reason)) } }
                 td { @if session.may("ReadSourceOutput") { a href=(link(Page::Run.path(), &[("name", stack), ("run", &run.number.to_string())])) { "Output" } } }

@@ -14,7 +14,7 @@ pub fn badge(release: &ReleaseRow) -> Markup {
         ReleaseResult::Failed => Tone::Bad,
         ReleaseResult::Replaced => Tone::Idle,
     };
-    parts::badge(tone, result.as_str())
+    parts::badge(tone, &release.label())
 }
 
 /// Returns a button that opens the dialog of a rollback.
@@ -38,6 +38,7 @@ pub fn card(stack: &str, history: &ListReleasesReply, may_roll_back: bool) -> Ma
                 td.image { @for image in release.new_images(history.releases.get(at + 1)) { div { (image) } } }
                 td.reason {
                     div { (release_description(release.restores, &release.message)) }
+                    @if !release.activity.is_empty() { div.muted { (release.activity) } }
                     @if !release.reason.is_empty() { div.muted { (parts::prose(&release.reason)) } }
                 }
                 td { @if may_roll_back && at > 0 { (rollback("Roll back", stack, release.number)) } }

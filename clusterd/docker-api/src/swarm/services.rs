@@ -313,8 +313,8 @@ async fn remove_stack_if_empty(api: &Api, stack: String) -> tonic::Result<()> {
     let request = ListServicesRequest {
         services: Vec::new(),
         stack: Some(stack.clone()),
-        with_health: false,
         with_leaving: true,
+        ..ListServicesRequest::default()
     };
     if api
         .control()

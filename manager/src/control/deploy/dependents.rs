@@ -22,7 +22,10 @@ impl Plan {
             if !is_due || is_replaced(&self.state, name) || revision(before, name).is_none() {
                 continue;
             }
-            let Some(there) = self.state.service_by_name(name).cloned() else {
+            // A rollback runs no job.
+            let there = self.state.service_by_name(name).cloned();
+            let Some(there) = there.filter(|it| !it.spec.job || self.reply.restores.is_none())
+            else {
                 continue;
             };
             let mut restarted = there.spec.clone();

@@ -1,13 +1,13 @@
 //! Records a deploy or a rollback as a release of its stack, and removes old releases. Pure.
 
 use super::Plan;
+use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::{
-    LEVEL_0_3, Leaving, RELEASES_KEPT, Release, ReleaseResult, Service, ServiceSpec, UpdateOrder,
-    notice_digest, release_text,
+    LEVEL_0_3, LEVEL_0_5, Leaving, RELEASES_KEPT, Release, ReleaseData, ReleasePhase,
+    ReleaseResult, Service, ServiceSpec, UpdateOrder, notice_digest, release_text,
 };
 use api::state::{Op, State};
-use scheduler::releases::{closed, works};
-use scheduler::volumes::release_data;
+use scheduler::releases::{closed, is_switching_data, restore_point, works};
 
 /// Maximum number of notices that a release remembers.
 const NOTICES_MAX: usize = 500;
@@ -35,33 +35,102 @@ fn specs(state: &State, stack: &str, leaving: &[Leaving]) -> Vec<ServiceSpec> {
 }
 
 impl Plan {
-    /// Adds a release if the plan changes the stack. `before` is the state without the plan.
-    pub(super) fn record(&mut self, before: &State, stack: &str, author: &Author) {
+    /// Adds a release if the plan changes the stack. `before` is the state without the plan, and `data` has the backups that a
+    /// rollback restores.
+    pub(super) fn record(
+        &mut self,
+        before: &State,
+        stack: &str,
+        author: &Author,
+        data: Vec<ReleaseData>,
+        ids: &mut dyn FnMut() -> u128,
+    ) -> Result<(), Refusal> {
         self.reply
             .notes
             .extend(virtual_addresses(&self.state, stack));
         if before.level() < LEVEL_0_3 {
-            return;
+            return Ok(());
         }
         let own = self.reply.notes.iter().map(|note| notice_digest(note));
         let notices = own.chain(author.notices.iter().copied());
         let notices = notices.take(NOTICES_MAX).collect();
-        let last = before.releases(stack).next().map(|last| last.content);
+        let newest = before.releases(stack).next().map(|it| it.content);
+        if let Some(busy) = newest.filter(|it| is_switching_data(before, it)) {
+            return Err(Refusal::first(format!(
+                "release {} of stack {stack} is switching its volumes; try again in a moment, or see `clusterctl status`",
+                busy.number
+            )));
+        }
+        if data.is_empty() && !self.is_release(before, newest) {
+            // The same file lets a failed release try again.
+            let again = newest.map(|it| match it.result {
+                ReleaseResult::Failed => Release {
+                    is_final: false,
+                    untried: changed_routes(before, it),
+                    ..it.with_result(ReleaseResult::Deploying)
+                },
+                _ => it.clone(),
+            });
+            let again = again.map(|it| Release { notices, ..it });
+            let again = again.filter(|it| Some(it) != newest);
+            self.ops.extend(again.map(|it| put(before, it)));
+            return Ok(());
+        }
+        let earlier = self.earlier_records(before, stack);
+        let numbers = earlier.iter().chain(newest).map(|it| it.number);
+        let mut release = Release {
+            stack: stack.to_owned(),
+            number: numbers.max().unwrap_or(0) + 1,
+            user: author.user.clone(),
+            message: release_text(&author.message),
+            restores: self.reply.restores,
+            commit: author.commit.clone(),
+            services: specs(&self.state, stack, &self.leaving),
+            notices,
+            data,
+            ..Release::default()
+        };
+        self.reply.release = Some(release.number);
+        if let Some(preparing) = self.preparing(before, &release) {
+            if before.level() >= LEVEL_0_5 {
+                self.prepare(before, &earlier, preparing, ids)?;
+            } else if !preparing.data.is_empty() && !preparing.saves_data {
+                return Err(Refusal::first(format!("before_release: {OLD_MANAGER}")));
+            }
+            release.data.clear();
+        }
+        for record in earlier {
+            self.push_first(put(&self.state, record));
+        }
+        self.apply(before, release);
+        Ok(())
+    }
+
+    /// Returns true if the plan needs a release of its own.
+    fn is_release(&self, before: &State, newest: Option<&Release>) -> bool {
         let reply = &self.reply;
         let lists = [&reply.created, &reply.updated, &reply.removed];
-        // Without a release, the next rollback would have the same target.
-        let moves_back = (reply.restores.zip(last))
-            .is_some_and(|(to, last)| last.number != to && last.restores != Some(to));
-        // The file has caught up with changes by hand, and a later rollback should return to it.
-        let adopts = reply.restores.is_none() && last.is_some_and(|last| before.has_left(last));
-        if lists.iter().all(|list| list.is_empty()) && !moves_back && !adopts {
-            let last = last.filter(|last| last.notices != notices).cloned();
-            let noted = last.map(|last| put(before, Release { notices, ..last }));
-            return self.ops.extend(noted);
-        }
+        lists.iter().any(|list| !list.is_empty())
+            || newest.is_some_and(|last| match reply.restores {
+                _ if !last.is_applied() => true,
+                // Without a release, the next rollback would have the same target.
+                Some(to) => last.number != to && last.restores != Some(to),
+                // The file has caught up with changes by hand, and a later rollback should return to it.
+                None => before.has_left(last),
+            })
+    }
+
+    /// Returns the end of a release that is still preparing, and a release for changes by other commands.
+    fn earlier_records(&self, before: &State, stack: &str) -> Vec<Release> {
+        let newest = before.releases(stack).next().map(|it| it.content);
+        let given_up = newest.filter(|it| !it.is_applied()).map(|it| Release {
+            is_final: true,
+            ..closed(before, it, self.at).unwrap_or_else(|| it.clone())
+        });
+        let last = before.applied_releases(stack).next();
         let found = Release {
             stack: stack.to_owned(),
-            number: last.map_or(0, |last| last.number) + 1,
+            number: newest.map_or(0, |it| it.number) + 1,
             message: "the stack as other commands had left it".into(),
             services: specs(before, stack, last.map_or(&[], |last| &last.leaving)),
             ..Release::default()
@@ -71,65 +140,70 @@ impl Plan {
             let is_known = |spec: &ServiceSpec| last.has(&spec.name, &spec.template);
             last.result == ReleaseResult::Succeeded && !found.services.iter().all(is_known)
         });
-        let earlier = if is_unrecorded { Some(&found) } else { last };
-        let earlier = earlier.filter(|_| !self.is_new);
-        let earlier = earlier.and_then(|earlier| closed(before, earlier, self.at));
-        let number = earlier.as_ref().or(last).map_or(0, |it| it.number) + 1;
-        // Its result decides which configuration of a job a rollback restores.
-        if let Some(earlier) = earlier
-            && self.push(put(before, earlier))
-        {
+        let is_needed = is_unrecorded && !self.is_new && !found.services.is_empty();
+        let found = is_needed.then(|| closed(before, &found, self.at)).flatten();
+        given_up.into_iter().chain(found).collect()
+    }
+
+    /// Adds an operation before all others. A release's result decides which configuration of a job a rollback restores.
+    fn push_first(&mut self, op: Op) {
+        if self.push(op) {
             self.ops.rotate_right(1);
         }
+    }
+
+    /// Stores a release whose configurations the plan has given to the services. It takes the place of the last such release.
+    pub(super) fn apply(&mut self, before: &State, release: Release) {
+        let stack = release.stack.clone();
+        let last = before.applied_releases(&stack).next();
+        if let Some(last) = last.and_then(|last| closed(before, last, self.at)) {
+            self.push_first(put(before, last));
+        }
         let mut release = Release {
-            stack: stack.to_owned(),
-            number,
-            user: author.user.clone(),
-            message: release_text(&author.message),
-            restores: self.reply.restores,
-            commit: author.commit.clone(),
-            services: specs(&self.state, stack, &self.leaving),
+            phase: ReleasePhase::Switching,
+            services: specs(&self.state, &stack, &self.leaving),
             leaving: std::mem::take(&mut self.leaving),
-            data: match self.reply.restores {
-                Some(_) => self
-                    .reply
-                    .data
-                    .iter()
-                    .cloned()
-                    .flat_map(TryInto::try_into)
-                    .collect(),
-                None => release_data::of_deploy(&self.state, stack),
-            },
-            notices,
-            ..Release::default()
+            file: None,
+            ..release
         };
+        release.untried = changed_routes(&self.state, &release);
         if works(&self.state, &release, self.at) {
-            release.result = ReleaseResult::Succeeded;
+            (release.result, release.phase) = (ReleaseResult::Succeeded, ReleasePhase::Watching);
             for gone in std::mem::take(&mut release.leaving) {
                 self.push(Op::RemoveService(gone.service));
             }
         }
-        let leaving = release
-            .leaving
-            .iter()
-            .filter_map(|it| before.services().get(&it.service));
-        self.reply.notes.extend(leaving.map(|it| {
-            format!(
-                "service {} runs until this release has worked",
-                it.spec.name
-            )
-        }));
-
-        if release.restores.is_none() && !release.data.is_empty() {
-            let names = api::text::few(release.data.iter().map(|it| it.volume.as_str()));
-            self.reply
-                .notes
-                .push(format!("a backup of {names} comes first"));
-        }
-        self.push(put(before, release));
-        self.reply.release = Some(number);
-        self.ops.extend(surplus(&self.state, stack));
+        let leaving = release.leaving.iter();
+        let leaving = leaving.filter_map(|it| before.services().get(&it.service));
+        let note = |name| format!("service {name} runs until this release has worked");
+        self.reply
+            .notes
+            .extend(leaving.map(|it| note(&it.spec.name)));
+        self.store(before, release);
     }
+
+    /// Stores a release, and removes the old ones.
+    pub(super) fn store(&mut self, before: &State, release: Release) {
+        let stack = release.stack.clone();
+        self.push(put(before, release));
+        self.ops.extend(surplus(&self.state, &stack));
+    }
+}
+
+/// Returns the services of a release whose routes have not answered with these tasks in the last release that worked.
+fn changed_routes(state: &State, release: &Release) -> Vec<String> {
+    let mut earlier = state.applied_releases(&release.stack);
+    let worked = earlier.find(|it| it.result == ReleaseResult::Succeeded);
+    let is_changed = |spec: &&ServiceSpec| {
+        let known = worked.and_then(|it| it.service(&spec.name));
+        match known.filter(|it| it.template == spec.template) {
+            _ if spec.mode.replicas() == Some(0) => false,
+            Some(known) => spec.routes_beyond(known).next().is_some(),
+            None => spec.served_routes().next().is_some(),
+        }
+    };
+    let changed = release.services.iter().filter(is_changed);
+    changed.map(|spec| spec.name.clone()).collect()
 }
 
 /// Returns a warning for each `ipv4_address` that is not the address of a service's only container.
@@ -161,18 +235,26 @@ fn virtual_addresses(state: &State, stack: &str) -> Vec<String> {
         .collect()
 }
 
-fn put(state: &State, release: Release) -> Op {
+pub(super) fn put(state: &State, release: Release) -> Op {
     state.put_record(&release.record_name(), release)
 }
 
-/// Returns the removals of a stack's old releases, except that of the last one that worked.
+/// Returns the removals of a stack's old releases. These stay: the last one that worked, the one with its data, and the one that
+/// the services have.
 fn surplus(state: &State, stack: &str) -> Vec<Op> {
     let mut earlier = state.releases(stack).skip(1).map(|stored| stored.content);
     let worked = earlier.find(|release| release.result == ReleaseResult::Succeeded);
+    let point = worked.and_then(|it| restore_point::after(state, it));
+    let pinned = [worked, point, state.applied_releases(stack).next()];
     let old = state.releases(stack).skip(RELEASES_KEPT);
-    old.filter(|old| worked.is_none_or(|worked| worked.number != old.content.number))
-        .map(|old| Op::remove_record::<Release>(old.name))
-        .collect()
+    old.filter(|old| {
+        pinned
+            .iter()
+            .flatten()
+            .all(|it| it.number != old.content.number)
+    })
+    .map(|old| Op::remove_record::<Release>(old.name))
+    .collect()
 }
 
 #[cfg(test)]

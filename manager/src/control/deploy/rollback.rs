@@ -1,18 +1,19 @@
 //! Plans the return of a stack to one of its releases, as one transaction. Pure.
 //!
-//! Volumes keep their data and their policies. Jobs get their earlier configuration without running.
+//! Volumes keep their policies, and their data unless the request says otherwise. Jobs get their earlier configuration without running.
 
+use super::switch::as_file;
 use super::{Author, Plan, changes, keep_proven_tasks, ports, vips, volumes, warnings};
 use crate::control::{images, lookup};
-use crate::refusal::Refusal;
+use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::Reason;
 use api::model::{
-    PayloadId, PayloadKey, Release, ReleaseResult, Route, ServiceId, ServiceSpec, StackService,
-    StackSpec, Timestamp, UpdateState, UpdateStatus,
+    LEVEL_0_5, PayloadId, PayloadKey, Release, ReleaseData, ReleaseResult, Route, ServiceId,
+    ServiceSpec, StackSpec, Timestamp, UpdateState, UpdateStatus, short_snapshot,
 };
-use api::proto::DeployStackReply;
+use api::proto::{DeployStackReply, SettingChange, StackChange, stack_change::Action};
 use api::state::{Op, State};
-use scheduler::volumes::release_data;
+use scheduler::releases::{reaching_data, restore_point};
 
 /// Request for a rollback.
 #[derive(Debug, Default)]
@@ -23,7 +24,7 @@ pub struct Rollback<'a> {
     pub to: Option<u32>,
     /// The changes of the reply contain the values that come from variables.
     pub show_values: bool,
-    /// The changed services wait until the backups of the reply are restored.
+    /// The volumes return to the restore point after that release.
     pub with_data: bool,
 }
 
@@ -41,27 +42,39 @@ pub fn rollback(
     let release = lookup::rollback_target(state, request.stack, request.to)?;
     let mut plan = Plan::new(state, at, false);
     plan.reply.restores = Some(release.number);
+    let (name, point) = (request.stack, restore_point::of_rollback(state, release));
+    let data = match request.with_data {
+        true if state.level() < LEVEL_0_5 => {
+            return Err(Refusal::first(format!("--data: {OLD_MANAGER}")));
+        }
+        true => point.map_err(Refusal::first)?,
+        false => {
+            let note = format!(
+                "The volumes keep their present data. If release {0} can't read that, return the data too: `clusterctl stack rollback --data --to {0} {name}`",
+                release.number
+            );
+            plan.reply.notes.extend(point.is_ok().then_some(note));
+            Vec::new()
+        }
+    };
     if request.with_data {
-        let data = release_data::of_rollback(state, release).map_err(Refusal::first)?;
         plan.reply.data = data.iter().map(Into::into).collect();
+        plan.reply.kept_data = restore_point::kept(state, name, &data);
         plan.reply
             .notes
-            .extend(release_data::newer_backups(state, request.stack, &data));
-    } else if release_data::of_rollback(state, release).is_ok() {
-        plan.reply.notes.push(format!("The volumes keep their present data. If release {0} can't read that, return the data too: `clusterctl stack rollback --data --to {0} {1}`", release.number, request.stack));
+            .extend(restore_point::newer_backups(state, name, &data));
     }
     if release.result == ReleaseResult::Failed {
         let note = format!("release {} failed: {}", release.number, release.reason);
         plan.reply.notes.push(note);
     }
-    let stack = plan.restored(release);
-    plan.removals(&stack, true);
-    plan.find_failing_over(&stack);
-    plan.release_routes(&stack);
-    for service in stack.services.values() {
-        plan.restore(service.spec.clone(), ServiceId(new_id()));
-    }
-    plan.finish_routes(state, stack.services.keys());
+    let stack = plan.restored(release, request.with_data);
+    plan.roll_back(
+        state,
+        &stack,
+        &reaching_data(state, name, &data),
+        &mut new_id,
+    );
     let notes = volumes::notes::of_deploy(state, &plan.state, &stack);
     plan.reply.notes.extend(notes);
     let mut plan = plan.result()?;
@@ -73,7 +86,7 @@ pub fn rollback(
             .flat_map(|last| last.content.notices.iter().copied())
             .collect(),
     };
-    plan.record(state, request.stack, &author);
+    plan.record(state, name, &author, data.clone(), &mut new_id)?;
     let warnings = warnings::of(&plan.state, &plan.ops, false);
     plan.reply.notes.extend(warnings);
     let jobs = plan.state.services_of_stack(request.stack).filter(|job| {
@@ -88,21 +101,70 @@ pub fn rollback(
         changes::changes(state, &plan.state, &stack, &plan.reply, request.show_values);
     // The stack's releases keep its networks, secrets and configs.
     changes.retain(|change| change.kind == "service");
+    changes.extend(data_changes(&data, &plan.reply.kept_data));
     plan.reply.changes = changes;
-    Ok((plan.ops, plan.reply))
+    Ok((plan.preparation.unwrap_or(plan.ops), plan.reply))
+}
+
+/// Returns the volumes of a rollback with data, for its plan.
+fn data_changes(restored: &[ReleaseData], kept: &[String]) -> Vec<StackChange> {
+    let volume = |name: &str, action: Action, settings| StackChange {
+        kind: "volume".into(),
+        name: name.into(),
+        action: action.into(),
+        settings,
+        ..StackChange::default()
+    };
+    let restored = restored.iter().map(|it| {
+        let at = jiff::Timestamp::from_millisecond(it.taken_at.0).unwrap_or_default();
+        let data = SettingChange {
+            setting: "data".into(),
+            old: Some("present".into()),
+            new: Some(format!(
+                "snapshot {} of {at:.0}",
+                short_snapshot(&it.snapshot)
+            )),
+        };
+        volume(&it.volume, Action::Changed, vec![data])
+    });
+    let kept = kept
+        .iter()
+        .map(|name| volume(name, Action::Unchanged, Vec::new()));
+    restored.chain(kept).collect()
 }
 
 impl Plan {
+    /// Gives the services the configurations of `stack`. The `stopped` ones start again in order, even if they don't change.
+    pub(super) fn roll_back(
+        &mut self,
+        before: &State,
+        stack: &StackSpec,
+        stopped: &[String],
+        new_id: &mut impl FnMut() -> u128,
+    ) {
+        // The version that is left must not meet the restored data, so none of its services waits for this release to work.
+        self.removals(stack, stopped.is_empty());
+        self.find_failing_over(stack);
+        self.release_routes(stack);
+        for (name, service) in &stack.services {
+            self.restore(
+                service.spec.clone(),
+                ServiceId(new_id()),
+                stopped.contains(name),
+            );
+        }
+        self.restart_dependents(before, stack);
+        self.finish_routes(before, stack.services.keys());
+    }
+
     /// Returns the stack as the rollback leaves it.
-    fn restored(&mut self, release: &Release) -> StackSpec {
+    fn restored(&mut self, release: &Release, with_data: bool) -> StackSpec {
         let state = self.state.clone();
-        let current = state.releases(&release.stack).next();
+        let current = state.applied_releases(&release.stack).next();
         let mut specs = release.services.clone();
         for spec in &mut specs {
             let there = state.service_by_name(&spec.name);
-            let deployed = current
-                .as_ref()
-                .and_then(|it| it.content.service(&spec.name));
+            let deployed = current.and_then(|it| it.service(&spec.name));
             // Scaling is no release.
             if let Some(there) = there.filter(|_| deployed.is_some_and(|it| it.mode == spec.mode)) {
                 spec.mode = there.spec.mode;
@@ -117,29 +179,17 @@ impl Plan {
                 continue;
             }
             let mut tasks = state.tasks_of_service(service.id);
-            if state.is_awaited_job(service) && tasks.any(|task| task.is_running()) {
+            if !with_data && state.is_awaited_job(service) && tasks.any(|task| task.is_running()) {
                 let note = format!("job {name} is running, and stays until the next deploy");
                 self.reply.notes.push(note);
                 specs.push(service.spec.clone());
             }
         }
-        let services = specs.into_iter().map(|spec| {
-            let service = StackService {
-                spec,
-                ..StackService::default()
-            };
-            (service.spec.name.clone(), service)
-        });
-        let own = state.stacks().get(release.stack.as_str());
-        let volumes = own.into_iter().flat_map(|own| &own.volumes);
-        StackSpec {
-            name: release.stack.clone(),
-            services: services.collect(),
-            volumes: volumes
-                .map(|name| (name.clone(), Default::default()))
-                .collect(),
-            ..StackSpec::default()
-        }
+        let release = Release {
+            file: None,
+            ..release.clone()
+        };
+        as_file(&state, &release, specs)
     }
 
     /// Gives a configuration the external secrets and configs that were removed and created again since.
@@ -159,7 +209,7 @@ impl Plan {
         }
     }
 
-    fn restore(&mut self, mut spec: ServiceSpec, new_id: ServiceId) {
+    fn restore(&mut self, mut spec: ServiceSpec, new_id: ServiceId, is_stopped: bool) {
         let name = spec.name.clone();
         if self.failing_over.contains(&name) {
             spec.prepare_failover();
@@ -192,6 +242,9 @@ impl Plan {
         }
         spec.template.force = there.spec.template.force;
         keep_proven_tasks(&there, &mut spec);
+        if is_stopped && !spec.job {
+            spec.template.force = there.spec.template.force + 1;
+        }
         let chosen = ports::choose(&self.state, &mut spec, Some(&there.spec));
         let vips =
             chosen.and_then(|()| vips(&self.state, &spec, &there.vips).map_err(|it| it.text));

@@ -36,10 +36,9 @@ pub fn locate(
     let stopped = control.stop.clone().cancelled_owned();
     let answer = async move {
         let (mut location, turn) = search(&control, &request, caller).await;
-        location.auth = control
-            .local
-            .handle
-            .read(|state| credentials(state, &request, caller?));
+        let of_task = |state: &State| credentials(state, &request, caller?);
+        let of_grant = || Some((&control.grants.login(caller?, &request.name)?).into());
+        location.auth = control.local.handle.read(of_task).or_else(of_grant);
         let until_closed = async move {
             let _turn = turn;
             std::future::pending().await

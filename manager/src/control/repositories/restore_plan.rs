@@ -6,8 +6,8 @@ use crate::leader::repositories::able_node;
 use crate::refusal::Refusal;
 use api::model::{
     Availability, ClusterVolume, CopyId, CopyState, Doubt, Node, NodeId, NodeState, Ranking,
-    RestoreStep, Role, Service, Timestamp, VolumeCopy, VolumeRestore, data_title, is_folder,
-    short_snapshot, split_slot,
+    Release, RestoreStep, Role, Service, Timestamp, VolumeCopy, VolumeRestore, data_title,
+    is_folder, short_snapshot, split_slot,
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
@@ -131,10 +131,54 @@ pub(super) fn start(
             to: to.id,
             step: RestoreStep::Filling,
             message: String::new(),
+            stack: String::new(),
+            is_filled: false,
         });
         ops.push(put(volume));
     }
     Ok((ops, notes))
+}
+
+/// Returns the volumes of a rollback with their restores, whose ids it gives to the release. Each snapshot has one restore.
+pub fn for_rollback(
+    state: &State,
+    release: &mut Release,
+    ids: &mut dyn FnMut() -> u128,
+) -> Result<Vec<ClusterVolume>, Refusal> {
+    let (observed, mut volumes) = (observe(state), Vec::new());
+    release.data.sort_by(|a, b| a.snapshot.cmp(&b.snapshot));
+    for parts in release.data.chunk_by_mut(|a, b| a.snapshot == b.snapshot) {
+        let request = RestoreVolumeRequest {
+            name: parts[0].volume.clone(),
+            ..RestoreVolumeRequest::default()
+        };
+        let snapshot = VolumeSnapshot {
+            id: parts[0].snapshot.clone(),
+            repository: super::find(state, &parts[0].repository)?.name.clone(),
+            at: parts[0].taken_at.0,
+            ..VolumeSnapshot::default()
+        };
+        let planner = Planner::new(state, &observed, &request)?;
+        let sources = parts
+            .iter()
+            .map(|it| (it.volume.clone(), it.volume.clone()))
+            .collect();
+        let (_, from) = planner.replaced(None)?;
+        let (ops, _) = start(&planner, (&snapshot, from), &sources, Vec::new(), ids)?;
+        for op in ops {
+            let Op::PutVolume(mut volume) = op else {
+                continue;
+            };
+            if let Some(restore) = &mut volume.last_restore {
+                restore.stack.clone_from(&release.stack);
+                parts
+                    .iter_mut()
+                    .for_each(|it| it.restore = Some(restore.id));
+            }
+            volumes.push(*volume);
+        }
+    }
+    Ok(volumes)
 }
 
 /// Names a standby that has the data of a lost copy, with the command that continues there.

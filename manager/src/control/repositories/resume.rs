@@ -158,6 +158,8 @@ fn start(
                 to,
                 step: RestoreStep::Filling,
                 message: String::new(),
+                stack: String::new(),
+                is_filled: false,
             });
         }
     }

@@ -1,7 +1,6 @@
 //! Routes: their state on the nodes, and their list.
 
 mod logs;
-mod trials;
 
 use api::text::printable;
 pub use logs::{logs, target};
@@ -9,6 +8,7 @@ pub use logs::{logs, target};
 use super::{Control, lookup};
 use crate::certificates;
 use crate::leader::proxies::{agent, in_time, inspect, serving_nodes};
+use crate::leader::route_trials::try_all;
 use crate::refusal::Refusal;
 use api::model::Node;
 use api::proto::{ListRoutesReply, ListRoutesRequest, RouteError, RouteRow};
@@ -29,7 +29,22 @@ pub async fn list(
         reply
             .routes
             .retain(|row| request.try_services.contains(&row.service));
-        trials::add_to(control, &mut reply.routes).await;
+        let state = control.local.handle.read(State::clone);
+        let served = reply.routes.iter_mut().filter_map(|row| {
+            let service = &**state.service_by_name(&row.service)?;
+            let route = service
+                .spec
+                .served_routes()
+                .find(|it| it.url() == row.url)?;
+            Some((row, (service, route)))
+        });
+        let (rows, routes): (Vec<_>, Vec<_>) = served.unzip();
+        for (row, trial) in rows
+            .into_iter()
+            .zip(try_all(control, &state, &routes).await)
+        {
+            row.trial = Some(trial);
+        }
         return Ok(reply);
     }
     if reply.routes.is_empty() {

@@ -339,6 +339,8 @@ fn losses() -> Scenes {
                     from: Some(NodeId(1)),
                     to: NodeId(1),
                     step: RestoreStep::Switching,
+                    stack: String::new(),
+                    is_filled: false,
                     message: "no space left on device".into(),
                 });
             }),

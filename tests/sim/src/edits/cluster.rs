@@ -139,6 +139,9 @@ impl Cluster {
         let end = self.now.plus_ms(SETTLE_MS);
         for _ in 0..ROUNDS_MAX {
             self.now = self.now.plus_ms(10);
+            while let Some(ops) = crate::stacks::prepare(&self.state, &mut self.random, self.now) {
+                self.commit(ops)?;
+            }
             let decision = scheduler::schedule(&self.state, self.now, &mut || self.random.id());
             let mut is_busy = false;
             for transaction in decision.transactions {

@@ -14,7 +14,8 @@ use api::model::{
 use api::proto::ExecStart;
 use api::state::{Op, State};
 use manager::decisions::{
-    Author, Refusal, Rollback, guard, one_off_job, plan, removal, rollback, scaling, single,
+    Author, Refusal, Rollback, guard, one_off_job, plan, postponed, removal, rollback, scaling,
+    single,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -114,7 +115,11 @@ impl User {
     /// Passes a change through the guard, commits it, and lets the cluster settle. Returns false if it is refused.
     fn change(&mut self, planned: Planned) -> Checked<bool> {
         let judged = planned.and_then(|(mut ops, notes)| {
-            let verdict = guard(&self.cluster.state, &mut ops, self.cluster.now)?;
+            let (state, now) = (&self.cluster.state, self.cluster.now);
+            let verdict = match postponed(state, &ops, now)? {
+                Some((prepared, mut switch)) => guard(&prepared, &mut switch, now)?,
+                None => guard(state, &mut ops, now)?,
+            };
             Ok((ops, [verdict.lines(|_| true), notes].concat()))
         });
         let is_accepted = judged.is_ok();

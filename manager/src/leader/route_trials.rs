@@ -1,10 +1,10 @@
 //! Has the nodes connect to the ports of routes in their ready tasks.
 
-use super::agent;
-use crate::control::Control;
-use crate::dispatch::route_backend;
-use api::model::{LEVEL_0_3, Node, NodeId, Task};
-use api::proto::{ClosedPort, PortTrial, RouteBackend, RouteRow, TryPortsRequest};
+use super::Leader;
+use super::proxies::agent;
+use crate::dispatch::route_trial;
+use api::model::{LEVEL_0_3, Node, NodeId, Route, Service, Task};
+use api::proto::{ClosedPort, PortTrial, RouteBackend, TryPortsRequest};
 use api::state::State;
 use api::text::printable;
 use futures_util::future::join_all;
@@ -14,12 +14,19 @@ use std::time::Duration;
 /// Longest wait for a node's answer. A node that has just started many tasks is busy.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sets `trial` in the rows of the routes that lead to tasks.
-pub(super) async fn add_to(control: &Control, rows: &mut [RouteRow]) {
-    let state = control.local.handle.read(State::clone);
-    let targets: Vec<_> = rows.iter().map(|row| targets(&state, row)).collect();
+/// Returns the result for each route, on the ready tasks that have its service's configuration.
+pub(crate) async fn try_all(
+    leader: &Leader,
+    state: &State,
+    routes: &[(&Service, &Route)],
+) -> Vec<PortTrial> {
+    let targets = Vec::from_iter(
+        routes
+            .iter()
+            .map(|(service, route)| targets(state, service, route)),
+    );
     let mut by_node: BTreeMap<Option<NodeId>, Vec<RouteBackend>> = BTreeMap::new();
-    for (task, backend) in targets.iter().flatten().flatten() {
+    for (task, backend) in targets.iter().flatten() {
         let backends = by_node.entry(task.node).or_default();
         if !backends.contains(backend) {
             backends.push(backend.clone());
@@ -27,12 +34,11 @@ pub(super) async fn add_to(control: &Control, rows: &mut [RouteRow]) {
     }
     let asked = by_node.into_iter().filter_map(|(id, backends)| {
         let node = state.nodes().get(&id?)?;
-        Some(async move { (id, ask(control, node, backends).await) })
+        Some(async move { (id, ask(leader, node, backends).await) })
     });
     let answers = BTreeMap::from_iter(join_all(asked).await);
-    for (row, targets) in rows.iter_mut().zip(targets) {
-        let Some(targets) = targets else { continue };
-        let trial = row.trial.insert(PortTrial::default());
+    let mut trials = vec![PortTrial::default(); routes.len()];
+    for (trial, targets) in trials.iter_mut().zip(targets) {
         for (task, backend) in targets {
             let is_same =
                 |closed: &&ClosedPort| (&closed.task, closed.port) == (&backend.task, backend.port);
@@ -47,24 +53,22 @@ pub(super) async fn add_to(control: &Control, rows: &mut [RouteRow]) {
             }
         }
     }
+    trials
 }
 
-/// Returns the ready tasks of a route with their addresses, or `None` if the route needs no task.
-fn targets<'a>(state: &'a State, row: &RouteRow) -> Option<Vec<(&'a Task, RouteBackend)>> {
-    let service = state.service_by_name(&row.service)?;
-    let mut routes = service.spec.routes.iter();
-    let route = routes.find(|route| route.redirect.is_none() && route.url() == row.url)?;
-    let ready = state
-        .tasks_of_service(service.id)
-        .filter(|task| state.is_ready(task));
-    let targets =
-        ready.filter_map(|task| Some((&**task, route_backend(state, service, route, task)?)));
-    Some(targets.collect())
+fn targets<'a>(
+    state: &'a State,
+    service: &Service,
+    route: &Route,
+) -> Vec<(&'a Task, RouteBackend)> {
+    let tasks = state.tasks_of_service(service.id);
+    let ready = tasks.filter(|task| state.is_ready(task) && state.is_current(service, task));
+    Vec::from_iter(ready.filter_map(|task| Some((&**task, route_trial(state, route, task)?))))
 }
 
 /// Returns the ports that refuse connections, or the reason why the node has tried none.
 async fn ask(
-    control: &Control,
+    leader: &Leader,
     node: &Node,
     backends: Vec<RouteBackend>,
 ) -> Result<Vec<ClosedPort>, String> {
@@ -72,7 +76,7 @@ async fn ask(
     if node.description.feature_level() < LEVEL_0_3 {
         return Err(failed("runs an earlier release"));
     }
-    let mut agent = agent(control, node);
+    let mut agent = agent(leader, node);
     match tokio::time::timeout(
         ANSWER_TIMEOUT,
         agent.try_ports(TryPortsRequest { backends }),

@@ -1,0 +1,132 @@
+//! Findings about releases: their phase, and the failures that no service shows.
+
+use api::findings::event_severity;
+use api::model::{
+    Cure, FailureCause, Finding, FindingKind, Release, ReleaseResult, Severity, Subject,
+    SubjectKind, Timestamp,
+};
+use api::state::State;
+use api::text::few;
+use scheduler::releases::{current, steps};
+
+/// Returns a finding for each release that is under way or has failed.
+pub fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Finding> {
+    current(state).filter_map(move |release| {
+        let (stack, number) = (&release.stack, release.number);
+        let (severity, text, cures) = match release.result {
+            ReleaseResult::Succeeded | ReleaseResult::Replaced => return None,
+            ReleaseResult::Deploying => {
+                let details = [steps::activity(release), release.reason.clone()];
+                let details = String::from_iter(
+                    details
+                        .iter()
+                        .filter(|it| !it.is_empty())
+                        .map(|it| format!(": {it}")),
+                );
+                (
+                    Severity::Note,
+                    format!("is {}{details}", release.phase.as_str()),
+                    vec![history(stack)],
+                )
+            }
+            ReleaseResult::Failed => failure(state, release, now)?,
+        };
+        let subject = Subject::named(SubjectKind::Stack, stack, Some(stack));
+        let kind = match release.result {
+            ReleaseResult::Deploying => FindingKind::Starting,
+            _ => FindingKind::Update,
+        };
+        Some(subject.finding(
+            severity,
+            kind,
+            format!("release {number} of stack {stack} {text}"),
+            cures,
+        ))
+    })
+}
+
+fn history(stack: &str) -> Cure {
+    Cure::new(
+        "to see its releases",
+        format!("clusterctl stack history {stack}"),
+    )
+}
+
+fn failure(
+    state: &State,
+    release: &Release,
+    now: Timestamp,
+) -> Option<(Severity, String, Vec<Cure>)> {
+    let (stack, reason) = (&release.stack, &release.reason);
+    let again = match release.restores.filter(|_| !release.is_applied()) {
+        Some(number) => {
+            let option = if release.returns_data() {
+                "--data "
+            } else {
+                ""
+            };
+            Cure::new(
+                "correct the cause, then try again",
+                format!("clusterctl stack rollback {option}--to {number} {stack}"),
+            )
+        }
+        None => Cure::by_hand(release.cause.advice()),
+    };
+    let restored = release.data.iter().filter(|it| it.restored.is_some());
+    let restored = few(restored.map(|it| it.volume.as_str()));
+    let is_closed = release.cause == FailureCause::Route
+        && release.untried.contains(&release.culprit)
+        && state
+            .service_by_name(&release.culprit)
+            .is_some_and(|it| it.update.iter().all(|it| it.cause.is_none()));
+    let failed_at = state
+        .record::<Release>(&release.record_name())?
+        .meta
+        .updated_at;
+    Some(match release.is_applied() {
+        false if !restored.is_empty() => {
+            let text = format!(
+                "has restored {restored} and then failed, so its services stay stopped: {reason}"
+            );
+            (Severity::Fault, text, vec![again])
+        }
+        false => {
+            let severity = if release.is_final {
+                event_severity(failed_at, now)?
+            } else {
+                Severity::Warning
+            };
+            (
+                severity,
+                format!("has failed before it changed any service: {reason}"),
+                vec![again],
+            )
+        }
+        true if is_closed => {
+            let back = state.rollback_target(stack).map(|it| {
+                Cure::new(
+                    format!("to go back to release {}", it.number),
+                    format!("clusterctl stack rollback {stack}"),
+                )
+            });
+            (
+                Severity::Fault,
+                format!("has failed: {reason}"),
+                back.into_iter().chain([again]).collect(),
+            )
+        }
+        // The findings about its services have the reason and the cures.
+        true => {
+            let cause = match release.cause {
+                FailureCause::None => String::new(),
+                cause => format!(" ({})", cause.as_str()),
+            };
+            event_severity(failed_at, now)?;
+            (
+                Severity::Note,
+                format!("has failed while {}{cause}", release.phase.as_str()),
+                vec![history(stack)],
+            )
+        }
+    })
+}

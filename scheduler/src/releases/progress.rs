@@ -1,0 +1,307 @@
+//! Judges how far a service is from running its configuration.
+
+use crate::orchestrate::{ended_for_good, reason, waits_for_failure};
+use crate::view::{is_live, newest_first};
+use api::findings::{has_no_node, update_effect};
+use api::model::{
+    FailureAction, FailureCause, NodeState, RELEASE_PATIENCE_MS, Reason, START_TIME_MS, Service,
+    ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
+};
+use api::state::State;
+
+/// Time for which the first task of a slot is watched. An update watches its tasks for the time of `monitor`.
+pub(super) const STABLE_MS: u64 = 1_000;
+/// Time for which the successor of a failed task is watched.
+const RESTARTED_MS: u64 = 5_000;
+
+/// Returns the progress of a service.
+#[must_use]
+pub fn progress(state: &State, service: &Service, now: Timestamp) -> ServiceProgress {
+    watched(state, service, STABLE_MS, now).0
+}
+
+/// Returns the failure of a service that has returned to its previous configuration.
+pub(super) fn of_rollback(service: &Service) -> Option<ServiceProgress> {
+    let update = service
+        .update
+        .as_ref()
+        .filter(|it| it.state.is_rollback())?;
+    let (name, why) = (&service.spec.name, &update.message);
+    let text = format!(
+        "the update of {name} has failed, and its configuration before is in use again: {why}"
+    );
+    Some(at_stage(Stage::Failed, update.cause, text))
+}
+
+fn at_stage(stage: Stage, cause: FailureCause, text: String) -> ServiceProgress {
+    ServiceProgress {
+        stage,
+        cause,
+        text,
+        patience_ms: RELEASE_PATIENCE_MS,
+        ..ServiceProgress::default()
+    }
+}
+
+/// Returns the progress if each task is watched for `watch_ms`, and the time at which it changes by itself.
+pub(super) fn watched(
+    state: &State,
+    service: &Service,
+    watch_ms: u64,
+    now: Timestamp,
+) -> (ServiceProgress, Option<Timestamp>) {
+    let spec = &service.spec;
+    if spec.schedule.is_some() || service.is_skipped() {
+        return (
+            at_stage(Stage::Works, FailureCause::None, String::new()),
+            None,
+        );
+    }
+    let mut tasks = Vec::from_iter(state.tasks_of_service(service.id).map(AsRef::as_ref));
+    tasks.sort_unstable_by_key(|task| (task.slot, newest_first(task)));
+    let judge = Judge {
+        state,
+        service,
+        is_awaited: state.is_awaited_job(service),
+        watch_ms,
+        now,
+    };
+    let (mut progress, next) = judge.slots(&tasks);
+    if let Some(update) = service.paused() {
+        progress = judge.pause(update, progress.stage, &tasks);
+    }
+    let occupying = tasks.iter().filter(|it| judge.occupies(it)).count();
+    let occupying = u32::try_from(occupying).unwrap_or(u32::MAX);
+    progress.surplus = occupying.saturating_sub(state.desired_tasks(service));
+    // After an automatic rollback, the tasks that have failed are outdated.
+    let is_undone = (service.update.iter())
+        .any(|it| it.state == UpdateState::RollingBack && !it.cause.is_none());
+    let has_failed = |task: &&&Task| {
+        state.is_current(service, task) != is_undone
+            && task.has_exited()
+            && (task.status.state == TaskState::Failed || !spec.job)
+    };
+    if let Some(task) = tasks
+        .iter()
+        .filter(has_failed)
+        .max_by_key(|it| it.meta.created_at)
+    {
+        (progress.failed_task, progress.failed_name) = (Some(task.id), task.name());
+    }
+    (progress, next)
+}
+
+struct Judge<'a> {
+    state: &'a State,
+    service: &'a Service,
+    /// Other services wait for this job to complete.
+    is_awaited: bool,
+    watch_ms: u64,
+    now: Timestamp,
+}
+
+impl Judge<'_> {
+    /// Judges the service by its tasks, which are in order of their slots.
+    fn slots(&self, tasks: &[&Task]) -> (ServiceProgress, Option<Timestamp>) {
+        let (state, service) = (self.state, self.service);
+        let kept = Vec::from_iter(
+            tasks
+                .iter()
+                .copied()
+                .filter(|it| it.desired < TaskState::Remove),
+        );
+        let mut times = Vec::new();
+        let slots = kept.chunk_by(|a, b| a.slot == b.slot);
+        let mut slots = Vec::from_iter(slots.map(|slot| self.slot(slot, &mut times)));
+        // The best slots count: others are being removed, or are those of a global service on nodes that are down.
+        slots.sort_by_key(|it| it.stage);
+        let is_unplanned = service.spec.mode.replicas().is_none() && kept.is_empty();
+        let wanted = match state.desired_tasks(service) as usize {
+            // Nobody waits for the further tasks of a job.
+            wanted if service.spec.job && !self.is_awaited => wanted.min(1),
+            wanted => wanted,
+        };
+        let is_updating = service.update.iter().any(|it| !it.state.has_ended());
+        let is_earlier = |it: &&Task| self.occupies(it) && !state.is_current(service, it);
+        let least = match is_updating {
+            _ if is_unplanned || slots.len() < wanted => Stage::Waiting,
+            true if tasks.iter().any(is_earlier) => Stage::Waiting,
+            true => Stage::Watched,
+            false => Stage::Works,
+        };
+        // A global service that no node suits needs no task, and has one that gives the reason.
+        let idle = kept
+            .iter()
+            .find(|it| wanted == 0 && it.status.state == TaskState::Pending);
+        let idle = idle.map(|it| {
+            format!(
+                "{} runs on no node: {}",
+                service.spec.name, it.status.message
+            )
+        });
+        slots.truncate(wanted);
+        let worst = slots
+            .into_iter()
+            .max_by_key(|it| (it.stage, !it.text.is_empty()));
+        let worst = worst.filter(|it| it.stage >= least);
+        let worst =
+            worst.unwrap_or_else(|| at_stage(least, FailureCause::None, idle.unwrap_or_default()));
+        (worst, times.into_iter().min())
+    }
+
+    /// Judges one slot by its tasks, the newest first.
+    fn slot(&self, tasks: &[&Task], times: &mut Vec<Timestamp>) -> ServiceProgress {
+        let (state, service, spec) = (self.state, self.service, &self.service.spec);
+        let own = Vec::from_iter(
+            tasks
+                .iter()
+                .copied()
+                .filter(|it| state.is_current(service, it)),
+        );
+        let plain = |stage| at_stage(stage, FailureCause::None, String::new());
+        let is_failure =
+            |task: &Task| task.has_exited() || task.status.state == TaskState::Rejected;
+        // A start is a retry only if the task before it has failed.
+        let retry = own.iter().take(2).find(|it| is_failure(it));
+        let retrying = || retry.map(|it| self.failure(Stage::Retrying, it));
+        if let Some(task) = own.iter().find(|it| state.is_ready(it)) {
+            let watch_ms = self
+                .watch_ms
+                .max(if task.restarts > 0 { RESTARTED_MS } else { 0 });
+            // The last change of a task that runs is that it became ready. The leader's clock may have been ahead then.
+            let (since, end) = (task.meta.updated_at, task.meta.updated_at.plus_ms(watch_ms));
+            let is_watched = (since..end).contains(&self.now);
+            times.extend(is_watched.then_some(end));
+            return match (self.is_awaited, is_watched) {
+                (true, _) => retrying().unwrap_or(plain(Stage::Starting)),
+                (false, true) => retrying().unwrap_or(plain(Stage::Watched)),
+                (false, false) => plain(Stage::Works),
+            };
+        }
+        // Otherwise a failure ends the update, and the slot returns.
+        let stays =
+            service.proven.is_none() || spec.update.failure_action == FailureAction::Continue;
+        match (ended_for_good(state, service, &own, self.now), own.first()) {
+            (Some(false), _) => return plain(Stage::Works),
+            (Some(true), Some(last)) if stays => {
+                let text = format!(
+                    "task {} has failed and its restart_policy allows no restart: {}",
+                    last.name(),
+                    why(last)
+                );
+                return ServiceProgress {
+                    text,
+                    ..self.failure(Stage::Failed, last)
+                };
+            }
+            _ => {}
+        }
+        let Some(newest) = tasks.first() else {
+            return plain(Stage::Waiting);
+        };
+        let says = |stage, cause| at_stage(stage, cause, self.line(newest));
+        let node = newest.node.and_then(|id| state.nodes().get(&id));
+        match node.filter(|it| it.status.state == NodeState::Down && is_live(newest)) {
+            Some(down) => {
+                let text = format!(
+                    "{}: its node {} is down",
+                    newest.name(),
+                    down.description.hostname
+                );
+                at_stage(Stage::Troubled, FailureCause::NoNode, text)
+            }
+            None if has_no_node(newest) => says(Stage::Troubled, FailureCause::NoNode),
+            None if own.first().is_none_or(|it| it.id != newest.id) => plain(Stage::Waiting),
+            None if is_failure(newest) => self.failure(Stage::Troubled, newest),
+            None if Reason::AwaitsService.is_in(&newest.status.message) => {
+                says(Stage::Waiting, FailureCause::None)
+            }
+            None if node.is_none() || !is_live(newest) => plain(Stage::Waiting),
+            None if Reason::ClosedRoute.is_in(&newest.status.message) && retry.is_none() => {
+                says(Stage::Starting, FailureCause::None)
+            }
+            None => retrying().unwrap_or(plain(Stage::Starting)),
+        }
+    }
+
+    fn failure(&self, stage: Stage, task: &Task) -> ServiceProgress {
+        match FailureCause::of(task) {
+            FailureCause::Crash if self.service.spec.job => {
+                let text = match stage {
+                    Stage::Troubled if self.is_awaited && task.restarts > 0 => {
+                        format!(
+                            "job {} keeps failing: {}",
+                            self.service.spec.name,
+                            reason(task)
+                        )
+                    }
+                    _ => self.line(task),
+                };
+                at_stage(stage, FailureCause::Job, text)
+            }
+            // A program may end until its database is initialised.
+            FailureCause::Crash => ServiceProgress {
+                patience_ms: START_TIME_MS,
+                ..at_stage(stage, FailureCause::Crash, self.line(task))
+            },
+            cause => at_stage(stage, cause, self.line(task)),
+        }
+    }
+
+    /// Judges a service whose update is paused. `of_slots` is the stage by its tasks alone.
+    fn pause(&self, update: &UpdateStatus, of_slots: Stage, tasks: &[&Task]) -> ServiceProgress {
+        let (state, service) = (self.state, self.service);
+        let ready = || tasks.iter().filter(|it| state.is_ready(it));
+        // The result waits for the slots that return, so that it can say whether the site is up.
+        let returns = state.fallback(service).is_some()
+            && service.may_return_all()
+            && ready().count() < state.desired_tasks(service) as usize;
+        let (stage, cause) = match update.is_final {
+            _ if waits_for_failure(state, service) => (Stage::Troubled, FailureCause::Dependency),
+            true if !returns => (Stage::Failed, update.cause),
+            false if of_slots == Stage::Retrying => (Stage::Retrying, update.cause),
+            _ => (Stage::Troubled, update.cause),
+        };
+        let change = if update.state.is_rollback() {
+            "rollback"
+        } else {
+            "update"
+        };
+        let effect = update_effect(service, ready().any(|it| !state.is_current(service, it)));
+        let text = format!(
+            "the {change} of {} {effect}: {}",
+            service.spec.name, update.message
+        );
+        at_stage(stage, cause, text)
+    }
+
+    /// Returns true if a task has or gets a container on a node that is not down.
+    fn occupies(&self, task: &Task) -> bool {
+        let node = task.node.and_then(|id| self.state.nodes().get(&id));
+        node.is_some_and(|it| it.status.state != NodeState::Down)
+            && !task.status.state.is_ended()
+            && !task.is_prefetch()
+    }
+
+    /// Returns a line such as `shop_web.1 on node1 failed: exit code 1`.
+    fn line(&self, task: &Task) -> String {
+        let node = task.node.and_then(|id| self.state.nodes().get(&id));
+        let place = node.map_or_else(String::new, |it| format!(" on {}", it.description.hostname));
+        format!(
+            "{}{place} {}: {}",
+            task.name(),
+            task.status.state.as_str(),
+            why(task)
+        )
+    }
+}
+
+/// Returns a task's message without its id.
+fn why(task: &Task) -> String {
+    match (task.status.message.as_str(), task.status.exit_code) {
+        ("", Some(code)) => format!("exit code {code}"),
+        (message, _) => (["task", "container"].iter()).fold(message.to_owned(), |text, what| {
+            text.replace(&format!("{what} {}: ", task.id), "")
+        }),
+    }
+}

@@ -1,0 +1,143 @@
+//! The restore point of a release: the backups that it takes before it changes a task, and that a rollback with data restores.
+//!
+//! A program may migrate its database over the network, so the point has each volume with `before_release` that the stack mounts.
+
+use crate::volumes::backups::current_copies;
+use crate::volumes::{SlotRef, observe, policies};
+use api::model::{Release, ReleaseData, ReleaseResult, Service, Timestamp, short_snapshot};
+use api::state::State;
+use api::text::shell_word;
+use std::collections::BTreeSet;
+
+/// Returns the backups that a release needs. `state` has its services and policies.
+#[must_use]
+pub fn needed(state: &State, stack: &str) -> Vec<ReleaseData> {
+    let asks = |it: &api::model::VolumePolicy| it.backup.iter().any(|it| it.before_release);
+    if !state.all_policies().any(|(_, it)| asks(it)) {
+        return Vec::new();
+    }
+    let (observed, mut data) = (observe(state), Vec::new());
+    let is_own = |it: &&Service| it.spec.stack.as_deref() == Some(stack);
+    for (name, policy) in policies(state).into_iter().filter(|(_, it)| asks(it)) {
+        let volume = observed.volumes.get(&name);
+        let volume = volume.filter(|_| observed.demand.services(&name).iter().any(is_own));
+        for (volume, backup) in volume.into_iter().zip(&policy.backup) {
+            data.extend(
+                current_copies(&observed, volume)
+                    .into_iter()
+                    .map(|(copy, _)| ReleaseData {
+                        volume: name.clone(),
+                        copy,
+                        repository: backup.repository.clone(),
+                        ..ReleaseData::default()
+                    }),
+            );
+        }
+    }
+    data
+}
+
+/// Returns the release whose restore point has the data of `target`: the first later one that has saved any, and reached the services.
+#[must_use]
+pub fn after<'a>(state: &'a State, target: &Release) -> Option<&'a Release> {
+    let mut all = state.applied_releases(&target.stack).rev();
+    all.find(|it| it.number > target.number && it.restore_point().next().is_some())
+}
+
+/// Returns true if a stack's next restore point follows a failed release, and an earlier one has the data of the last that worked.
+#[must_use]
+pub fn is_retry(state: &State, stack: &str, now: Timestamp) -> bool {
+    let works = |it: &&Release| it.result == ReleaseResult::Succeeded;
+    let last = state.applied_releases(stack).next();
+    let is_closing = last
+        .and_then(|it| super::closed(state, it, now))
+        .is_some_and(|it| works(&&it));
+    let worked = state.applied_releases(stack).find(works);
+    !is_closing && worked.is_some_and(|it| after(state, it).is_some())
+}
+
+/// Returns the backups that have the data of a release.
+///
+/// # Errors
+/// If there is none, or one can't be restored.
+pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, String> {
+    let (stack, number) = (&target.stack, target.number);
+    let Some(point) = after(state, target) else {
+        return Err(format!(
+            "no release after {number} has taken a backup, which needs before_release: true in x-backup; roll back without --data, and choose a snapshot: `clusterctl volume snapshots VOLUME`"
+        ));
+    };
+    let mut between = state.applied_releases(stack).filter(|it| {
+        (number + 1..point.number).contains(&it.number) && it.result == ReleaseResult::Succeeded
+    });
+    let changes = |it: &&Release| {
+        it.returns_data()
+            || it
+                .services
+                .iter()
+                .any(|own| !target.has(&own.name, &own.template))
+    };
+    let unsaved = between.rfind(changes);
+    for backup in point.restore_point() {
+        let (name, snapshot) = (shell_word(&backup.volume), short_snapshot(&backup.snapshot));
+        if let Some(other) = unsaved {
+            return Err(format!(
+                "release {} has changed a service without a backup, so no backup before a release has the data of release {number}; roll back without --data, and choose a snapshot: `clusterctl volume snapshots {name}`",
+                other.number
+            ));
+        }
+        if backup.is_dump {
+            return Err(format!(
+                "the backup of {name} is a dump, which only the database's client can load; roll back without --data, and get the dump with `clusterctl volume dump --snapshot {snapshot} {name} > dump`"
+            ));
+        }
+        if !backup.copy.is_empty() {
+            return Err(format!(
+                "volume {name} has several copies; roll back without --data, and restore each: `clusterctl volume snapshots {name}`"
+            ));
+        }
+    }
+    Ok(point.restore_point().cloned().collect())
+}
+
+/// Returns the volumes and folders that a stack writes, and that a rollback with these backups leaves as they are.
+#[must_use]
+pub fn kept(state: &State, stack: &str, data: &[ReleaseData]) -> Vec<String> {
+    let mut names = BTreeSet::new();
+    for service in state.services_of_stack(stack) {
+        for slot in 1..=service.spec.mode.replicas().unwrap_or(1).max(1) {
+            let written = SlotRef::new(service, slot)
+                .data()
+                .filter(|it| !it.mount.read_only);
+            names.extend(written.map(|it| it.name));
+        }
+        let mut tasks = state.tasks_of_service(service.id);
+        if tasks.any(|it| !it.status.slot_data.is_empty()) {
+            names.insert(format!(
+                "the volumes without a name of {}",
+                service.spec.name
+            ));
+        }
+    }
+    names.retain(|name| data.iter().all(|it| it.volume != *name));
+    Vec::from_iter(names)
+}
+
+/// Returns a remark for each volume of a rollback that has a newer backup.
+#[must_use]
+pub fn newer_backups(state: &State, stack: &str, data: &[ReleaseData]) -> Vec<String> {
+    let newer = |own: &ReleaseData| {
+        let deploys = state
+            .applied_releases(stack)
+            .filter(|it| it.restores.is_none());
+        let mut all = deploys.flat_map(|it| it.restore_point().map(|data| (it.number, data)));
+        let (number, newest) =
+            all.find(|it| it.1.volume == own.volume && it.1.taken_at > own.taken_at)?;
+        Some(format!(
+            "Warning: {} has a newer backup from before release {number}, snapshot {}. If no release has changed its format until then, roll back without --data and restore that one",
+            own.volume,
+            short_snapshot(&newest.snapshot)
+        ))
+    };
+    data.iter().filter_map(newer).collect()
+}

@@ -1,0 +1,112 @@
+//! The steps of a release that need work by the leader, and their results.
+
+use api::model::{
+    FailureCause, RELEASE_PATIENCE_MS, Release, ReleasePhase, ReleaseResult, Timestamp,
+};
+use api::state::State;
+
+/// Time for which a task that runs already may refuse the port of a changed route.
+const ROUTE_PATIENCE_MS: u64 = 5_000;
+
+/// Work for a release. A step can be repeated, so a new leader begins it again.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Step {
+    /// Lets a node fetch the image of this service.
+    Fetch(String),
+    /// Lets the nodes try the routes of the services in [`Release::untried`].
+    TryRoutes,
+    /// Backs up the entry of [`Release::data`] with this index.
+    Save(usize),
+    /// Gives the services their new configurations, in one transaction.
+    Switch,
+}
+
+/// Returns the steps that are due, each with its release.
+pub fn due(state: &State) -> impl Iterator<Item = (&Release, Step)> {
+    super::current(state).filter_map(|release| Some((release, next(release)?)))
+}
+
+/// Returns the next step of a release. The restore point comes last, so that it is as new as possible.
+#[must_use]
+pub fn next(release: &Release) -> Option<Step> {
+    let trial = (!release.untried.is_empty()).then_some(Step::TryRoutes);
+    match release.phase {
+        _ if release.is_final => None,
+        // The services that it removes wait for this, also after a change by hand.
+        ReleasePhase::Switching | ReleasePhase::Watching => trial,
+        _ if !release.is_open() => None,
+        ReleasePhase::Restoring => {
+            (release.data.iter().all(|it| it.restored.is_some())).then_some(Step::Switch)
+        }
+        ReleasePhase::Preparing => {
+            let mut data = release.data.iter();
+            let unsaved = data.position(|it| it.snapshot.is_empty() && it.failure.is_empty());
+            (release.unfetched.first().cloned().map(Step::Fetch))
+                .or(trial)
+                .or(unsaved.map(Step::Save))
+                .or((!release.returns_data()).then_some(Step::Switch))
+        }
+    }
+}
+
+/// Returns a description of the leader's present work; empty if it only waits for tasks.
+#[must_use]
+pub fn activity(release: &Release) -> String {
+    let open = release.data.iter().filter(|it| it.restored.is_none());
+    let volumes = || api::text::few(open.map(|it| it.volume.as_str()));
+    match (next(release), release.phase) {
+        _ if !release.is_open() || release.is_applied() => String::new(),
+        (Some(Step::Fetch(service)), _) => format!("fetching the image of {service}"),
+        (Some(Step::TryRoutes), _) => "trying the changed routes".into(),
+        (Some(Step::Save(at)), _) => format!("backing up {}", release.data[at].volume),
+        (Some(Step::Switch), _) => String::new(),
+        (None, ReleasePhase::Preparing) => format!("downloading the data of {}", volumes()),
+        (None, _) => format!("stopping the services, and switching {}", volumes()),
+    }
+}
+
+/// A failed attempt of a step before the switch.
+pub struct Setback<'a> {
+    /// Service or volume.
+    pub culprit: &'a str,
+    pub reason: &'a str,
+    /// A further attempt would fail, too.
+    pub is_lasting: bool,
+}
+
+/// Returns a release after a failed attempt of a step before its switch.
+#[must_use]
+pub fn after_failure(
+    release: &Release,
+    step: &Step,
+    setback: &Setback<'_>,
+    now: Timestamp,
+) -> Release {
+    let (cause, patience_ms) = match step {
+        // The site may be down, so a rollback goes on without its restore point.
+        Step::Save(at) if release.saves_data => {
+            let mut next = release.clone();
+            next.data[*at].failure = api::model::release_text(setback.reason);
+            return next;
+        }
+        Step::Save(_) => (FailureCause::Backup, RELEASE_PATIENCE_MS),
+        Step::Fetch(_) => (FailureCause::Image, RELEASE_PATIENCE_MS),
+        Step::TryRoutes => (FailureCause::Route, ROUTE_PATIENCE_MS),
+        Step::Switch => (FailureCause::Conflict, 0),
+    };
+    let failed = super::failed(release, cause, setback.culprit, setback.reason);
+    let since = release.troubled_at.unwrap_or(now).min(now);
+    if setback.is_lasting
+        || release.result == ReleaseResult::Failed
+        || now.since_ms(since) >= patience_ms
+    {
+        // The image may still be pushed or loaded.
+        let is_final = cause != FailureCause::Image;
+        return Release { is_final, ..failed };
+    }
+    Release {
+        result: ReleaseResult::Deploying,
+        troubled_at: Some(since),
+        ..failed
+    }
+}

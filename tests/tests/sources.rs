@@ -600,6 +600,36 @@ for tag in v1.9 v1.10 v1.10-rc1 other; do echo $tag >theme/v; g -C theme add v; 
     });
 }
 
+#[test]
+fn a_run_stays_with_its_commit_when_the_leader_restarts() {
+    with_repository(1, 1, |lab, manager, git| {
+        let web = |keys: &str| {
+            compose(&format!(
+                "services: {{web: {{<<: *idle, deploy: {{update_config: {{monitor: 1s}}}}, {keys}}}}}"
+            ))
+        };
+        git.push("Good", &web(""))?;
+        manager.ok(&format!(
+            "c stack link shop {} --allow power --allow image:busybox --interval 1s",
+            git.url
+        ))?;
+        let slow = git.push("Slow", &web("volumes: ['/srv:/srv:ro'], healthcheck: {test: 'test -e /srv/go', interval: 1s, start_period: 20m}"))?;
+        manager.prints_soon("c stack source shop", "release 2 is switching")?;
+        let revert = git.push("Revert", &web(""))?;
+        lab.node(1).kill()?;
+        lab.node(1).start()?;
+        manager.prints_soon(
+            "timeout 1 clusterctl stack source shop --output || true",
+            "has begun already",
+        )?;
+        manager.ok("touch go")?;
+        contains(&result(manager, &revert)?, &["succeeded"])?;
+        let runs =
+            r#"c stack source shop --format json | jq -r '.runs[] | "\(.commit) \(.release)"'"#;
+        manager.prints(runs, &format!("{revert} 3\n{slow} 2"))
+    });
+}
+
 mod long {
     use super::*;
 

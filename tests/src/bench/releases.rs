@@ -25,7 +25,14 @@ const SERVE: &str = "ln -s usr/lib usr/lib64 /; mkdir -p /var/lib/nginx; exec /u
 type Release = (&'static str, &'static str, &'static str, &'static str);
 
 const GOOD: Release = ("good", IMAGE, SERVE, "true");
-const BAD: [Release; 4] = [
+/// The same server on 127.0.0.1 only, where the health check finds it.
+const LOOPBACK: &str = "ln -s usr/lib usr/lib64 /; mkdir -p /var/lib/nginx; sed s/80/127.0.0.1:80/ /nginx.conf >/own.conf; exec /usr/sbin/nginx -e stderr -c /own.conf";
+/// Replicas and order of the updates.
+const SHAPES: [(u32, &str); 3] = [(1, "stop-first"), (2, "stop-first"), (1, "start-first")];
+const BAD: [Release; 6] = [
+    ("loopback", IMAGE, LOOPBACK, "true"),
+    // Its route names a port on which nothing listens.
+    ("wrong-port", IMAGE, SERVE, "true"),
     ("crash", IMAGE, "exit 1", "true"),
     ("image", "127.0.0.1:1/missing:1", SERVE, "true"),
     ("migration", IMAGE, SERVE, "exit 1"),
@@ -52,8 +59,9 @@ pub(super) fn shell(lab: &Lab, script: &str) -> Result<crate::Output> {
 fn deploy(
     lab: &Lab,
     (name, image, command, migration): Release,
-    replicas: u32,
+    (replicas, order): (u32, &str),
 ) -> Result<crate::Output> {
+    let port = if name == "wrong-port" { 81 } else { 80 };
     let script = format!(
         "cat >compose.yml <<'END'
 services:
@@ -66,8 +74,8 @@ services:
     configs: [nginx.conf]
     healthcheck: {{test: 'wget -qO /dev/null http://127.0.0.1/', interval: 2s, retries: 3}}
     depends_on: {{migrate: {{condition: service_completed_successfully}}}}
-    x-routes: ['{URL} -> 80']
-    deploy: {{replicas: {replicas}}}
+    x-routes: ['{URL} -> {port}']
+    deploy: {{replicas: {replicas}, update_config: {{order: {order}}}}}
   migrate: {{image: '{IMAGE}', command: [sh, -c, '{migration}'], environment: {{RELEASE: {name}}}}}
 configs:
   nginx.conf:
@@ -83,8 +91,8 @@ pub fn bad(bin_dir: &Path) -> Result<Vec<Figure>> {
     let lab = up(bin_dir, 3)?;
     let clients: Vec<_> = lab.nodes().map(|it| Client::new(it.address())).collect();
     let mut samples = Samples::default();
-    for replicas in [1, 3] {
-        deploy(&lab, GOOD, replicas)?.checked()?;
+    for shape @ (replicas, order) in SHAPES {
+        deploy(&lab, GOOD, shape)?.checked()?;
         for client in &clients {
             client.wait_for(URL, 200)?;
         }
@@ -92,7 +100,7 @@ pub fn bad(bin_dir: &Path) -> Result<Vec<Figure>> {
             let load = Load::start(clients.clone(), "POST", URL, PAUSE);
             load.advance(100)?;
             let began = Instant::now();
-            let deployed = deploy(&lab, release, replicas)?;
+            let deployed = deploy(&lab, release, shape)?;
             let seconds = began.elapsed().as_secs_f64();
             ensure!(!deployed.success(), "{}", deployed.stdout);
             load.advance(100)?;
@@ -104,7 +112,7 @@ pub fn bad(bin_dir: &Path) -> Result<Vec<Figure>> {
                 .iter()
                 .take(5)
                 .for_each(|it| eprintln!("{it}"));
-            let row = |name: &str| format!("release-{}-{replicas}-{name}", release.0);
+            let row = |name: &str| format!("release-{}-{replicas}-{order}-{name}", release.0);
             samples.add(vec![
                 (row("sent"), "requests", outcome.sent as f64),
                 (row("failed"), "requests", outcome.failures.len() as f64),

@@ -56,7 +56,13 @@ fn act(cluster: &mut Cluster<'_>, action: Action, fault: Option<Fault>) -> Resul
             let before_ms = now_ms();
             cluster.insist(&line)?;
             cluster.allow_loss(Store::Db, before_ms);
-            cluster.ok("stack rollback --data --yes shop")?;
+            // With the number, a repeated command has the same target.
+            let history: serde_json::Value = cluster.json("stack history shop")?;
+            let line = format!(
+                "stack rollback --data --yes --to {} shop",
+                history[1]["number"]
+            );
+            complete(cluster, &line, fault)?;
             cluster.restored.insert(Store::Db, (before_ms, now_ms()));
             Ok(())
         }

@@ -33,7 +33,7 @@ use cluster::Cluster;
 use step::Action;
 
 /// Commit of the last release, on which a run with an upgrade begins.
-const LAST_RELEASE: &str = "9e654cf8";
+const LAST_RELEASE: &str = "c795114e";
 
 /// End of a run that has failed.
 #[derive(Debug)]

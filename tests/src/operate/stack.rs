@@ -77,6 +77,8 @@ impl Store {
 pub enum Release {
     Good,
     Crashing,
+    /// The web service listens on 127.0.0.1 only, and its health check passes.
+    Loopback,
     MissingImage,
     FailingMigration,
     /// The ledger ends before it opens its volume.
@@ -84,9 +86,10 @@ pub enum Release {
 }
 
 impl Release {
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Good,
         Self::Crashing,
+        Self::Loopback,
         Self::MissingImage,
         Self::FailingMigration,
         Self::CrashingStore,
@@ -97,6 +100,7 @@ impl Release {
         match self {
             Self::Good => "good",
             Self::Crashing => "crashing",
+            Self::Loopback => "loopback",
             Self::MissingImage => "missing-image",
             Self::FailingMigration => "failing-migration",
             Self::CrashingStore => "crashing-store",
@@ -135,9 +139,11 @@ pub fn edited_release(
     cluster.releases += 1;
     let environment = json!({"RELEASE": cluster.releases.to_string()});
     let serve = "mkdir /www; echo $$RELEASE >/www/index.html; exec httpd -f -h /www";
+    let on_loopback = format!("{serve} -p 127.0.0.1:80");
     let (image, web, migrate) = match release {
         Release::Good | Release::CrashingStore => ("busybox:1", serve, "true"),
         Release::Crashing => ("busybox:1", "exit 1", "true"),
+        Release::Loopback => ("busybox:1", &*on_loopback, "true"),
         // The node itself refuses the connection.
         Release::MissingImage => ("127.0.0.1:9/missing:1", serve, "true"),
         Release::FailingMigration => ("busybox:1", serve, "false"),

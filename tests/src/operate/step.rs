@@ -112,6 +112,7 @@ fn interruptible() -> Vec<Vec<Action>> {
         Store::ALL.map(Action::Backup).into(),
         Store::ALL.map(Action::Restore).into(),
         Release::ALL.map(Action::Push).into(),
+        vec![Action::RollbackData],
     ]
 }
 
@@ -120,7 +121,7 @@ fn actions() -> Vec<Vec<Action>> {
     let mut groups = interruptible();
     groups.extend([
         Release::ALL.map(Action::Release).into(),
-        vec![Action::Rollback, Action::RollbackData],
+        vec![Action::Rollback],
         [1, 3].map(Action::Scale).into(),
         vec![Action::Promote],
         vec![Action::Prune, Action::Redeploy],

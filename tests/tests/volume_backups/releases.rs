@@ -146,3 +146,69 @@ services:
         node.prints("c stack history s", "failed")
     });
 }
+
+/// `web` writes its version into the database over the network, and ends if that isn't there.
+const SHOP: &str = r#"
+x-safe: &safe
+  x-backup: {to: local, schedule: '0 3 1 1 *', before_release: true}
+services:
+  db:
+    <<: *idle
+    command: sh -c 'sleep 1; exec nc -ll -p 5432 -e dd of=/db/rows oflag=append conv=notrunc status=none'
+    healthcheck: {test: 'netstat -ltn | grep -q 5432', interval: 1s, start_period: 1m}
+    volumes: ['db:/db']
+  web:
+    <<: *idle
+    command: sh -ec 'echo up >/files/index.html; httpd -h /files; while true; do echo $V | nc -w 1 db 5432; sleep 0.2; done'
+    volumes: ['files:/files']
+    x-routes: ['http://shop.test -> ${PORT:-80}']
+    depends_on: {db: {condition: service_healthy}}
+    deploy: {update_config: {monitor: 1s}, rollback_config: {monitor: 1s}}
+  cache: {<<: *idle, network_mode: none, volumes: ['cache:/cache'], deploy: {replicas: '${CACHES:-1}'}}
+volumes: {db: *safe, files: *safe, cache: {}}"#;
+
+#[test]
+fn the_leader_completes_a_rollback_with_data_and_a_failure_while_preparing_changes_nothing() {
+    in_lab(1, |[node]: [Shell<'_>; 1]| {
+        node.ok(&format!("{} local /srv/repository", create(node)?))?;
+        node.write(SHOP)?;
+        let (rows, tasks) = (
+            "echo $(c exec s_db sort -u /db/rows)",
+            "c stack ps -q s | sort",
+        );
+        let newest =
+            r#"c stack history --format json s | jq -r '.[0] | "\(.result) \(.phase) \(.cause)"'"#;
+        node.ok("V=old c deploy s; V=new c deploy s")?;
+        node.prints_soon(rows, "new old")?;
+
+        let before = node.ok(tasks)?;
+        node.ok("V=new PORT=81 CACHES=0 c deploy --detach s")?;
+        node.prints_soon(newest, "failed preparing route")?;
+        node.fails("c status --check", "listens on port 80, not on 81")?;
+        node.ok("mv repository away")?;
+        node.fails(
+            "c stack rollback --data --yes --to 1 s",
+            "failed before it changed any service",
+        )?;
+        node.ok("mv away repository")?;
+        assert_eq!(node.ok(tasks)?, before);
+        Client::new(node.0.address()).wait_for("http://shop.test/", 200)?;
+
+        let cache = node.ok("c exec s_cache hostname")?;
+        let plan = "c stack rollback --plan --data --to 1 --format json s 2>/dev/null | jq -c 'map([.name, .action])'";
+        node.prints(
+            plan,
+            r#"["s_db","changed"],["s_web","changed"],["s_cache","unchanged"]"#,
+        )?;
+        node.prints(
+            "c stack rollback --data --yes --detach --to 1 s",
+            "no backup of it: s_cache",
+        )?;
+        node.0.kill()?;
+        node.0.start()?;
+        node.prints_soon(newest, "succeeded watching null")?;
+        assert_eq!(node.ok(rows)?, "old");
+        assert_eq!(node.ok("c exec s_cache hostname")?, cache);
+        Ok(())
+    });
+}

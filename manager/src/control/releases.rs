@@ -5,7 +5,9 @@ use super::{Change, Control, actor, guard, images, lookup, one_off};
 use crate::jobs::{Due, History, Next, Outcome, Rules, Work};
 use crate::leader::Leader;
 use crate::refusal::Refusal;
-use api::model::{LEVEL_0_5, RecordKind, Release, ReleaseResult, Timestamp, short_snapshot};
+use api::model::{
+    LEVEL_0_5, RecordKind, Release, ReleaseData, ReleaseResult, Timestamp, short_snapshot,
+};
 use api::proto::{
     self, CompareReleasesReply, CompareReleasesRequest, DeployStackReply, Done, ListReleasesReply,
     ListReleasesRequest, ReleaseImage, ReleaseRow, ReportRoutesRequest, RollbackStackRequest,
@@ -150,15 +152,30 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
         culprit: release.culprit.clone(),
         is_retried: is_retried(state, release, rpc::now()),
         activity: activity(control, release),
-        restored: Vec::from_iter(release.data.iter().filter_map(|it| {
-            let (kept, snapshot) = (it.restored.as_ref()?, short_snapshot(&it.snapshot));
-            Some(
-                format!("Restored {} from snapshot {snapshot}. {kept}", it.volume)
-                    .trim_end()
-                    .to_owned(),
-            )
-        })),
+        notes: Vec::from_iter(
+            release
+                .data
+                .iter()
+                .filter(|_| !control.is_limited())
+                .filter_map(|it| data_note(release, it)),
+        ),
     }
+}
+
+/// Returns the line about a volume that a rollback has restored, or has failed to save.
+fn data_note(release: &Release, data: &ReleaseData) -> Option<String> {
+    let (name, snapshot) = (&data.volume, short_snapshot(&data.snapshot));
+    if release.saves_data && !data.failure.is_empty() {
+        return Some(format!(
+            "Warning: the rollback goes on although {}",
+            data.failure
+        ));
+    }
+    let line = format!(
+        "Restored {name} from snapshot {snapshot}. {}",
+        data.restored.as_ref()?
+    );
+    Some(line.trim_end().to_owned())
 }
 
 /// Returns the leader's present work for a release, with the error of a download that it repeats.

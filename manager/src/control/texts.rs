@@ -144,7 +144,7 @@ texts! {
     Findings: it => [it.findings];
 
     ListReleasesReply: it => [it.releases];
-    ReleaseRow: it => [it.reason, it.culprit, it.activity, it.restored];
+    ReleaseRow: it => [it.reason, it.culprit, it.activity, it.notes];
     DeployStackReply: it => [it.notes];
     ListServicesReply: it => [it.services];
     ServiceRow: it => [it.service, it.progress];

@@ -79,7 +79,7 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
     };
     let unsaved = between.rfind(changes);
     for backup in point.restore_point() {
-        let (name, snapshot) = (shell_word(&backup.volume), short_snapshot(&backup.snapshot));
+        let name = shell_word(&backup.volume);
         if let Some(other) = unsaved {
             return Err(format!(
                 "release {} has changed a service without a backup, so no backup before a release has the data of release {number}; roll back without --data, and choose a snapshot: `clusterctl volume snapshots {name}`",
@@ -87,9 +87,7 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
             ));
         }
         if backup.is_dump {
-            return Err(format!(
-                "the backup of {name} is a dump, which only the database's client can load; roll back without --data, and get the dump with `clusterctl volume dump --snapshot {snapshot} {name} > dump`"
-            ));
+            return Err(dump_cure(state, target, backup));
         }
         if !backup.copy.is_empty() {
             return Err(format!(
@@ -98,6 +96,44 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
         }
     }
     Ok(point.restore_point().cloned().collect())
+}
+
+/// Returns the refusal of a rollback to a dump, with the steps that do the same by hand. No program may meet the empty database.
+fn dump_cure(state: &State, target: &Release, backup: &ReleaseData) -> String {
+    let (name, snapshot) = (shell_word(&backup.volume), short_snapshot(&backup.snapshot));
+    let users = observe(state).demand.services(&backup.volume).to_vec();
+    let users = Vec::from_iter(users.iter().map(|it| it.spec.name.as_str()));
+    let reaching = super::reaching_data(state, &target.stack, std::slice::from_ref(backup));
+    let (mut stop, mut start) = (String::new(), String::new());
+    for spec in reaching
+        .iter()
+        .filter_map(|it| Some(&state.service_by_name(it)?.spec))
+    {
+        if let Some(replicas) = spec.mode.replicas().filter(|_| !spec.job) {
+            stop += &format!(" {}=0", spec.name);
+            let is_client = !users.contains(&&*spec.name) && target.service(&spec.name).is_some();
+            start.extend(is_client.then(|| format!(" {}={replicas}", spec.name)));
+        }
+    }
+    let steps = [
+        format!("volume dump --snapshot {snapshot} {name} > dump"),
+        format!("service scale{stop}"),
+        format!("volume backup {name}"),
+        format!("service rm {}", users.join(" ")),
+        format!("volume rm {name}"),
+        format!("stack rollback --to {} {}", target.number, target.stack),
+    ];
+    let start = if start.is_empty() {
+        start
+    } else {
+        format!(" && clusterctl service scale{start}")
+    };
+    format!(
+        "the backup of {name} is a dump, which only the database's client can load, so nothing was changed. Get the dump, back up the \
+         present files, and go back with an empty volume: `clusterctl {}`. Then load the dump with that CLIENT: `clusterctl exec -i {} CLIENT < dump{start}`",
+        steps.join(" && clusterctl "),
+        users.first().unwrap_or(&"SERVICE")
+    )
 }
 
 /// Returns the volumes and folders that a stack writes, and that a rollback with these backups leaves as they are.

@@ -160,7 +160,7 @@ pub async fn run(client: &Client, args: Args) -> Result<()> {
             result: ReleaseResult::Deploying,
             phase: Some(phase),
             ..
-        }) => {
+        }) if args.format.format != output::Format::Json => {
             eprintln!("Release {number} is {}.", phase.as_str());
         }
         Some(_) => {}

@@ -70,7 +70,7 @@ impl Screen {
 
     /// Shows the leader's work for a release, or else its services.
     pub fn show_release(&mut self, release: &ReleaseRow, rows: &[ServiceRow]) {
-        release.restored.iter().for_each(|it| self.print_once(it));
+        release.notes.iter().for_each(|it| self.print_once(it));
         match release.known_phase() {
             Some(ReleasePhase::Preparing | ReleasePhase::Restoring)
                 if release.activity.is_empty() => {}

@@ -4,7 +4,8 @@
 
 use super::plan::Plan;
 use super::restart::{self, Restart, TaskEnd};
-use super::update::{Failure, reason};
+use super::rollout::Failure;
+use super::update::reason;
 use super::{scheduled, slot};
 use crate::view::{Condition, ServiceTasks, Slot};
 use api::model::{FailureCause, RELEASE_PATIENCE_MS, Service, TaskState, Timestamp};

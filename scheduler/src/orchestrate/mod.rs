@@ -12,6 +12,7 @@ mod replicated;
 mod restart;
 mod revision;
 mod rollback;
+mod rollout;
 mod runs;
 mod scheduled;
 mod slot;
@@ -23,10 +24,11 @@ use crate::view::{ClusterView, ServiceTasks};
 use api::model::{ClusterSpec, ServiceMode, Timestamp};
 pub(crate) use plan::{Outgoing, Plan, TaskRequest, shut_down};
 pub use rollback::{fail_update, rollback};
+pub(crate) use rollout::waits_for_failure;
 pub use runs::run_now;
 pub(crate) use slot::ended_for_good;
 pub(crate) use teardown::{finished_stacks, removal};
-pub(crate) use update::{Placed, reason, starts_first, waits_for_failure};
+pub(crate) use update::{Placed, reason, starts_first};
 
 /// Plans all services.
 pub(crate) fn plans<'v, 'a>(view: &'v ClusterView<'a>, now: Timestamp) -> Vec<Plan<'v, 'a>> {
@@ -56,7 +58,7 @@ pub(crate) fn plan<'v, 'a>(
         }
         None => plan_mode(view, service, history, now),
     };
-    update::advance(view.state, &mut plan, now);
+    rollout::advance(view.state, &mut plan, now);
     plan
 }
 

@@ -67,7 +67,35 @@ pub(super) fn plan_slot<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan
     has_task
 }
 
-fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) -> bool {
+/// The state of a slot, from which its next step follows.
+enum Occupancy<'v, 'a> {
+    /// Nothing runs. The next task may have to wait for its restart delay.
+    Vacant,
+    /// An earlier task may still run, so nothing new may start.
+    Blocked,
+    /// Its task is on a node that is down, and stays there unless another node fits.
+    AwaitingNode(&'v TaskView<'a>),
+    /// Its task waits for a node, starts or serves.
+    Occupied(&'v TaskView<'a>),
+    /// Its task serves until its successor is possible.
+    HandingOver(successor::Handover<'v, 'a>),
+}
+
+/// A slot with the roles of its tasks.
+struct Classified<'v, 'a> {
+    occupancy: Occupancy<'v, 'a>,
+    /// The live task that the slot keeps.
+    current: Option<&'v TaskView<'a>>,
+    /// A task on a node that is down, while no other one has a node.
+    returning: Option<&'v TaskView<'a>>,
+    prefetch: Option<&'v TaskView<'a>>,
+    /// The tasks that have to end.
+    others: Vec<&'v TaskView<'a>>,
+    /// An earlier task of the slot may still run.
+    is_blocked: bool,
+}
+
+fn classify<'v, 'a>(slot: &Slot<'v, 'a>, plan: &Plan<'_, '_>) -> Classified<'v, 'a> {
     let current = current_task(slot, plan);
     let outgoing = current.filter(|current| successor::is_outgoing(current, plan));
     let incoming = outgoing.and_then(|outgoing| incoming_task(slot, outgoing, plan));
@@ -77,50 +105,86 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
     };
     let prefetch = slot.tasks.iter().find(|t| is_usable_prefetch(t));
     let is_awaiting_end = current.is_none() && slot.tasks.iter().any(TaskView::blocks_slot);
-    let is_kept = |task: &TaskView<'_>| {
-        let kept = current.into_iter().chain(returning).chain(incoming);
-        kept.chain(prefetch.filter(|_| is_awaiting_end))
-            .any(|kept| kept.task.id == task.task.id)
+    let kept = [
+        current,
+        returning,
+        incoming,
+        prefetch.filter(|_| is_awaiting_end),
+    ];
+    let is_kept = |task: &TaskView<'_>| kept.iter().flatten().any(|it| it.task.id == task.task.id);
+    let is_blocked = slot.removed.iter().any(TaskView::blocks_slot)
+        || (slot.tasks.iter()).any(|t| t.blocks_slot() && !(current.is_some() && is_kept(t)));
+    let occupancy = match (current, outgoing, returning) {
+        (_, Some(outgoing), _) => Occupancy::HandingOver(successor::Handover {
+            outgoing,
+            incoming,
+            is_blocked,
+        }),
+        (Some(current), None, _) => Occupancy::Occupied(current),
+        _ if is_blocked => Occupancy::Blocked,
+        (_, _, Some(returning)) => Occupancy::AwaitingNode(returning),
+        _ => Occupancy::Vacant,
     };
-    // True while an earlier task of the slot may still run: nothing new may start.
-    let mut is_blocked = slot.removed.iter().any(TaskView::blocks_slot);
-    let mut ops = Vec::new();
-    for task in slot.tasks {
-        let is_current = current.is_some() && is_kept(task);
-        is_blocked |= !is_current && task.blocks_slot();
-        if is_kept(task) || task.task.status.state.is_ended() {
-            continue;
-        }
-        match plan.end(task, TaskState::Shutdown) {
-            Some(op) => ops.push(op),
-            // Asked to end before it got a node: nothing will report its end.
-            None if task.task.node.is_none() => ops.push(Op::RemoveTask(task.task.id)),
-            None => {}
-        }
+    let others = slot
+        .tasks
+        .iter()
+        .filter(|t| !is_kept(t) && !t.task.status.state.is_ended());
+    Classified {
+        occupancy,
+        current,
+        returning,
+        prefetch,
+        others: others.collect(),
+        is_blocked,
     }
+}
+
+/// Returns the changes that end or remove the tasks which the slot doesn't keep.
+fn clear(slot: &Slot<'_, '_>, found: &Classified<'_, '_>, plan: &mut Plan<'_, '_>) -> Vec<Op> {
+    let mut ops = Vec::from_iter(found.others.iter().filter_map(|task| {
+        // One that was asked to end before it got a node will get no report of its end.
+        let removal = task
+            .task
+            .node
+            .is_none()
+            .then_some(Op::RemoveTask(task.task.id));
+        plan.end(task, TaskState::Shutdown).or(removal)
+    }));
     // While the slot waits, its last task decides about the restart, even if that task's node was removed.
-    if current.is_some() || !is_blocked {
+    if !matches!(found.occupancy, Occupancy::Blocked) {
         let orphaned = |t: &&TaskView<'_>| t.task.status.state == TaskState::Orphaned;
         let orphans = slot.tasks.iter().filter(orphaned);
         ops.extend(orphans.map(|t| Op::RemoveTask(t.task.id)));
     }
+    ops
+}
+
+/// Returns the request for the slot's next task, in case it needs one.
+fn next_request<'a>(
+    slot: &Slot<'_, 'a>,
+    found: &Classified<'_, 'a>,
+    now: Timestamp,
+    plan: &mut Plan<'_, 'a>,
+) -> TaskRequest<'a> {
     let is_update = was_stopped_for_update(slot, plan);
-    if is_update && outgoing.is_none() && had_been_ready(slot) {
+    if is_update && !matches!(found.occupancy, Occupancy::HandingOver(_)) && had_been_ready(slot) {
         plan.update.note_stop();
     }
     let mut request = TaskRequest {
         slot: slot.number,
         is_update,
         attempt: Attempt {
-            preferred: prefetch
-                .and_then(|t| t.node)
+            preferred: (found.prefetch.and_then(|t| t.node))
                 .or_else(|| successor::target(slot.number, plan))
                 .or_else(|| node_with_files(slot)),
             ..attempt(slot)
         },
+        on_start: (found.returning).and_then(|task| plan.end(task, TaskState::Shutdown)),
         ..TaskRequest::default()
     };
-    if current.is_none_or(|current| current.condition.is_none())
+    if found
+        .current
+        .is_none_or(|current| current.condition.is_none())
         && let Some(last) = last_on_node(slot)
         && let Some((on, until)) =
             dependencies::after_outage(plan.state, plan.service.service, last, now)
@@ -128,49 +192,51 @@ fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) 
         request.awaits = Some(on);
         plan.wake_at(until);
     }
-    request.on_start = returning.and_then(|task| plan.end(task, TaskState::Shutdown));
-    let is_vacant = !is_blocked && current.is_none_or(|current| current.condition.is_none());
-    if let Some(fallback) = plan.fallback.filter(|it| is_vacant && it.admits(slot)) {
-        match current.or(returning) {
-            Some(_) => plan.ops.append(&mut ops),
-            None => request.ops = ops,
-        }
+    request
+}
+
+fn plan_tasks<'a>(slot: &Slot<'_, 'a>, now: Timestamp, plan: &mut Plan<'_, 'a>) -> bool {
+    let found = classify(slot, plan);
+    let mut ops = clear(slot, &found, plan);
+    let mut request = next_request(slot, &found, now, plan);
+    let Classified {
+        occupancy,
+        current,
+        returning,
+        is_blocked,
+        ..
+    } = found;
+    // The changes of a vacant slot are committed together with its next task.
+    if !matches!(occupancy, Occupancy::Vacant) {
+        plan.ops.append(&mut ops);
+    }
+    let may_start = !is_blocked && current.is_none_or(|current| current.condition.is_none());
+    if let Some(fallback) = plan.fallback.filter(|it| may_start && it.admits(slot)) {
+        request.ops = ops;
         request.pending = current.map(|current| current.task);
         request.optional = current.is_none() && returning.is_some_and(|it| it.is_current);
         request.not_before = last_created_at(slot);
         return revision::plan_slot(slot, fallback, request, now, plan);
     }
-    if let Some(current) = current {
-        plan.ops.append(&mut ops);
-        if outgoing.is_some() {
-            request.not_before = last_created_at(slot);
-            let handover = successor::Handover {
-                outgoing: current,
-                incoming,
-                is_blocked,
-            };
-            successor::plan(slot, &handover, request, now, plan);
-        } else {
-            plan_current(slot, current, is_blocked, request, plan);
+    match occupancy {
+        Occupancy::Vacant => return plan_restart(slot, now, ops, request, plan),
+        Occupancy::Blocked => {
+            plan.update.block();
+            return false;
         }
-        return true;
-    }
-    if is_blocked {
-        plan.ops.append(&mut ops);
-        plan.update.block();
-        return false;
-    }
-    if let Some(returning) = returning {
-        plan.ops.append(&mut ops);
-        plan.requests.push(TaskRequest {
+        Occupancy::AwaitingNode(returning) => plan.requests.push(TaskRequest {
             // The pending successor of an outdated task says why the update waits.
             optional: returning.is_current,
             not_before: last_created_at(slot),
             ..request
-        });
-        return true;
+        }),
+        Occupancy::Occupied(current) => plan_current(slot, current, is_blocked, request, plan),
+        Occupancy::HandingOver(handover) => {
+            request.not_before = last_created_at(slot);
+            successor::plan(slot, &handover, request, now, plan);
+        }
     }
-    plan_restart(slot, now, ops, request, plan)
+    true
 }
 
 /// Plans a slot in which nothing runs. Returns true if it requests a task now.

@@ -2,20 +2,16 @@
 //!
 //! The progress follows from the tasks: a slot is being updated while it is between two tasks, or while its new task isn't
 //! ready, or has been ready for less than the delay. At most `parallelism` slots are. So a version that fails
-//! costs the service these tasks, not more. The service's update status records what users should know, that a failed update
-//! is being rolled back or has failed for good, and the moves of a rebalance, which is an update without a new configuration.
+//! costs the service these tasks, not more. [`super::rollout`] decides whether the update goes on.
 
 use super::plan::{Plan, TaskRequest};
-use super::rollback::automatic_rollback;
-use super::{dependencies, jobs, slot};
+use super::slot;
 use crate::members::Down;
 use crate::view::{ServiceTasks, Slot, TaskView, is_live};
-use api::model::Reason;
 use api::model::{
-    FailureAction, FailureCause, LEVEL_0_3, RestartCondition, Service, Task, TaskMove, TaskState,
-    Timestamp, UpdateOrder, UpdatePolicy, UpdateState, UpdateStatus,
+    RestartCondition, Service, Task, TaskMove, TaskState, Timestamp, UpdateOrder, UpdatePolicy,
 };
-use api::state::{Op, State};
+use api::state::State;
 use std::collections::BTreeSet;
 
 /// Number of refusals by different nodes that count as a failure. A slot remembers at least as many tasks.
@@ -25,22 +21,22 @@ const REFUSALS_MAX: usize = 5;
 pub(crate) struct RollingUpdate<'a> {
     /// Number of slots that may be updated at the same time.
     parallelism: u32,
-    starts_first: bool,
+    pub(super) starts_first: bool,
     /// Number of slots that are being updated.
-    in_progress: u32,
+    pub(super) in_progress: u32,
     is_slot_blocked: bool,
     /// Requests for the successors of ready tasks.
-    outdated: Vec<TaskRequest<'a>>,
+    pub(super) outdated: Vec<TaskRequest<'a>>,
     moves: &'a [TaskMove],
-    has_stopped_first: bool,
+    pub(super) has_stopped_first: bool,
     /// Slots whose tasks end without a successor.
     ending: BTreeSet<u32>,
     /// Number of slots whose new task fails, which doesn't hold up the others.
-    accepted_failures: u32,
+    pub(super) accepted_failures: u32,
     /// Number of further replicas that may stop; see [`crate::members`].
     spare: usize,
     /// Reason why none may.
-    waits_for_members: Option<String>,
+    pub(super) waits_for_members: Option<String>,
 }
 
 /// Outcome of placing a service's tasks.
@@ -53,7 +49,7 @@ pub(crate) struct Placed {
 }
 
 /// Returns the settings that apply to a service's current update.
-fn policy(service: &Service) -> &UpdatePolicy {
+pub(super) fn policy(service: &Service) -> &UpdatePolicy {
     let status = service.update.as_ref();
     match status.is_some_and(|status| status.state.is_rollback()) {
         true => &service.spec.rollback,
@@ -191,266 +187,24 @@ impl<'a> RollingUpdate<'a> {
 
 /// Slots of a service, as far as they matter to its update.
 #[derive(Default)]
-struct Progress<'a> {
-    slots: usize,
+pub(super) struct Progress<'a> {
+    pub slots: usize,
     /// The last failure in each slot whose new task has failed and not recovered.
-    failures: Vec<&'a TaskView<'a>>,
+    pub failures: Vec<&'a TaskView<'a>>,
     /// Number of slots whose new task has been ready for less than the delay.
-    delayed: u32,
+    pub delayed: u32,
     /// Time at which the delay or the monitoring of a slot ends next.
-    next: Option<Timestamp>,
+    pub next: Option<Timestamp>,
     /// False while a new task is being watched for failures.
-    is_settled: bool,
+    pub is_settled: bool,
     /// True if a new task is ready or has completed.
-    has_worked: bool,
+    pub has_worked: bool,
     /// A failure that has cost its slot the task, in a slot that can return to the last revision that worked.
-    fatal: Option<&'a TaskView<'a>>,
-}
-
-/// Reason to pause an update.
-pub(super) struct Failure {
-    pub reason: String,
-    pub cause: FailureCause,
-    /// True if the configuration is not tried again.
-    pub is_final: bool,
-}
-
-/// Returns the failure of a service that the update waits for.
-fn dependency_failure(state: &State, service: &Service) -> Option<Failure> {
-    let name = &dependencies::awaited(state, service)?.service;
-    state.service_by_name(name)?.paused()?;
-    Some(Failure {
-        reason: format!("it waits for service {name}, which has failed"),
-        cause: FailureCause::Dependency,
-        is_final: false,
-    })
-}
-
-/// Returns a reason to pause an update whose service needs no task now, as after scaling to 0, if its new tasks have not worked.
-/// Its completion would drop the last revision that did.
-fn interruption(plan: &Plan<'_, '_>) -> Option<Failure> {
-    let service = plan.service.service;
-    if service.proven.is_none() || plan.state.desired_tasks(service) > 0 {
-        return None;
-    }
-    let own = plan.service.tasks.iter().filter(|t| t.is_current);
-    // The task of a global service that only tells why no node suits is no attempt.
-    let mut own = own
-        .filter(|t| t.task.desired != TaskState::Pending)
-        .peekable();
-    let is_untried = own.peek().is_none();
-    let reason = match service.paused() {
-        Some(paused) => paused.message.clone(),
-        None if is_untried || own.any(|t| t.task.status.state == TaskState::Running) => {
-            return None;
-        }
-        None => "its tasks were stopped before a new one had worked".to_owned(),
-    };
-    Some(Failure {
-        reason,
-        cause: service.paused().map(|it| it.cause).unwrap_or_default(),
-        is_final: false,
-    })
-}
-
-/// Returns true if a service waits for another one that has failed.
-pub(crate) fn waits_for_failure(state: &State, service: &Service) -> bool {
-    dependency_failure(state, service).is_some()
-}
-
-/// Chooses the tasks to replace, and records progress, failures and rollbacks.
-pub(super) fn advance<'a>(state: &State, plan: &mut Plan<'_, 'a>, now: Timestamp) {
-    let service: &'a Service = plan.service.service;
-    let known = service
-        .update
-        .as_ref()
-        .filter(|known| !known.state.has_ended());
-    let has_outdated = !plan.update.outdated.is_empty();
-    if service.is_halted() || state.removed_stack(service).is_some() {
-        plan.update.outdated.clear();
-        return;
-    }
-    let mut held_up = jobs::failure(plan, now);
-    if known.is_none() && !has_outdated && held_up.is_none() {
-        return;
-    }
-    held_up = held_up
-        .or_else(|| dependency_failure(state, service))
-        .or_else(|| interruption(plan));
-    let status = known.cloned().unwrap_or_else(|| UpdateStatus {
-        started_at: service.meta.updated_at,
-        ..UpdateStatus::default()
-    });
-    let policy = policy(service);
-    let progress = progress(plan, policy, status.started_at, now);
-    plan.update.in_progress = plan.update.in_progress.saturating_add(progress.delayed);
-    if let Some(at) = progress.next {
-        plan.wake_at(at);
-    }
-    let allowed = u64::from(policy.max_failure_permille) * progress.slots as u64;
-    let failure = progress.failures.first();
-    let failure = failure.filter(|_| progress.failures.len() as u64 * 1000 > allowed);
-    // A task that waits for a node since before the update has nothing to do with it.
-    let waits = |request: &TaskRequest<'_>| {
-        !request.is_idle && !request.optional && (request.pending.is_none() || request.is_update)
-    };
-    let is_complete = !has_outdated
-        && plan.update.in_progress == 0
-        && progress.is_settled
-        // Until then the last revision that worked is needed.
-        && (progress.has_worked || service.proven.is_none() || state.desired_tasks(service) == 0)
-        && !plan.requests.iter().any(waits);
-    let is_rollback = status.state.is_rollback();
-    let is_unmoved = |step: &TaskMove| {
-        state
-            .tasks()
-            .get(&step.task)
-            .is_some_and(|task| is_live(task))
-    };
-    if failure.is_none() || policy.failure_action == FailureAction::Continue {
-        plan.update.accepted_failures = u32::try_from(progress.failures.len()).unwrap_or(u32::MAX);
-    }
-    let fatal = progress.fatal.filter(|_| failure.is_some());
-    let mut is_final = fatal.is_some();
-    let failure = fatal.as_ref().or(failure);
-    let mut cause = failure
-        .map(|it| FailureCause::of(it.task))
-        .unwrap_or_default();
-    let mut failure = failure.map(|failure| (policy.failure_action, reason(failure.task)));
-    if let Some(held_up) = held_up.filter(|_| failure.is_none() && status.moves.is_empty()) {
-        is_final = held_up.is_final && state.level() >= LEVEL_0_3;
-        cause = held_up.cause;
-        failure = Some((FailureAction::Pause, held_up.reason));
-    }
-    let next = match failure {
-        // The configuration is not at fault, so there is nothing to roll back or to correct.
-        Some((_, reason)) if !status.moves.is_empty() => {
-            plan.update.outdated.clear();
-            let message = format!("{}: {reason}", Reason::RebalanceStopped);
-            with(status.clone(), UpdateState::Completed, message)
-        }
-        Some((FailureAction::Rollback, reason)) if !is_rollback => {
-            plan.update.outdated.clear();
-            let rolling_back = UpdateStatus {
-                state: UpdateState::RollingBack,
-                started_at: now,
-                message: reason.clone(),
-                cause,
-                ..UpdateStatus::default()
-            };
-            match automatic_rollback(state, service, rolling_back) {
-                Ok(op) => {
-                    plan.requests.clear();
-                    plan.ops.push(op);
-                    return;
-                }
-                Err(problem) => {
-                    let message = format!("{reason}; it can't be rolled back: {problem}");
-                    UpdateStatus {
-                        is_final,
-                        cause,
-                        ..with(status.clone(), UpdateState::Paused, message)
-                    }
-                }
-            }
-        }
-        Some((FailureAction::Pause | FailureAction::Rollback, reason)) => {
-            plan.update.outdated.clear();
-            let paused = match is_rollback {
-                true => UpdateState::RollbackPaused,
-                false => UpdateState::Paused,
-            };
-            if is_final {
-                plan.requests.clear();
-            }
-            UpdateStatus {
-                is_final,
-                cause,
-                ..with(status.clone(), paused, reason)
-            }
-        }
-        _ if is_complete && status.moves.iter().any(is_unmoved) => {
-            let message = format!(
-                "{}: a node no longer accepts the tasks that were to move there",
-                Reason::RebalanceStopped
-            );
-            with(status.clone(), UpdateState::Completed, message)
-        }
-        _ if is_rollback => {
-            let state = match is_complete {
-                true => UpdateState::RolledBack,
-                false => UpdateState::RollingBack,
-            };
-            // The reason for a rollback stays, unless a user has asked for it.
-            let is_requested = matches!(
-                Reason::of(&status.message),
-                Some(Reason::RollbackRequested | Reason::AwaitsReplicas)
-            );
-            let message = match plan
-                .update
-                .waits_for_members
-                .take()
-                .filter(|_| has_outdated)
-            {
-                _ if !is_requested => status.message.clone(),
-                Some(message) => message,
-                None if Reason::AwaitsReplicas.is_in(&status.message) => {
-                    Reason::RollbackRequested.to_string()
-                }
-                None => status.message.clone(),
-            };
-            with(status.clone(), state, message)
-        }
-        _ => {
-            let state = match is_complete {
-                true => UpdateState::Completed,
-                false => UpdateState::Updating,
-            };
-            let is_reordered = plan.update.starts_first && plan.update.has_stopped_first;
-            let message = match is_reordered || Reason::StoppedFirst.is_in(&status.message) {
-                true => Reason::StoppedFirst.to_string(),
-                false => String::new(),
-            };
-            let waits = plan
-                .update
-                .waits_for_members
-                .take()
-                .filter(|_| has_outdated);
-            UpdateStatus {
-                cause: FailureCause::None,
-                ..with(status.clone(), state, waits.unwrap_or(message))
-            }
-        }
-    };
-    if next != status || known.is_none() {
-        let (ended_at, moves) = match next.state.has_ended() {
-            true => (now, Vec::new()),
-            false => (Timestamp::default(), status.moves),
-        };
-        plan.ops.push(Op::UpdateService {
-            id: service.id,
-            spec: Box::new(service.spec.clone()),
-            vips: service.vips.clone(),
-            at_revision: service.meta.revision,
-            update: Some(UpdateStatus {
-                ended_at,
-                moves,
-                ..next
-            }),
-        });
-    }
-}
-
-fn with(status: UpdateStatus, state: UpdateState, message: String) -> UpdateStatus {
-    UpdateStatus {
-        state,
-        message,
-        ..status
-    }
+    pub fatal: Option<&'a TaskView<'a>>,
 }
 
 /// Returns the state of the slots in an update that began at `started_at`.
-fn progress<'v, 'a>(
+pub(super) fn progress<'v, 'a>(
     plan: &Plan<'v, 'a>,
     policy: &UpdatePolicy,
     started_at: Timestamp,

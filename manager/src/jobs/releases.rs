@@ -154,7 +154,7 @@ impl Job {
                 .filter(|_| !release.is_applied())
             {
                 Some(new) => {
-                    routes.extend(new.routes_beyond(&service.spec).map(|it| (service, it)))
+                    routes.extend(steps::routes_to_try(state, service, new).map(|it| (service, it)))
                 }
                 None if progress(state, service, now).stage > ServiceStage::Watched => {}
                 None => routes.extend(service.spec.served_routes().map(|it| (service, it))),
@@ -247,7 +247,13 @@ impl Job {
         }
         let asked = leader.local.handle.read(State::clone);
         let routes = self.routes(&asked, rpc::now());
-        let trials = try_all(leader, &asked, &routes).await;
+        let wanted = routes.iter().map(|&(service, route)| {
+            let next = release
+                .service(&service.spec.name)
+                .filter(|_| !release.is_applied());
+            (service, &next.unwrap_or(&service.spec).template, route)
+        });
+        let trials = try_all(leader, &asked, &Vec::from_iter(wanted)).await;
         let tried = Vec::from_iter(
             routes
                 .into_iter()

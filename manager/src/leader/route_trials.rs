@@ -3,7 +3,7 @@
 use super::Leader;
 use super::proxies::agent;
 use crate::dispatch::route_trial;
-use api::model::{LEVEL_0_3, Node, NodeId, Route, Service, Task};
+use api::model::{LEVEL_0_3, Node, NodeId, Route, Service, Task, TaskTemplate};
 use api::proto::{ClosedPort, PortTrial, RouteBackend, TryPortsRequest};
 use api::state::State;
 use api::text::printable;
@@ -14,17 +14,13 @@ use std::time::Duration;
 /// Longest wait for a node's answer. A node that has just started many tasks is busy.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the result for each route, on the ready tasks that have its service's configuration.
+/// Returns the result for each route, on the ready tasks of its service that have the template.
 pub(crate) async fn try_all(
     leader: &Leader,
     state: &State,
-    routes: &[(&Service, &Route)],
+    routes: &[(&Service, &TaskTemplate, &Route)],
 ) -> Vec<PortTrial> {
-    let targets = Vec::from_iter(
-        routes
-            .iter()
-            .map(|(service, route)| targets(state, service, route)),
-    );
+    let targets = Vec::from_iter(routes.iter().map(|route| targets(state, *route)));
     let mut by_node: BTreeMap<Option<NodeId>, Vec<RouteBackend>> = BTreeMap::new();
     for (task, backend) in targets.iter().flatten() {
         let backends = by_node.entry(task.node).or_default();
@@ -58,11 +54,12 @@ pub(crate) async fn try_all(
 
 fn targets<'a>(
     state: &'a State,
-    service: &Service,
-    route: &Route,
+    (service, template, route): (&Service, &TaskTemplate, &Route),
 ) -> Vec<(&'a Task, RouteBackend)> {
     let tasks = state.tasks_of_service(service.id);
-    let ready = tasks.filter(|task| state.is_ready(task) && state.is_current(service, task));
+    let ready = tasks.filter(|task| {
+        state.is_ready(task) && state.template(task).is_some_and(|it| **it == *template)
+    });
     Vec::from_iter(ready.filter_map(|task| Some((&**task, route_trial(state, route, task)?))))
 }
 

@@ -39,28 +39,31 @@ pub(crate) fn awaited<'a>(state: &'a State, service: &'a Service) -> Option<&'a 
         .update
         .as_ref()
         .is_some_and(|update| update.state.is_rollback());
-    // An ended task with the same configuration may be from before a rollback.
-    let is_new = |task: &Task| {
-        task.template_revision == service.template_revision
-            || (is_live(task) && state.is_current(service, task))
+    let has_new_task = |of: &Service| {
+        let mut tasks = state.tasks_of_service(of.id);
+        tasks.any(|task| counts(task) && task.template_revision == of.template_revision)
     };
-    if begun().any(|task| is_new(task)) {
+    if has_new_task(service) {
         return None;
     }
+    // A configuration that some replica has kept must stay able to replace its tasks, whatever becomes of the others.
+    let is_kept = begun().any(|task| is_live(task) && state.is_current(service, task));
     let (mut open, mut seen) = (VecDeque::from_iter(dependencies), BTreeSet::new());
     while let Some(on) = open.pop_front() {
         let Some(other) = state.service_by_name(&on.service) else {
             continue;
         };
+        let is_updating =
+            other.paused().is_none() && other.update.iter().any(|it| !it.state.has_ended());
         let is_awaited = match on.condition {
-            DependencyCondition::Completed => !is_rollback,
-            _ => other.template_revision >= service.template_revision,
+            DependencyCondition::Completed => !is_rollback && !is_kept,
+            _ => other.template_revision >= service.template_revision && (is_updating || !is_kept),
         };
         if is_awaited && !is_met(state, on, true) {
             return Some(on);
         }
-        // A service that doesn't change, or a job that doesn't run, has waited for nothing.
-        if !is_awaited && seen.insert(other.id) {
+        // A service that keeps its tasks, or a job that doesn't run, has waited for nothing.
+        if !(is_awaited && has_new_task(other)) && seen.insert(other.id) {
             let further = other.spec.depends_on.iter();
             open.extend(further.filter(|it| it.condition != DependencyCondition::Completed));
         }

@@ -7,7 +7,7 @@
 use super::plan::{Plan, TaskRequest};
 use super::slot;
 use crate::members::Down;
-use crate::view::{ServiceTasks, Slot, TaskView, is_live};
+use crate::view::{Condition, ServiceTasks, Slot, TaskView, is_live};
 use api::model::{
     RestartCondition, Service, Task, TaskMove, TaskState, Timestamp, UpdateOrder, UpdatePolicy,
 };
@@ -252,6 +252,8 @@ where
             progress.delayed += 1;
             wake(policy.delay_ms);
         }
+        // After a change of leader, its node may still have to report its end.
+        progress.is_settled &= ready.is_none_or(|t| t.condition != Some(Condition::Unknown));
         if since.is_some() && is_over(policy.monitor_ms) {
             continue;
         }

@@ -169,8 +169,19 @@ impl Judge<'_> {
                 .watch_ms
                 .max(if task.restarts > 0 { RESTARTED_MS } else { 0 });
             // The last change of a task that runs is that it became ready. The leader's clock may have been ahead then.
-            let (since, end) = (task.meta.updated_at, task.meta.updated_at.plus_ms(watch_ms));
-            let is_watched = (since..end).contains(&self.now);
+            let since = task.meta.updated_at;
+            // After a change of leader, its node may still have to report its end.
+            let node = task
+                .node
+                .and_then(|id| state.nodes().get(&id))
+                .map(|it| &it.status);
+            let reported = node
+                .map(|it| it.since)
+                .filter(|it| *it <= self.now)
+                .unwrap_or_default();
+            let end = since.plus_ms(watch_ms).max(reported.plus_ms(STABLE_MS));
+            let is_watched = (since..end).contains(&self.now)
+                || node.is_some_and(|it| it.state == NodeState::Unknown);
             times.extend(is_watched.then_some(end));
             return match (self.is_awaited, is_watched) {
                 (true, _) => retrying().unwrap_or(plain(Stage::Starting)),

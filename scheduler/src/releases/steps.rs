@@ -1,7 +1,8 @@
 //! The steps of a release that need work by the leader, and their results.
 
 use api::model::{
-    FailureCause, RELEASE_PATIENCE_MS, Release, ReleasePhase, ReleaseResult, Timestamp,
+    FailureCause, RELEASE_PATIENCE_MS, Release, ReleasePhase, ReleaseResult, Route, Service,
+    ServiceSpec, Task, Timestamp,
 };
 use api::state::State;
 
@@ -47,6 +48,25 @@ pub fn next(release: &Release) -> Option<Step> {
                 .or((!release.returns_data()).then_some(Step::Switch))
         }
     }
+}
+
+/// Returns the changed routes of a service's next configuration that lead to tasks which run already. After a failed update,
+/// those may be the tasks of its previous configuration.
+pub fn routes_to_try<'a>(
+    state: &State,
+    service: &'a Service,
+    next: &'a ServiceSpec,
+) -> impl Iterator<Item = &'a Route> + use<'a> {
+    let stays = |task: &Task| {
+        state.is_ready(task) && state.template(task).is_some_and(|it| **it == next.template)
+    };
+    let has_tasks = state.tasks_of_service(service.id).any(|it| stays(it));
+    let served = service
+        .specs()
+        .find(|it| has_tasks && it.template == next.template);
+    served
+        .into_iter()
+        .flat_map(|served| next.routes_beyond(served))
 }
 
 /// Returns a description of the leader's present work; empty if it only waits for tasks.

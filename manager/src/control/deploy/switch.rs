@@ -9,6 +9,7 @@ use api::model::{
     StackService, StackSpec, Timestamp,
 };
 use api::state::{Op, State, Transaction};
+use scheduler::releases::steps::routes_to_try;
 use scheduler::releases::{reaching_data, restore_point};
 use scheduler::volumes::{self, observe, restores};
 use std::collections::BTreeSet;
@@ -111,28 +112,25 @@ impl Plan {
                 .tasks_of_service(it.id)
                 .any(|task| before.is_ready(task))
         };
-        let (changed, same): (Vec<_>, Vec<_>) = release.services.iter().partition(|spec| {
+        let changed = Vec::from_iter(release.services.iter().filter(|spec| {
             old(spec).is_none_or(|it| {
                 it.spec.template != spec.template
                     || it.spec.ports != spec.ports
                     || it.paused().is_some()
             })
-        });
-        // The update of a single service fetches its image itself, before it stops a task.
+        }));
         let has_new_image = |spec: &&&ServiceSpec| {
             let old = old(spec)
                 .filter(is_up)
                 .map(|it| &before.working_spec(it).template.container);
             let new = &spec.template.container;
-            changed.len() > 1
-                && !spec.job
+            !spec.job
                 && old.is_some_and(|it| {
                     (&it.image, &it.pinned_image) != (&new.image, &new.pinned_image)
                 })
         };
-        let has_new_route = |spec: &&&ServiceSpec| {
-            (old(spec).filter(is_up))
-                .is_some_and(|it| spec.routes_beyond(&it.spec).next().is_some())
+        let has_new_route = |spec: &&ServiceSpec| {
+            old(spec).is_some_and(|it| routes_to_try(before, it, spec).next().is_some())
         };
         let mut next = Release {
             phase: ReleasePhase::Preparing,
@@ -141,7 +139,8 @@ impl Plan {
                 .filter(has_new_image)
                 .map(|it| it.name.clone())
                 .collect(),
-            untried: same
+            untried: release
+                .services
                 .iter()
                 .filter(has_new_route)
                 .map(|it| it.name.clone())
@@ -166,7 +165,10 @@ impl Plan {
             next.data = restore_point::needed(after, stack);
             next.saves_data = release.restores.is_some();
         }
-        let is_idle = next.unfetched.is_empty() && next.untried.is_empty() && next.data.is_empty();
+        // The update of a single service fetches its image itself, before it stops a task.
+        let is_idle = (next.unfetched.is_empty() || changed.len() == 1)
+            && next.untried.is_empty()
+            && next.data.is_empty();
         (!is_idle).then_some(next)
     }
 

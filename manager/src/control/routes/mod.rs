@@ -36,7 +36,7 @@ pub async fn list(
                 .spec
                 .served_routes()
                 .find(|it| it.url() == row.url)?;
-            Some((row, (service, route)))
+            Some((row, (service, &service.spec.template, route)))
         });
         let (rows, routes): (Vec<_>, Vec<_>) = served.unzip();
         for (row, trial) in rows

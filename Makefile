@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages macos demo tour images test test-long test-vm test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages macos demo tour images test test-long test-vm test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits releases blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -95,9 +95,10 @@ release-check: ## Run all that a release needs, for several hours (root)
 	$(MAKE) sim BUGS=1
 	$(MAKE) fresh-seeds
 
-fresh-seeds: ## Run the simulator, the generated edits and the operator with seeds that no earlier run had (root)
+fresh-seeds: ## Run the simulator, the generated edits and releases, and the operator with seeds that no earlier run had (root)
 	$(MAKE) sim FROM=$$(date +%s)
 	$(MAKE) edits FROM=$$(date +%s)
+	$(MAKE) releases FROM=$$(date +%s)
 	for _ in 1 2 3; do $(MAKE) operate || exit; done
 
 soak: ## Run the long tests for about two hours: simulator, black box, crashes, large state, failovers (root)
@@ -105,6 +106,7 @@ soak: ## Run the long tests for about two hours: simulator, black box, crashes, 
 	$(MAKE) sim BUGS=1
 	$(MAKE) edits HISTORIES=10000
 	$(MAKE) edits BUGS=1
+	$(MAKE) releases HISTORIES=10000
 	PROPTEST_RNG_SEED=$$(date +%s) $(MAKE) test
 	$(MAKE) test-long
 	$(MAKE) crashes
@@ -132,6 +134,9 @@ sim: ## Run seeds of the simulator: SEEDS=n of them (FROM=n the first), or one w
 
 edits: ## Run random histories of edits to two stacks: HISTORIES=n of them (FROM=n the first), or one with SEED=n; BUGS=1 brings old guards back
 	$(CARGO) run --release -p sim --bin edits $(if $(BUGS),--features sabotage) -- $(if $(BUGS),--bugs) $(if $(SEED),--seed $(SEED),--histories $(or $(HISTORIES),1000) --from $(or $(FROM),1))
+
+releases: ## Run random histories of good and bad releases with interruptions: HISTORIES=n of them (FROM=n the first), or one with SEED=n
+	$(CARGO) run --release -p sim --bin edits -- --releases $(if $(SEED),--seed $(SEED),--histories $(or $(HISTORIES),1000) --from $(or $(FROM),1))
 
 blackbox: ## Cut, kill and stop a cluster's daemons and set their clocks while clients use it, and judge what they saw (root): SECONDS=60 SEED=n
 	@tests/deps test

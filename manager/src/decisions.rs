@@ -9,6 +9,7 @@ pub use crate::findings::backups::restore_wait;
 pub use crate::findings::data_changes::findings as data_changes;
 pub use crate::findings::losses::of_nodes as losses;
 pub use crate::findings::releases::findings as release_findings;
+pub use crate::findings::services::findings as service_findings;
 pub use crate::garbage_collection::all as sweep;
 pub use crate::jobs::{
     Agenda, Cause, Failure, Outcome, Rules, Task, backups, moves, releases, restores, standbys,

@@ -33,6 +33,7 @@ mod network;
 mod observation;
 mod raft;
 mod random;
+pub mod releases;
 pub mod run;
 mod scheduling_loop;
 pub mod script;

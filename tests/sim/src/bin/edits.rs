@@ -1,8 +1,9 @@
-//! Command line of the generated edits: see `edits --help`.
+//! Command line of the generated edits and releases: see `edits --help`.
 
 use anyhow::{Result, bail};
 use clap::Parser;
 use sim::edits::{self, Counts, Outcome};
+use sim::releases;
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -24,20 +25,39 @@ struct Args {
     /// Bring back each old guard in turn, and print the first seed that finds its fault
     #[arg(long)]
     bugs: bool,
+    /// Run histories of good and bad releases with interruptions instead
+    #[arg(long, conflicts_with = "bugs")]
+    releases: bool,
+}
+
+impl Args {
+    fn run(&self, seed: u64, with_story: bool) -> Outcome {
+        match self.releases {
+            true => releases::run(seed, with_story),
+            false => edits::run(seed, with_story),
+        }
+    }
+
+    fn report(&self, seed: u64) -> Option<String> {
+        match self.releases {
+            true => releases::report(seed),
+            false => edits::report(seed),
+        }
+    }
 }
 
 fn main() -> Result<()> {
     let args = Args::parse();
     match args.seed {
-        Some(seed) => one(seed),
+        Some(seed) => one(&args, seed),
         None if args.bugs => bugs(&args),
         None => many(&args),
     }
 }
 
-fn one(seed: u64) -> Result<()> {
-    print!("{}", edits::run(seed, true).story);
-    match edits::report(seed) {
+fn one(args: &Args, seed: u64) -> Result<()> {
+    print!("{}", args.run(seed, true).story);
+    match args.report(seed) {
         Some(report) => bail!("{report}"),
         None => Ok(()),
     }
@@ -50,7 +70,7 @@ fn run_all(args: &Args) -> BTreeMap<u64, Outcome> {
         let seeds = (args.from..args.from + args.histories)
             .skip(first)
             .step_by(threads);
-        Vec::from_iter(seeds.map(|seed| (seed, edits::run(seed, false))))
+        Vec::from_iter(seeds.map(|seed| (seed, args.run(seed, false))))
     };
     std::thread::scope(|scope| {
         let running = Vec::from_iter((0..threads).map(|first| scope.spawn(move || share(first))));
@@ -79,7 +99,7 @@ fn many(args: &Args) -> Result<()> {
         for report in seeds
             .iter()
             .take(REPORTS_MAX)
-            .filter_map(|it| edits::report(*it))
+            .filter_map(|it| args.report(*it))
         {
             print!("\n{report}");
         }

@@ -9,9 +9,9 @@
 //! at each path of each service. It never asks `scheduler::volumes::protection`, which is under test.
 
 mod checks;
-mod cluster;
+pub(crate) mod cluster;
 mod disk;
-mod file;
+pub(crate) mod file;
 mod generate;
 mod jobs;
 mod step;
@@ -37,9 +37,9 @@ pub struct Fault {
     pub text: String,
 }
 
-type Checked<T = ()> = Result<T, Fault>;
+pub(crate) type Checked<T = ()> = Result<T, Fault>;
 
-fn fault<T>(check: &'static str, text: String) -> Checked<T> {
+pub(crate) fn fault<T>(check: &'static str, text: String) -> Checked<T> {
     Err(Fault { check, text })
 }
 
@@ -48,7 +48,7 @@ fn fault<T>(check: &'static str, text: String) -> Checked<T> {
 pub struct Counts(pub BTreeMap<&'static str, u64>);
 
 impl Counts {
-    fn add(&mut self, kind: &'static str) {
+    pub(crate) fn add(&mut self, kind: &'static str) {
         *self.0.entry(kind).or_default() += 1;
     }
 

@@ -1,0 +1,149 @@
+//! The checks after a release.
+
+use super::file::{DATABASE, STACK, UPLOADS, Version};
+use super::history::Flaw;
+use super::order::Goal;
+use super::world::{AllData, World};
+use crate::edits::{Checked, fault};
+use api::model::{Finding, ReleaseResult, ServiceSpec, Severity};
+use manager::decisions::{release_findings, service_findings};
+use std::collections::BTreeSet;
+
+/// The state after a release, as far as an interruption must not change it.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Summary {
+    pub result: Option<ReleaseResult>,
+    pub serving: BTreeSet<Version>,
+    pub data: AllData,
+}
+
+pub fn ensure(holds: bool, check: &'static str, text: String) -> Checked {
+    if holds { Ok(()) } else { fault(check, text) }
+}
+
+pub fn findings(world: &World) -> Vec<Finding> {
+    let (state, now) = (&world.cluster.state, world.now());
+    let services = state.services_of_stack(STACK);
+    let found = services.flat_map(|service| service_findings(state, service, now));
+    found.chain(release_findings(state, now)).collect()
+}
+
+fn specs(world: &World) -> Vec<&ServiceSpec> {
+    let services = world.cluster.state.services().values();
+    services.map(|service| &service.spec).collect()
+}
+
+pub fn summary(world: &World) -> Summary {
+    let volumes = [DATABASE, UPLOADS].into_iter();
+    let data = volumes.filter_map(|name| Some((name.to_owned(), world.data(name)?)));
+    Summary {
+        result: world.newest().map(|release| release.result),
+        serving: world.serving(),
+        data: data.collect(),
+    }
+}
+
+/// Compares the record of a release, the exit of its client, and the findings with each other and with the site.
+pub fn check_views(after: &Summary, exit: Option<ReleaseResult>, findings: &[Finding]) -> Checked {
+    const CHECK: &str = "all views agree on the result";
+    let has = |severity| findings.iter().any(|own| own.severity <= severity);
+    let is_success = after.result == Some(ReleaseResult::Succeeded);
+    let text = format!("the stack has {after:?}");
+    let is_explained = !after.serving.is_empty() || has(Severity::Warning);
+    ensure(
+        is_explained,
+        "the site serves, or the findings say why",
+        text.clone(),
+    )?;
+    let has_result = is_success || after.result == Some(ReleaseResult::Failed);
+    ensure(has_result, "each release gets a result", text.clone())?;
+    let is_same = exit.is_none() || exit == after.result;
+    ensure(is_same, CHECK, format!("{text}, unlike the client"))?;
+    let has_fault = is_success && has(Severity::Fault);
+    ensure(!has_fault, CHECK, format!("{text}, and a fault"))
+}
+
+/// Checks that the data is one of the `points` of a successful rollback with data, and otherwise has each visit.
+pub fn check_data(before: &AllData, after: &Summary, points: Option<&[AllData]>) -> Checked {
+    let text = format!("{before:?} has become {:?}", after.data);
+    let is_success = after.result == Some(ReleaseResult::Succeeded);
+    match points.filter(|_| is_success) {
+        Some(points) => ensure(
+            points.contains(&after.data),
+            "a rollback with data returns all data of its release",
+            format!("{text}, and not one of {points:?}"),
+        ),
+        None => {
+            let mut volumes = before.iter();
+            let is_kept = volumes.all(|(name, old)| after.data[name].visit == old.visit);
+            ensure(
+                is_kept,
+                "only a successful rollback with data loses writes",
+                text,
+            )
+        }
+    }
+}
+
+/// Compares the result and the serving version with those that follow from the file and the data.
+pub fn check_result(
+    world: &mut World,
+    before: &World,
+    after: &Summary,
+    with_data: bool,
+) -> Checked {
+    let Goal { file, is_rollback } = world.goal;
+    let was_clean = summary(before).result == Some(ReleaseResult::Succeeded);
+    let data = before.data(DATABASE).unwrap_or_default();
+    let migrates = data.format < file.format && !(is_rollback && file.shape.has_job);
+    let can_read = with_data || before.is_readable(&file) || (migrates && !data.is_damaged);
+    let is_good = file.flaw.is_none() && can_read;
+    let needs_repository = with_data || !(is_rollback || file.shape.is_unprotected);
+    let is_cut_off = needs_repository && world.reachable_at > world.now();
+    let text = format!("version {} ends with {after:?}", file.app);
+    if after.result == Some(ReleaseResult::Succeeded) {
+        ensure(is_good, "a bad release fails", text.clone())?;
+        let mut all = world.containers.values();
+        let is_whole = all.all(|own| own.version == file.version_of(&own.service));
+        let serves = is_whole && after.serving == [file.app].into();
+        return ensure(serves, "the version of a successful release serves", text);
+    }
+    ensure(
+        !is_good || is_cut_off,
+        "a good release succeeds",
+        text.clone(),
+    )?;
+    if is_rollback && !can_read {
+        // The user has asked to leave the only version that can read the data.
+        return Ok(());
+    }
+    let serving = before.serving();
+    let is_readable = |version| world.is_readable(&world.files[version]);
+    let could_serve = !serving.is_empty() && serving.iter().all(is_readable);
+    ensure(
+        !could_serve || after.serving == serving,
+        "a failed release that changes no data leaves the old version serving",
+        text.clone(),
+    )?;
+    if is_good || matches!(file.flaw, Some(Flaw::MissingImage | Flaw::WrongPortOnly)) {
+        const CHECK: &str = "a failure while preparing stops and changes nothing";
+        let mut ran = before.containers.iter().filter(|(_, own)| own.listens());
+        let stopped = ran.find(|(id, _)| could_serve && !world.containers.contains_key(id));
+        if let Some((_, own)) = stopped {
+            return fault(CHECK, format!("{text}, and has stopped {}", own.service));
+        }
+        let pairs = specs(before).into_iter().zip(specs(world));
+        let changed = pairs.filter(|(old, new)| old != new).count();
+        // With nothing else to prepare, the update of a single service fetches its image itself.
+        let may_switch = file.flaw == Some(Flaw::MissingImage) && file.shape.is_unprotected;
+        let is_same = changed <= usize::from(may_switch) && summary(before).data == after.data;
+        // The tasks of an earlier release may fail meanwhile, so that it is undone or changes the data.
+        ensure(
+            is_same || !was_clean,
+            CHECK,
+            format!("{text}, and has changed a service or its data"),
+        )?;
+        world.count("check: a failure while preparing changed nothing");
+    }
+    Ok(())
+}

@@ -1,0 +1,29 @@
+//! Runs the first histories of releases. `make releases HISTORIES=n` runs more.
+
+use sim::edits::Counts;
+use sim::releases::{self, KINDS};
+
+const HISTORIES: u64 = 40;
+
+#[test]
+fn the_first_histories_pass_and_have_each_kind_of_step_and_interruption() {
+    let mut counts = Counts::default();
+    for seed in 1..=HISTORIES {
+        let outcome = releases::run(seed, false);
+        assert!(
+            outcome.fault.is_none(),
+            "{}",
+            releases::report(seed).unwrap()
+        );
+        counts.merge(&outcome.counts);
+    }
+    println!("{counts:#?}");
+    for kind in KINDS.iter() {
+        assert!(counts.0.contains_key(&**kind), "no history has {kind:?}");
+    }
+}
+
+#[test]
+fn a_seed_always_gives_the_same_history() {
+    assert_eq!(releases::run(7, true), releases::run(7, true));
+}

@@ -31,7 +31,7 @@ pub use self::core::Core;
 pub use self::liveness::{Liveness, TICK};
 pub(crate) use self::members::{MTU_MIN, smallest_mtu};
 pub use self::node_health::{Bounds, Judgement, When, judge};
-pub(crate) use self::routes::trial as route_trial;
+pub(crate) use self::routes::{servers as route_servers, trial as route_trial};
 pub(crate) use self::skew::APART_MS;
 pub(crate) use self::standing::managers;
 pub use self::statuses::news;

@@ -3,8 +3,8 @@
 use super::view::receives_traffic;
 use api::convert;
 use api::model::{
-    Certificate, ForwardAuth, Node, NodeId, PayloadData, RecordKind, Route, Service, Task,
-    proxy_endpoint,
+    Certificate, ForwardAuth, Node, NodeId, PayloadData, RecordKind, Release, ReleaseResult, Route,
+    Service, ServiceSpec, Task, proxy_endpoint,
 };
 use api::proto::{
     Assignments, Confidential, HostCertificate, RouteBackend, RouteChallenge, RouteKeys,
@@ -65,6 +65,7 @@ impl RouteTables {
         let has_routes = |service: &Arc<Service>| {
             !service.spec.routes.is_empty()
                 || state.leaving(service).is_some()
+                || (unproven(state, service).is_some() && state.routes().next().is_some())
                 || state.checkers().any(|it| it.id == service.id)
         };
         let is_used = || state.routes().next().is_some();
@@ -87,6 +88,7 @@ impl RouteTables {
                     |node: &Node| (node.status.state, serves(state, node), is_manager(node));
                 is_used() && old.as_deref().map(known) != new.as_deref().map(known)
             }
+            Event::Record(key, ..) if key.kind == RecordKind::Release => is_used(),
             Event::Record(key, ..) => matches!(
                 key.kind,
                 RecordKind::RouteSettings | RecordKind::Certificate | RecordKind::DnsZone
@@ -159,20 +161,16 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
     let settings = state.route_settings();
     let mut routes = Vec::new();
     for service in state.routed_services() {
-        let tasks = state.tasks_of_service(service.id);
-        let ready: Vec<_> = tasks.filter(|task| receives_traffic(state, task)).collect();
         routes.extend(service.spec.routes.iter().map(|route| {
-            let ready = ready.iter().filter(|_| route.redirect.is_none());
+            let servers = servers(state, service, route);
             let mut served = ServedRoute {
                 service: service.spec.name.clone(),
-                backends: ready
-                    .filter_map(|task| backend(state, service, route, task))
+                backends: (servers.iter())
+                    .filter_map(|(task, route)| backend(state, route, task))
                     .collect(),
                 ..ServedRoute::default()
             };
-            if served.backends.is_empty() && route.redirect.is_none() {
-                served.backends = stand_ins(state, service, route);
-            }
+            let route = &guarded(route, &servers);
             let sent = served.route.insert(route.into());
             if route.error_page.is_some() && service.spec.mode.replicas() == Some(0) {
                 sent.wait_ms = Some(0);
@@ -206,22 +204,95 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
     })
 }
 
-/// Returns the tasks of the service that had a route until the newest release, while that has not worked.
-fn stand_ins(state: &State, service: &Service, route: &Route) -> Vec<RouteBackend> {
-    let is_same = |old: &Route| {
-        old.redirect.is_none() && (&old.host, &old.path) == (&route.host, &route.path)
+/// Returns the service, its configuration and the route that the last working release has for a route's address, while the
+/// release with this route has not worked.
+pub(crate) fn last_working<'a>(
+    state: &'a State,
+    service: &'a Service,
+    route: &Route,
+) -> Option<(&'a Service, &'a ServiceSpec, &'a Route)> {
+    let own = unproven(state, service)?.service(&service.spec.name)?;
+    let mut releases = state.applied_releases(own.stack.as_deref()?);
+    let worked = releases.find(|it| it.result == ReleaseResult::Succeeded)?;
+    let mut all = worked
+        .services
+        .iter()
+        .filter(|_| own.routes.contains(route));
+    let (spec, old) =
+        all.find_map(|spec| Some((spec, spec.routes.iter().find(|it| is_same(it, route))?)))?;
+    Some((state.service_by_name(&spec.name)?, spec, old))
+}
+
+/// Returns the release that the services of a stack have, unless it has worked or was replaced.
+fn unproven<'a>(state: &'a State, service: &Service) -> Option<&'a Release> {
+    let release = state
+        .applied_releases(service.spec.stack.as_deref()?)
+        .next();
+    release.filter(|it| matches!(it.result, ReleaseResult::Deploying | ReleaseResult::Failed))
+}
+
+fn is_same(old: &Route, route: &Route) -> bool {
+    old.redirect.is_none() && (&old.host, &old.path) == (&route.host, &route.path)
+}
+
+/// Returns the tasks that take the requests of a route, each with the route as its version has it.
+pub(crate) fn servers<'a>(
+    state: &'a State,
+    service: &'a Service,
+    route: &'a Route,
+) -> Vec<(&'a Task, &'a Route)> {
+    if route.redirect.is_some() {
+        return Vec::new();
+    }
+    let ready = |of: &Service| {
+        let tasks = state.tasks_of_service(of.id).map(AsRef::as_ref);
+        tasks.filter(|task: &&Task| receives_traffic(state, task))
     };
-    let former = state
-        .stand_ins(service)
-        .find(|(_, old)| is_same(old))
-        .into_iter();
-    let tasks = former.flat_map(|(former, old)| {
-        let ready = state
-            .tasks_of_service(former.id)
-            .filter(|task| receives_traffic(state, task));
-        ready.filter_map(move |task| backend(state, former, old, task))
+    let runs = |task: &Task, spec: &ServiceSpec| {
+        (state.template(task)).is_some_and(|it| it.follows(&spec.template))
+    };
+    // An update may change the image and its port together.
+    let version = |task: &Task| {
+        let earlier = (service.previous.as_deref())
+            .filter(|previous| !state.is_current(service, task) && runs(task, previous));
+        let earlier = earlier.and_then(|it| it.routes.iter().find(|it| is_same(it, route)));
+        earlier.unwrap_or(route)
+    };
+    let own = Vec::from_iter(ready(service).map(|task| (task, version(task))));
+    // A route that a release moves stays with its former service until a task of the new version is ready.
+    let former = last_working(state, service, route).filter(|it| it.0.id != service.id);
+    let former = former.into_iter().flat_map(|(former, spec, old)| {
+        let tasks = ready(former).filter(move |task| runs(task, spec));
+        tasks.map(move |task| (task, old))
     });
-    tasks.collect()
+    let mut former = Vec::from_iter(former);
+    if former.is_empty() && own.is_empty() {
+        let leaving = state.stand_ins(service).find(|it| is_same(it.1, route));
+        let leaving = leaving.into_iter();
+        former.extend(leaving.flat_map(|(it, old)| ready(it).map(move |task| (task, old))));
+    }
+    if former.is_empty() {
+        return own;
+    }
+    let released = unproven(state, service).and_then(|it| it.service(&service.spec.name));
+    let is_undone = service.update.iter().any(|it| it.state.is_rollback())
+        && released.is_some_and(|it| !service.spec.template.follows(&it.template));
+    let is_new = |task: &Task| !is_undone && runs(task, &service.spec);
+    let new = Vec::from_iter(own.into_iter().filter(|it| is_new(it.0)));
+    if new.is_empty() { former } else { new }
+}
+
+/// Returns a route with the guards that an update removes, for as long as it leads to tasks of the version that had them.
+fn guarded(route: &Route, servers: &[(&Task, &Route)]) -> Route {
+    let mut route = route.clone();
+    for (_, old) in servers {
+        if route.allow.is_empty() {
+            route.allow.clone_from(&old.allow);
+        }
+        route.basic_auth = route.basic_auth.or_else(|| old.basic_auth.clone());
+        route.forward_auth = route.forward_auth.or_else(|| old.forward_auth.clone());
+    }
+    route
 }
 
 fn checkers(state: &State, owner: &Service, auth: &ForwardAuth) -> Vec<RouteBackend> {
@@ -236,28 +307,13 @@ fn checkers(state: &State, owner: &Service, auth: &ForwardAuth) -> Vec<RouteBack
         .tasks_of_service(service.id)
         .filter(|task| receives_traffic(state, task));
     ready
-        .filter_map(|task| backend(state, service, &route, task))
+        .filter_map(|task| backend(state, &route, task))
         .collect()
 }
 
-fn backend(state: &State, service: &Service, route: &Route, task: &Task) -> Option<RouteBackend> {
-    let template = state.template(task)?;
-    let network = state.route_network(template)?.id;
-    let held = task.addresses.iter().find(|held| held.network == network)?;
-    // An update may change the image and its port together.
-    let earlier = service.previous.as_deref().filter(|previous| {
-        !state.is_current(service, task) && previous.template.has_same_settings(template)
-    });
-    let is_same = |other: &&Route| {
-        other.redirect.is_none() && (&other.host, &other.path) == (&route.host, &route.path)
-    };
-    let earlier = earlier.and_then(|previous| previous.routes.iter().find(is_same));
-    Some(RouteBackend {
-        task: convert::id_bytes(task.id.0),
-        addr: held.addr.into(),
-        port: earlier.unwrap_or(route).port.into(),
-        health: None,
-    })
+fn backend(state: &State, route: &Route, task: &Task) -> Option<RouteBackend> {
+    let health = None;
+    trial(state, route, task).map(|it| RouteBackend { health, ..it })
 }
 
 /// Returns the address at which a node tries whether a task with the service's configuration serves a route.
@@ -296,9 +352,12 @@ fn keys(state: &State, for_managers: bool) -> RouteKeys {
             })?;
         Some((found.host.clone(), found))
     });
-    let files = state
-        .routes()
-        .flat_map(|(route, _)| route.basic_auth.iter().chain(&route.error_page));
+    let files = state.routes().flat_map(|(route, service)| {
+        let servers = service.map_or_else(Vec::new, |it| servers(state, it, route));
+        let earlier = servers.into_iter().find_map(|it| it.1.basic_auth.as_ref());
+        let users = route.basic_auth.as_ref().or(earlier);
+        users.into_iter().chain(&route.error_page)
+    });
     let passwords = files.filter_map(|secret| Some((secret.payload?, state.route_secret(secret)?)));
     let passwords = BTreeMap::from_iter(passwords).into_iter();
     RouteKeys {

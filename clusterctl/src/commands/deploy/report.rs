@@ -9,7 +9,7 @@ use crate::output::{self, few, plural};
 use crate::screen;
 use anyhow::Result;
 use api::model::{Cure, FailureCause, Health, ReleasePhase, ReleaseResult};
-use api::proto::{DeployStackReply, ListServicesRequest};
+use api::proto::{DeployStackReply, ListRoutesRequest, ListServicesRequest, ReleaseRow};
 use std::time::Instant;
 
 /// Largest number of changed services that have a line each.
@@ -167,10 +167,11 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
         .releases
         .iter()
         .find(|it| number.is_none_or(|number| it.number == number));
-    let is_applied = own.is_none_or(|it| {
+    let has_reached = |it: &&ReleaseRow| {
         it.known_phase()
             .is_none_or(|it| it >= ReleasePhase::Switching)
-    });
+    };
+    let is_applied = own.as_ref().is_none_or(has_reached);
     let release = match own.map(|it| (it.number, it.outcome())) {
         Some((_, ReleaseResult::Replaced)) if number.is_some() => return,
         Some((number, ReleaseResult::Failed)) if is_applied => {
@@ -181,7 +182,10 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
         }
         _ => format!("stack {stack} is not ready"),
     };
-    let is_suspect = is_applied && own.is_some_and(|it| it.outcome() != ReleaseResult::Succeeded);
+    let running = own
+        .filter(has_reached)
+        .or_else(|| history.releases.iter().find(has_reached));
+    let is_suspect = running.is_some_and(|it| it.outcome() != ReleaseResult::Succeeded);
     if let Some(target) = history.rollback_to.filter(|_| is_suspect) {
         let purpose = format!("to take the whole stack back to release {target}");
         failure.cure = Cure::new(purpose, format!("clusterctl stack rollback {stack}"));
@@ -217,9 +221,22 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
         let verb = plural(names.len(), "is", "are");
         (!names.is_empty()).then(|| format!("{} {verb}", few(names.iter().map(String::as_str))))
     };
-    let site = (names(&|it| it.running == 0).map(|it| format!("{it} down")))
+    // The service that had a route may still serve it.
+    let request = ListRoutesRequest {
+        stack: stack.into(),
+        ..ListRoutesRequest::default()
+    };
+    let routes = client.control().list_routes(request).await;
+    let routes = routes.map(|it| it.into_inner().routes).unwrap_or_default();
+    let has_stand_in = |row: &ServiceRow| {
+        let mut own = routes
+            .iter()
+            .filter(|it| it.service == row.service.spec.name);
+        row.running == 0 && own.any(|it| it.ready_tasks > 0)
+    };
+    let site = (names(&|it| it.running == 0 && !has_stand_in(it)).map(|it| format!("{it} down")))
         .or_else(|| {
-            names(&|it| it.health == Some(Health::Fault))
+            names(&|it| it.health == Some(Health::Fault) && !has_stand_in(it))
                 .map(|it| format!("{it} partly or wholly down"))
         })
         // Without a release, the wait may have failed for a route.

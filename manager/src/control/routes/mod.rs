@@ -7,6 +7,7 @@ pub use logs::{logs, target};
 
 use super::{Control, lookup};
 use crate::certificates;
+use crate::dispatch::route_servers;
 use crate::leader::proxies::{agent, in_time, inspect, serving_nodes};
 use crate::leader::route_trials::try_all;
 use crate::refusal::Refusal;
@@ -80,9 +81,10 @@ fn rows(control: &Control, state: &State, stack: &str) -> Result<ListRoutesReply
         if !control.sees(own_stack) || !stack.is_empty() && own_stack != Some(stack) {
             return None;
         }
-        let tasks = service
-            .into_iter()
-            .flat_map(|service| state.tasks_of_service(service.id));
+        let tasks = service.into_iter().flat_map(|it| match route.redirect {
+            Some(_) => Vec::from_iter(state.tasks_of_service(it.id).map(AsRef::as_ref)),
+            None => Vec::from_iter(route_servers(state, it, route).into_iter().map(|it| it.0)),
+        });
         let own = hosts.get(route.host.as_str()).filter(|_| route.https);
         Some(RouteRow {
             url: route.url(),

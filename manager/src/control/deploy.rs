@@ -25,7 +25,7 @@ pub use release::Author;
 pub use rollback::{Rollback, rollback};
 pub(super) use route_ports::{check_ports_free, check_route_ports, unchecked as unchecked_ports};
 pub(super) use routes::{host_port_conflict, notes as route_notes};
-pub use switch::{postponed, switch};
+pub use switch::{overtaken, postponed, switch};
 
 use super::{guard, lookup, networks, scheduled_jobs, size_limit, validate, volumes};
 use crate::refusal::OLD_MANAGER;

@@ -180,6 +180,8 @@ impl Control {
             self.judge(&prepared, &mut switch, at)?;
             one_off::check_exclusive(&prepared, &switch)?;
         }
+        let overtaken = deploy::overtaken(state, ops);
+        ops.splice(..0, overtaken);
         let verdict = guard::judge(state, ops, at)?;
         if let Some(stack) = &self.commit_of {
             sources::admit_effects(state, stack, &verdict)?;

@@ -12,7 +12,7 @@ use api::state::{Op, State, Transaction};
 use scheduler::releases::steps::routes_to_try;
 use scheduler::releases::{reaching_data, restore_point};
 use scheduler::volumes::{self, observe, restores};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the transaction that gives the services the configurations of a release that has prepared.
 ///
@@ -70,6 +70,39 @@ pub fn postponed(
     let mut ids = u128::MAX / 2..;
     let later = switch(&after, release, at, || ids.next().unwrap_or_default())?;
     Ok(Some((after, later)))
+}
+
+/// Returns the end of each release that is still preparing while another command changes its stack. Its switch would undo that
+/// change. Scaling and restarts only end one that has failed, because a deploy sets the number of replicas in any case.
+#[must_use]
+pub fn overtaken(state: &State, ops: &[Op]) -> Vec<Op> {
+    let is_release = |op: &Op| matches!(op, Op::PutRecord(it) if Release::of(&it.body).is_some());
+    let ended = |op: &Op| {
+        let (old, new) = match op {
+            Op::UpdateService { id, spec, .. } => (&state.services().get(id)?.spec, Some(spec)),
+            Op::RemoveService(id) => (&state.services().get(id)?.spec, None),
+            _ => return None,
+        };
+        let release = state.releases(old.stack.as_deref()?).next()?.content;
+        let is_slight = new.is_some_and(|new| {
+            let mut same = (**new).clone();
+            (same.mode, same.template.force) = (old.mode, old.template.force);
+            same == *old
+        });
+        let ended = match release.result {
+            _ if release.phase != ReleasePhase::Preparing || !release.is_open() => return None,
+            _ if old.template.one_off.is_some() => return None,
+            ReleaseResult::Failed => release.clone(),
+            _ if is_slight => return None,
+            _ => release.with_result(ReleaseResult::Replaced),
+        };
+        let is_final = true;
+        Some((&release.stack, put(state, Release { is_final, ..ended })))
+    };
+    match ops.iter().any(is_release) {
+        true => Vec::new(),
+        false => Vec::from_iter(BTreeMap::from_iter(ops.iter().filter_map(ended)).into_values()),
+    }
 }
 
 /// Returns some configurations as a stack, with the volumes and policies that a release gives it.

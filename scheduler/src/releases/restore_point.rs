@@ -56,20 +56,52 @@ pub fn is_retry(state: &State, stack: &str, now: Timestamp) -> bool {
     !is_closing && worked.is_some_and(|it| after(state, it).is_some())
 }
 
+/// Returns where the data of a release is, if a later rollback has replaced it with older data.
+#[must_use]
+pub fn replaced(state: &State, target: &Release) -> Option<String> {
+    let mut later = (state.releases(&target.stack).map(|it| it.content))
+        .filter(|it| it.number > target.number && it.data.iter().any(|it| it.restored.is_some()));
+    let rollback = later.next()?;
+    let older = rollback.restores.filter(|it| *it < target.number)?;
+    let places = (rollback.data.iter())
+        .filter_map(|it| Some(format!("{}: {}", it.volume, it.restored.as_ref()?)));
+    Some(format!(
+        "release {} has returned the data to release {older}, so the volumes lack what was written since. {}",
+        rollback.number,
+        Vec::from_iter(places).join(". ")
+    ))
+}
+
 /// Returns the backups that have the data of a release.
 ///
 /// # Errors
 /// If there is none, or one can't be restored.
 pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, String> {
     let (stack, number) = (&target.stack, target.number);
-    let Some(point) = after(state, target) else {
+    let point = after(state, target);
+    let end = point.map_or(u32::MAX, |it| it.number);
+    let between =
+        (state.applied_releases(stack)).filter(|it| (number + 1..end).contains(&it.number));
+    let between = Vec::from_iter(between);
+    if let Some(text) =
+        replaced(state, target).filter(|_| between.iter().any(|it| it.returns_data()))
+    {
         return Err(format!(
-            "no release after {number} has taken a backup, which needs before_release: true in x-backup; roll back without --data, and choose a snapshot: `clusterctl volume snapshots VOLUME`"
+            "no backup has the data of release {number}: {text}"
+        ));
+    }
+    let Some(point) = point else {
+        let (why, name) = match needed(state, stack).first() {
+            Some(it) => ("", shell_word(&it.volume).to_string()),
+            None => (
+                ", which needs before_release: true in x-backup",
+                "VOLUME".into(),
+            ),
+        };
+        return Err(format!(
+            "no release after {number} has taken a backup{why}; roll back without --data, and choose a snapshot: `clusterctl volume snapshots {name}`"
         ));
     };
-    let mut between = state.applied_releases(stack).filter(|it| {
-        (number + 1..point.number).contains(&it.number) && it.result == ReleaseResult::Succeeded
-    });
     let changes = |it: &&Release| {
         it.returns_data()
             || it
@@ -77,7 +109,7 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
                 .iter()
                 .any(|own| !target.has(&own.name, &own.template))
     };
-    let unsaved = between.rfind(changes);
+    let unsaved = between.into_iter().rfind(changes);
     for backup in point.restore_point() {
         let name = shell_word(&backup.volume);
         if let Some(other) = unsaved {
@@ -126,21 +158,23 @@ fn dump_cure(state: &State, target: &Release, backup: &ReleaseData) -> String {
     let start = if start.is_empty() {
         start
     } else {
-        format!(" && clusterctl service scale{start}")
+        format!(" && clusterctl service scale {}", start.trim_start())
     };
     format!(
-        "the backup of {name} is a dump, which only the database's client can load, so nothing was changed. Get the dump, back up the \
-         present files, and go back with an empty volume: `clusterctl {}`. Then load the dump with that CLIENT: `clusterctl exec -i {} CLIENT < dump{start}`",
+        "the backup of {name} is a dump, which only the database's client can load, so nothing was changed. The following steps take the site down, and go back to \
+         the time of the dump. Get the dump, back up the present files, and go back with an empty volume: `clusterctl {}`. Then load \
+         the dump, with the database's client in place of CLIENT: `clusterctl exec -i {} CLIENT < dump{start}`",
         steps.join(" && clusterctl "),
         users.first().unwrap_or(&"SERVICE")
     )
 }
 
-/// Returns the volumes and folders that a stack writes, and that a rollback with these backups leaves as they are.
+/// Returns the volumes and folders that a stack writes before or after a rollback, and that these backups leave as they are.
 #[must_use]
-pub fn kept(state: &State, stack: &str, data: &[ReleaseData]) -> Vec<String> {
+pub fn kept(states: [&State; 2], stack: &str, data: &[ReleaseData]) -> Vec<String> {
     let mut names = BTreeSet::new();
-    for service in state.services_of_stack(stack) {
+    let services = |state| std::iter::repeat(state).zip(State::services_of_stack(state, stack));
+    for (state, service) in states.into_iter().flat_map(services) {
         for slot in 1..=service.spec.mode.replicas().unwrap_or(1).max(1) {
             let written = SlotRef::new(service, slot)
                 .data()

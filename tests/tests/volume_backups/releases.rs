@@ -209,6 +209,10 @@ fn the_leader_completes_a_rollback_with_data_and_a_failure_while_preparing_chang
         node.prints_soon(newest, "succeeded watching null")?;
         assert_eq!(node.ok(rows)?, "old");
         assert_eq!(node.ok("c exec s_cache hostname")?, cache);
+
+        let lacks = "has returned the data to release 1, so the volumes lack";
+        node.prints("c stack rollback --plan --to 2 s", lacks)?;
+        node.fails("c stack rollback --plan --data --to 2 s", lacks)?;
         Ok(())
     });
 }

@@ -167,6 +167,13 @@ impl Plan {
             ..release
         };
         release.untried = changed_routes(&self.state, &release);
+        // A rollback keeps a number of replicas that was set by hand, but that is no part of a release.
+        let mut earlier = before.releases(&stack).map(|it| it.content);
+        let target = earlier.find(|it| Some(it.number) == release.restores);
+        for spec in &mut release.services {
+            let own = target.and_then(|it| it.service(&spec.name));
+            spec.mode = own.map_or(spec.mode, |it| it.mode);
+        }
         if works(&self.state, &release, self.at) {
             (release.result, release.phase) = (ReleaseResult::Succeeded, ReleasePhase::Watching);
             for gone in std::mem::take(&mut release.leaving) {

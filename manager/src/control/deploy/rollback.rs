@@ -54,12 +54,13 @@ pub fn rollback(
                 release.number
             );
             plan.reply.notes.extend(point.is_ok().then_some(note));
+            let replaced = restore_point::replaced(state, release);
+            (plan.reply.notes).extend(replaced.map(|it| format!("Warning: {it}")));
             Vec::new()
         }
     };
     if request.with_data {
         plan.reply.data = data.iter().map(Into::into).collect();
-        plan.reply.kept_data = restore_point::kept(state, name, &data);
         plan.reply
             .notes
             .extend(restore_point::newer_backups(state, name, &data));
@@ -75,6 +76,10 @@ pub fn rollback(
         &reaching_data(state, name, &data),
         &mut new_id,
     );
+    if request.with_data {
+        plan.reply.kept_data = restore_point::kept([state, &plan.state], name, &data);
+    }
+    plan.warn_about_routes(state, release);
     let notes = volumes::notes::of_deploy(state, &plan.state, &stack);
     plan.reply.notes.extend(notes);
     let mut plan = plan.result()?;
@@ -155,6 +160,42 @@ impl Plan {
         }
         self.restart_dependents(before, stack);
         self.finish_routes(before, stack.services.keys());
+    }
+
+    /// Warns about each route that a rollback to `target` leaves without tasks, or opens to more clients.
+    fn warn_about_routes(&mut self, before: &State, target: &Release) {
+        for spec in &target.services {
+            let (name, now) = (&spec.name, self.state.service_by_name(&spec.name));
+            let is_off = now.is_some_and(|it| it.spec.mode.replicas() == Some(0));
+            let count = spec.mode.replicas().filter(|it| *it > 0 && is_off);
+            for route in spec.served_routes() {
+                let url = route.url();
+                if let Some(count) = count {
+                    self.reply.urls.retain(|it| *it != url);
+                    self.reply.notes.push(format!(
+                        "Warning: {url} stays down, because {name} was scaled to 0. To start it: `clusterctl service scale {name}={count}`"
+                    ));
+                }
+                for (old, _) in before.routes().filter(|it| it.0.url() == url) {
+                    let lost = [
+                        ("allow", !old.allow.is_empty() && route.allow.is_empty()),
+                        (
+                            "basic_auth",
+                            old.basic_auth.is_some() && route.basic_auth.is_none(),
+                        ),
+                        (
+                            "forward_auth",
+                            old.forward_auth.is_some() && route.forward_auth.is_none(),
+                        ),
+                    ];
+                    let lost = lost.into_iter().filter(|it| it.1);
+                    self.reply.notes.extend(lost.map(|(key, _)| {
+                        let number = target.number;
+                        format!("Warning: {url} loses its {key}, because release {number} has none")
+                    }));
+                }
+            }
+        }
     }
 
     /// Returns the stack as the rollback leaves it.

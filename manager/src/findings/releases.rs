@@ -25,7 +25,7 @@ pub fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Finding> 
                 );
                 (
                     Severity::Note,
-                    format!("is {}{details}", release.phase.as_str()),
+                    format!("is in the phase {}{details}", release.phase.as_str()),
                     vec![history(stack)],
                 )
             }

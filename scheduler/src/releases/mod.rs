@@ -85,7 +85,14 @@ fn judge<'a>(
         if !service.spec.template.follows(&spec.template) {
             return progress::of_rollback(service);
         }
-        let (mut progress, at) = progress::watched(state, service, progress::STABLE_MS, now);
+        // An update watches its tasks itself, and the first release has nothing to protect.
+        let mut earlier = spec.stack.iter().flat_map(|it| state.applied_releases(it));
+        let worked = earlier.find(|it| it.result == ReleaseResult::Succeeded);
+        let watch_ms = match worked.is_some_and(|it| it.service(&spec.name).is_none()) {
+            true => spec.update.monitor_ms,
+            false => progress::STABLE_MS,
+        };
+        let (mut progress, at) = progress::watched(state, service, watch_ms, now);
         times.extend(at);
         // The service that it waits for has the reason.
         if progress.cause == FailureCause::Dependency {

@@ -126,8 +126,8 @@ impl Judge<'_> {
         let least = match is_updating {
             _ if is_unplanned || slots.len() < wanted => Stage::Waiting,
             true if tasks.iter().any(is_earlier) => Stage::Waiting,
-            true => Stage::Watched,
-            false => Stage::Works,
+            true if wanted > 0 => Stage::Watched,
+            _ => Stage::Works,
         };
         // A global service that no node suits needs no task, and has one that gives the reason.
         let idle = kept

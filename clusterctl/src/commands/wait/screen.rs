@@ -109,7 +109,7 @@ impl Screen {
                 self.print_once(&format!("{name}: {why}"));
             }
             // The error repeats the text of a failure.
-            if progress.stage != Stage::Failed {
+            if progress.stage != Stage::Failed && !row.service.is_halted() {
                 self.print_once(&progress.text);
             }
             let is_new =

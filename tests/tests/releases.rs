@@ -101,9 +101,10 @@ fn a_stack_outlasts_bad_releases_and_returns_to_the_last_that_worked() {
         // The files of that release repeat no migration either, until the user asks.
         write(node, 1, "", "true")?;
         node.ok("c deploy s")?;
-        ensure!(node.ok("echo $(cat log/runs)")? == "1 2 3");
+        // Release 3 had no image, so its migration never ran.
+        ensure!(node.ok("echo $(cat log/runs)")? == "1 2");
         node.ok("c service restart s_migrate")?;
-        node.prints_soon("echo $(cat log/runs)", "1 2 3 1")
+        node.prints_soon("echo $(cat log/runs)", "1 2 1")
     });
 }
 

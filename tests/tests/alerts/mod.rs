@@ -106,13 +106,12 @@ fn a_route_with_a_wrong_port_fails_its_deploy_and_is_reported_until_it_changes()
         let local = "c service update --timeout 3 --route-add 'http://web.test -> 82' s_web";
         one.fails(local, "listen at 0.0.0.0")?;
         stack(81)?;
-        let refusal =
-            "route http://web.test doesn't answer: task s_web.1 listens on port 80, not on 81";
-        one.fails("c deploy --timeout 3 s", refusal)?;
+        let refusal = "answer: task s_web.1 listens on port 80, not on 81";
         contains(
-            &one.ok("! c deploy --timeout 3 s")?,
-            &["unchanged service s_web", refusal],
+            &one.ok("! c deploy s")?,
+            &["failed before it changed any service", refusal],
         )?;
+        one.fails("c service update --timeout 3 --route-add 'url=http://web.test,port=81,wait_timeout=0s' s_web", refusal)?;
 
         let url = hook.url("json");
         one.ok(&format!("c alert add --after 1s --severity fault {url}"))?;

@@ -2,7 +2,7 @@
 
 use crate::shell::{LIMIT, Shell, contains, in_lab};
 use anyhow::{Result, ensure};
-use api::model::{Finding, FindingKind as Kind, Severity};
+use api::model::{Finding, FindingKind as Kind, Severity, SubjectKind};
 use cluster_tests::wait_for;
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -29,6 +29,8 @@ fn findings(node: Shell<'_>, command: &str, fails: fn(&Finding) -> bool) -> Resu
         output.code() == i32::from(findings.iter().any(fails)),
         "{output:?}"
     );
+    // The phase of a release changes with time.
+    findings.retain(|it| (it.severity, it.object.kind) != (Severity::Note, SubjectKind::Stack));
     findings.retain(|found| {
         !matches!(
             found.kind,

@@ -59,8 +59,12 @@ fn later_deploys(node: Shell<'_>) -> Result<()> {
             .replace("  x:", "  b:"),
     )?;
     node.prints("c deploy --plan s", "+ x-routes: https://shop.test -> 80")?;
+    // The swap is tried on the running tasks first.
+    for (service, port) in [("s_a", 81), ("s_b", 80)] {
+        node.ok(&format!("c exec {service} httpd -p {port}"))?;
+    }
     node.prints("c deploy -d s", "updated secret s_users")?;
-    node.prints(
+    node.prints_soon(
         ROUTES,
         "[https://shop.test=s_b https://shop.test/admin=s_a]",
     )?;

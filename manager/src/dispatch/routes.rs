@@ -160,27 +160,24 @@ impl RouteTables {
 fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
     let settings = state.route_settings();
     let mut routes = Vec::new();
-    for service in state.routed_services() {
-        routes.extend(service.spec.routes.iter().map(|route| {
-            let servers = servers(state, service, route);
-            let mut served = ServedRoute {
-                service: service.spec.name.clone(),
-                backends: (servers.iter())
-                    .filter_map(|(task, route)| backend(state, route, task))
-                    .collect(),
-                ..ServedRoute::default()
-            };
-            let route = &guarded(route, &servers);
-            let sent = served.route.insert(route.into());
-            if route.error_page.is_some() && service.spec.mode.replicas() == Some(0) {
-                sent.wait_ms = Some(0);
-            }
-            if let Some(auth) = &route.forward_auth {
-                served.allow = std::mem::replace(&mut sent.allow, vec![NOBODY.into()]);
-                served.checkers = checkers(state, service, auth);
-            }
-            served
-        }));
+    for (service, route) in in_force(state) {
+        let mut served = ServedRoute {
+            service: service.spec.name.clone(),
+            backends: (servers(state, service, route).iter())
+                .filter_map(|(task, route)| backend(state, route, task))
+                .collect(),
+            ..ServedRoute::default()
+        };
+        let route = &guarded(state, service, route);
+        let sent = served.route.insert(route.into());
+        if route.error_page.is_some() && service.spec.mode.replicas() == Some(0) {
+            sent.wait_ms = Some(0);
+        }
+        if let Some(auth) = &route.forward_auth {
+            served.allow = std::mem::replace(&mut sent.allow, vec![NOBODY.into()]);
+            served.checkers = checkers(state, service, auth);
+        }
+        routes.push(served);
     }
     let dashboard = settings.dashboard.as_ref().filter(|_| for_managers);
     if routes.is_empty() && dashboard.is_none() {
@@ -204,23 +201,51 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
     })
 }
 
-/// Returns the service, its configuration and the route that the last working release has for a route's address, while the
-/// release with this route has not worked.
-pub(crate) fn last_working<'a>(
+/// Returns the routes of all services, and the guarded ones that a release removes from a host until it has worked. Otherwise a
+/// shorter route would open their paths.
+fn in_force(state: &State) -> Vec<(&Service, &Route)> {
+    let own = state
+        .routes()
+        .filter_map(|(route, service)| Some((&**service?, route)));
+    let mut all = Vec::from_iter(own);
+    for service in state.routed_services() {
+        for (spec, old) in worked_routes(state, service) {
+            let is_guarded =
+                !old.allow.is_empty() || old.basic_auth.is_some() || old.forward_auth.is_some();
+            let is_covered = (service.spec.routes.iter())
+                .any(|it| (it.https, &it.host) == (old.https, &old.host));
+            let is_gone =
+                || (all.iter()).all(|it| (&it.1.host, &it.1.path) != (&old.host, &old.path));
+            if is_guarded && is_covered && is_gone() {
+                all.push((state.service_by_name(&spec.name).unwrap_or(service), old));
+            }
+        }
+    }
+    all
+}
+
+/// Returns the routes of the last working release of a service's stack, while a later one has not worked.
+fn worked_routes<'a>(
     state: &'a State,
-    service: &'a Service,
+    service: &Service,
+) -> impl Iterator<Item = (&'a ServiceSpec, &'a Route)> + use<'a> {
+    let worked = unproven(state, service).and_then(|it| {
+        (state.applied_releases(&it.stack)).find(|it| it.result == ReleaseResult::Succeeded)
+    });
+    let specs = worked.into_iter().flat_map(|it| &it.services);
+    specs.flat_map(|spec| spec.routes.iter().map(move |route| (spec, route)))
+}
+
+/// Returns the service from which a release has moved a route, with its configuration and route before, until that release works.
+pub(crate) fn moved_from<'a>(
+    state: &'a State,
+    service: &Service,
     route: &Route,
 ) -> Option<(&'a Service, &'a ServiceSpec, &'a Route)> {
     let own = unproven(state, service)?.service(&service.spec.name)?;
-    let mut releases = state.applied_releases(own.stack.as_deref()?);
-    let worked = releases.find(|it| it.result == ReleaseResult::Succeeded)?;
-    let mut all = worked
-        .services
-        .iter()
-        .filter(|_| own.routes.contains(route));
-    let (spec, old) =
-        all.find_map(|spec| Some((spec, spec.routes.iter().find(|it| is_same(it, route))?)))?;
-    Some((state.service_by_name(&spec.name)?, spec, old))
+    let (spec, old) = worked_routes(state, service).find(|it| is_same(it.1, route))?;
+    let former = state.service_by_name(&spec.name)?;
+    (own.routes.contains(route) && former.id != service.id).then_some((former, spec, old))
 }
 
 /// Returns the release that the services of a stack have, unless it has worked or was replaced.
@@ -260,19 +285,15 @@ pub(crate) fn servers<'a>(
     };
     let own = Vec::from_iter(ready(service).map(|task| (task, version(task))));
     // A route that a release moves stays with its former service until a task of the new version is ready.
-    let former = last_working(state, service, route).filter(|it| it.0.id != service.id);
-    let former = former.into_iter().flat_map(|(former, spec, old)| {
-        let tasks = ready(former).filter(move |task| runs(task, spec));
-        tasks.map(move |task| (task, old))
-    });
-    let mut former = Vec::from_iter(former);
-    if former.is_empty() && own.is_empty() {
+    let Some((former, spec, old)) = moved_from(state, service, route) else {
         let leaving = state.stand_ins(service).find(|it| is_same(it.1, route));
-        let leaving = leaving.into_iter();
-        former.extend(leaving.flat_map(|(it, old)| ready(it).map(move |task| (task, old))));
-    }
-    if former.is_empty() {
-        return own;
+        let leaving = leaving.filter(|_| own.is_empty()).into_iter();
+        let tasks = leaving.flat_map(|(it, old)| ready(it).map(move |task| (task, old)));
+        return Vec::from_iter(tasks).into_iter().chain(own).collect();
+    };
+    let mut former = Vec::from_iter(ready(former).map(|task| (task, old)));
+    if former.iter().any(|it| runs(it.0, spec)) {
+        former.retain(|it| runs(it.0, spec));
     }
     let released = unproven(state, service).and_then(|it| it.service(&service.spec.name));
     let is_undone = service.update.iter().any(|it| it.state.is_rollback())
@@ -282,10 +303,14 @@ pub(crate) fn servers<'a>(
     if new.is_empty() { former } else { new }
 }
 
-/// Returns a route with the guards that an update removes, for as long as it leads to tasks of the version that had them.
-fn guarded(route: &Route, servers: &[(&Task, &Route)]) -> Route {
+/// Returns a route with the guards that a change removes, until its release has worked and it leads to no old task.
+fn guarded(state: &State, service: &Service, route: &Route) -> Route {
+    let worked = worked_routes(state, service).map(|it| it.1);
+    let worked = worked.filter(|it| is_same(it, route));
+    let served = servers(state, service, route).into_iter().map(|it| it.1);
+    let earlier = Vec::from_iter(worked.chain(served));
     let mut route = route.clone();
-    for (_, old) in servers {
+    for old in earlier {
         if route.allow.is_empty() {
             route.allow.clone_from(&old.allow);
         }
@@ -352,12 +377,12 @@ fn keys(state: &State, for_managers: bool) -> RouteKeys {
             })?;
         Some((found.host.clone(), found))
     });
-    let files = state.routes().flat_map(|(route, service)| {
-        let servers = service.map_or_else(Vec::new, |it| servers(state, it, route));
-        let earlier = servers.into_iter().find_map(|it| it.1.basic_auth.as_ref());
-        let users = route.basic_auth.as_ref().or(earlier);
-        users.into_iter().chain(&route.error_page)
-    });
+    let guarded = in_force(state)
+        .into_iter()
+        .map(|(service, route)| guarded(state, service, route));
+    let guarded = Vec::from_iter(guarded);
+    let files = (state.routes().map(|it| it.0).chain(&guarded))
+        .flat_map(|route| route.basic_auth.iter().chain(&route.error_page));
     let passwords = files.filter_map(|secret| Some((secret.payload?, state.route_secret(secret)?)));
     let passwords = BTreeMap::from_iter(passwords).into_iter();
     RouteKeys {

@@ -49,8 +49,7 @@ pub fn assigned_task(state: &State, task: &Task) -> Option<AssignedTask> {
     let has_earlier = is_on_trial || service.is_some_and(|it| state.stand_ins(it).next().is_some());
     let mut awaited_routes = Vec::new();
     let has_moved = |route: &&api::model::Route| {
-        let former = service.and_then(|it| super::routes::last_working(state, it, route));
-        former.is_some_and(|it| it.0.id != task.service)
+        service.is_some_and(|it| super::routes::moved_from(state, it, route).is_some())
     };
     for route in routes.filter(|it| has_earlier || it.health_path.is_some() || has_moved(it)) {
         let trial = super::routes::trial(state, route, task);

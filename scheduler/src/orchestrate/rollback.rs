@@ -41,9 +41,14 @@ pub(super) fn automatic_rollback(
         else {
             continue;
         };
-        route.allow.clone_from(&current.allow);
-        route.basic_auth.clone_from(&current.basic_auth);
-        if route.redirect.is_none() {
+        // A failed update removes no guard.
+        if !current.allow.is_empty() {
+            route.allow.clone_from(&current.allow);
+        }
+        if current.basic_auth.is_some() {
+            route.basic_auth.clone_from(&current.basic_auth);
+        }
+        if route.redirect.is_none() && current.forward_auth.is_some() {
             route.forward_auth.clone_from(&current.forward_auth);
         }
         if route.https && current.https {

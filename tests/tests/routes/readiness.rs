@@ -72,7 +72,13 @@ fn a_failed_release_takes_neither_a_route_nor_its_guard_from_the_old_version() {
         node.prints_soon(STATUS, "404 Not Found")?;
 
         node.deploy(&two_programs("new", "82", "port: 82, allow: [192.0.2.1]"))?;
-        node.prints("c stack rollback --plan s", "http://a.test loses its allow")
+        node.prints("c stack rollback --plan s", "http://a.test loses its allow")?;
+
+        let admin = "port: 82}, {url: 'http://a.test/admin', port: 82, allow: [192.0.2.1]";
+        node.deploy(&two_programs("new", "82", admin))?;
+        node.write(&two_programs("new", "no-port", "port: 82"))?;
+        node.fails("c deploy s", "has failed")?;
+        node.prints(&format!("{STATUS}/admin/ -w '%{{http_code}}'"), "403")
     });
 }
 

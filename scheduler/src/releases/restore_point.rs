@@ -59,16 +59,23 @@ pub fn is_retry(state: &State, stack: &str, now: Timestamp) -> bool {
 /// Returns where the data of a release is, if a later rollback has replaced it with older data.
 #[must_use]
 pub fn replaced(state: &State, target: &Release) -> Option<String> {
-    let mut later = (state.releases(&target.stack).map(|it| it.content))
+    let later = (state.releases(&target.stack).map(|it| it.content))
         .filter(|it| it.number > target.number && it.data.iter().any(|it| it.restored.is_some()));
-    let rollback = later.next()?;
-    let older = rollback.restores.filter(|it| *it < target.number)?;
-    let places = (rollback.data.iter())
+    let (rollback, older) = (later.filter_map(|it| Some((it, it.restores?))))
+        .take_while(|it| it.1 != target.number)
+        .find(|it| it.1 < target.number)?;
+    // A user who has restored a volume since has chosen its data.
+    let is_chosen = |data: &&ReleaseData| {
+        let volume = state.volumes().get(data.volume.as_str());
+        volume.is_some_and(|it| it.last_restore.iter().any(|it| it.stack.is_empty()))
+    };
+    let places = (rollback.data.iter().filter(|it| !is_chosen(it)))
         .filter_map(|it| Some(format!("{}: {}", it.volume, it.restored.as_ref()?)));
+    let places = Some(Vec::from_iter(places)).filter(|it| !it.is_empty())?;
     Some(format!(
         "release {} has returned the data to release {older}, so the volumes lack what was written since. {}",
         rollback.number,
-        Vec::from_iter(places).join(". ")
+        places.join(". ")
     ))
 }
 

@@ -36,10 +36,13 @@ fn the_invariants_of_standbys_find_their_bugs() {
         (Bug::StandbyWrittenInPlace, "never a partial copy"),
     ] {
         bug::set(Some(bug));
-        // One service has to outlast the other's lease, and the managers the lost node.
+        // The managers have to outlast the lost node. For two writers, one service must outlast the other's lease. A short lease
+        // gives more promotions.
+        let is_long = bug == Bug::PromotedBeforeLeaseEnds;
         let suits = |seed: &u64| {
             let script = Script::new(*seed);
-            script.managers > 1 && script.database.is_some_and(|own| own.lease_ms > 15_000)
+            let lease_ms = script.database.map(|own| own.lease_ms);
+            script.managers > 1 && lease_ms.is_some_and(|ms| (ms > 15_000) == is_long)
         };
         let mut seeds = (1..=SEEDS * DATABASE_SEEDS).filter(suits);
         let is_found = seeds.any(|seed| {

@@ -77,12 +77,13 @@ pub fn limit_self() {
 pub fn start_lasting<T: Send + 'static>(
     start: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    static STARTS: Mutex<Option<Sender<Box<dyn FnOnce() + Send>>>> = Mutex::new(None);
+    type Start = Box<dyn FnOnce() + Send>;
+    static STARTS: Mutex<Option<Sender<Start>>> = Mutex::new(None);
     let (done, result) = channel();
     let start = Box::new(move || drop(done.send(start())));
     let mut starts = STARTS.lock().unwrap_or_else(PoisonError::into_inner);
     if starts.is_none() {
-        let (sender, queue) = channel::<Box<dyn FnOnce() + Send>>();
+        let (sender, queue) = channel::<Start>();
         let thread = std::thread::Builder::new().name("children".into());
         thread.spawn(|| queue.into_iter().for_each(|start| start()))?;
         *starts = Some(sender);

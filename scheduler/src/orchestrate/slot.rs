@@ -142,7 +142,7 @@ fn classify<'v, 'a>(slot: &Slot<'v, 'a>, plan: &Plan<'_, '_>) -> Classified<'v, 
 /// Returns the changes that end or remove the tasks which the slot doesn't keep.
 fn clear(slot: &Slot<'_, '_>, found: &Classified<'_, '_>, plan: &mut Plan<'_, '_>) -> Vec<Op> {
     let mut ops = Vec::from_iter(found.others.iter().filter_map(|task| {
-        // One that was asked to end before it got a node will get no report of its end.
+        // A task that is stopped before it has a node never reports its end.
         let removal = task
             .task
             .node

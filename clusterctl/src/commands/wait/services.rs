@@ -49,7 +49,7 @@ pub struct Wait<'a> {
     pub undo: &'a str,
 }
 
-/// What a wait remembers between two polls.
+/// State of a wait between two polls.
 struct Waiting<'a> {
     wait: &'a Wait<'a>,
     client: &'a Client,

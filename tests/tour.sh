@@ -1,6 +1,6 @@
 #!/bin/bash
 # The tutorial, played on a lab of two hosts: cluster, network, deploy, a page that counts across
-# hosts, a look around, HTTPS, removal; then the WordPress file of Docker's tutorials, whose database moves to the other host.
+# hosts, a look around, HTTPS, removal; then WordPress, whose database moves to the other host.
 # Each command is shown as one would type it.
 # `make tour` builds what it needs and calls it; KEEP=1 leaves the lab standing, with the first stack deployed once more.
 set -euo pipefail
@@ -105,7 +105,7 @@ finish() {
 }
 
 [ "$(id -u)" = 0 ] || fail "needs root, for the lab's namespaces: sudo make tour"
-for image in flask-redis redis wordpress mysql; do
+for image in flask-redis redis wordpress mariadb; do
     [ -f "$target/images/$image.tar" ] || fail "there is no $target/images/$image.tar: run make images"
 done
 
@@ -221,9 +221,9 @@ all_gone "$before1" "$before2" "$pids"
 shown node1 clusterctl service ls
 shown node1 clusterctl network rm demo
 
-title "The WordPress file of Docker's tutorials, as it is written"
+title "WordPress and its database, from a file like that of Docker's tutorials"
 shown node1 clusterctl image load -i "$target/images/wordpress.tar"
-shown node2 clusterctl image load -i "$target/images/mysql.tar"
+shown node2 clusterctl image load -i "$target/images/mariadb.tar"
 shown node1 clusterctl volume create --node node2 blog_mysql-data
 bold "node1\$ cat vagrant/examples/wordpress.yml"
 cat vagrant/examples/wordpress.yml

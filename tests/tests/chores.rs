@@ -115,9 +115,9 @@ fn blog_tasks(node: Shell<'_>) -> Result<String> {
 
 /// Deploys the stack of the production guide, with a site, an uploaded file and backups.
 fn deploy_blog(node: Shell<'_>) -> Result<()> {
-    prepare(node, &["wordpress", "mysql"])?;
+    prepare(node, &["wordpress", "mariadb"])?;
     write(node, "production.yml", PRODUCTION)?;
-    node.ok("c tag mysql:5.7 mariadb:11.4; c tag wordpress wordpress:php8.3; c deploy -c production.yml blog")?;
+    node.ok("c tag wordpress wordpress:php8.3; c deploy -c production.yml blog")?;
     let install = format!(
         "{} -d weblog_title=Chores -d user_name=admin -d admin_password=horse -d admin_password2=horse \
          -d admin_email=ops@example.com | grep -E 'Success|Already Installed' && echo finished",
@@ -157,7 +157,6 @@ fn a_staging_copy_has_productions_data_and_leaves_production_alone() {
             "https://staging.example.com",
         )?;
         node.prints("c exec staging_web cat /var/www/html/upload", "photo")?;
-        // The test image ignores X-Forwarded-Proto, so WordPress redirects to its stored URL.
         let login = browse("staging", "wp-login.php");
         node.prints_soon(&login, "https://staging.example.com/wp-login.php")?;
         node.prints(
@@ -187,13 +186,13 @@ fn a_staging_copy_has_productions_data_and_leaves_production_alone() {
     });
 }
 
-/// The images have one major version of PostgreSQL, which gets both tags.
+/// Both images have the programs of PostgreSQL 15, each with the volume layout of its tag.
 #[test]
 #[ignore = "long: make test-long"]
 fn postgresql_moves_to_a_new_volume_by_a_dump_and_returns_by_a_rollback() {
     in_lab(1, |[node, _]| {
-        prepare(node, &["postgres"])?;
-        node.ok(r#"c tag postgres:15 postgres:17; mkdir app
+        prepare(node, &["postgres", "postgres-18"])?;
+        node.ok(r#"mkdir app
             printf 'FROM busybox:1\nSTOPSIGNAL SIGKILL\nCMD ["sleep", "100000"]\n' >app/Dockerfile
             c build -q -t shop:1 app"#)?;
         let psql = |statement: &str| {
@@ -209,6 +208,13 @@ fn postgresql_moves_to_a_new_volume_by_a_dump_and_returns_by_a_rollback() {
         node.ok("c deploy -c shop.yml shop")?;
         psql("create table orders as select generate_series(1, 1000) as id")?;
 
+        node.fails(
+            "sed s/postgres:15/postgres:18/ shop.yml >newer.yml; c deploy -c newer.yml shop",
+            "has the data of another version",
+        )?;
+        node.ok("c stack rollback shop")?;
+        has_rows("1000")?;
+
         chore.follow(&dump)?;
         write(node, "shop.yml", &side(&diff, '+'))?;
         contains(
@@ -218,7 +224,7 @@ fn postgresql_moves_to_a_new_volume_by_a_dump_and_returns_by_a_rollback() {
         same(&running(node, "shop_web", "id")?, "")?;
         has_rows("1000")?;
         chore.follow(&start)?;
-        node.prints("c service ls", "postgres:17")?;
+        node.prints("c service ls", "postgres:18")?;
         node.ok("c exec shop_web true")?;
         psql("insert into orders values (0)")?;
         has_rows("1001")?;
@@ -227,7 +233,7 @@ fn postgresql_moves_to_a_new_volume_by_a_dump_and_returns_by_a_rollback() {
         node.prints("c service ls", "postgres:15")?;
         node.ok("c exec shop_web true")?;
         has_rows("1000")?;
-        node.prints("c volume ls", "shop_db17")
+        node.prints("c volume ls", "shop_db18")
     });
 }
 

@@ -1,4 +1,4 @@
-//! The WordPress file of Docker's tutorials, deployed as written: a page on one host, its database on the other.
+//! Deploys `vagrant/examples/wordpress.yml`: a page on one host, its database on the other.
 
 use std::{
     collections::BTreeMap,
@@ -38,7 +38,7 @@ fn the_tutorials_wordpress_page_uses_a_database_on_another_host() {
 
 fn serves_its_installation_page(lab: &Lab) -> Result<()> {
     for node in lab.nodes() {
-        for image in ["wordpress", "mysql"] {
+        for image in ["wordpress", "mariadb"] {
             let archive = paths::image(image)?.display().to_string();
             node.run_ok(["clusterctl", "image", "load", "-i", &archive])?;
         }

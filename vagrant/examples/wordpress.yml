@@ -8,11 +8,12 @@ services:
       - mysql
     environment:
       WORDPRESS_DB_HOST: mysql
+      WORDPRESS_DB_USER: root
       WORDPRESS_DB_PASSWORD: root
     networks:
       - my-bridge
   mysql:
-    image: mysql:5.7
+    image: mariadb:11.4
     environment:
       MYSQL_ROOT_PASSWORD: root
       MYSQL_DATABASE: wordpress

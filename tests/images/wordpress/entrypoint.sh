@@ -1,19 +1,16 @@
 #!/bin/sh
-# Serves WordPress with the variables of Docker's official wordpress image: see wp-config.php.
+# Starts Apache as Docker's official wordpress image does. The first start copies WordPress into the volume.
 set -eu
 
-CONTAINER_SALT=$(head -c 32 /dev/urandom | sha256sum)
-export CONTAINER_SALT PHP_CLI_SERVER_WORKERS=4
+[ "${1:-}" = apache2-foreground ] || exec "$@"
 
-# PHP's server passes no signal on to its workers. On SIGINT each of them answers its request and ends.
-trap 'kill -INT -1' TERM
-"$@" &
-server=$!
-code=0
-wait "$server" || code=$?
-if [ "$code" -gt 128 ]; then
-    # The signal ended only the wait.
-    code=0
-    wait "$server" || code=$?
+if [ ! -e index.php ] && [ ! -e wp-includes/version.php ]; then
+    echo "Copying WordPress to $PWD" >&2
+    tar -C /usr/src/wordpress -c $(ls -A /usr/src/wordpress) | tar -x
+    [ "$(id -u)" != 0 ] || chown www-data: .
 fi
-exit "$code"
+if [ ! -s wp-config.php ] && env | grep -q ^WORDPRESS_; then
+    sed "s/RANDOM_SEED/$(head -c 32 /dev/urandom | sha256sum | cut -d' ' -f1)/" wp-config-docker.php >wp-config.php
+    [ "$(id -u)" != 0 ] || chown www-data: wp-config.php
+fi
+exec "$@"

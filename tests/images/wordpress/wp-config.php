@@ -1,27 +1,37 @@
 <?php
-// Settings from the variables of Docker's official wordpress image.
-function env(string $name, string $default): string
+// Settings from the variables of Docker's official wordpress image, with its defaults.
+function setting(string $name, string $default): string
 {
-    $value = getenv($name);
+    $file = getenv("WORDPRESS_{$name}_FILE");
+    $value = $file ? rtrim(file_get_contents($file), "\r\n") : getenv("WORDPRESS_$name");
     return $value === false ? $default : $value;
 }
 
-define('DB_HOST', env('WORDPRESS_DB_HOST', 'mysql'));
-define('DB_USER', env('WORDPRESS_DB_USER', 'root'));
-define('DB_PASSWORD', env('WORDPRESS_DB_PASSWORD', ''));
-define('DB_NAME', env('WORDPRESS_DB_NAME', 'wordpress'));
-define('DB_CHARSET', env('WORDPRESS_DB_CHARSET', 'utf8mb4'));
-define('DB_COLLATE', env('WORDPRESS_DB_COLLATE', ''));
-$table_prefix = env('WORDPRESS_TABLE_PREFIX', 'wp_');
-
-// Keys that are not given are made when the container starts: a restart ends all logins.
-foreach (['AUTH_KEY', 'SECURE_AUTH_KEY', 'LOGGED_IN_KEY', 'NONCE_KEY',
-    'AUTH_SALT', 'SECURE_AUTH_SALT', 'LOGGED_IN_SALT', 'NONCE_SALT'] as $name) {
-    define($name, env("WORDPRESS_$name", hash('sha256', $name . getenv('CONTAINER_SALT'))));
+$defaults = [
+    'DB_HOST' => 'mysql',
+    // No database has this account, so a Compose file must set both variables.
+    'DB_USER' => 'example username',
+    'DB_PASSWORD' => 'example password',
+    'DB_NAME' => 'wordpress',
+    'DB_CHARSET' => 'utf8mb4',
+    'DB_COLLATE' => '',
+];
+// The entrypoint chooses the seed when it writes this file to the volume.
+foreach (['AUTH', 'SECURE_AUTH', 'LOGGED_IN', 'NONCE'] as $use) {
+    foreach (["{$use}_KEY", "{$use}_SALT"] as $name) {
+        $defaults[$name] = hash('sha256', $name . 'RANDOM_SEED');
+    }
 }
-
-define('WP_DEBUG', env('WORDPRESS_DEBUG', '') !== '');
-if (!defined('ABSPATH')) {
-    define('ABSPATH', __DIR__ . '/');
+foreach ($defaults as $name => $default) {
+    define($name, setting($name, $default));
 }
+define('WP_DEBUG', (bool) setting('DEBUG', ''));
+$table_prefix = setting('TABLE_PREFIX', 'wp_');
+
+if (str_contains($_SERVER['HTTP_X_FORWARDED_PROTO'] ?? '', 'https')) {
+    $_SERVER['HTTPS'] = 'on';
+}
+eval(setting('CONFIG_EXTRA', ''));
+
+defined('ABSPATH') || define('ABSPATH', __DIR__ . '/');
 require_once ABSPATH . 'wp-settings.php';

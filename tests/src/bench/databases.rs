@@ -98,6 +98,7 @@ impl Run<'_> {
         let stack = json!({
             "services": {"db": {
                 "image": "postgres:15",
+                "environment": {"POSTGRES_PASSWORD": "lab"},
                 "ports": ["5432:5432"],
                 "volumes": ["data:/var/lib/postgresql"],
                 "stop_grace_period": "2m",
@@ -114,7 +115,8 @@ impl Run<'_> {
 
     /// Runs a script in a container on node1.
     fn client(&self, script: &str) -> Result<String> {
-        let run = "clusterctl run --rm --network host -v /srv:/srv -u root --entrypoint sh -e PGHOST=127.0.0.1 -e PGUSER=postgres";
+        let run = "clusterctl run --rm --network host -v /srv:/srv --entrypoint sh \
+            -e PGHOST=127.0.0.1 -e PGUSER=postgres -e PGPASSWORD=lab";
         let script = script.replace('\'', r"'\''");
         self.sh(1, &format!("{run} postgres:15 -ec '{script}'"))
     }

@@ -74,6 +74,7 @@ impl Soak<'_> {
         let stack = json!({
             "services": {"db": {
                 "image": IMAGE,
+                "environment": {"POSTGRES_PASSWORD": "lab"},
                 "command": ["-c", "max_wal_size=64MB", "-c", "min_wal_size=32MB"],
                 "ports": ["5432:5432"],
                 "volumes": ["data:/var/lib/postgresql"],
@@ -101,8 +102,8 @@ impl Soak<'_> {
 
     /// Runs a script in a container on the worker. It reaches the database through the published port.
     fn client(&self, options: &[&str], script: &str) -> Result<String> {
-        let fixed = "docker run --network host -u root -v /srv:/srv --entrypoint sh \
-            -e PGHOST=127.0.0.1 -e PGUSER=postgres -e PGCONNECT_TIMEOUT=2";
+        let fixed = "docker run --network host -v /srv:/srv --entrypoint sh \
+            -e PGHOST=127.0.0.1 -e PGUSER=postgres -e PGPASSWORD=lab -e PGCONNECT_TIMEOUT=2";
         let words = fixed.split_whitespace().chain(options.iter().copied());
         self.worker().run_ok(words.chain([IMAGE, "-c", script]))
     }

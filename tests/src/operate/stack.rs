@@ -54,6 +54,8 @@ impl Store {
         match self {
             Self::Db => json!({
                 "image": "postgres:15",
+                // The tests' own client sends no password.
+                "environment": {"POSTGRES_HOST_AUTH_METHOD": "trust"},
                 "command": ["-c", "max_wal_size=32MB", "-c", "min_wal_size=32MB"],
                 "ports": ports,
                 "volumes": ["db:/var/lib/postgresql"],

@@ -11,7 +11,7 @@ use std::process::Stdio;
 /// `slow` prolongs the stop, and leaves enough changes to prolong the last round.
 const STACK: &str = "services:
   db:
-    image: mysql:5.7
+    image: mariadb:11.4
     environment: {MYSQL_ROOT_PASSWORD: root, MYSQL_DATABASE: shop}
     ports: ['3306:3306']
     volumes: ['data:/var/lib/mysql']
@@ -47,10 +47,10 @@ fn scenario(nodes: &[Shell<'_>], fault: Fault) -> Result<()> {
     let client = managers[0];
     client.ok(&format!(
         "c image load -i '{}'",
-        paths::image("mysql")?.display()
+        paths::image("mariadb")?.display()
     ))?;
     for node in [source, target] {
-        node.ok("docker run --rm --entrypoint true mysql:5.7; tc qdisc add dev eth0 root tbf rate 160mbit burst 256k latency 50ms")?;
+        node.ok("docker run --rm --entrypoint true mariadb:11.4; tc qdisc add dev eth0 root tbf rate 160mbit burst 256k latency 50ms")?;
         if fault == Fault::FillDisk {
             node.ok(&format!(
                 "mkdir -p {VOLUMES}; mount -t tmpfs -o size=150m none {VOLUMES}"
@@ -63,7 +63,7 @@ fn scenario(nodes: &[Shell<'_>], fault: Fault) -> Result<()> {
     ))?;
     client.deploy(STACK)?;
     client.ok(&format!(
-        "docker run -d --name client --network host -v /srv:/srv --entrypoint sh mysql:5.7 -c 'for n in $(seq 100000); do \
+        "docker run -d --name client --network host -v /srv:/srv --entrypoint sh mariadb:11.4 -c 'for n in $(seq 100000); do \
          {SQL} \"create table if not exists t (n int); insert into t values ($n)\" && echo $n >>/srv/acknowledged; sleep 0.1; done'"
     ))?;
     check_rows(client)?;

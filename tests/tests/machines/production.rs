@@ -201,9 +201,8 @@ fn first_day(reader: &mut Reader<'_>, webhook: &Webhook) -> Result<()> {
     reader.follow("Make the cluster")?;
     // The machines reach no registry.
     load_image(client, "wordpress")?;
-    load_image(client, "mysql")?;
-    client.ok("clusterctl tag mysql:5.7 mariadb:11.4
-        for tag in php8.3 php8.4; do clusterctl tag wordpress wordpress:$tag; done")?;
+    load_image(client, "mariadb")?;
+    client.ok("for tag in php8.3 php8.4; do clusterctl tag wordpress wordpress:$tag; done")?;
 
     write(client, "s3.keys", &reader.adapt(file("ini")?))?;
     reader.follow("Set up backups")?;

@@ -105,8 +105,8 @@ fn dump_under_writes(node: Shell<'_>, database: &Database) -> Result<()> {
 fn postgresql_continues_from_a_dump_that_was_made_under_writes() {
     let postgres = Database {
         image: "postgres",
-        service: "{image: 'postgres:15', volumes: ['data:/var/lib/postgresql'], environment: {PGHOST: /tmp}}",
-        client: "psql -qtA -U postgres",
+        service: "{image: 'postgres:15', volumes: ['data:/var/lib/postgresql'], environment: {POSTGRES_PASSWORD: lab}}",
+        client: "psql -qtA -h 127.0.0.1 -U postgres",
         dump: "pg_dumpall -U postgres",
         create: "create schema s;",
     };
@@ -117,10 +117,10 @@ fn postgresql_continues_from_a_dump_that_was_made_under_writes() {
 #[ignore = "long: make test-long"]
 fn mariadb_continues_from_a_dump_that_was_made_under_writes() {
     let mariadb = Database {
-        image: "mysql",
-        service: "{image: 'mysql:5.7', volumes: ['data:/var/lib/mysql'], environment: {MYSQL_ALLOW_EMPTY_PASSWORD: 'yes'}}",
-        client: "mariadb -N -h 127.0.0.1",
-        dump: "mariadb-dump -h 127.0.0.1 --single-transaction --databases s",
+        image: "mariadb",
+        service: "{image: 'mariadb:11.4', volumes: ['data:/var/lib/mysql'], environment: {MARIADB_ROOT_PASSWORD: lab}}",
+        client: "mariadb -N -plab -h 127.0.0.1",
+        dump: "mariadb-dump -uroot -p$$MARIADB_ROOT_PASSWORD --single-transaction --databases s",
         create: "create database s;",
     };
     on_own_disks(1, |[node]| dump_under_writes(node, &mariadb));

@@ -9,7 +9,7 @@ use cluster_tests::{Lab, paths};
 /// The database of `vagrant/examples/wordpress.yml`.
 const STACK: &str = "services:
   mysql:
-    image: mysql:5.7
+    image: mariadb:11.4
     environment: {MYSQL_ROOT_PASSWORD: root, MYSQL_DATABASE: wordpress}
     volumes: ['mysql-data:/var/lib/mysql']
 volumes:
@@ -28,7 +28,7 @@ fn a_database_outlives_its_node() {
 fn scenario(lab: &Lab) -> Result<()> {
     let [manager, worker] = [1, 2].map(|number| Shell(lab.node(number)));
     let server = S3Server::start(lab)?;
-    let image = paths::image("mysql")?;
+    let image = paths::image("mariadb")?;
     manager.ok(&format!("c image load -i '{}'", image.display()))?;
     manager.write(STACK)?;
     manager.fails("c deploy s", "no repository \"offsite\"")?;

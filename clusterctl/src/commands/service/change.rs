@@ -34,7 +34,7 @@ Examples:
   clusterctl service create --name web --replicas 2 -p 8080:80 nginx
   clusterctl service create --name shop --route 'https://shop.test -> 80' nginx
   clusterctl service create --name db --network shop --mount source=data,target=/var/lib/mysql \\
-      -e MYSQL_ROOT_PASSWORD=secret mysql:5.7
+      -e MARIADB_ROOT_PASSWORD=secret mariadb:11.4
   clusterctl service create --name migrate --mode replicated-job --network shop shop/app ./migrate
   clusterctl service create --name report --schedule \"0 3 * * *\" --schedule-timeout 1h shop/app ./report")]
 pub struct Create {

@@ -2,8 +2,9 @@
 
 use super::{State, Stored};
 use crate::model::{
-    Certificate, DnsZone, ForwardAuth, Network, PayloadData, Protocol, Route, RouteSecret,
-    RouteSettings, Service, ServiceSpec, TaskTemplate, is_in_zone, is_private_host,
+    Certificate, DnsZone, ForwardAuth, Network, PayloadData, Protocol, Release, ReleaseResult,
+    Route, RouteSecret, RouteSettings, Service, ServiceSpec, TaskTemplate, is_in_zone,
+    is_private_host,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
@@ -33,6 +34,59 @@ impl State {
         });
         let dashboard = self.route_settings().dashboard.iter();
         of_services.chain(dashboard.map(|route| (route, None)))
+    }
+
+    /// Returns the release that the services of a stack have, unless it has worked or was replaced.
+    #[must_use]
+    pub fn unproven(&self, service: &Service) -> Option<&Release> {
+        let release = self.applied_releases(service.spec.stack.as_deref()?).next();
+        release.filter(|it| matches!(it.result, ReleaseResult::Deploying | ReleaseResult::Failed))
+    }
+
+    /// Returns the routes of the last working release of a service's stack, while a later one has not worked.
+    pub fn worked_routes<'a>(
+        &'a self,
+        service: &Service,
+    ) -> impl Iterator<Item = (&'a ServiceSpec, &'a Route)> + use<'a> {
+        let worked = self.unproven(service).and_then(|it| {
+            (self.applied_releases(&it.stack)).find(|it| it.result == ReleaseResult::Succeeded)
+        });
+        let specs = worked.into_iter().flat_map(|it| &it.services);
+        specs.flat_map(|spec| spec.routes.iter().map(move |route| (spec, route)))
+    }
+
+    /// Returns the routes that a release has dropped, and that are served until it has worked: those that it replaces with
+    /// another address, and guarded ones, whose paths a shorter route of their host would open.
+    #[must_use]
+    pub fn kept_routes(&self) -> Vec<(&Service, &Route)> {
+        let is_same = |a: &Route, b: &Route| (&a.host, &a.path) == (&b.host, &b.path);
+        let mut kept: Vec<(&Service, &Route)> = Vec::new();
+        for service in self.routed_services() {
+            let routes = &service.spec.routes;
+            for (spec, old) in self.worked_routes(service) {
+                let is_guarded =
+                    !old.allow.is_empty() || old.basic_auth.is_some() || old.forward_auth.is_some();
+                let is_covered =
+                    (routes.iter()).any(|it| (it.https, &it.host) == (old.https, &old.host));
+                let is_added = |new: &Route| !spec.routes.iter().any(|old| is_same(old, new));
+                let is_replaced = spec.name == service.spec.name && routes.iter().any(is_added);
+                let is_free = || {
+                    let ports = self.route_ports();
+                    let mut all = self
+                        .routes()
+                        .map(|it| it.0)
+                        .chain(kept.iter().map(|it| it.1));
+                    let dashboard = &self.route_settings().dashboard;
+                    old.node_ports().iter().all(|port| ports.contains(port))
+                        && dashboard.iter().all(|it| it.host != old.host)
+                        && !all.any(|it| is_same(it, old))
+                };
+                if (is_replaced || (is_guarded && is_covered)) && is_free() {
+                    kept.push((self.service_by_name(&spec.name).unwrap_or(service), old));
+                }
+            }
+        }
+        kept
     }
 
     /// Returns the service that has the route with this URL.
@@ -83,7 +137,9 @@ impl State {
             Some(self.payloads.get(&id)?.meta.created_at)
         };
         let mut hosts = BTreeMap::new();
-        for (route, _) in self.routes().filter(|(route, _)| route.https) {
+        let kept = self.kept_routes().into_iter().map(|(_, route)| route);
+        let all = self.routes().map(|(route, _)| route).chain(kept);
+        for route in all.filter(|route| route.https) {
             let own = hosts.entry(route.host.as_str()).or_insert(None);
             if created(Some(route)) > created(*own) {
                 *own = Some(route);

@@ -3,14 +3,15 @@
 use super::view::receives_traffic;
 use api::convert;
 use api::model::{
-    Certificate, ForwardAuth, Node, NodeId, PayloadData, RecordKind, Release, ReleaseResult, Route,
-    Service, ServiceSpec, Task, proxy_endpoint,
+    Certificate, ForwardAuth, Node, NodeId, PayloadData, RecordKind, Route, Service, ServiceSpec,
+    Task, proxy_endpoint,
 };
 use api::proto::{
     Assignments, Confidential, HostCertificate, RouteBackend, RouteChallenge, RouteKeys,
     RouteTable, ServedRoute,
 };
 use api::state::{Event, State};
+use ipnet::IpNet;
 use scheduler::routes::{is_manager, serves};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,7 +66,7 @@ impl RouteTables {
         let has_routes = |service: &Arc<Service>| {
             !service.spec.routes.is_empty()
                 || state.leaving(service).is_some()
-                || (unproven(state, service).is_some() && state.routes().next().is_some())
+                || (state.unproven(service).is_some() && state.routes().next().is_some())
                 || state.checkers().any(|it| it.id == service.id)
         };
         let is_used = || state.routes().next().is_some();
@@ -201,39 +202,10 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
     })
 }
 
-/// Returns the routes of all services, and the guarded ones that a release removes from a host until it has worked. Otherwise a
-/// shorter route would open their paths.
+/// Returns the routes of all services, and those that stay until a release has worked.
 fn in_force(state: &State) -> Vec<(&Service, &Route)> {
-    let own = state
-        .routes()
-        .filter_map(|(route, service)| Some((&**service?, route)));
-    let mut all = Vec::from_iter(own);
-    for service in state.routed_services() {
-        for (spec, old) in worked_routes(state, service) {
-            let is_guarded =
-                !old.allow.is_empty() || old.basic_auth.is_some() || old.forward_auth.is_some();
-            let is_covered = (service.spec.routes.iter())
-                .any(|it| (it.https, &it.host) == (old.https, &old.host));
-            let is_gone =
-                || (all.iter()).all(|it| (&it.1.host, &it.1.path) != (&old.host, &old.path));
-            if is_guarded && is_covered && is_gone() {
-                all.push((state.service_by_name(&spec.name).unwrap_or(service), old));
-            }
-        }
-    }
-    all
-}
-
-/// Returns the routes of the last working release of a service's stack, while a later one has not worked.
-fn worked_routes<'a>(
-    state: &'a State,
-    service: &Service,
-) -> impl Iterator<Item = (&'a ServiceSpec, &'a Route)> + use<'a> {
-    let worked = unproven(state, service).and_then(|it| {
-        (state.applied_releases(&it.stack)).find(|it| it.result == ReleaseResult::Succeeded)
-    });
-    let specs = worked.into_iter().flat_map(|it| &it.services);
-    specs.flat_map(|spec| spec.routes.iter().map(move |route| (spec, route)))
+    let own = (state.routes()).filter_map(|(route, service)| Some((&**service?, route)));
+    own.chain(state.kept_routes()).collect()
 }
 
 /// Returns the service from which a release has moved a route, with its configuration and route before, until that release works.
@@ -242,18 +214,12 @@ pub(crate) fn moved_from<'a>(
     service: &Service,
     route: &Route,
 ) -> Option<(&'a Service, &'a ServiceSpec, &'a Route)> {
-    let own = unproven(state, service)?.service(&service.spec.name)?;
-    let (spec, old) = worked_routes(state, service).find(|it| is_same(it.1, route))?;
+    let own = state.unproven(service)?.service(&service.spec.name)?;
+    let (spec, old) = state
+        .worked_routes(service)
+        .find(|it| is_same(it.1, route))?;
     let former = state.service_by_name(&spec.name)?;
     (own.routes.contains(route) && former.id != service.id).then_some((former, spec, old))
-}
-
-/// Returns the release that the services of a stack have, unless it has worked or was replaced.
-fn unproven<'a>(state: &'a State, service: &Service) -> Option<&'a Release> {
-    let release = state
-        .applied_releases(service.spec.stack.as_deref()?)
-        .next();
-    release.filter(|it| matches!(it.result, ReleaseResult::Deploying | ReleaseResult::Failed))
 }
 
 fn is_same(old: &Route, route: &Route) -> bool {
@@ -295,7 +261,9 @@ pub(crate) fn servers<'a>(
     if former.iter().any(|it| runs(it.0, spec)) {
         former.retain(|it| runs(it.0, spec));
     }
-    let released = unproven(state, service).and_then(|it| it.service(&service.spec.name));
+    let released = state
+        .unproven(service)
+        .and_then(|it| it.service(&service.spec.name));
     let is_undone = service.update.iter().any(|it| it.state.is_rollback())
         && released.is_some_and(|it| !service.spec.template.follows(&it.template));
     let is_new = |task: &Task| !is_undone && runs(task, &service.spec);
@@ -303,21 +271,32 @@ pub(crate) fn servers<'a>(
     if new.is_empty() { former } else { new }
 }
 
-/// Returns a route with the guards that a change removes, until its release has worked and it leads to no old task.
+/// Returns a route with the guards that a change removes or widens, until its release has worked and it leads to no old task.
 fn guarded(state: &State, service: &Service, route: &Route) -> Route {
-    let worked = worked_routes(state, service).map(|it| it.1);
+    let worked = state.worked_routes(service).map(|it| it.1);
     let worked = worked.filter(|it| is_same(it, route));
     let served = servers(state, service, route).into_iter().map(|it| it.1);
     let earlier = Vec::from_iter(worked.chain(served));
     let mut route = route.clone();
     for old in earlier {
-        if route.allow.is_empty() {
+        if !admits_no_more(&route.allow, &old.allow) {
             route.allow.clone_from(&old.allow);
         }
         route.basic_auth = route.basic_auth.or_else(|| old.basic_auth.clone());
         route.forward_auth = route.forward_auth.or_else(|| old.forward_auth.clone());
     }
     route
+}
+
+/// Returns true if each client that the list `new` allows is allowed by `old`. An empty list allows all.
+fn admits_no_more(new: &[String], old: &[String]) -> bool {
+    let subnets = |list: &[String]| {
+        let parsed = list.iter().filter_map(|subnet| subnet.parse().ok());
+        IpNet::aggregate(&parsed.collect())
+    };
+    let (new, old) = (subnets(new), subnets(old));
+    let is_allowed = |subnet| old.iter().any(|outer| outer.contains(subnet));
+    old.is_empty() || (!new.is_empty() && new.iter().all(is_allowed))
 }
 
 fn checkers(state: &State, owner: &Service, auth: &ForwardAuth) -> Vec<RouteBackend> {
@@ -356,10 +335,14 @@ pub(crate) fn trial(state: &State, route: &Route, task: &Task) -> Option<RouteBa
 fn keys(state: &State, for_managers: bool) -> RouteKeys {
     let all = state.https_hosts();
     let certificate = |host: &str| certificate(state, host, *all.get(host)?);
-    let shown = state
-        .routes()
-        .filter(|(route, service)| route.https && (for_managers || service.is_some()));
-    let hosts = BTreeSet::from_iter(shown.map(|(route, _)| route.host.as_str()));
+    let guarded = in_force(state)
+        .into_iter()
+        .map(|(service, route)| guarded(state, service, route));
+    let guarded = Vec::from_iter(guarded);
+    let dashboard = state.route_settings().dashboard.iter();
+    let shown = guarded.iter().chain(dashboard.filter(|_| for_managers));
+    let shown = shown.filter(|route| route.https);
+    let hosts = BTreeSet::from_iter(shown.map(|route| route.host.as_str()));
     let certificates = hosts.into_iter().filter_map(|host| {
         let wildcard = state
             .shared_wildcard(host)
@@ -377,10 +360,6 @@ fn keys(state: &State, for_managers: bool) -> RouteKeys {
             })?;
         Some((found.host.clone(), found))
     });
-    let guarded = in_force(state)
-        .into_iter()
-        .map(|(service, route)| guarded(state, service, route));
-    let guarded = Vec::from_iter(guarded);
     let files = (state.routes().map(|it| it.0).chain(&guarded))
         .flat_map(|route| route.basic_auth.iter().chain(&route.error_page));
     let passwords = files.filter_map(|secret| Some((secret.payload?, state.route_secret(secret)?)));

@@ -1,7 +1,8 @@
 use crate::dispatch::core::Core;
 use crate::testing::{self, apply, cluster_state, running_on};
 use api::model::{
-    Certificate, LEVEL, NetworkAttachment, NetworkId, NodeId, Role, Route, RouteSettings, ServiceId,
+    Certificate, LEVEL, NetworkAttachment, NetworkId, NodeId, Release, ReleasePhase, ReleaseResult,
+    Role, Route, RouteSettings, ServiceId,
 };
 use api::proto::Assignments;
 use api::state::{Op, State};
@@ -136,4 +137,61 @@ fn a_task_that_an_update_replaces_keeps_its_port() {
     let table = Core::default().open(&state, NodeId(1)).routes.unwrap();
     let ports = table.routes[0].backends.iter().map(|backend| backend.port);
     assert_eq!(Vec::from_iter(ports), [5000, 8000]);
+}
+
+#[test]
+fn a_changed_host_and_a_wider_list_of_clients_wait_for_the_release_to_work() {
+    let served = |old: &Route, new: &Route, result| {
+        let mut state = shop();
+        let mut service = testing::service(2, "blog_web");
+        service.spec.stack = Some("blog".into());
+        let mut ops = Vec::new();
+        for (number, route, result) in [(1, old, ReleaseResult::Succeeded), (2, new, result)] {
+            service.spec.routes = vec![route.clone()];
+            let release = Release {
+                stack: "blog".into(),
+                number,
+                result,
+                phase: ReleasePhase::Watching,
+                services: vec![service.spec.clone()],
+                ..Release::default()
+            };
+            ops.push(state.put_record(&release.record_name(), release));
+        }
+        ops.push(Op::CreateService(Box::new(service)));
+        apply(&mut state, ops);
+        let table = super::table(&state, false).unwrap();
+        let routes = table
+            .routes
+            .into_iter()
+            .filter(|it| it.service == "blog_web");
+        let routes = Vec::from_iter(routes.filter_map(|it| it.route));
+        let certified = state.https_hosts();
+        assert!(routes.iter().all(|it| certified.contains_key(&*it.host)));
+        Vec::from_iter(
+            routes
+                .iter()
+                .map(|it| format!("{} {}", it.host, it.allow.concat())),
+        )
+    };
+    let (old, new) = (route("old.test", 80), route("new.test", 80));
+    assert_eq!(
+        served(&old, &new, ReleaseResult::Failed),
+        ["new.test ", "old.test "]
+    );
+    assert_eq!(served(&old, &new, ReleaseResult::Succeeded), ["new.test "]);
+    let [narrow, wide] = ["10.1.0.0/16", "10.0.0.0/8"].map(|subnet| Route {
+        allow: vec![subnet.into()],
+        ..old.clone()
+    });
+    for (old, new) in [(&narrow, &wide), (&wide, &narrow)] {
+        assert_eq!(
+            served(old, new, ReleaseResult::Failed),
+            ["old.test 10.1.0.0/16"]
+        );
+    }
+    assert_eq!(
+        served(&narrow, &wide, ReleaseResult::Succeeded),
+        ["old.test 10.0.0.0/8"]
+    );
 }

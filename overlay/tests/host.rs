@@ -12,6 +12,17 @@ fn one_task() -> (Cluster, overlay::TaskNet) {
 }
 
 #[test]
+fn the_hosts_end_of_a_gateway_link_has_no_random_address_for_udev_to_replace() {
+    let lab = Lab::new(1);
+    let (cluster, web) = one_task();
+    lab.set_view(&cluster.view);
+    let _task = lab.nodes[0].attach(&web);
+    let name = overlay::plan::host_veth(&web.id);
+    let link = run_in(&lab.nodes[0].ns, &format!("ip link show {name}"));
+    assert!(link.contains("link/ether fe:42:"), "{link}");
+}
+
+#[test]
 fn a_published_port_keeps_the_clients_address() {
     let lab = Lab::new(1);
     let (cluster, mut web) = one_task();

@@ -278,8 +278,12 @@ fn veth(bridge: Option<u32>, ns: &Ns, name: &str, link: &LinkState) -> LinkMessa
         .mtu(link.mtu)
         .setns_by_fd(ns.as_fd().as_raw_fd())
         .build();
+    // udev replaces a random address a moment later, when the task may have cached it. It leaves a given one alone.
+    let mut peer_mac = link.mac;
+    peer_mac[0] ^= 0xfc;
     let other = LinkMessageBuilder::<LinkVeth>::new_with_info_kind(InfoKind::Veth)
         .name(link.peer.as_str())
+        .address(peer_mac.to_vec())
         .mtu(link.mtu)
         .set_info_data(InfoData::Veth(InfoVeth::Peer(own)))
         .up();

@@ -15,6 +15,7 @@
 //! votes and log entries, as if all its links were cut. The result is stored on disk, since the reporting manager may
 //! be gone at the next start. `leave` and `init --force-new-cluster` delete it together with the state.
 
+use crate::lost_log::{LostLog, Own};
 use crate::raft_client::client;
 use api::model::NodeId;
 use api::proto::HealthRequest;
@@ -62,6 +63,8 @@ pub(crate) struct Fence {
     /// Managers that may have continued the cluster without this one, with their addresses, `host:port`.
     others: Arc<Mutex<BTreeMap<NodeId, String>>>,
     news: Arc<Notify>,
+    /// The other reason to stay out of the consensus.
+    pub log: Arc<LostLog>,
 }
 
 impl Fence {
@@ -81,6 +84,7 @@ impl Fence {
             place: Arc::new(watch::Sender::new(place)),
             others: Arc::default(),
             news: Arc::default(),
+            log: Arc::new(LostLog::look(dir)?),
         })
     }
 
@@ -90,7 +94,7 @@ impl Fence {
     /// The reason that it may not.
     pub fn check(&self) -> Result<(), String> {
         match &*self.place.borrow() {
-            Place::Within => Ok(()),
+            Place::Within => self.log.check(|_| true).map_err(Into::into),
             Place::Asking => {
                 Err("this manager has just started and hasn't reached the others yet".into())
             }
@@ -199,14 +203,28 @@ impl Fence {
     }
 
     async fn ask_always(&self, handle: &Handle, dialer: &Dialer, me: NodeId) {
-        self.ask(handle, dialer, me, FIRST_BOUND).await;
+        let own = Own {
+            id: me,
+            handle,
+            dialer,
+        };
+        tokio::join!(
+            self.ask(handle, dialer, me, FIRST_BOUND),
+            self.log.compare(own, FIRST_BOUND)
+        );
         self.open();
-        loop {
-            tokio::select! {
-                () = sleep(AGAIN) => {}
-                () = self.news.notified() => {}
+        let again = async {
+            loop {
+                tokio::select! {
+                    () = sleep(AGAIN) => {}
+                    () = self.news.notified() => {}
+                }
+                self.ask(handle, dialer, me, BOUND).await;
             }
-            self.ask(handle, dialer, me, BOUND).await;
+        };
+        tokio::select! {
+            () = again => {}
+            () = self.log.compare_always(own, BOUND) => {}
         }
     }
 
@@ -297,6 +315,7 @@ mod tests {
                 place: Arc::new(place),
                 others: Arc::default(),
                 news: Arc::default(),
+                log: Arc::default(),
             }
         }
     }
@@ -304,6 +323,7 @@ mod tests {
     #[test]
     fn a_reported_removal_closes_the_fence_for_good() {
         let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("log")).unwrap();
         let fence = Fence::look(dir.path()).unwrap();
         assert!(
             fence

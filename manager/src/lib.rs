@@ -30,6 +30,7 @@ mod leader;
 mod leader_tasks;
 mod local_node;
 mod lookup;
+mod lost_log;
 mod manager;
 mod membership_client;
 pub mod metrics;

@@ -43,6 +43,8 @@ use tonic::service::Routes;
 
 /// Timeout of a transfer of the lead.
 const HAND_OVER: Duration = Duration::from_secs(1);
+/// Time for which a joining manager waits for the positions of the others.
+const FIRST_ANSWER: Duration = Duration::from_secs(2);
 /// Log entries between two snapshots. Each manager has another number within these steps: if all wrote a snapshot at
 /// once, no majority would answer quickly meanwhile.
 const SNAPSHOT_EVERY: u64 = 20_000;
@@ -192,6 +194,9 @@ impl Manager {
             Err(error)
         } else if manager.local.handle.is_initialized().await {
             Err(StartError::NotEmpty(dir))
+        } else if let Err(cause) = manager.local.fence.log.mark_intact() {
+            let cause = cause.into();
+            Err(StartError::Store { dir, cause })
         } else {
             manager
                 .local
@@ -378,6 +383,8 @@ impl Manager {
     /// # Errors
     /// The reason of each address.
     pub async fn join(&self, managers: &[String], bound: Duration) -> Result<(), Status> {
+        // Otherwise the leader's first entries would be refused. The call below reports why no manager answers.
+        let _ = timeout(FIRST_ANSWER, self.local.fence.log.ask_at(managers)).await;
         let index = join_raft(
             &self.local.dialer,
             managers,

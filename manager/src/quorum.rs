@@ -33,6 +33,8 @@ pub struct Quorum {
     pub others: usize,
     /// A manager reported the removal from its replicated state, so no manager counts on this one.
     pub for_good: bool,
+    /// This manager lacks entries that it has confirmed.
+    pub is_recovering: bool,
 }
 
 impl Quorum {
@@ -51,6 +53,7 @@ impl Quorum {
         let mut quorum = Self {
             me: own.unwrap_or_default(),
             voters: voters.len().max(1),
+            is_recovering: fence.log.is_recovering(),
             ..Self::default()
         };
         for (addr, answer) in join_all(asked).await {
@@ -124,6 +127,14 @@ impl Quorum {
                 ));
             }
             return text;
+        }
+        if self.is_recovering {
+            return "this manager's copy of the cluster's state is missing or old, and too few other managers answer to replace it\n\n\
+                 Containers keep running.\n\
+                 \x20 To lose nothing, start the other managers. This one then gets the state by itself.\n\
+                 \x20 If some are lost for good, run `clusterctl status` on a manager whose disk is intact, and follow its advice.\n\
+                 \x20 If there is none, restore a backup of the cluster's state; see `clusterctl restore --help`."
+                .into();
         }
         let down = if self.down.is_empty() {
             causes

@@ -12,5 +12,6 @@ mod entries;
 mod garbage;
 mod identity;
 mod leases;
+mod lost_log;
 mod stale;
 mod streams;

@@ -65,6 +65,8 @@ impl Options {
             // A restarted leader that continued its old term without a new entry could not tell which of its
             // acknowledged entries are committed, and a read could miss them.
             enable_leader_restore: Some(false),
+            // A manager that has lost entries gets them again. Until then, `position.rs` limits its votes.
+            allow_log_reversion: Some(true),
             ..Config::default()
         };
         config

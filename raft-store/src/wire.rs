@@ -97,6 +97,51 @@ pub fn read_vote(vote: Option<&proto::RaftVote>) -> Result<Vote, WireError> {
     })
 }
 
+/// Encodes the position of a log. The other fields of the report stay empty.
+#[must_use]
+pub fn position(position: &crate::Position) -> proto::LogReport {
+    let voters = position.voters.iter().map(|peer| proto::RaftPeer {
+        node_id: convert::id_bytes(peer.node_id.0),
+        addr: peer.addr.clone(),
+    });
+    proto::LogReport {
+        vote: Some(vote(&position.vote)),
+        last_log: position.last_log.as_ref().map(log_id),
+        durable: position.durable,
+        voters: voters.collect(),
+        is_recovering: position.is_recovering,
+        ..proto::LogReport::default()
+    }
+}
+
+/// Decodes the position of a log.
+///
+/// # Errors
+/// When a part is missing or invalid.
+pub fn read_position(report: &proto::LogReport) -> Result<crate::Position, WireError> {
+    Ok(crate::Position {
+        vote: read_vote(report.vote.as_ref())?,
+        last_log: maybe_log_id(report.last_log.as_ref())?,
+        durable: report.durable,
+        voters: report
+            .voters
+            .iter()
+            .map(read_peer)
+            .collect::<Result<_, _>>()?,
+        is_recovering: report.is_recovering,
+    })
+}
+
+fn read_peer(peer: &proto::RaftPeer) -> Result<Peer, WireError> {
+    let node_id = convert::node_id(&peer.node_id).map_err(|error| WireError {
+        message: "membership",
+        field: "node id",
+        problem: error.to_string(),
+    })?;
+    let addr = peer.addr.clone();
+    Ok(Peer { node_id, addr })
+}
+
 fn membership(membership: &Membership<u64, Peer>) -> proto::Membership {
     proto::Membership {
         configs: membership
@@ -136,17 +181,7 @@ fn read_membership(message: &proto::Membership) -> Result<Membership<u64, Peer>,
     let nodes = message
         .nodes
         .iter()
-        .map(|(id, peer)| {
-            let node_id =
-                convert::node_id(&peer.node_id).map_err(|e| invalid("node id", e.to_string()))?;
-            Ok((
-                *id,
-                Peer {
-                    node_id,
-                    addr: peer.addr.clone(),
-                },
-            ))
-        })
+        .map(|(id, peer)| Ok((*id, read_peer(peer)?)))
         .collect::<Result<BTreeMap<_, _>, WireError>>()?;
     if configs.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
@@ -291,6 +326,7 @@ pub fn read_append_reply(message: &proto::AppendEntriesReply) -> Result<AppendRe
 #[must_use]
 pub fn vote_request(request: &VoteRequest<TypeConfig>) -> proto::VoteRequest {
     proto::VoteRequest {
+        confirmed: 0,
         vote: Some(vote(&request.vote)),
         last_log: request.last_log_id.as_ref().map(log_id),
         leader_transfer: request.leadership_transfer_from.is_some(),

@@ -45,6 +45,7 @@ fn is_majority<'a>(managers: impl Iterator<Item = &'a ManagerState>) -> bool {
 
 async fn health(control: &Control, peer: &Peer) -> Result<HealthReply, String> {
     if peer.node_id == control.local.id {
+        control.local.fence.log.check(|_| false)?;
         return Ok(raft_rpc::health(
             &control.local.handle,
             &control.local.boot_id,

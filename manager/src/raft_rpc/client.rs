@@ -4,7 +4,7 @@ use crate::fence::Fence;
 use crate::raft_client::{Client, client};
 use crate::raft_rpc::pipeline::{self, Answers};
 use crate::raft_rpc::reach::{Call, Reach};
-use api::proto::{AppendEntriesRequest as WireAppend, SnapshotChunk};
+use api::proto::{self, AppendEntriesRequest as WireAppend, SnapshotChunk};
 use futures_util::future::BoxFuture;
 use futures_util::{Stream, stream};
 use openraft::OptionalSend;
@@ -94,6 +94,18 @@ impl Peering {
     /// Returns an error if this manager is excluded from the consensus.
     fn takes_part(&self) -> Result<(), Failed> {
         takes_part(&self.fence)
+    }
+
+    /// Encodes a request for a vote. Returns an error if this manager may not stand for election with it.
+    fn candidacy(&self, request: &VoteRequest<TypeConfig>) -> Result<proto::VoteRequest, Failed> {
+        self.takes_part()?;
+        let log = &self.fence.log;
+        (log.check(|floor| floor.admits_candidate(request)))
+            .map_err(|why| RPCError::Unreachable(Unreachable::from_string(why)))?;
+        Ok(proto::VoteRequest {
+            confirmed: log.confirmed_by(self.peer.node_id.raft_id()),
+            ..wire::vote_request(request)
+        })
     }
 }
 
@@ -231,8 +243,8 @@ impl RaftNetworkV2<TypeConfig> for Peering {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Failed> {
-        self.takes_part()?;
-        let call = self.pulse.vote(wire::vote_request(&request));
+        let message = self.candidacy(&request)?;
+        let call = self.pulse.vote(message);
         let reply = noted(
             self.reach.call(&self.peer),
             &self.fence,
@@ -248,8 +260,8 @@ impl RaftNetworkV2<TypeConfig> for Peering {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, Failed> {
-        self.takes_part()?;
-        let call = self.pulse.pre_vote(wire::vote_request(&request));
+        let message = self.candidacy(&request)?;
+        let call = self.pulse.pre_vote(message);
         let reply = noted(
             self.reach.call(&self.peer),
             &self.fence,

@@ -4,6 +4,7 @@ use super::members;
 use crate::ReplyStream;
 use crate::address_announcer::AddressAnnouncer;
 use crate::fence::Fence;
+use crate::lost_log::Own;
 use crate::quorum::Quorum;
 use crate::raft_client::check_version;
 use crate::upstream::is_gone_for_good;
@@ -11,9 +12,9 @@ use api::model::NodeId;
 use api::proto::{self, SnapshotChunk, raft_server};
 use futures_util::{Stream, StreamExt, stream};
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::AppendEntriesRequest;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::storage::Snapshot;
-use raft_store::{Handle, TypeConfig, wire};
+use raft_store::{Floor, Handle, TypeConfig, wire};
 use rpc::auth::{Caller, Origin};
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
@@ -56,6 +57,31 @@ impl RaftService {
     fn admits<T>(&self, request: &Request<T>) -> Result<(), Status> {
         check_version(request.metadata())?;
         self.takes_part()
+    }
+
+    /// Returns an error if this manager has lost entries, and `admits` refuses the message.
+    fn check_floor(&self, admits: impl FnOnce(&Floor) -> bool) -> Result<(), Status> {
+        self.fence.log.check(admits).map_err(Status::unavailable)
+    }
+
+    /// Reads a request for a vote, and returns an error if a lost log rules it out: this manager's or the candidate's.
+    async fn candidacy(
+        &self,
+        message: &proto::VoteRequest,
+    ) -> Result<VoteRequest<TypeConfig>, Status> {
+        let (request, log) = (
+            wire::read_vote_request(message).map_err(unreadable)?,
+            &self.fence.log,
+        );
+        log.notice(&self.handle, message.confirmed).await;
+        self.check_floor(|floor| floor.admits_candidate(&request))?;
+        let last = request.last_log_id.map_or(0, |id| id.index);
+        match last < log.confirmed_by(request.vote.leader_id.node_id) {
+            true => Err(Status::unavailable(
+                "the candidate has lost entries of its log",
+            )),
+            false => Ok(request),
+        }
     }
 
     /// Completes when this manager stops, is removed, or starts to lead. A leader checks callers at the start of each
@@ -136,6 +162,10 @@ impl raft_server::Raft for RaftService {
         self.admits(&request)?;
         let (wrong, told) = oneshot::channel();
         let requests = readable(request.into_inner(), wrong).take_until(Box::pin(self.over()));
+        let log = self.fence.log.clone();
+        let requests = requests.take_while(move |request| {
+            std::future::ready(log.check(|it| it.admits_leader(&request.vote)).is_ok())
+        });
         let raft = self.handle.raft();
         let replies = raft.stream_append(requests).map(|reply| match reply {
             Ok(reply) => Ok(wire::append_reply(&reply)),
@@ -152,6 +182,7 @@ impl raft_server::Raft for RaftService {
     ) -> Result<Response<proto::AppendEntriesReply>, Status> {
         self.admits(&request)?;
         let request = wire::read_append_request(request.get_ref()).map_err(unreadable)?;
+        self.check_floor(|floor| floor.admits_leader(&request.vote))?;
         let reply = self
             .handle
             .raft()
@@ -167,7 +198,7 @@ impl raft_server::Raft for RaftService {
     ) -> Result<Response<proto::VoteReply>, Status> {
         self.admits(&request)?;
         let is_transfer = request.get_ref().leader_transfer;
-        let mut request = wire::read_vote_request(request.get_ref()).map_err(unreadable)?;
+        let mut request = self.candidacy(request.get_ref()).await?;
         if is_transfer && request.leadership_transfer_from.is_none() {
             // A manager before 0.4.0 doesn't name the leader that has asked it, which is that of the term before.
             let own = self.handle.raft().metrics().borrow_watched().vote;
@@ -183,7 +214,7 @@ impl raft_server::Raft for RaftService {
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteReply>, Status> {
         self.admits(&request)?;
-        let request = wire::read_vote_request(request.get_ref()).map_err(unreadable)?;
+        let request = self.candidacy(request.get_ref()).await?;
         let reply = self.handle.raft().pre_vote(request).await.map_err(ended)?;
         Ok(Response::new(wire::vote_reply(&reply)))
     }
@@ -227,6 +258,7 @@ impl raft_server::Raft for RaftService {
         }
         // Receiving may have taken long.
         self.takes_part()?;
+        self.check_floor(|floor| floor.admits_leader(&vote))?;
         let snapshot = Snapshot {
             meta,
             snapshot: data.into(),
@@ -274,10 +306,28 @@ impl raft_server::Raft for RaftService {
         if self.fence.outside().is_some() {
             self.takes_part()?;
         }
+        self.check_floor(|_| false)?;
         Ok(Response::new(super::health(
             &self.handle,
             &self.me.local.boot_id,
         )))
+    }
+
+    async fn compare(
+        &self,
+        request: Request<proto::LogReport>,
+    ) -> Result<Response<proto::LogReport>, Status> {
+        if self.fence.outside().is_some() {
+            self.takes_part()?;
+        }
+        let local = &self.me.local;
+        let own = Own {
+            id: local.id,
+            handle: &local.handle,
+            dialer: &local.dialer,
+        };
+        let reply = self.fence.log.answer(own, request.get_ref()).await;
+        reply.map(Response::new)
     }
 
     async fn join_raft(

@@ -322,8 +322,22 @@ impl TestManager {
 
     /// Starts a stopped manager with another address and this boot number.
     pub async fn starts_elsewhere(&mut self, identity: Identity, instance: &'static str) {
-        let (listener, addr) = listen().await;
-        self.addr = addr;
+        self.starts_on(listen().await.0, identity, instance).await;
+    }
+
+    /// Returns the folder of its replicated state.
+    pub fn store(&self) -> std::path::PathBuf {
+        self.dir.path().join("raft")
+    }
+
+    /// Starts a stopped manager with this listener and boot number.
+    pub async fn starts_on(
+        &mut self,
+        listener: TcpListener,
+        identity: Identity,
+        instance: &'static str,
+    ) {
+        self.addr = listener.local_addr().unwrap().to_string();
         let config = ManagerConfig {
             instance: Bytes::from_static(instance.as_bytes()),
             ..config(&self.dir, identity, &self.addr, &self.ca_pem, &self.dialer)

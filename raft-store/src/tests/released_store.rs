@@ -184,6 +184,7 @@ fn vote() -> proto::VoteRequest {
         last_log: Some(log_id(7)),
         leader_transfer: true,
         transfer_from: None,
+        confirmed: 0,
     }
 }
 

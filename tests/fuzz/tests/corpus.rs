@@ -180,6 +180,7 @@ async fn write_the_corpus() {
         last_log: Some(log_id(7)),
         leader_transfer: true,
         transfer_from: None,
+        confirmed: 0,
     };
     put("raft", "vote", &request.encode_to_vec());
     let meta = proto::SnapshotMeta {

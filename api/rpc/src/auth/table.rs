@@ -66,6 +66,7 @@ pub(super) const TABLE: &[(&str, Access, Effect)] = &[
     ("Raft/InstallSnapshot", Access::Manager, Change),
     ("Raft/TransferLeader", Access::Manager, Change),
     ("Raft/Health", Access::Manager, Change),
+    ("Raft/Compare", Access::Manager, Change),
     ("Raft/JoinRaft", Access::Manager, Change),
     ("Raft/LeaveRaft", Access::Manager, Change),
     ("Raft/Announce", Access::Manager, Change),

@@ -68,14 +68,10 @@ fn scenario(lab: &Lab) -> Result<()> {
     node.stop()?;
     node.set_clock(-5 * HOUR_MS)?;
     node.start()?;
-    wait_for(
-        "the node's log names the clocks as a possible cause",
-        LIMIT,
-        || {
-            let log = node.log_tail(20);
-            Ok(log.contains("is not valid before") && log.contains("clocks may be wrong"))
-        },
-    )?;
+    wait_for("the status names the clock", LIMIT, || {
+        let status = manager.run_ok(["clusterctl", "status"])?;
+        Ok(status.contains("the clock of node node2") && status.contains("behind the leader's"))
+    })?;
     node.set_clock(0)?;
     lab.wait_ready()
 }

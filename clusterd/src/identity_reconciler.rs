@@ -28,9 +28,9 @@ const RENEW_BOUND: Duration = Duration::from_secs(15);
 const NEWS_BOUND: Duration = Duration::from_secs(3);
 /// Timeout for joining the consensus.
 const JOIN_BOUND: Duration = Duration::from_secs(60);
-const RETRY: Backoff = Backoff::ms(250, 60_000);
+const RETRY: Backoff = Backoff::ms(250, 15_000);
 /// Maximum interval between two checks, as the clock may be changed.
-const LOOK: Duration = Duration::from_secs(600);
+const LOOK: Duration = Duration::from_secs(10);
 
 /// Action that the certificate needs.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,6 +54,9 @@ fn need(
     let due = certificate.renew_at(random);
     if now >= due {
         return Need::Renew("it is due");
+    }
+    if now < certificate.not_before {
+        return Need::Renew("it is not valid yet by this machine's clock");
     }
     let Some(standing) = standing else {
         return Need::Nothing(due);
@@ -312,7 +315,7 @@ fn clocks(new: &Certificate, now: Timestamp) -> Clocks {
         return Clocks::Agree;
     }
     let text = join::clocks_differ("the leader's", made.0, now.0);
-    if now < new.not_before || new.has_ended(now) {
+    if !new.is_valid(now) {
         return Clocks::TooFar(format!(
             "the new certificate is not valid by this machine's clock: {text}"
         ));
@@ -367,6 +370,7 @@ mod tests {
         let look = |standing: Option<&Standing>, now| need(&held(), "root", standing, 0, now);
         assert_eq!(look(None, made), Need::Nothing(due));
         assert!(matches!(look(None, due), Need::Renew(_)));
+        assert!(matches!(look(None, Timestamp(-1)), Need::Renew(_)));
         assert_eq!(look(Some(&standing()), made), Need::Nothing(due));
         let promoted = Standing {
             role: "manager".into(),

@@ -90,7 +90,7 @@ async fn lead(control: Control, dispatch: Dispatch, stop: CancellationToken) {
     tracing::info!("this manager leads the cluster");
     tokio::join!(
         scheduling_loop::run(handle.clone(), &control.passes, stop.clone()),
-        role_reconciler::run(handle.clone(), me, stop.clone()),
+        role_reconciler::run(handle.clone(), me, &control.local.fence.log, stop.clone()),
         node_notifier::run(
             handle.clone(),
             dialer,

@@ -302,7 +302,6 @@ impl Manager {
             handle: handle.clone(),
             me: identity,
             leadership,
-            tls: dialer.tls().clone(),
         });
         tasks.spawn(follow_members(
             handle.clone(),

@@ -1,11 +1,13 @@
 //! Completes role and CA changes on the leader, one step at a time: removes demoted managers from the consensus, and an
-//! old CA once no certificate depends on it. A new leader continues from the state.
+//! old CA once no certificate depends on it. A new leader continues from the state. A leader whose clock is wrong gives way.
 
 use crate::ca::laggards;
+use crate::lost_log::LostLog;
 use crate::raft_rpc::hand_over;
 use api::model::{NodeId, Role};
 use api::state::{Op, State, Transaction};
 use raft_store::{Handle, ManagerState};
+use rpc::certificate::BACKDATED_MS;
 use rpc::now;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval, sleep};
@@ -18,7 +20,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// This manager was demoted: transfer the lead first.
+    /// This manager was demoted or has a wrong clock: transfer the lead.
     HandOver,
     /// Remove this manager from the consensus.
     LetGo(NodeId),
@@ -55,21 +57,37 @@ fn next(state: &State, managers: &[ManagerState], me: NodeId) -> Option<Step> {
     (replacing && laggards(state).is_empty()).then_some(Step::ForgetRoot)
 }
 
+/// Returns true if most of the managers agree on a time that is too far from this one's for new certificates to be
+/// valid. `offsets` has the milliseconds by which the other clocks are ahead. Pure.
+fn is_outvoted(offsets: &[i64], managers: usize) -> bool {
+    let agreeing = |with: i64| {
+        offsets
+            .iter()
+            .filter(move |it| it.abs_diff(with) < BACKDATED_MS / 2)
+    };
+    let mut far = offsets.iter().filter(|it| it.unsigned_abs() > BACKDATED_MS);
+    far.any(|offset| agreeing(*offset).count() > managers / 2)
+}
+
 /// Runs until it is stopped.
-pub async fn run(handle: Handle, me: NodeId, stop: CancellationToken) {
+pub async fn run(handle: Handle, me: NodeId, log: &LostLog, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
-        () = steps(&handle, me) => {}
+        () = steps(&handle, me, log) => {}
     }
 }
 
-async fn steps(handle: &Handle, me: NodeId) {
+async fn steps(handle: &Handle, me: NodeId, log: &LostLog) {
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let managers = handle.managers();
-        let Some(step) = handle.read(|state| next(state, &managers, me)) else {
+        let gives_way = is_outvoted(&log.clock_offsets(), managers.len()).then_some(Step::HandOver);
+        let Some(step) = handle
+            .read(|state| next(state, &managers, me))
+            .or(gives_way)
+        else {
             continue;
         };
         tracing::debug!(?step, "upkeep");
@@ -118,6 +136,14 @@ mod tests {
     use super::*;
     use crate::testing::{node, state_of};
     use raft_store::Peer;
+
+    #[test]
+    fn a_leader_gives_way_only_to_a_majority_of_clocks() {
+        const DAY: i64 = 86_400_000;
+        assert!(is_outvoted(&[-DAY, -DAY + 900], 3));
+        assert!(!is_outvoted(&[-DAY, 0], 3) && !is_outvoted(&[-DAY, DAY], 3));
+        assert!(!is_outvoted(&[DAY], 2) && !is_outvoted(&[60_000, 60_000], 3));
+    }
 
     #[test]
     fn a_voter_without_a_node_is_removed() {

@@ -2,7 +2,7 @@
 
 use crate::local_node::LocalNode;
 use crate::quorum::Quorum;
-use api::model::{NodeId, Role};
+use api::model::{NodeCert, NodeId, Role};
 use api::state::State;
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
@@ -10,8 +10,6 @@ use raft_store::{Handle, Leadership};
 use rpc::auth::Policy;
 use rpc::identity::Identity;
 use rpc::proxy::{Failure, Target, Upstream};
-use rpc::tls::Tls;
-use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::service::Routes;
 
@@ -98,7 +96,6 @@ pub struct ManagerPolicy {
     pub handle: Handle,
     pub me: Identity,
     pub leadership: watch::Receiver<Leadership>,
-    pub tls: Arc<Tls>,
 }
 
 impl Policy for ManagerPolicy {
@@ -163,7 +160,8 @@ impl Policy for ManagerPolicy {
                 .any(|manager| manager.peer.node_id == node)
     }
 
-    fn has_ended(&self) -> bool {
-        self.tls.has_ended(rpc::now())
+    fn certificate(&self, node: NodeId) -> Option<NodeCert> {
+        self.handle
+            .read(|state| Some(state.nodes().get(&node)?.cert.clone()))
     }
 }

@@ -130,7 +130,8 @@ fn certificates_are_renewed_even_if_all_have_expired() {
         .up()
         .expect("a lab");
     // Certificates are valid for 90 days, so those issued on day 75 have expired on day 175.
-    for days in [75, 175] {
+    // Day 500 is beyond the grace period. On day 1, all certificates come from the future.
+    for days in [75, 175, 500, 1] {
         if let Err(error) = restart_after(&lab, days) {
             for node in lab.nodes() {
                 eprintln!("{}:\n{}", node.name(), node.log_tail(40));

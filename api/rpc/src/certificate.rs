@@ -10,7 +10,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Time before its creation from which a certificate is valid, milliseconds. It allows for clocks that are behind.
 pub const BACKDATED_MS: u64 = 3_600 * 1_000;
-/// Time after its expiry for which a certificate can still be renewed, milliseconds: 90 days.
+/// Time after its expiry for which any certificate of a node can still be renewed, milliseconds: 90 days.
 pub const GRACE_MS: u64 = 90 * 24 * 3_600 * 1_000;
 
 /// A node's certificate.
@@ -60,10 +60,18 @@ impl Certificate {
         renew_at(self.not_before, self.not_after, random)
     }
 
-    /// Returns whether the certificate has expired.
+    /// Returns false if the certificate has expired, or comes from a clock that is ahead of `now`.
     #[must_use]
-    pub fn has_ended(&self, now: Timestamp) -> bool {
-        now >= self.not_after
+    pub fn is_valid(&self, now: Timestamp) -> bool {
+        (self.not_before..self.not_after).contains(&now)
+    }
+
+    /// Returns whether its holder may ask for a new one. After [`GRACE_MS`] that holds only for the newest certificate of a
+    /// member, so a forgotten copy of a disk opens nothing. `record` is the node's certificate in the replicated state.
+    #[must_use]
+    pub fn is_renewable(&self, now: Timestamp, record: Option<&NodeCert>) -> bool {
+        now.since_ms(self.not_after) <= GRACE_MS
+            || record.is_some_and(|record| record.not_after <= self.not_after)
     }
 
     /// Returns the record that the replicated state keeps.
@@ -105,6 +113,23 @@ mod tests {
         // Backdating doesn't count: a life of ten seconds isn't half over at its creation.
         let end = made.plus_ms(10_000);
         assert_eq!(renew_at(before, end, 0), made.plus_ms(5_000));
+    }
+
+    #[test]
+    fn long_after_its_expiry_only_the_newest_certificate_of_a_member_is_renewed() {
+        let der = crate::testing::certificate(api::model::NodeId(1), 2026);
+        let held = Certificate::from_der(&der).unwrap();
+        let (own, late) = (
+            held.record(String::new()),
+            held.not_after.plus_ms(GRACE_MS + 1),
+        );
+        let newer = NodeCert {
+            not_after: late,
+            ..own.clone()
+        };
+        assert!(held.is_renewable(held.not_after.plus_ms(GRACE_MS), Some(&newer)));
+        assert!(held.is_renewable(late, Some(&own)));
+        assert!(!held.is_renewable(late, Some(&newer)) && !held.is_renewable(late, None));
     }
 
     proptest! {

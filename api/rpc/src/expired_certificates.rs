@@ -1,11 +1,12 @@
-//! Verification of expired certificates, which can still be renewed for a while.
+//! Verification of certificates that have expired or aren't valid yet, so that neither a long outage nor a wrong clock locks
+//! a node out for good.
 //!
-//! A server accepts their holders; [`crate::auth`] then allows them only the call that renews a certificate. A node
-//! whose own certificate has expired also accepts managers with expired ones: if the whole cluster was off for long, no
-//! node has a valid certificate to start with.
+//! A server accepts their holders; [`crate::auth`] then allows them only the renewal, and managers also Raft. A client
+//! accepts such a server if its own certificate is in that state too, or if it calls a manager by its id.
 
-use crate::certificate::{Certificate, GRACE_MS};
-use api::model::Timestamp;
+use crate::certificate::Certificate;
+use crate::identity::MANAGER_NAME;
+use api::model::{Role, Timestamp};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -13,28 +14,21 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Returns a time at which the certificate was valid, if it expired less than [`GRACE_MS`] ago.
-fn before_its_end(certificate: &CertificateDer<'_>, now: UnixTime) -> Option<UnixTime> {
-    let end_ms = Certificate::from_der(certificate).ok()?.not_after.0;
-    let now_ms = i64::try_from(now.as_secs()).ok()?.saturating_mul(1_000);
-    let since_ms = Timestamp(now_ms).since_ms(Timestamp(end_ms));
-    if since_ms > GRACE_MS {
+/// Returns a time at which the certificate is valid, if `error` is only about its dates.
+fn valid_time(certificate: &CertificateDer<'_>, error: &Error) -> Option<UnixTime> {
+    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    let Error::InvalidCertificate(
+        Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. },
+    ) = error
+    else {
         return None;
-    }
+    };
+    let end_ms = Certificate::from_der(certificate).ok()?.not_after.0;
     let seconds = u64::try_from(end_ms / 1_000).ok()?.checked_sub(1)?;
     Some(UnixTime::since_unix_epoch(Duration::from_secs(seconds)))
 }
 
-fn has_ended(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::InvalidCertificate(
-            CertificateError::Expired | CertificateError::ExpiredContext { .. }
-        )
-    )
-}
-
-/// Verifier of a server: also accepts clients whose certificate has expired.
+/// Verifier of a server: also accepts clients whose certificate is not valid now.
 #[derive(Debug)]
 pub struct Callers(pub Arc<dyn ClientCertVerifier>);
 
@@ -58,7 +52,7 @@ impl ClientCertVerifier for Callers {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         match self.0.verify_client_cert(end_entity, intermediates, now) {
-            Err(error) if has_ended(&error) => match before_its_end(end_entity, now) {
+            Err(error) => match valid_time(end_entity, &error) {
                 Some(then) => self.0.verify_client_cert(end_entity, intermediates, then),
                 None => Err(error),
             },
@@ -91,13 +85,13 @@ impl ClientCertVerifier for Callers {
     }
 }
 
-/// Verifier of a client: once its own certificate has expired, it also accepts servers whose certificate has expired.
+/// Verifier of a client.
 #[derive(Debug)]
 pub struct Servers {
     /// Verifier that rejects expired certificates.
     pub strict: Arc<dyn ServerCertVerifier>,
-    /// Expiry of the client's own certificate.
-    pub own_end: Timestamp,
+    /// The client's own certificate.
+    pub own: Option<Certificate>,
 }
 
 impl ServerCertVerifier for Servers {
@@ -113,10 +107,16 @@ impl ServerCertVerifier for Servers {
             self.strict
                 .verify_server_cert(end_entity, intermediates, name, ocsp, at)
         };
-        let own_ended = i64::try_from(now.as_secs())
-            .is_ok_and(|seconds| seconds.saturating_mul(1_000) >= self.own_end.0);
+        let ignores_dates = || {
+            let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+            let now = Timestamp(now.saturating_mul(1_000));
+            let server = Certificate::from_der(end_entity);
+            let is_manager = server.is_ok_and(|it| it.identity.role == Role::Manager);
+            self.own.as_ref().is_some_and(|own| !own.is_valid(now))
+                || (is_manager && name.to_str() != MANAGER_NAME)
+        };
         match judge(now) {
-            Err(error) if own_ended && has_ended(&error) => match before_its_end(end_entity, now) {
+            Err(error) if ignores_dates() => match valid_time(end_entity, &error) {
                 Some(then) => judge(then),
                 None => Err(error),
             },
@@ -146,29 +146,5 @@ impl ServerCertVerifier for Servers {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.strict.supported_verify_schemes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::certificate;
-    use api::model::NodeId;
-
-    #[test]
-    fn an_expired_certificate_can_be_renewed_during_the_grace_period() {
-        let ended = certificate(NodeId(1), 2026);
-        let end_ms = Certificate::from_der(&ended).unwrap().not_after.0;
-        let after = |ms: i64| {
-            let seconds = u64::try_from((end_ms + ms) / 1_000).unwrap();
-            before_its_end(
-                &ended,
-                UnixTime::since_unix_epoch(Duration::from_secs(seconds)),
-            )
-        };
-        let grace = i64::try_from(GRACE_MS).unwrap();
-        let then = after(grace).expect("it is within the grace");
-        assert_eq!(i64::try_from(then.as_secs()).unwrap(), end_ms / 1_000 - 1);
-        assert!(after(grace + 1_000).is_none());
     }
 }

@@ -20,7 +20,6 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig, SignatureScheme};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 /// Reason that certificates and keys can't be used for TLS.
@@ -148,11 +147,6 @@ pub fn server_config(material: &Material) -> Result<ServerConfig, TlsError> {
     Ok(config)
 }
 
-fn end_of(material: &Material) -> Timestamp {
-    Certificate::from_pem(&material.cert_pem)
-        .map_or(Timestamp(i64::MAX), |certificate| certificate.not_after)
-}
-
 /// Returns the configuration of a client that shows the node's certificate.
 ///
 /// # Errors
@@ -161,12 +155,12 @@ pub fn client_config(material: &Material) -> Result<ClientConfig, TlsError> {
     let strict = WebPkiServerVerifier::builder_with_provider(roots(&material.ca_pem)?, provider())
         .build()
         .map_err(|e| TlsError::Root(e.to_string()))?;
-    let own_end = end_of(material);
+    let own = Certificate::from_pem(&material.cert_pem).ok();
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])
         .map_err(TlsError::Unfit)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Servers { strict, own_end }))
+        .with_custom_certificate_verifier(Arc::new(Servers { strict, own }))
         .with_client_auth_cert(
             certificates("certificate", &material.cert_pem)?,
             key(&material.key_pem)?,
@@ -257,8 +251,6 @@ pub struct Tls {
     client: ArcSwap<ClientConfig>,
     revoked: Arc<Revoked>,
     places: Arc<Places>,
-    /// Expiry of the certificate, milliseconds since the Unix epoch.
-    end_ms: AtomicI64,
 }
 
 impl Tls {
@@ -274,7 +266,6 @@ impl Tls {
             client,
             revoked: Arc::default(),
             places: Arc::default(),
-            end_ms: AtomicI64::new(end_of(material).0),
         }))
     }
 
@@ -286,14 +277,7 @@ impl Tls {
         let (server, client) = (server_config(material)?, client_config(material)?);
         self.server.store(Arc::new(server));
         self.client.store(Arc::new(client));
-        self.end_ms.store(end_of(material).0, Ordering::Relaxed);
         Ok(())
-    }
-
-    /// Returns whether this node's certificate has expired.
-    #[must_use]
-    pub fn has_ended(&self, now: Timestamp) -> bool {
-        now.0 >= self.end_ms.load(Ordering::Relaxed)
     }
 
     /// Returns the removed nodes, with which there are no connections.

@@ -205,6 +205,20 @@ mod tests {
     }
 
     #[test]
+    fn a_ca_that_was_made_with_a_wrong_clock_works_after_the_correction() {
+        for then in [Timestamp(0), NOW.plus_ms(700 * 86_400_000)] {
+            let (mut cluster, new) = (cluster(), make_root(ClusterId(1), then).unwrap());
+            let old = std::mem::replace(&mut cluster.ca, new);
+            cluster.retiring = Some(crate::ca::cross_sign(&old, &cluster.ca, then).unwrap());
+            let csr = KeyRequest::generate().unwrap().csr_pem;
+            let pem = issue(&cluster, &csr, NodeId(2), Role::Worker, NOW).unwrap();
+            for root in [&old, &cluster.ca] {
+                tls::verify_chain(&root.cert_pem, &pem, NOW).unwrap();
+            }
+        }
+    }
+
+    #[test]
     fn a_certificate_does_not_outlive_its_ca() {
         let mut cluster = cluster();
         cluster.spec.cert_expiry_ms = u64::MAX;

@@ -19,6 +19,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Validity of a root, milliseconds: 20 years.
 const ROOT_VALID_MS: u64 = 20 * 365 * 24 * 3_600 * 1_000;
+/// Start of 2026. An earlier time comes from a wrong clock, and doesn't shorten a root's life.
+pub(crate) const EARLIEST: Timestamp = Timestamp(1_767_225_600_000);
 
 /// Reason that a certificate can't be created.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +48,7 @@ pub(crate) fn at(time: Timestamp) -> SystemTime {
 
 /// Returns a start of validity that allows for clocks that are behind.
 pub(crate) fn backdated(now: Timestamp) -> SystemTime {
-    at(now) - Duration::from_millis(BACKDATED_MS)
+    (at(now) - Duration::from_millis(BACKDATED_MS)).max(SystemTime::UNIX_EPOCH)
 }
 
 pub(crate) fn serial() -> SerialNumber {
@@ -76,7 +78,7 @@ pub fn make_root(cluster: ClusterId, now: Timestamp) -> Result<ClusterCa, CaErro
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.serial_number = Some(serial());
     params.not_before = backdated(now).into();
-    params.not_after = at(now.plus_ms(ROOT_VALID_MS)).into();
+    params.not_after = at(now.max(EARLIEST).plus_ms(ROOT_VALID_MS)).into();
     let certificate = params.self_signed(&key).map_err(CaError::Sign)?;
     Ok(ClusterCa {
         cert_pem: certificate.pem(),
@@ -114,7 +116,8 @@ pub fn cross_sign(old: &ClusterCa, new: &ClusterCa, now: Timestamp) -> Result<Re
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params.serial_number = Some(serial());
-    params.not_before = backdated(now).into();
+    // TLS checks these dates, unlike a root's, and this certificate is never renewed.
+    params.not_before = SystemTime::UNIX_EPOCH.into();
     params.not_after = at(root_ends(&old.cert_pem)?.min(root_ends(&new.cert_pem)?)).into();
     params.use_authority_key_identifier_extension = true;
     let cross = params

@@ -142,8 +142,16 @@ fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> 
     };
     if let Answer::ClocksDiffer(_) = seen.answer {
         let cause = format!("from {examiner}, {why}");
-        let cure = cures::set_clock("the one of both whose `date -u` is wrong");
-        return Some(object.finding(Fault, Kind::Clock, cause, cure));
+        // The node may have a right clock and an old certificate.
+        let mut examine = cures::examine_node(name);
+        examine
+            .purpose
+            .insert_str(0, "if `date -u` is right on both machines: ");
+        let cures = vec![
+            examine,
+            cures::set_clock("a machine whose `date -u` is wrong"),
+        ];
+        return Some(object.finding(Fault, Kind::Clock, cause, cures));
     }
     if seen.has_session {
         let cause = format!(

@@ -55,7 +55,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let caller = caller(request.extensions());
+        let caller = caller(request.extensions(), &*self.policy);
         let claim = request
             .headers()
             .get(CALLER_HEADER)
@@ -96,7 +96,7 @@ fn status(denied: &Denied) -> Status {
 
 /// Returns the caller, from what the listener recorded about the connection. Other listeners may add a [`Caller`]
 /// themselves.
-fn caller(extensions: &http::Extensions) -> Caller {
+fn caller(extensions: &http::Extensions, policy: &dyn Policy) -> Caller {
     if let Some(caller) = extensions.get::<Caller>() {
         return caller.clone();
     }
@@ -107,8 +107,18 @@ fn caller(extensions: &http::Extensions) -> Caller {
             None => Caller::Unknown(addr),
             // Checked at each call: a connection may outlive the certificate it was made with.
             Some(certificate) => match Certificate::from_der(certificate) {
-                Ok(read) if read.has_ended(now()) => Caller::Ended(read.identity, addr),
-                Ok(read) => Caller::Peer(read.identity, addr),
+                Ok(read) if read.is_valid(now()) => Caller::Peer(read.identity, addr),
+                Ok(read) => match read
+                    .is_renewable(now(), policy.certificate(read.identity.node).as_ref())
+                {
+                    true => Caller::Ended(read.identity, addr),
+                    false => Caller::Strange(format!(
+                        "node {} shows a certificate that expired over 90 days ago and is not its newest one, as after \
+                         restoring an old disk; on that machine, run `clusterctl leave --force`, which deletes no volume, \
+                         and join it again",
+                        read.identity.node
+                    )),
+                },
                 Err(error) => Caller::Strange(error.to_string()),
             },
         };

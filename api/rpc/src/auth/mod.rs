@@ -19,7 +19,7 @@ pub use table::{Access, access, effect};
 
 use crate::identity::Identity;
 use crate::removed_node;
-use api::model::{NodeId, Role};
+use api::model::{NodeCert, NodeId, Role};
 use http::HeaderValue;
 use std::net::IpAddr;
 
@@ -43,9 +43,9 @@ pub trait Policy: Send + Sync + 'static {
     fn is_demoted(&self, _: NodeId) -> bool {
         false
     }
-    /// Returns whether this node's own certificate has expired.
-    fn has_ended(&self) -> bool {
-        false
+    /// Returns the node's certificate as the replicated state records it.
+    fn certificate(&self, _: NodeId) -> Option<NodeCert> {
+        None
     }
 }
 
@@ -56,9 +56,9 @@ pub enum Caller {
     Local,
     /// Node with a valid certificate of the cluster's CA.
     Peer(Identity, Option<IpAddr>),
-    /// Node with an expired certificate of the cluster's CA.
+    /// Node with a certificate of the cluster's CA that has expired or isn't valid yet, and can be renewed.
     Ended(Identity, Option<IpAddr>),
-    /// Holder of a certificate of the CA that identifies no node.
+    /// Holder of a certificate of the CA that identifies no node or is too old, with the reason.
     Strange(String),
     /// Client without a certificate.
     Unknown(Option<IpAddr>),
@@ -86,7 +86,7 @@ pub enum Denied {
     },
     /// The caller's certificate has expired.
     #[error(
-        "the certificate of node {0} has expired; the node renews it by itself, then the call works again"
+        "the certificate of node {0} has expired or is not valid yet; if the clocks of both machines are right, the node renews it by itself, and the call works again"
     )]
     Ended(NodeId),
     /// The caller was removed from the cluster.
@@ -238,12 +238,11 @@ pub fn decide(
                 }
             }
             if matches!(caller, Caller::Ended(..)) {
-                // After a long outage of all managers, they have to reach each other before any certificate can be
-                // renewed.
-                let by_manager = peer.role == Role::Manager && !policy.is_demoted(peer.node);
+                // Only a leader can renew certificates, so its election depends on no clock. Managers have the CA's key anyway.
+                let record = policy.certificate(peer.node);
+                let by_manager = record.is_some_and(|record| record.role == Role::Manager);
                 let is_raft = access == Access::Manager && path.starts_with("/clusterd.v1.Raft/");
-                let together = by_manager && is_raft && policy.has_ended();
-                if access != Access::Renew && !together {
+                if access != Access::Renew && !(by_manager && is_raft) {
                     return Err(Denied::Ended(peer.node));
                 }
             }

@@ -3,7 +3,7 @@
 //! The search starts after the address of the newest task or service on the network and wraps around. It skips
 //! addresses that ended tasks in the history held, while there are others. So an address is reused as late as possible,
 //! since clients may still have cached who held it. All of this is read from the state, so every leader chooses the
-//! same address.
+//! same address. Only a member of a replicated database takes its predecessor's address again.
 //!
 //! Never allocated are the network's own address, the first host address (the gateway), the broadcast address, and those
 //! that the user reserved or left out of the range.
@@ -117,12 +117,18 @@ impl<'a> Addresses<'a> {
         self.pool(id).map(|_| ())
     }
 
-    /// Allocates an address on a network.
+    /// Allocates an address on a network: `former`, which an ended task had, if that is free.
     ///
     /// # Errors
     /// If all addresses are held, or the network doesn't exist.
-    pub fn take(&mut self, id: NetworkId) -> Result<Ipv4Addr, Refusal> {
-        self.pool(id).map(Pool::take)
+    pub fn take(&mut self, id: NetworkId, former: Option<Ipv4Addr>) -> Result<Ipv4Addr, Refusal> {
+        let pool = self.pool(id)?;
+        let Some(addr) = former.filter(|addr| pool.released.remove(&u32::from(*addr))) else {
+            return Ok(pool.take());
+        };
+        pool.allocated.insert(addr.into());
+        pool.free -= 1;
+        Ok(addr)
     }
 
     /// Returns the pool of a network, which has a free address.

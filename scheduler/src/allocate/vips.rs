@@ -119,7 +119,7 @@ pub fn vips(
     addresses.add_history(neighbours.iter().copied(), tasks);
     for network in missing {
         let addr = addresses
-            .take(network)
+            .take(network, None)
             .map_err(|refusal| Refusal(format!("service {}: {refusal}", spec.name)))?;
         all.insert(network, addr);
     }

@@ -307,10 +307,24 @@ impl<'v, 'a> Placer<'v, 'a> {
             self.ports
                 .take(node.node.id, search.needs.ports, name, slot);
         }
+        // The other members, and clients such as Patroni, remember a member's address.
+        let service = search.needs.service;
+        let predecessor = crate::members::has_members(service).then(|| {
+            let tasks = self.view.state.tasks_of_service(service.id);
+            let own = tasks.filter(|task| task.slot == slot && !task.addresses.is_empty());
+            own.max_by_key(|task| task.meta.created_at)
+        });
+        let former = predecessor
+            .flatten()
+            .map_or(&[][..], |task| &task.addresses);
         let networks = search.needs.networks.iter();
         let take = |network: &api::model::NetworkId| {
             // The search has checked that each network has a free address.
-            let addr = self.addresses().take(*network).ok()?;
+            let former = former.iter().find(|held| held.network == *network);
+            let addr = self
+                .addresses()
+                .take(*network, former.map(|held| held.addr))
+                .ok()?;
             Some(TaskAddress {
                 network: *network,
                 addr,

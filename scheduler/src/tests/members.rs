@@ -87,6 +87,31 @@ fn of_two_drained_members_one_runs_until_the_other_is_back() {
 }
 
 #[test]
+fn a_member_keeps_its_address_in_an_update() {
+    let mut cluster = TestCluster::with_current_nodes(3);
+    cluster.settle();
+    let network = cluster.network(1, "10.7.0.0/24");
+    cluster.service(1, 3, |spec| {
+        with(["data{{.Task.Slot}}"])(spec);
+        spec.template.networks = attached(network);
+    });
+    cluster.settle();
+    (1..=3).for_each(|node| report(&mut cluster, node, &[(&format!("data{node}"), node)]));
+    let addresses = |cluster: &TestCluster| {
+        let tasks = cluster.live(DB);
+        std::collections::BTreeMap::from_iter(
+            tasks.iter().map(|it| (it.slot, it.addresses.clone())),
+        )
+    };
+    let before = addresses(&cluster);
+    for _ in 0..2 {
+        change(&mut cluster);
+        assert_eq!(ready(&cluster).0, [1, 2, 3]);
+        assert_eq!(addresses(&cluster), before);
+    }
+}
+
+#[test]
 fn start_first_keeps_replicas_on_a_busy_node() {
     let mut cluster = TestCluster::with_current_nodes(1);
     cluster.service(2, 3, |_| ());

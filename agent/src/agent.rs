@@ -59,6 +59,8 @@ pub struct Config {
     pub keeps_history: bool,
     /// Returns true while the node builds an image, whose load is no finding.
     pub is_building: Box<dyn Fn() -> bool + Send + Sync>,
+    /// Returns the names of the machine's defects, given the state directory. Blocks.
+    pub defects: fn(&std::path::Path) -> Vec<String>,
     /// Opens connections to managers.
     pub connect: Connect,
     /// Creates the first message of a session.
@@ -227,7 +229,7 @@ impl Agent {
         )));
         tokio::spawn(node_report::run(
             node.clone(),
-            config.state_dir,
+            (config.state_dir, config.defects),
             network,
             findings,
             strains,

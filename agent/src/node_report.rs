@@ -46,6 +46,7 @@ pub struct NodeReport {
     devices: Vec<String>,
     paths: BTreeMap<String, PathKind>,
     low_disk_bytes: Option<u64>,
+    defects: Vec<String>,
     largest_on_disk: Option<DiskUser>,
     strains: Vec<Strain>,
     is_stopping: bool,
@@ -119,6 +120,7 @@ impl NodeReport {
                 .collect(),
             devices: crate::cdi::Registry::read().names(),
             low_disk_bytes,
+            defects: Vec::new(),
             largest_on_disk: None,
             strains: Vec::new(),
             public_addresses: public_addresses(),
@@ -157,6 +159,7 @@ impl NodeReport {
         description.plugin_volumes.clone_from(&self.plugin_volumes);
         description.devices.clone_from(&self.devices);
         description.low_disk_bytes = self.low_disk_bytes;
+        description.defects.clone_from(&self.defects);
         description.largest_on_disk = self.largest_on_disk.as_ref().map(Into::into);
         description.strains = self.strains.iter().map(Into::into).collect();
         description.is_stopping = self.is_stopping;
@@ -233,7 +236,10 @@ fn largest_on_disk(disk: &DiskMeter, known: Option<DiskUser>, had_room: bool) ->
 /// Keeps the report current until `stop` is cancelled.
 pub(crate) async fn run(
     node: Arc<NodeContext>,
-    state_dir: PathBuf,
+    (state_dir, defects): (
+        PathBuf,
+        impl Fn(&Path) -> Vec<String> + Copy + Send + 'static,
+    ),
     mut network: watch::Receiver<overlay::Report>,
     mut findings: watch::Receiver<Findings>,
     mut strains: watch::Receiver<Vec<Strain>>,
@@ -263,7 +269,10 @@ pub(crate) async fn run(
         }
         let (volumes, state_dir) = (volumes.clone(), state_dir.clone());
         let network = network.borrow_and_update().clone();
-        let read = move || NodeReport::read(&volumes, &state_dir, network);
+        let read = move || NodeReport {
+            defects: defects(&state_dir),
+            ..NodeReport::read(&volumes, &state_dir, network)
+        };
         let Ok(mut now) = tokio::task::spawn_blocking(read).await else {
             continue;
         };

@@ -10,6 +10,7 @@ use overlay::linux::{self, NftSocket, Ns, Rtnl, UNKNOWN_HOLDER};
 use overlay::plan::{GATEWAY_BRIDGE, private_routes};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Controllers that the usual limits of containers need.
 const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
@@ -93,6 +94,20 @@ pub async fn facts(state_dir: PathBuf, ports: Ports) -> anyhow::Result<MachineFa
         now: rpc::now().0,
         ..facts
     })
+}
+
+/// Returns the names of this machine's defects, for its node's description. Blocks.
+pub fn defects(state_dir: &Path) -> Vec<String> {
+    // Checking the kernel and the programs is expensive, so it ends once they are complete.
+    static IS_EQUIPPED: AtomicBool = AtomicBool::new(false);
+    let mut facts = MachineFacts::default();
+    if !IS_EQUIPPED.load(Ordering::Relaxed) {
+        facts = requirements();
+        let is_equipped = manager::findings::defects(facts.clone()).is_empty();
+        IS_EQUIPPED.store(is_equipped, Ordering::Relaxed);
+    }
+    add_disk(&mut facts, state_dir);
+    manager::findings::defects(facts)
 }
 
 /// Returns the facts about the kernel and the programs. Loads missing modules, and so leaves them out unless it is root.
@@ -188,6 +203,7 @@ fn add_disk(facts: &mut MachineFacts, state_dir: &Path) {
             agent::low_disk_bytes(bytes(stat.blocks_available()), bytes(stat.blocks()));
         // File systems without a limit report no inodes at all.
         facts.lacks_inodes = stat.files() > 0 && stat.files_free() < FREE_INODES_MIN;
+        facts.has_few_inodes = stat.files_free() < stat.files() / 20;
         facts.read_only = stat.flags().contains(FsFlags::ST_RDONLY);
     }
 }

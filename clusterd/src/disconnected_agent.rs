@@ -110,6 +110,7 @@ async fn start_agent(
         }
     });
     let config = agent::Config {
+        defects: crate::checks::defects,
         state_dir: local.paths.state.clone(),
         runtime: local.engine.runtime().clone(),
         volumes: local.engine.volumes().clone(),

@@ -132,6 +132,9 @@ pub struct NodeDescription {
     /// Free bytes of the file system that has the node's state directory. `None` unless it is almost full.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub low_disk_bytes: Option<u64>,
+    /// Names of the defects that keep containers from starting, such as `inodes`. Stored from level 7 on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub defects: Vec<String>,
     /// Routes to private networks, which overlay networks should not overlap. Up to a limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Ipv4Net>,

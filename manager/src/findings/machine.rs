@@ -9,6 +9,40 @@ const KERNEL_MIN: (u32, u32) = (5, 12);
 /// Maximum number of findings from one list of a machine.
 const LISTED_MAX: usize = 8;
 
+/// Access to one fact.
+type Flag = fn(&mut MachineFacts) -> &mut bool;
+/// Facts that a node reports by itself, with their names in its description.
+const DEFECTS: [(&str, Flag); 9] = [
+    ("overlayfs", |facts| &mut facts.lacks_overlayfs),
+    ("vxlan", |facts| &mut facts.lacks_vxlan),
+    ("nf_tables", |facts| &mut facts.lacks_nf_tables),
+    ("nft", |facts| &mut facts.lacks_nft),
+    ("mount_setattr", |facts| &mut facts.lacks_mount_setattr),
+    ("cgroups", |facts| &mut facts.lacks_cgroups),
+    ("read_only", |facts| &mut facts.read_only),
+    ("inodes", |facts| &mut facts.lacks_inodes),
+    ("few_inodes", |facts| &mut facts.has_few_inodes),
+];
+
+/// Returns the names of a machine's defects, for the description of its node.
+#[must_use]
+pub fn defects(mut facts: MachineFacts) -> Vec<String> {
+    let present = DEFECTS.iter().filter(|(_, flag)| *flag(&mut facts));
+    present.map(|(name, _)| (*name).to_owned()).collect()
+}
+
+/// Returns the facts that the names of defects stand for.
+pub(super) fn with_defects(names: &[String]) -> MachineFacts {
+    let mut facts = MachineFacts {
+        kernel: "of this node".into(),
+        ..MachineFacts::default()
+    };
+    for (name, flag) in DEFECTS {
+        *flag(&mut facts) = names.iter().any(|reported| reported == name);
+    }
+    facts
+}
+
 /// Returns the findings that need no knowledge of the cluster.
 #[must_use]
 pub fn of_machine(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
@@ -195,6 +229,10 @@ fn disk(object: &Subject, facts: &MachineFacts) -> Option<Finding> {
                 format!("{disk} is almost full: {megabytes} MB free"),
             )
         }
+        None if facts.has_few_inodes => (
+            Warning,
+            format!("{disk} has little room for more files: under 5 % of its inodes are free"),
+        ),
         None => return None,
     };
     let cure = api::findings::cures::free_disk(object);

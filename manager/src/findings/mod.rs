@@ -21,7 +21,7 @@ pub(crate) mod jobs;
 pub(crate) mod load;
 pub(crate) mod losses;
 mod machine;
-mod nodes;
+pub(crate) mod nodes;
 mod paths;
 pub(crate) mod proxies;
 pub(crate) mod recovery;
@@ -37,7 +37,7 @@ pub(crate) mod troubles;
 pub(crate) mod volumes;
 
 pub use clocks::of_clock;
-pub use machine::of_machine;
+pub use machine::{defects, of_machine};
 
 use api::model::{DataPath, Diagnosis, Finding, Node, NodeId, NodeState, Subject};
 use api::proto::{MachineFacts, PeerResult};

@@ -1,12 +1,15 @@
 //! Findings about the state of nodes, the quorum and the versions.
 
+use super::machine::with_defects;
 use super::{Answer, Observation, Survey, few, names, of_machine, subject};
 use api::findings::cures;
 use api::model::Severity::{Fault, Warning};
-use api::model::{Finding, FindingKind as Kind, Node, NodeState, Role, Subject};
+use api::model::{Finding, FindingKind as Kind, Node, NodeId, NodeState, Role, Severity, Subject};
 use api::model::{LEVEL_0_4, LINK_LOCAL};
 use api::proto::{MachineFacts, PortUse};
+use api::state::State;
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 /// Maximum number of published ports in use that are named for one node.
 const TAKEN_MAX: usize = 8;
@@ -76,14 +79,7 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
     let (object, known) = (subject(node), &node.description);
     let mut found = Vec::from_iter(contact(survey, node, seen));
     found.extend(left_out(node, seen));
-    if let Some(addr) = seen.twin {
-        found.push(object.finding(
-            Fault,
-            Kind::DuplicateIdentity,
-            format!("another machine at {addr} uses its identity, as after copying a disk"),
-            format!("log in to the copy at {addr}, and take it out of the cluster. That deletes no volume: `sudo clusterctl leave --force`"),
-        ));
-    }
+    found.extend(seen.twin.map(|addr| twin(&object, addr)));
     found.extend(cures::slow_disk(&object, seen.sync_p99_us));
     let mut facts = match seen.facts() {
         Some(facts) => facts.clone(),
@@ -92,7 +88,7 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
         None => MachineFacts {
             low_disk_bytes: known.low_disk_bytes,
             firewalls: known.network_problems.clone(),
-            ..MachineFacts::default()
+            ..with_defects(&known.defects)
         },
     };
     let is_encrypting = survey.has_encrypted_network();
@@ -100,17 +96,10 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
     let used = &mut facts.used_ports;
     used.retain(|used| !is_encrypting || used.purpose() != PortUse::Encrypted);
     found.extend(of_machine(&object, &facts));
-    if !known.encryption_problem.is_empty() {
-        found.push(object.finding(
-            if is_encrypting { Fault } else { Warning },
-            Kind::Kernel,
-            format!(
-                "it can't run tasks on encrypted networks: {}",
-                known.encryption_problem
-            ),
-            "run `modprobe wireguard` or `modprobe tun` there, then restart clusterd",
-        ));
-    }
+    found.extend(encryption(
+        node,
+        if is_encrypting { Fault } else { Warning },
+    ));
     for taken in known.taken_ports.iter().take(TAKEN_MAX) {
         let port = format!("{}/{}", taken.port, taken.protocol.as_str());
         let cause = format!(
@@ -122,6 +111,48 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
         found.push(Finding { port, ..finding });
     }
     found
+}
+
+/// Returns the findings of [`of_node`] that can take a service down and need no call, for `status` and alerts.
+pub(crate) fn of_reports(
+    state: &State,
+    twin_of: impl Fn(NodeId) -> Option<Ipv4Addr>,
+) -> Vec<Finding> {
+    let is_encrypting = state.networks().values().any(|it| it.spec.encrypted);
+    let mut found = Vec::new();
+    for node in state.nodes().values() {
+        if node.status.state == NodeState::Ready {
+            let object = subject(node);
+            found.extend(of_machine(
+                &object,
+                &with_defects(&node.description.defects),
+            ));
+            found.extend(twin_of(node.id).map(|addr| twin(&object, addr)));
+            found.extend(encryption(node, Fault).filter(|_| is_encrypting));
+        }
+    }
+    found
+}
+
+fn twin(object: &Subject, addr: Ipv4Addr) -> Finding {
+    object.finding(
+        Fault,
+        Kind::DuplicateIdentity,
+        format!("another machine at {addr} uses its identity, as after copying a disk"),
+        format!("log in to the copy at {addr}, and take it out of the cluster. That deletes no volume: `sudo clusterctl leave --force`"),
+    )
+}
+
+fn encryption(node: &Node, severity: Severity) -> Option<Finding> {
+    let problem = &node.description.encryption_problem;
+    (!problem.is_empty()).then(|| {
+        subject(node).finding(
+            severity,
+            Kind::Kernel,
+            format!("it can't run tasks on encrypted networks: {problem}"),
+            "run `modprobe wireguard` or `modprobe tun` there, then restart clusterd",
+        )
+    })
 }
 
 /// Returns the finding about a node that the examiner can't reach, or that has no session.

@@ -104,6 +104,28 @@ fn a_healthy_cluster_has_no_findings() {
 }
 
 #[test]
+fn status_has_the_defects_that_a_node_reports() {
+    type Change = fn(&mut MachineFacts);
+    let cases: [(Change, &str); 4] = [
+        (|f| f.lacks_inodes = true, "Fault DiskFull"),
+        (|f| f.has_few_inodes = true, "Warning DiskFull"),
+        (|f| f.read_only = true, "Fault DiskReadOnly"),
+        (|f| f.lacks_nft = true, "Fault MissingProgram"),
+    ];
+    for (change, expected) in cases {
+        let (mut facts, mut node) = (MachineFacts::default(), crate::testing::node(1, "node1"));
+        change(&mut facts);
+        node.description.defects = super::defects(facts);
+        let state = crate::testing::state_of(vec![api::state::Op::CreateNode(Box::new(node))]);
+        let found = super::nodes::of_reports(&state, |_| None);
+        let found = found
+            .iter()
+            .map(|it| format!("{:?} {:?}", it.severity, it.kind));
+        assert_eq!(Vec::from_iter(found), [expected]);
+    }
+}
+
+#[test]
 fn each_lack_of_a_machine_is_a_finding() {
     type Change = fn(&mut MachineFacts);
     let cases: [(Change, &str); 12] = [

@@ -88,6 +88,8 @@ pub fn all(leader: &Leader, state: &State, facts: &ClusterStatus) -> Vec<Finding
     let now = now();
     let mut found = of_status(facts, now);
     found.extend(data_path::findings(state, &leader.overview.session_ages()));
+    let twin_of = |node| leader.overview.twin(node, std::time::Instant::now());
+    found.extend(crate::findings::nodes::of_reports(state, twin_of));
     found.extend(of_workloads(&leader.standbys, state, now));
     found
 }

@@ -278,6 +278,13 @@ pub(crate) async fn run(
         };
         now.data_path = findings.borrow_and_update().clone();
         now.strains = strains.borrow_and_update().clone();
+        let at_limit = now.network.lookups_at_limit.clone();
+        now.strains.extend(at_limit.map(|name| Strain {
+            kind: StrainKind::Lookups,
+            name,
+            amount: overlay::dns::in_progress::QUESTIONS_MAX as u64,
+            ..Strain::default()
+        }));
         if now.low_disk_bytes.is_some()
             || now
                 .strains

@@ -62,6 +62,7 @@ fn main() -> std::process::ExitCode {
         return overlay::companion::main::<overlay::NetworkService>(args);
     }
     overlay::companion::use_processes();
+    allow_open_files();
     let cli = cli::Cli::parse();
     logging::init(&cli.log);
     match start(cli) {
@@ -85,6 +86,13 @@ fn spare_memory() {
         // SAFETY: called before there is a second thread; a setting that is refused stays as it was.
         unsafe { libc::mallopt(setting, value) };
     }
+}
+
+/// Raises the limit of open files. A shell allows 1,024, which the DNS questions of one container could use up.
+fn allow_open_files() {
+    use nix::sys::resource::{Resource::RLIMIT_NOFILE, getrlimit, setrlimit};
+    // After a failure, the limit stays as it was.
+    let _ = getrlimit(RLIMIT_NOFILE).and_then(|(_, most)| setrlimit(RLIMIT_NOFILE, most, most));
 }
 
 fn start(cli: cli::Cli) -> anyhow::Result<()> {

@@ -14,6 +14,8 @@ pub struct Report {
     pub route_problems: Vec<String>,
     /// URLs of the routes whose requests keep failing at this node.
     pub failing_routes: Vec<(String, proxy::Symptom)>,
+    /// Container that has lately lost DNS questions to the node's limit.
+    pub lookups_at_limit: Option<String>,
     /// Public key of the node's encrypted link, in base64; empty if it can't encrypt.
     pub encryption_key: String,
     /// Reason why it can't.

@@ -5,6 +5,8 @@ use crate::lab::{
     dns::{addresses, question, rcode},
     eventually, inside, ip,
 };
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use overlay::dns::in_progress::QUESTIONS_MAX;
 use std::{
     io::{Read, Write},
     net::{TcpStream, UdpSocket},
@@ -181,4 +183,50 @@ fn a_tasks_own_name_servers_are_asked_from_its_network() {
     inside(&task.ns, || serve_dns("127.0.0.1:53", 8));
     assert_eq!(task.resolve("example.org"), [ip("203.0.113.8")]);
     assert_eq!(task.resolve("a"), [ip("10.0.9.2")]);
+}
+
+#[test]
+fn a_dead_domain_at_the_limit_leaves_other_names_working_and_is_reported() {
+    let lab = Lab::new(1);
+    let node = &lab.nodes[0];
+    let mut cluster = Cluster::new();
+    let a = cluster.task("a", 1, 0, "10.0.9.2");
+    lab.set_view(&cluster.view);
+    let task = node.attach(&a);
+    let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
+    let bind = |ns, addr| inside(ns, move || UdpSocket::bind(addr).unwrap());
+    let (server, client) = (
+        bind(&node.ns, "127.0.0.53:53"),
+        bind(&task.ns, "127.0.0.1:0"),
+    );
+    let settings = "nameserver 127.0.0.53\noptions timeout:30 attempts:1";
+    std::fs::write(node.config().resolv_conf, settings).unwrap();
+    for socket in [&server, &client] {
+        socket
+            .set_read_timeout(Some(Duration::from_secs(20)))
+            .unwrap();
+    }
+    let mut buffer = [0; 512];
+    let mut forward = |name| {
+        client.send_to(&question(name, 1), "127.0.0.11:53").unwrap();
+        let (len, from) = server.recv_from(&mut buffer).expect("it is forwarded");
+        (buffer[..len].to_vec(), from)
+    };
+    for _ in 0..QUESTIONS_MAX {
+        forward("dead.test");
+    }
+    let (asked, from) = forward("alive.test");
+    let mut receive = || client.recv(&mut buffer).map(|len| buffer[..len].to_vec());
+    assert_eq!(rcode(&receive().unwrap()), 2, "the oldest question fails");
+    server.send_to(&answer_to(&asked, [7]), from).unwrap();
+    assert_eq!(addresses(&receive().unwrap()), [ip("203.0.113.7")]);
+    node.resync();
+    let reported = node
+        .overlay()
+        .watch_report()
+        .borrow()
+        .lookups_at_limit
+        .clone();
+    assert_eq!(reported.as_ref(), a.names.first());
 }

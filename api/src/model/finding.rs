@@ -375,7 +375,7 @@ pub enum FindingKind {
     DiskSlow,
     /// The CPU or the memory of a node stays exhausted.
     Overloaded,
-    /// A service is repeatedly killed or throttled at its limit.
+    /// A service is repeatedly killed or throttled at its limit, or a node is at its limit of DNS questions.
     AtLimit,
     /// A route answers much more slowly than usual.
     SlowRoute,

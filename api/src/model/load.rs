@@ -12,7 +12,7 @@ pub const STRAIN_MINUTES: u32 = 10;
 pub struct Strain {
     #[proto(with = lenient)]
     pub kind: StrainKind,
-    /// URL of the route, or name of the service; empty for the node itself.
+    /// URL of the route, or name of the service or container; empty for the node itself.
     pub name: String,
     /// Configuration of the service's tasks.
     pub template_revision: u64,
@@ -49,6 +49,8 @@ pub enum StrainKind {
     Killed,
     /// The bytes that are added per day, and the free bytes.
     DiskFilling,
+    /// The resolver has given up questions of a container, at its limit of this many questions in progress.
+    Lookups,
     /// A kind of a later release.
     #[default]
     #[serde(other)]

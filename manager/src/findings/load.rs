@@ -27,6 +27,7 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
             match strain.kind {
                 StrainKind::Cpu | StrainKind::Memory => found.push(overloaded(node, strain)),
                 StrainKind::DiskFilling => found.extend(filling(node, strain)),
+                StrainKind::Lookups => found.push(lookups(node, strain)),
                 _ => shared
                     .entry((strain.kind, &strain.name))
                     .or_default()
@@ -119,6 +120,16 @@ fn overloaded(node: &Node, strain: &Strain) -> Finding {
         strain.amount.min(100)
     );
     object.finding(Warning, Kind::Overloaded, cause, cures)
+}
+
+fn lookups(node: &Node, strain: &Strain) -> Finding {
+    let (object, container) = (subject(node), inert(&strain.name));
+    let cause = format!(
+        "DNS lookups of {container} have failed: {} questions were waiting for name servers, which is the limit of node {}",
+        strain.amount, object.name
+    );
+    let cure = "check that the name servers answer for the domains that it looks up, or let it look up fewer names at once";
+    object.finding(Warning, Kind::AtLimit, cause, cure)
 }
 
 fn at_limit(service: &Service, kind: StrainKind, reports: &[(&Node, &Strain)]) -> Option<Finding> {

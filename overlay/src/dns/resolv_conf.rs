@@ -1,18 +1,55 @@
 //! Reads the node's `resolv.conf` and writes the one of a container.
 
+use nix::net::if_::if_nametoindex;
 use std::{
-    net::{IpAddr, SocketAddr},
+    io,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
 
 /// Maximum number of name servers, the same as in glibc.
 const SERVERS_MAX: usize = 3;
 
+/// Address of a name server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NameServer {
+    addr: IpAddr,
+    /// Name or index of the interface that leads to a link-local address.
+    interface: Option<String>,
+}
+
+impl From<IpAddr> for NameServer {
+    fn from(addr: IpAddr) -> Self {
+        let interface = None;
+        Self { addr, interface }
+    }
+}
+
+impl NameServer {
+    /// Reads an address such as `192.0.2.1` or `fe80::1%eth0`.
+    fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.splitn(2, '%');
+        Some(Self {
+            addr: parts.next()?.parse().ok()?,
+            interface: parts.next().map(str::to_owned),
+        })
+    }
+
+    /// Returns the address for a socket. Fails if the calling thread's namespace lacks the interface.
+    pub(super) fn socket_addr(&self) -> io::Result<SocketAddr> {
+        let mut addr = SocketAddr::new(self.addr, 53);
+        if let (SocketAddr::V6(addr), Some(name)) = (&mut addr, self.interface.as_deref()) {
+            addr.set_scope_id(name.parse().or_else(|_| if_nametoindex(name))?);
+        }
+        Ok(addr)
+    }
+}
+
 /// Settings of a node's `resolv.conf` for questions that are forwarded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeSettings {
     /// Name servers, at most three.
-    pub servers: Vec<SocketAddr>,
+    pub servers: Vec<NameServer>,
     /// Time that one server has to answer.
     pub timeout: Duration,
     /// Number of times that each server is asked.
@@ -23,7 +60,7 @@ impl Default for NodeSettings {
     /// Returns the defaults of glibc.
     fn default() -> Self {
         Self {
-            servers: Vec::new(),
+            servers: vec![IpAddr::from(Ipv4Addr::LOCALHOST).into()],
             timeout: Duration::from_secs(5),
             attempts: 2,
         }
@@ -34,14 +71,12 @@ impl NodeSettings {
     /// Reads a `resolv.conf`. Ignores what is invalid, as glibc does.
     #[must_use]
     pub fn parse(text: &str) -> Self {
-        let mut settings = Self {
-            servers: fields(text, "nameserver")
-                .filter_map(|mut rest| rest.next()?.parse::<IpAddr>().ok())
-                .map(|addr| SocketAddr::new(addr, 53))
-                .take(SERVERS_MAX)
-                .collect(),
-            ..Self::default()
-        };
+        let mut settings = Self::default();
+        let servers = fields(text, "nameserver").filter_map(|mut it| NameServer::parse(it.next()?));
+        let servers: Vec<_> = servers.take(SERVERS_MAX).collect();
+        if !servers.is_empty() {
+            settings.servers = servers;
+        }
         for option in fields(text, "options").flatten() {
             let Some((name, value)) = option.split_once(':') else {
                 continue;
@@ -100,12 +135,20 @@ mod tests {
         let text = "# nameserver 1.1.1.1\nnameserver 127.0.0.53 # local\noptions edns0\nnameserver ::1\nnameserver x\nnameserver";
         let settings = NodeSettings::parse(text);
         assert_eq!((settings.timeout.as_secs(), settings.attempts), (5, 2));
+        assert_eq!(servers(text), ["127.0.0.53:53", "[::1]:53"]);
+        assert_eq!(servers("search lan"), ["127.0.0.1:53"]);
+    }
+
+    fn servers(text: &str) -> Vec<String> {
+        let servers = NodeSettings::parse(text).servers.into_iter();
+        Vec::from_iter(servers.map(|server| server.socket_addr().unwrap().to_string()))
+    }
+
+    #[test]
+    fn a_link_local_name_server_has_its_interface() {
         assert_eq!(
-            settings.servers,
-            [
-                "127.0.0.53:53".parse().unwrap(),
-                "[::1]:53".parse().unwrap()
-            ]
+            servers("nameserver fe80::53%lo\nnameserver fe80::54%7"),
+            ["[fe80::53%1]:53", "[fe80::54%7]:53"]
         );
     }
 

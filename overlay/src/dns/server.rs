@@ -1,7 +1,7 @@
 //! Serves one task's resolver sockets.
 //!
 //! [`Server`] owns two async tasks per container: one reads datagrams, the other accepts connections. Each of them
-//! limits and owns the questions it forwards.
+//! owns the questions it forwards.
 
 use super::{
     message::{self, Reply, Transport},
@@ -20,8 +20,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Maximum number of forwarded questions, and of connections, of one container.
-const PER_TASK_MAX: usize = 64;
+/// Maximum number of connections of one container.
+const CONNECTIONS_MAX: usize = 256;
 /// Time without data after which a connection is closed.
 const IDLE: Duration = Duration::from_secs(10);
 /// Pause after a socket error, which keeps a lasting error from using up the processor.
@@ -145,11 +145,9 @@ impl Resolver {
             // After a failure, some clients don't try the name without their search domain.
             return message::no_such_name(packet);
         }
-        let upstream = &self.shared.upstream;
-        match upstream.ask(packet, transport, &self.forwarding).await {
-            Some(answer) => Some(answer),
-            None => message::failure(packet),
-        }
+        let (upstream, client) = (&self.shared.upstream, self.client.load_full());
+        let answer = upstream.ask(&client.name, packet, transport, &self.forwarding);
+        answer.await.or_else(|| message::failure(packet))
     }
 }
 
@@ -178,7 +176,6 @@ async fn serve_udp(
         let answer = match resolver.reply(packet, Transport::Udp) {
             Reply::Answer(answer) => Some(answer),
             Reply::Ignore => None,
-            Reply::Forward if forwarding.len() >= PER_TASK_MAX => message::failure(packet),
             Reply::Forward => {
                 let (socket, resolver) = (socket.clone(), resolver.clone());
                 let packet = packet.to_vec();
@@ -206,7 +203,7 @@ async fn serve_tcp(
     let mut connections = JoinSet::new();
     loop {
         // At the limit, new clients wait in the backlog.
-        while connections.len() >= PER_TASK_MAX {
+        while connections.len() >= CONNECTIONS_MAX {
             let _ = connections.join_next().await;
         }
         while connections.try_join_next().is_some() {}

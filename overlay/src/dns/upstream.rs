@@ -1,8 +1,9 @@
 //! Forwards questions to the node's own name servers, from the host's namespace, or to those of a task, from the task's.
 
 use super::{
+    in_progress::InProgress,
     message::{Transport, answers, is_server_failure},
-    resolv_conf::NodeSettings,
+    resolv_conf::{NameServer, NodeSettings},
 };
 use crate::{
     ContainerNet, TaskNet, View,
@@ -16,7 +17,7 @@ use std::{
     os::unix::fs::MetadataExt,
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -28,8 +29,8 @@ use tokio::{
 /// Time after which the next server is asked too, while the earlier ones may still answer. Clients give up after 5 s,
 /// so a server that doesn't answer must not use up all of that.
 const HEAD_START: Duration = Duration::from_millis(1500);
-/// Maximum number of questions that this node forwards at once.
-const IN_PROGRESS_MAX: usize = 500;
+/// Maximum number of sockets that are being opened. A burst must not fill the queue of the host's thread.
+const OPENING_MAX: usize = 32;
 
 /// Modification time, inode and size of a file. Any difference means that the file has changed.
 type FileState = (i64, i64, u64, u64);
@@ -71,7 +72,7 @@ impl Forwarding {
 /// Name servers of one task.
 #[derive(Debug, Clone)]
 pub struct OwnServers {
-    addrs: Vec<SocketAddr>,
+    addrs: Vec<NameServer>,
     ns: Ns,
 }
 
@@ -80,8 +81,8 @@ impl OwnServers {
     /// overlay's own resolver, which would forward to itself.
     #[must_use]
     pub fn new(addrs: &[IpAddr], ns: Ns) -> Option<Self> {
-        let addrs = addrs.iter().map(|addr| SocketAddr::new(*addr, 53));
-        let addrs: Vec<_> = addrs.filter(|addr| *addr != RESOLVER.into()).collect();
+        let addrs = addrs.iter().filter(|addr| **addr != *RESOLVER.ip());
+        let addrs: Vec<_> = addrs.map(|addr| NameServer::from(*addr)).collect();
         (!addrs.is_empty()).then_some(Self { addrs, ns })
     }
 }
@@ -92,7 +93,8 @@ pub struct Upstream {
     path: PathBuf,
     host: Arc<HostThread>,
     settings: Mutex<(Option<FileState>, NodeSettings)>,
-    in_progress: Semaphore,
+    in_progress: InProgress,
+    opening: Arc<Semaphore>,
 }
 
 impl Upstream {
@@ -103,19 +105,36 @@ impl Upstream {
             path,
             host,
             settings: Mutex::default(),
-            in_progress: Semaphore::new(IN_PROGRESS_MAX),
+            in_progress: InProgress::default(),
+            opening: Arc::new(Semaphore::new(OPENING_MAX)),
         }
     }
 
-    /// Forwards a question to the servers, one after another, as often as the node's `resolv.conf` says. Returns the first
-    /// answer, or `None` if there is none or too many questions are in progress.
+    /// Forwards a container's question. Returns `None` if there is no answer, or a later question displaces this one.
     pub async fn ask(
+        &self,
+        container: &str,
+        question: &[u8],
+        transport: Transport,
+        to: &Forwarding,
+    ) -> Option<Vec<u8>> {
+        let answer = self.first_answer(question, transport, to);
+        self.in_progress.run(container, answer).await?
+    }
+
+    /// Returns the container that has lately lost a question to the node's limit.
+    #[must_use]
+    pub fn container_at_limit(&self) -> Option<String> {
+        self.in_progress.container_at_limit(Instant::now())
+    }
+
+    /// Asks the servers one after another, as often as the node's `resolv.conf` says.
+    async fn first_answer(
         &self,
         question: &[u8],
         transport: Transport,
         to: &Forwarding,
     ) -> Option<Vec<u8>> {
-        let _permit = self.in_progress.try_acquire().ok()?;
         let settings = self.settings();
         let (servers, own) = match to {
             Forwarding::Node => (settings.servers, None),
@@ -123,7 +142,7 @@ impl Upstream {
             Forwarding::Nowhere => return None,
         };
         let attempts = usize::from(settings.attempts) * servers.len();
-        let mut waiting = servers.into_iter().cycle().take(attempts).peekable();
+        let mut waiting = servers.iter().cycle().take(attempts).peekable();
         let mut asked = FuturesUnordered::new();
         let mut last = None;
         loop {
@@ -143,8 +162,8 @@ impl Upstream {
                 answer = asked.next() => match answer? {
                     (_, Ok(Ok(answer))) if is_server_failure(&answer) => last = Some(answer),
                     (_, Ok(Ok(answer))) => return Some(answer),
-                    (server, Ok(Err(e))) => tracing::debug!(%server, error = %e, "name server failed"),
-                    (server, Err(_)) => tracing::debug!(%server, "name server didn't answer"),
+                    (server, Ok(Err(e))) => tracing::debug!(?server, error = %e, "name server failed"),
+                    (server, Err(_)) => tracing::debug!(?server, "name server didn't answer"),
                 },
                 () = sleep(HEAD_START), if waiting.peek().is_some() => {}
             }
@@ -170,9 +189,15 @@ impl Upstream {
     /// Opens a socket in the namespace from which the servers are asked.
     async fn open<T: Send + 'static>(
         &self,
+        server: &NameServer,
         own: Option<&OwnServers>,
-        open: impl FnOnce() -> io::Result<T> + Send + 'static,
+        open: impl FnOnce(SocketAddr) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        let (server, permit) = (server.clone(), self.opening.clone().acquire_owned().await);
+        let open = move || {
+            let _permit = permit;
+            open(server.socket_addr()?)
+        };
         let Some(own) = own else {
             return self.host.run(open).await.map_err(io::Error::other)?;
         };
@@ -184,12 +209,12 @@ impl Upstream {
     /// Uses a new socket for each question, because a random port is as hard to guess as a random id.
     async fn ask_udp(
         &self,
-        server: SocketAddr,
+        server: &NameServer,
         question: &[u8],
         own: Option<&OwnServers>,
     ) -> io::Result<Vec<u8>> {
         let socket = self
-            .open(own, move || {
+            .open(server, own, |server| {
                 let any: SocketAddr = if server.is_ipv4() {
                     (Ipv4Addr::UNSPECIFIED, 0).into()
                 } else {
@@ -204,8 +229,10 @@ impl Upstream {
         let socket = UdpSocket::from_std(socket)?;
         let id: [u8; 2] = rand::random();
         socket.send(&with_id(question, id)).await?;
-        let mut buffer = vec![0; usize::from(u16::MAX)];
         loop {
+            // Waits without a buffer, because thousands of questions may wait.
+            socket.peek_from(&mut []).await?;
+            let mut buffer = vec![0; usize::from(u16::MAX)];
             let n = socket.recv(&mut buffer).await?;
             let answer = buffer.get(..n).unwrap_or_default();
             if answer.starts_with(&id) && answers(question, answer) {
@@ -216,14 +243,14 @@ impl Upstream {
 
     async fn ask_tcp(
         &self,
-        server: SocketAddr,
+        server: &NameServer,
         question: &[u8],
         own: Option<&OwnServers>,
     ) -> io::Result<Vec<u8>> {
-        let socket = self
-            .open(own, move || match server {
-                SocketAddr::V4(_) => TcpSocket::new_v4(),
-                SocketAddr::V6(_) => TcpSocket::new_v6(),
+        let (socket, server) = self
+            .open(server, own, |server| match server {
+                SocketAddr::V4(_) => Ok((TcpSocket::new_v4()?, server)),
+                SocketAddr::V6(_) => Ok((TcpSocket::new_v6()?, server)),
             })
             .await?;
         let mut stream = socket.connect(server).await?;

@@ -238,6 +238,8 @@ pub fn zones(view: &View, old: Option<(&View, &Zones)>) -> Zones {
 /// Task that asks, with everything that its answers depend on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Client {
+    /// Name of the task or container, for users.
+    pub(super) name: String,
     /// Names of the task in lower case.
     own: BTreeSet<String>,
     /// Names in lower case that apply on one network only, with the task's address there.
@@ -263,6 +265,7 @@ impl Client {
         own.insert(task.id.as_str().to_ascii_lowercase());
         own.remove("");
         Self {
+            name: task.names.first().unwrap_or(&task.hostname).clone(),
             own,
             peer_aliases: BTreeSet::new(),
             aliases: task
@@ -283,6 +286,7 @@ impl Client {
     #[must_use]
     pub fn of_container(container: &ContainerNet) -> Self {
         Self {
+            name: container.name.clone(),
             own: [container.hostname.to_ascii_lowercase()].into(),
             aliases: BTreeSet::new(),
             peer_aliases: container

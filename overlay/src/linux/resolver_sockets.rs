@@ -16,6 +16,8 @@ pub const RESOLVER: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(127, 0, 0, 11
 
 /// Number of connections that may wait while the daemon restarts.
 const BACKLOG: i32 = 64;
+/// Receive buffer for a burst of some thousand questions. The kernel's default holds about 250.
+const RECEIVE_BYTES: usize = 2 << 20;
 
 /// Sockets of one resolver.
 #[derive(Debug)]
@@ -42,6 +44,8 @@ impl ResolverSockets {
         };
         let action = || format!("binding the resolver to {RESOLVER}");
         let udp = open(SockType::Datagram).map_err(Error::errno(action()))?;
+        // Fails in a user namespace, where the default has to do.
+        let _ = setsockopt(&udp, sockopt::RcvBufForce, &RECEIVE_BYTES);
         let tcp = open(SockType::Stream).map_err(Error::errno(action()))?;
         let backlog = Backlog::new(BACKLOG).map_err(Error::errno(action()))?;
         listen(&tcp, backlog).map_err(Error::errno(action()))?;

@@ -122,12 +122,15 @@ impl State {
         .await
     }
 
-    /// Reads the host's routes for the report.
+    /// Reads the host's routes and the state of the resolvers for the report.
     async fn read_surroundings(&mut self) -> Result<()> {
         let routes = private_routes(&host_routes(&self.context.rtnl).await?);
+        let of_containers = self.local.iter().map(|local| &local.registry.dns);
+        let at_limit = ([&self.dns].into_iter().chain(of_containers))
+            .find_map(|dns| dns.upstream.container_at_limit());
         self.report.send_if_modified(|report| {
-            let is_new = report.routes != routes;
-            report.routes = routes;
+            let is_new = report.routes != routes || report.lookups_at_limit != at_limit;
+            (report.routes, report.lookups_at_limit) = (routes, at_limit);
             is_new
         });
         self.open_firewalls();

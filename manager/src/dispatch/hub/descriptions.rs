@@ -1,7 +1,7 @@
 //! Changed descriptions of nodes, such as a new volume.
 
 use super::Hub;
-use api::model::{LEVEL_0_3, LEVEL_0_4, NodeDescription, NodeId};
+use api::model::{LEVEL_0_3, LEVEL_0_4, LEVEL_0_5, NodeDescription, NodeId, StrainKind};
 use api::state::{Op, State};
 use std::borrow::Cow;
 use std::time::Instant;
@@ -63,6 +63,11 @@ pub(super) fn storable<'a>(
         stored.slot_files.clear();
         stored.strains.clear();
         stored.largest_on_disk = None;
+    }
+    if state.level() < LEVEL_0_5 {
+        let stored = stored.to_mut();
+        stored.strains.retain(|it| it.kind != StrainKind::Lookups);
+        stored.defects.clear();
     }
     stored
 }

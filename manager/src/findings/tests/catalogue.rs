@@ -461,6 +461,10 @@ fn workloads() -> Scenes {
             }),
         ),
         (
+            "A task asks more DNS questions than its node forwards",
+            status(|it| it.strain(2, StrainKind::Lookups, "blog_web.1", [2_048, 0])),
+        ),
+        (
             "A task and a volume fill their disks",
             status(|it| {
                 for (node, kind, name, folder) in [

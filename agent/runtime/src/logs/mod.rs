@@ -161,11 +161,18 @@ fn read(path: &Path, query: &LogQuery, alive: impl Fn() -> bool, tx: &Sender) ->
     if let Some(tail) = query.tail {
         log = last_lines(log, path, query, tail)?;
     }
+    // The log may have grown since its last lines were counted.
+    let mut left = query.tail.filter(|_| !query.follow);
     loop {
         // Checked before reading, so that lines written until the container's end are read.
         let ended = !alive();
         let is_newer = log.add_newer_files()?;
         while let Some(line) = log.next()? {
+            match &mut left {
+                Some(0) if query.selects(&line) => return Ok(()),
+                Some(left) if query.selects(&line) => *left -= 1,
+                _ => {}
+            }
             if !send(line) {
                 return Ok(());
             }
@@ -204,7 +211,7 @@ fn last_lines(mut log: LogReader, path: &Path, query: &LogQuery, tail: u64) -> R
     }
     if let Some(first) = starts.front() {
         log = LogReader::open(path)?;
-        // If rotation has removed the place meanwhile, the lines that are left are fewer.
+        // If rotation has removed the place meanwhile, the reader stays at the oldest line, which is a later one.
         log.go_to(*first)?;
     }
     Ok(log)

@@ -122,3 +122,30 @@ fn a_line_has_a_maximum_length() {
     let lengths: Vec<usize> = lines.iter().map(|line| line.bytes.len()).collect();
     assert_eq!(lengths, [1_200_000, 3]);
 }
+
+#[test]
+fn lines_that_arrive_meanwhile_do_not_lengthen_a_tail() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("log");
+    for (tail, follow, expected) in [
+        (0, false, &[][..]),
+        (1, false, &["two"]),
+        (1, true, &["two", "three"]),
+    ] {
+        write(&path, &[&["oFone", "oFtwo"]]);
+        let query = LogQuery {
+            tail: Some(tail),
+            follow,
+            ..LogQuery::default()
+        };
+        // Called after the last lines were counted.
+        let alive = || {
+            write(&path, &[&["oFone", "oFtwo", "oFthree"]]);
+            false
+        };
+        let (tx, mut rx) = mpsc::channel(10);
+        read(&path, &query, alive, &tx).unwrap();
+        let lines = Vec::from_iter(std::iter::from_fn(|| rx.try_recv().ok()?.ok()));
+        assert_eq!(texts(&lines), expected);
+    }
+}

@@ -61,7 +61,8 @@ impl fmt::Display for Platform {
 }
 
 /// Returns the name that images have for an architecture.
-fn go_arch(name: &str) -> &str {
+#[must_use]
+pub fn go_arch(name: &str) -> &str {
     match name {
         "x86_64" | "x86-64" => "amd64",
         "aarch64" => "arm64",

@@ -41,7 +41,7 @@ pub use plugins::{
     waits_for_plugin,
 };
 pub use policies::{failing_over, of_stack as policies_of_stack, policies};
-pub use retained::{image_key, retained};
+pub use retained::{image_key, retained, startable_specs, variant_key};
 pub use scope::Scope;
 
 use api::model::{ClusterVolume, CopyKind, data_title, is_folder};

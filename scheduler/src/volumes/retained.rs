@@ -3,7 +3,7 @@
 use super::{observe, policies, reported_plugin, standby};
 use api::model::{
     ClusterVolume, ContainerSpec, CopyState, NodeId, REPORTED_PATHS_MAX, REPORTED_VOLUMES_MAX,
-    Retained, RetainedVolume, Service, StandbyState, VolumeCopy, is_folder,
+    Retained, RetainedVolume, Service, ServiceSpec, StandbyState, VolumeCopy, is_folder,
 };
 use api::state::State;
 use std::collections::BTreeMap;
@@ -15,6 +15,22 @@ pub fn image_key(container: &ContainerSpec) -> &str {
         .pinned_image
         .as_ref()
         .map_or(&container.image, |pinned| &pinned.id)
+}
+
+/// Returns the name with the registry's digest, by which nodes of another architecture than the build's find their image.
+#[must_use]
+pub fn variant_key(container: &ContainerSpec) -> Option<String> {
+    let digest = container.pinned_image.as_ref()?.digest.as_ref()?;
+    Some(format!("{}@{digest}", container.image))
+}
+
+/// Returns the configurations that a service's next task may get, also after a rollback.
+pub fn startable_specs<'a>(
+    state: &'a State,
+    service: &'a Service,
+) -> impl Iterator<Item = &'a ServiceSpec> {
+    let proven = state.fallback(service).map(|proven| &proven.spec);
+    service.specs().chain(proven)
 }
 
 /// Returns the lists of these nodes.
@@ -45,9 +61,11 @@ pub fn retained(state: &State, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<
             .map(|service| service.id)
             .collect(),
         images: services()
-            .flat_map(|service| service.specs())
+            .flat_map(|service| startable_specs(state, service))
             .chain(state.released_specs())
-            .map(|spec| image_key(&spec.template.container).to_owned())
+            .map(|spec| &spec.template.container)
+            .flat_map(|container| [Some(image_key(container).into()), variant_key(container)])
+            .flatten()
             .collect(),
         paths: demand
             .paths

@@ -1,7 +1,8 @@
-//! Keeps what no registry has on two nodes: the images and project files of services and of their previous configurations.
+//! Keeps the images and project files of services on two nodes, so that a failover needs neither the lost node nor a registry.
+
+mod images;
 
 use super::{Due, History, Next, Outcome, Rules, Work};
-use crate::images::origin::{Trust, tagged_at};
 use crate::leader::{Leader, failed_on};
 use crate::lookup::are_workers_strict;
 use api::model::{
@@ -46,8 +47,10 @@ impl Rules for Job {
         }))
     }
 
-    fn after(&self, outcome: &Outcome, _: &mut History, _: u64) -> Next {
-        Next::Repeat(outcome.as_ref().map_or(1_000, |()| RESYNC_MS))
+    fn after(&self, outcome: &Outcome, history: &mut History, _: u64) -> Next {
+        // The first attempt waits for the pull of a new image, and the second copies it.
+        let is_settled = outcome.is_ok() && history.attempts > 1;
+        Next::Repeat(if is_settled { RESYNC_MS } else { 1_000 })
     }
 
     fn has_room(&self, running: usize) -> bool {
@@ -167,42 +170,21 @@ pub(crate) fn unpublished<'a>(
 }
 
 async fn copy_images(leader: &Leader, state: &State) {
-    let wanted = unpublished(state.kept_specs().map(|spec| &spec.template));
-    if wanted.is_empty() {
+    let wanted = images::Wanted::of(state);
+    let keys = wanted.keys();
+    if keys.is_empty() {
         return;
     }
-    let keys = wanted.keys().map(|key| (*key).to_owned()).collect();
     let found = leader.surveys.find(&leader.local, keys, 0).await;
-    for (key, container) in wanted {
-        let image = container
-            .pinned_image
-            .as_ref()
-            .or_else(|| found.newest(key, None, Trust::for_name(state, key)));
-        // Nodes can't exchange images without the time of their tag, which the first release has stored.
-        let image = image.filter(|image| image.digest.is_none() && tagged_at(image) > 0);
-        let Some(holders) = image.and_then(|image| found.holders.get(&image.id)) else {
-            continue;
-        };
-        if holders
-            .iter()
-            .map(|node| node.id)
-            .collect::<BTreeSet<_>>()
-            .len()
-            >= COPIES
-        {
-            continue;
-        }
-        let container = ContainerSpec {
-            pinned_image: image.cloned(),
-            ..container.clone()
-        };
-        for node in candidates(state, holders) {
-            match fetch_image(leader, node, &container).await {
+    for shortage in wanted.shortages(&found, rpc::now()) {
+        let container = &shortage.container;
+        for node in shortage.nodes {
+            match pull_image(leader, node, container, shortage.pull).await {
                 Ok(()) => break,
                 Err(status) => tracing::warn!(
                     image = container.image,
                     reason = status.message(),
-                    "can't make a second copy of an image"
+                    "can't make a spare copy of an image"
                 ),
             }
         }

@@ -1,9 +1,9 @@
-//! Images of a deploy: the lookups that `--pull` asks for, and remarks about images that are missing or may be old.
+//! Images of a deploy: the lookups that `--pull` asks for, and remarks about images that are missing, may be old or can't run.
 
 use super::{Control, images, permission, sources};
 use crate::refusal::Refusal;
 use crate::sources::limits;
-use api::model::{PullPolicy, ServiceSpec, StackSpec};
+use api::model::{Platform, PullPolicy, ServiceSpec, StackSpec, go_arch};
 use api::proto::DeployStackReply;
 use api::state::State;
 
@@ -108,6 +108,7 @@ impl<'a> Resolved<'a> {
                 .pinned_image
                 .as_ref()
                 .is_some_and(|pin| pin.digest.is_some());
+            reply.notes.extend(other_processor(state, spec));
             if let Some(reason) = self.pins.registry_error(image) {
                 reply.notes.push(unreachable(state, spec, reason));
             } else if policy == PullPolicy::Missing
@@ -158,8 +159,59 @@ fn unreachable(state: &State, spec: &ServiceSpec, reason: &str) -> String {
     }
 }
 
+/// Returns the warning for a service whose image is for a processor that no node has. With `platform`, the user has chosen one.
+fn other_processor(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let container = &spec.template.container;
+    let built = Platform {
+        os: "linux".into(),
+        arch: container.pinned_image.as_ref()?.architecture.clone(),
+    };
+    let fitting = [Some(built.clone()), built.wider()];
+    let nodes = || state.nodes().values().map(|node| &node.description);
+    let own = go_arch(&nodes().find(|node| !node.arch.is_empty())?.arch);
+    let fits = nodes().any(|node| fitting.iter().flatten().any(|it| it.is_of(node)));
+    (!fits && container.platform.is_none()).then(|| {
+        format!(
+            "Warning: image {} of service {} is for {}, and no node has that processor, so it starts only under emulation; build it for linux/{own}",
+            container.image,
+            spec.name,
+            api::text::inert(&built.to_string())
+        )
+    })
+}
+
 /// Returns true for an image with the tag `latest`, or without a tag.
 fn is_latest(image: &str) -> bool {
     let last = image.rsplit('/').next().unwrap_or(image);
     last.split_once(':').is_none_or(|(_, tag)| tag == "latest")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{node, service, state_of};
+    use api::model::PinnedImage;
+    use api::state::Op;
+
+    #[test]
+    fn an_image_for_a_processor_that_no_node_has_is_named() {
+        let mut node = node(1, "node1");
+        (node.description.os, node.description.arch) = ("linux".into(), "x86_64".into());
+        let state = state_of(vec![Op::CreateNode(Box::new(node))]);
+        let warning = |architecture: &str, platform: Option<&str>| {
+            let mut spec = service(1, "web").spec;
+            spec.template.container.platform = platform.map(Into::into);
+            spec.template.container.pinned_image = Some(PinnedImage {
+                architecture: architecture.into(),
+                ..PinnedImage::default()
+            });
+            other_processor(&state, &spec)
+        };
+        for fitting in ["amd64", "386", ""] {
+            assert_eq!(warning(fitting, None), None, "{fitting}");
+        }
+        assert_eq!(warning("arm64", Some("linux/arm64")), None);
+        let text = warning("arm64", None).unwrap();
+        assert!(text.contains("web is for linux/arm64") && text.ends_with("for linux/amd64"));
+    }
 }

@@ -75,6 +75,9 @@ pub(super) fn execute(spec: &Spec) -> String {
         Errno::ENOENT => {
             "; the container lacks the program's loader, or the interpreter in its first line, which must not end with CR LF"
         }
+        Errno::ENOEXEC => {
+            "; the program may be for another processor than this node's, so compare the image's architecture with the node's"
+        }
         _ => "",
     };
     let name = program.to_string_lossy();

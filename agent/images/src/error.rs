@@ -159,9 +159,7 @@ pub enum Error {
         asked: String,
     },
     /// The registry returned an error.
-    #[error(
-        "registry {registry} failed on image `{name}`: {reason}; try again later or ask its operator"
-    )]
+    #[error("registry {registry} failed on image `{name}`: {reason}; {cure}")]
     RegistryAnswer {
         /// Name of the image, from the user.
         name: String,
@@ -169,6 +167,8 @@ pub enum Error {
         registry: String,
         /// Reason given by the registry.
         reason: String,
+        /// Advice for the user.
+        cure: &'static str,
     },
     /// A login or a search failed.
     #[error("cannot {action} registry {registry}: {reason}")]

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use images::{Auth, Digest, PullOptions, Store, no_progress};
@@ -91,17 +92,25 @@ async fn a_token_server_cannot_redirect_credentials_to_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_exhausted_quota_is_reported_after_one_get() {
-    let body = br#"{"errors": [{"message": "pull rate limit"}]}"#;
-    let (host, heads, _server) = recording(|_| Answer::new("429 Too Many Requests", body)).await;
+async fn a_limited_download_of_a_manifest_is_repeated() {
+    let requests = AtomicUsize::new(0);
+    let (host, heads, _server) =
+        recording(move |_| match requests.fetch_add(1, Ordering::Relaxed) {
+            0 | 1 => Answer::new("429 Too Many Requests", b""),
+            _ => Answer::new(
+                "400 Bad Request",
+                br#"{"errors": [{"message": "last word"}]}"#,
+            ),
+        })
+        .await;
     let error = pull(&host, &Auth::Anonymous).await.unwrap_err().full();
-    assert!(error.contains("pull rate limit"), "{error}");
+    assert!(error.contains("last word"), "{error}");
     let heads = heads.lock().unwrap();
     let methods: Vec<_> = heads
         .iter()
         .filter_map(|head| head.split(' ').next())
         .collect();
-    assert_eq!(methods, ["head", "get"]);
+    assert_eq!(methods, ["head", "get", "get"]);
 }
 
 /// Runs itself in another process, whose environment names the proxy.

@@ -140,7 +140,8 @@ impl Registry {
         path: &str,
         fill: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Attempt<Response> {
-        let has_quota = method == Method::GET && path.starts_with("manifests/");
+        let has_quota =
+            self.host == transport::HUB && method == Method::GET && path.starts_with("manifests/");
         let response = self.exchange(method, path, fill).await?;
         self.successful(response, has_quota).await
     }
@@ -285,6 +286,12 @@ impl Registry {
                 registry,
                 asked: url.path().to_owned(),
             },
+            StatusCode::TOO_MANY_REQUESTS if has_quota => Error::RegistryAnswer {
+                name,
+                registry,
+                reason,
+                cure: "its quota lasts for hours, so raise it with `clusterctl login`, or start clusterd with --registry-mirror",
+            },
             _ => self.bad_answer(reason),
         };
         Err(Failure { error, retry })
@@ -318,6 +325,7 @@ impl Registry {
             name: self.name.clone(),
             registry: self.host.clone(),
             reason: reason.to_string(),
+            cure: "try again later or ask its operator",
         }
     }
 
@@ -361,4 +369,38 @@ fn message_in(body: &[u8]) -> String {
     let whole = String::from_utf8_lossy(body);
     let text = json["errors"][0]["message"].as_str().unwrap_or(&whole);
     text.chars().filter(|c| !c.is_control()).take(300).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead, BufReader, Write};
+
+    /// Returns the failure of a manifest's download that gets the status 429, from a local server that stands for `host`.
+    async fn limited(host: &str) -> Failure {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = listener.local_addr().unwrap().to_string();
+        std::thread::spawn(move || {
+            let stream = listener.accept().unwrap().0;
+            let mut head = BufReader::new(&stream).lines();
+            head.find(|line| line.as_ref().unwrap().is_empty());
+            (&stream).write_all(b"HTTP/1.1 429 Busy\r\ncontent-length: 0\r\n\r\n")
+        });
+        let (auth, options) = (Auth::Anonymous, PullOptions::default());
+        let registry = Registry::at(host, &server, Some("http"), "web".into(), &auth, &options);
+        let registry = registry.await.unwrap();
+        let sent = registry.send_once(Method::GET, "manifests/1", |request| request);
+        sent.await.unwrap_err()
+    }
+
+    #[tokio::test]
+    async fn only_the_limit_of_docker_hub_is_final() {
+        let Failure { error, retry } = limited("docker.io").await;
+        assert!(matches!(retry, Retry::Never));
+        assert!(error.to_string().contains("clusterctl login"), "{error}");
+        assert!(matches!(
+            limited("example.test").await.retry,
+            Retry::Backoff
+        ));
+    }
 }

@@ -22,7 +22,7 @@ use server_trust::Trusted;
 const USER_AGENT: &str = concat!("clusterd/", env!("CARGO_PKG_VERSION"));
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Docker Hub in image names, its server for images, and its server for searches.
-const HUB: &str = "docker.io";
+pub(super) const HUB: &str = "docker.io";
 const HUB_IMAGES: &str = "registry-1.docker.io";
 const HUB_INDEX: &str = "index.docker.io";
 const SYSTEM_CERTS: &str = "/etc/ssl/certs";

@@ -571,7 +571,9 @@ for name in site site/theme site/docs; do git init -q -b main --object-format=sh
 cd site; {stack}
 g -C docs commit -q --allow-empty -m docs
 printf '[submodule "%s"]\npath = %s\nurl = %s\n' theme theme ./theme docs docs https://127.0.0.2:1/docs >.gitmodules
-for tag in v1.9 v1.10 v1.10-rc1 other; do echo $tag >theme/v; g -C theme add v; g -C theme commit -qm $tag; g -C theme tag $tag; g add -A; g commit -qm $tag; g tag -am $tag $tag; done)"#))?;
+for tag in v1.9 v1.10 v1.10-rc1 other; do echo $tag >theme/v; g -C theme add v; g -C theme commit -qm $tag; g -C theme tag $tag; g add -A; g commit -qm $tag; g tag -am $tag $tag; done
+# This sshd speaks the first protocol of Git, and the pinned commit is no longer a tip.
+g -C theme tag -d v1.10)"#))?;
         let url = format!(
             "ssh://git@{}{}/site",
             host.0.address(),

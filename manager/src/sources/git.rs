@@ -21,6 +21,9 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(300);
 const BYTES_MAX: u64 = 500_000_000;
 const FILES_MAX: usize = 200_000;
 const SUBMODULES_MAX: usize = 32;
+/// Depths of a fetch. Git's number for all history also passes the tips that were fetched before.
+const TIP: &str = "--depth=1";
+const HISTORY: &str = "--depth=2147483647";
 /// Parts of git's errors about a server that is down or out of reach.
 const OUTAGES: [&str; 9] = [
     "could not resolve",
@@ -176,9 +179,11 @@ impl<'a> Git<'a> {
             _ if OUTAGES.iter().any(|it| lower.contains(it)) => {
                 "check that the Git server runs, and that the managers reach it".to_owned()
             }
+            Remote::Ssh { .. } if url != self.source.settings.url => format!(
+                "correct its URL in .gitmodules, or give {link} an https:// URL and a --token-file that reads both repositories, since GitHub accepts a deploy key in only one"
+            ),
             _ if url != self.source.settings.url => {
-                "correct its URL in .gitmodules, or let the source's key or token read it"
-                    .to_owned()
+                "correct its URL in .gitmodules, or let the source's token read it".to_owned()
             }
             _ if lower.contains("returned error: 30") => format!(
                 "the server redirects, so add .git to the URL or give the new one with {link}"
@@ -279,21 +284,48 @@ impl<'a> Git<'a> {
         .await
     }
 
-    async fn download(&self, folder: &Path, url: &str, wanted: &str) -> Result<(), String> {
-        let arguments = [
+    async fn download(
+        &self,
+        folder: &Path,
+        url: &str,
+        depth: &str,
+        wanted: &[&str],
+    ) -> Result<(), String> {
+        let options = [
             "fetch",
             "--quiet",
-            "--depth=1",
+            depth,
             "--no-tags",
             "--no-auto-gc",
             "--no-recurse-submodules",
             "--",
             url,
-            wanted,
         ];
+        let arguments = [&options, wanted].concat();
         self.run(folder, &arguments, |words| self.unreadable(url, words))
             .await
             .map(drop)
+    }
+
+    /// Fetches the commit of the submodule with this number. A server with Git's first protocol sends only the tips of branches
+    /// and tags by their ids, so the second attempt fetches all history.
+    async fn download_submodule(
+        &self,
+        folder: &Path,
+        (url, commit): (&str, &str),
+        number: usize,
+    ) -> Result<(), String> {
+        if self.download(folder, url, TIP, &[commit]).await.is_ok() {
+            return Ok(());
+        }
+        let [heads, tags] =
+            ["heads", "tags"].map(|it| format!("+refs/{it}/*:refs/{number}/{it}/*"));
+        self.download(folder, url, HISTORY, &[&heads, &tags])
+            .await?;
+        let missing =
+            |_: &str| format!("no branch or tag of {url} has the commit {commit}; push it");
+        let found = self.run(folder, &["cat-file", "-e", commit], missing).await;
+        found.map(drop)
     }
 
     /// Fetches the newest commit of a run's branch or tag into a folder that has the empty folder [`FILES`].
@@ -309,7 +341,8 @@ impl<'a> Git<'a> {
         self.download(
             folder,
             &self.source.settings.url,
-            &format!("+{}:refs/deploy", self.reference(&run.tag)),
+            TIP,
+            &[&format!("+{}:refs/deploy", self.reference(&run.tag))],
         )
         .await?;
         let shown = self
@@ -362,7 +395,8 @@ impl<'a> Git<'a> {
                         "a commit may have {SUBMODULES_MAX}; commit its files, or use an image"
                     ));
                 }
-                self.download(folder, url, commit).await?;
+                self.download_submodule(folder, (url, commit), count)
+                    .await?;
                 let tree = self.tree(folder, commit).await?;
                 admit(&mut used, &tree)?;
                 self.local(folder, &["update-index", "--force-remove", "--", path])
@@ -465,4 +499,21 @@ async fn give(folder: &Path, user: u32) -> Result<(), String> {
     program::output(command, FETCH_TIMEOUT, explain)
         .await
         .map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cure_for_a_private_submodule_needs_no_second_deploy_key() {
+        let mut source = StackSource::default();
+        source.settings.url = "git@example.test:shop/site.git".into();
+        let git = Git::new("shop", &source).unwrap();
+        let text = git.unreadable("git@example.test:shop/theme.git", "Repository not found");
+        assert!(
+            text.contains("an https:// URL and a --token-file"),
+            "{text}"
+        );
+    }
 }

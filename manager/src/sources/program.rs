@@ -99,7 +99,11 @@ pub(crate) async fn output(
     });
     let words = match ended.await {
         Ok((Ok(status), out, _)) if status.success() => return Ok(out),
-        Ok((_, _, errors)) => Vec::from_iter(errors.split_whitespace()).join(" "),
+        Ok((_, _, errors)) => {
+            // ssh's warning about a server without a post-quantum key exchange would leave no room for the cause.
+            let lines = errors.lines().filter(|line| !line.starts_with("** "));
+            Vec::from_iter(lines.flat_map(str::split_whitespace)).join(" ")
+        }
         Err(_) => format!("no result within {} s", time.as_secs()),
     };
     Err(explain(&api::text::inert(&api::text::printable_within(
@@ -151,5 +155,16 @@ mod tests {
             tokio::task::yield_now().await;
         }
         assert!(group.0.wait().await.unwrap().success());
+    }
+
+    #[tokio::test]
+    async fn a_warning_of_ssh_is_no_part_of_a_failure() {
+        let mut ssh = command("sh", User::Same);
+        ssh.args([
+            "-c",
+            r"printf '** WARNING: %0300d\r\nno such\nkey\n' 0 >&2; false",
+        ]);
+        let failure = output(ssh, Duration::from_secs(600), str::to_owned).await;
+        assert_eq!(failure, Err("no such key".into()));
     }
 }

@@ -79,7 +79,7 @@ pub(crate) fn shim_spec(
         capabilities::bounding(input.spec, input.support)?,
     )?;
     spec.cgroup_parent = input.spec.cgroup_parent.clone();
-    spec.oom_kill_disable = input.spec.resources.oom_kill_disable;
+    spec.oom_kill_disable = input.spec.resources.oom_kill_disable && !input.support.cgroup_v2;
     Ok(spec)
 }
 

@@ -101,22 +101,6 @@ fn memory(limits: &Resources, support: &NodeSupport) -> Result<Option<Value>, Co
             "start it with the parameter swapaccount=1, or remove the limit",
         );
     }
-    // Without swap there is nothing that these two settings could change.
-    if support.cgroup_v2 && support.swap && limits.memory_swappiness.is_some_and(|value| value > 0)
-    {
-        return refuse(
-            "mem_swappiness",
-            "with cgroup v2, the kernel has no such setting for a container",
-            "remove it, or write 0 for no swap",
-        );
-    }
-    if support.cgroup_v2 && limits.oom_kill_disable {
-        return refuse(
-            "oom_kill_disable",
-            "with cgroup v2, the kernel always kills processes when a container reaches its memory limit",
-            "remove it, and raise mem_limit",
-        );
-    }
     let mut memory = json!({});
     let number = |value: u64| json!(i64::try_from(value).unwrap_or(i64::MAX));
     if let Some(max) = max {
@@ -211,21 +195,22 @@ mod tests {
     }
 
     #[test]
-    fn settings_that_the_kernel_lacks_are_refused() {
-        let refused = |limits: Resources, support: NodeSupport| {
-            memory(&limits, &support).unwrap_err().to_string()
-        };
-        let swappy = Resources {
+    fn settings_of_cgroup_v1_are_ignored_with_v2() {
+        let old = Resources {
             memory_swappiness: Some(10),
-            ..Resources::default()
-        };
-        assert!(memory(&swappy, &support(false)).is_ok());
-        assert!(refused(swappy, support(true)).starts_with("mem_swappiness: "));
-        let immortal = Resources {
             oom_kill_disable: true,
             ..Resources::default()
         };
-        assert!(refused(immortal, support(true)).starts_with("oom_kill_disable: "));
+        let v1 = memory(&old, &support(false)).unwrap();
+        assert_eq!(v1, Some(json!({ "swappiness": 10 })));
+        assert_eq!(memory(&old, &support(true)).unwrap(), None);
+    }
+
+    #[test]
+    fn a_limit_of_memory_and_swap_below_that_of_memory_is_refused() {
+        let refused = |limits: Resources, support: NodeSupport| {
+            memory(&limits, &support).unwrap_err().to_string()
+        };
         let small = Resources {
             memory_bytes_max: Some(64 * MIB),
             memory_swap_bytes_max: Some(1),

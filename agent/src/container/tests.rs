@@ -279,3 +279,13 @@ fn placeholders_are_replaced_in_all_texts_of_a_mount() {
         "{error}"
     );
 }
+
+#[test]
+fn only_cgroup_v1_turns_the_oom_killer_off() {
+    let mut spec = spec();
+    spec.resources.oom_kill_disable = true;
+    for is_v2 in [false, true] {
+        let shim = convert_on(&spec, &support(is_v2), true).unwrap().0;
+        assert_eq!(shim.oom_kill_disable, !is_v2);
+    }
+}

@@ -10,6 +10,7 @@ use api::yaml::{Node, Value, shorten};
 const MEMORY_MIN: u64 = 6 << 20;
 /// Docker's default of `cpu_period` in microseconds.
 const PERIOD_US: u64 = 100_000;
+const ONLY_CGROUP_V1: &str = "ignored on nodes with cgroup v2, which has no such setting";
 
 /// Reads one of the keys of the service `service`. Returns false for any other key.
 pub(super) fn read(
@@ -29,6 +30,9 @@ pub(super) fn read(
             // -1 is the node's own setting.
             let swappiness = key.number(report, -1_i64, 100);
             to.memory_swappiness = swappiness.and_then(|n| u32::try_from(n).ok());
+            if to.memory_swappiness > Some(0) {
+                report.warn(key, ONLY_CGROUP_V1);
+            }
         }
         "cpus" => to.nano_cpus_max = quantity::cores(report, key).filter(|n| *n > 0),
         "cpu_shares" => {
@@ -57,7 +61,12 @@ pub(super) fn read(
         }
         "cpuset" => to.cpuset = cpuset(report, key),
         "pids_limit" => to.pids_max = pids(report, key),
-        "oom_kill_disable" => to.oom_kill_disable = key.flag(report).unwrap_or_default(),
+        "oom_kill_disable" => {
+            to.oom_kill_disable = key.flag(report).unwrap_or_default();
+            if to.oom_kill_disable {
+                report.warn(key, ONLY_CGROUP_V1);
+            }
+        }
         "oom_score_adj" => {
             let score = key.number(report, -1000, 1000);
             container.oom_score_adj = score.filter(|score| *score != 0);

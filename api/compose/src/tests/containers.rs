@@ -278,9 +278,8 @@ fn limits_are_read() {
         (&["memswap_limit: -1", "memswap_limit: '-1'"], |c| {
             c.resources.memory_swap_bytes_max = Some(-1);
         }),
-        (&["mem_swappiness: 0\noom_kill_disable: true"], |c| {
+        (&["mem_swappiness: 0\noom_kill_disable: false"], |c| {
             c.resources.memory_swappiness = Some(0);
-            c.resources.oom_kill_disable = true;
         }),
         (&["cpu_shares: 512\ncpuset: 0-2,4"], |c| {
             c.resources.cpu_shares = Some(512);
@@ -440,4 +439,13 @@ fn invalid_settings_are_refused_with_the_cure() {
             [format!("stack.yml:4: services.web.{want}")]
         );
     }
+}
+
+#[test]
+fn settings_of_cgroup_v1_are_read_with_a_warning() {
+    let (web, warnings) = taken(&web("mem_swappiness: 10\noom_kill_disable: true"));
+    let limits = web.spec.template.container.resources;
+    assert!(limits.oom_kill_disable && limits.memory_swappiness == Some(10));
+    let named = warnings.iter().filter(|text| text.contains("cgroup v2"));
+    assert_eq!(named.count(), 2, "{warnings:?}");
 }

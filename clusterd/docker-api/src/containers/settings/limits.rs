@@ -33,7 +33,16 @@ pub(super) fn apply(host: &HostConfig, to: &mut Resources) {
 
 /// Returns a warning for each limit that is stored and has no effect. dockerd does the same if the kernel lacks one.
 pub(super) fn warnings(host: &HostConfig) -> Vec<String> {
+    let is_v2 = runtime::is_cgroup_v2();
     let are_set = [
+        (
+            "MemorySwappiness",
+            is_v2 && host.memory_swappiness > Some(0),
+        ),
+        (
+            "OomKillDisable",
+            is_v2 && host.oom_kill_disable == Some(true),
+        ),
         ("CpusetMems", !host.cpuset_mems.is_empty()),
         ("CpuRealtimePeriod", host.cpu_realtime_period != 0),
         ("CpuRealtimeRuntime", host.cpu_realtime_runtime != 0),

@@ -7,10 +7,10 @@ use crate::output::{self, FormatArg};
 use crate::passphrase::prompt;
 use crate::time::ago;
 use anyhow::{Context, Result, bail};
-use api::model::{AccountRole, Timestamp};
+use api::model::{AccountRole, ClusterId, Timestamp};
 use api::proto::{
-    self, AddUserRequest, Confidential, ListStacksRequest, ListUsersRequest, RemoveUserRequest,
-    UpdateUserRequest,
+    self, AddUserRequest, Confidential, GetStatusRequest, ListStacksRequest, ListUsersRequest,
+    RemoveUserRequest, UpdateUserRequest,
 };
 use serde::Serialize;
 use std::io::{IsTerminal, Read};
@@ -242,9 +242,15 @@ async fn report(client: &Client, user: proto::UserRow) -> Result<()> {
     output::note(format_args!(
         "{name} now logs in with a one-time code. Enter this key or this URL into an authenticator app; neither is shown again"
     ));
-    output::line(format!(
-        "{key}\notpauth://totp/clusterd:{name}?secret={key}&issuer=clusterd"
-    ))
+    output::line(&key)?;
+    let status = client.control().get_status(GetStatusRequest {}).await;
+    let cluster = api::convert::cluster_id(&status.map_err(explain)?.get_ref().cluster_id)?;
+    output::line(totp_url(&name, cluster, &key))
+}
+
+/// Returns the URL for an authenticator app. It names the cluster, because some apps replace an entry that has the same label.
+fn totp_url(user: &str, cluster: ClusterId, key: &str) -> String {
+    format!("otpauth://totp/clusterd:{user}@{cluster:.12}?secret={key}&issuer=clusterd")
 }
 
 async fn ls(client: &Client, args: Ls) -> Result<()> {
@@ -331,5 +337,11 @@ mod tests {
         for input in [&b""[..], &b"\r\nword"[..], &b"\xff\xfe"[..]] {
             assert!(read_password(input).is_err());
         }
+    }
+
+    #[test]
+    fn a_user_has_another_label_in_each_cluster() {
+        let [one, other] = [u128::MAX / 3, u128::MAX / 5].map(ClusterId);
+        assert_ne!(totp_url("ann", one, "KEY"), totp_url("ann", other, "KEY"));
     }
 }

@@ -67,6 +67,8 @@ jobs:
           upload-artifact: false
           upload-release-assets: false
       - uses: actions/attest-build-provenance@96278af6caaf10aea03fd8d33a09a777ca52d62f # v3.2.0
+        # GitHub attests for private repositories only in its Enterprise plan.
+        if: ${{ !github.event.repository.private }}
         with:
           subject-path: packages/*
       - name: Create the draft

@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 
 use super::plan::{Action, Lane, MANAGERS, NODES, Plan, Step};
+use super::stores;
 use crate::{Lab, wait_for};
 
 /// Timeout of a role change after all faults have ended.
@@ -84,6 +85,8 @@ fn run_action(lab: &Lab, action: &Action, print: &(dyn Fn(&str) + Sync)) -> Resu
             signal(nodes, libc::SIGKILL)?;
             nodes.iter().try_for_each(|node| lab.node(*node).kill())
         }
+        Action::LoseStore(node) => stores::lose(lab, *node),
+        Action::RevertStore(node) => stores::revert(lab, *node).map(print),
         Action::Start(nodes) => start(lab, nodes),
         Action::Pause(nodes) => signal(nodes, libc::SIGSTOP),
         Action::Resume(nodes) => signal(nodes, libc::SIGCONT),

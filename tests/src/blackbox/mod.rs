@@ -1,5 +1,5 @@
 //! Black-box test of a cluster under faults. A lab of three managers and two workers is exposed to random partitions,
-//! kills, pauses and wrong clocks, while clients read, write and watch.
+//! kills, pauses, damaged stores and wrong clocks, while clients read, write and watch.
 //!
 //! ```text
 //! seed ─► plan ─► faults ─┐
@@ -23,6 +23,7 @@ pub mod plan;
 mod registers;
 pub(crate) mod rng;
 mod stack;
+mod stores;
 mod watch;
 
 use std::{
@@ -130,6 +131,7 @@ fn disturb(
     entries: &mut Vec<Entry>,
     print: &(dyn Fn(&str) + Sync),
 ) -> Result<Report> {
+    stores::prepare(lab, plan)?;
     let sockets: Result<Vec<PathBuf>> = lab.nodes().map(|node| node.socket()).collect();
     let shared = Arc::new(Shared {
         sockets: sockets?,

@@ -3,6 +3,9 @@
 //! There are four lanes: partitions, killed or paused daemons, wrong clocks, and role changes. Each lane has one
 //! fault at a time, so faults of different kinds overlap. Pauses between the faults of a lane let some writes
 //! succeed.
+//!
+//! With an odd seed, one manager also loses its store, or gets an old one. Only that one is demoted then, so two intact
+//! stores always remain.
 
 use std::{fmt, time::Duration};
 
@@ -24,6 +27,10 @@ pub enum Action {
     Heal,
     /// Kills clusterd on these nodes.
     Kill(Vec<usize>),
+    /// Kills clusterd on a manager, and deletes its store.
+    LoseStore(usize),
+    /// Kills clusterd on a manager, and puts back the store that it had at the start of the run.
+    RevertStore(usize),
     /// Starts clusterd again.
     Start(Vec<usize>),
     /// Pauses clusterd with SIGSTOP.
@@ -77,6 +84,8 @@ impl Plan {
     pub fn new(seed: u64, length: Duration) -> Self {
         let length_ms = u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
         let mut steps = Vec::new();
+        let damaged = (seed % 2 == 1).then(|| 1 + Rng::new(seed, 5).below(MANAGERS));
+        let mut count = 0;
         lane(
             &mut steps,
             Lane::Network,
@@ -90,6 +99,14 @@ impl Plan {
             length_ms,
             Rng::new(seed, 2),
             |rng| {
+                count += 1;
+                match (damaged, count % 4) {
+                    (Some(node), 1) => return (Action::LoseStore(node), Action::Start(vec![node])),
+                    (Some(node), 3) => {
+                        return (Action::RevertStore(node), Action::Start(vec![node]));
+                    }
+                    _ => {}
+                }
                 let nodes = victims(rng);
                 match rng.percent(60) {
                     true => (Action::Kill(nodes.clone()), Action::Start(nodes)),
@@ -113,7 +130,7 @@ impl Plan {
             length_ms,
             Rng::new(seed, 4),
             |rng| {
-                let nodes = 1 + rng.below(MANAGERS);
+                let nodes = damaged.unwrap_or_else(|| 1 + rng.below(MANAGERS));
                 (Action::Demote(nodes), Action::Promote(nodes))
             },
         );
@@ -214,9 +231,10 @@ fn victims(rng: &mut Rng) -> Vec<usize> {
     some
 }
 
-/// Returns a clock offset between minutes and hours, in seconds, ahead or behind.
+/// Returns a clock offset between minutes and a year, in seconds, ahead or behind.
 fn offset(rng: &mut Rng) -> i64 {
-    let minutes = *rng.choose(&[1, 7, 40, 65, 180, 600]);
+    const DAY: i64 = 24 * 60;
+    let minutes = *rng.choose(&[1, 7, 40, 65, 600, 80 * DAY, 120 * DAY, 400 * DAY]);
     let sign = if rng.percent(50) { 1 } else { -1 };
     sign * minutes * 60
 }
@@ -247,6 +265,8 @@ impl fmt::Display for Action {
             }
             Self::Heal => f.write_str("the partition ends"),
             Self::Kill(nodes) => write!(f, "kill -9 on {}", names(nodes)),
+            Self::LoseStore(node) => write!(f, "kill -9 on node{node}, which loses its store"),
+            Self::RevertStore(node) => write!(f, "kill -9 on node{node}, which gets an old store"),
             Self::Start(nodes) => write!(f, "start on {}", names(nodes)),
             Self::Pause(nodes) => write!(f, "SIGSTOP on {}", names(nodes)),
             Self::Resume(nodes) => write!(f, "SIGCONT on {}", names(nodes)),
@@ -303,6 +323,9 @@ mod tests {
                     let matches = match (&begin.action, &end.action) {
                         (Action::Partition(pairs), Action::Heal) => !pairs.is_empty(),
                         (Action::Kill(a), Action::Start(b)) => a == b,
+                        (Action::LoseStore(a) | Action::RevertStore(a), Action::Start(b)) => {
+                            b == &[*a]
+                        }
                         (Action::Pause(a), Action::Resume(b)) => a == b,
                         (Action::Clock(a, off), Action::Clock(b, 0)) => a == b && *off != 0,
                         (Action::Demote(a), Action::Promote(b)) => a == b,
@@ -317,6 +340,8 @@ mod tests {
                         Action::Kill(nodes) => format!("kill {}", nodes.len()),
                         Action::Pause(nodes) => format!("pause {}", nodes.len()),
                         Action::Demote(node) => format!("demote {node}"),
+                        Action::LoseStore(_) => "lost store".into(),
+                        Action::RevertStore(_) => "old store".into(),
                         other => format!(
                             "clock {}",
                             matches!(other, Action::Clock(_, off) if *off > 0)
@@ -338,6 +363,8 @@ mod tests {
             "pause 3",
             "clock true",
             "clock false",
+            "lost store",
+            "old store",
             "demote 1",
             "demote 3",
         ] {

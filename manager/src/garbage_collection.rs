@@ -45,7 +45,8 @@ fn kept_policies(state: &State) -> impl Iterator<Item = Op> {
 /// Forgets the addresses of removed managers whose certificates have expired.
 fn former(state: &State, at: Timestamp) -> Option<Op> {
     let cluster = state.cluster()?;
-    let is_over = |former: &Former| former.until <= at;
+    let is_over =
+        |former: &Former| former.until <= at && former.until <= state.certainly_passed(at);
     if !cluster.recovery.former.values().any(is_over) {
         return None;
     }
@@ -154,6 +155,26 @@ mod tests {
         apply(&mut state, swept);
         let left = &state.cluster().unwrap().recovery.former;
         assert_eq!(left.keys().copied().collect::<Vec<_>>(), [NodeId(2)]);
+
+        // A certificate from the time 0 shows that the clock may be ahead.
+        let expiry_ms = state.cluster().unwrap().spec.cert_expiry_ms;
+        let nodes = [7, 8, 9].map(|id| {
+            let mut node = crate::testing::node(id, "");
+            node.cert.not_after = Timestamp(0).plus_ms(expiry_ms);
+            Op::CreateNode(Box::new(node))
+        });
+        apply(&mut state, nodes.into());
+        apply(
+            &mut state,
+            vec![Op::RaiseLevel(api::model::LEVEL), Op::RemoveNode(NodeId(7))],
+        );
+        let at = Timestamp(0).plus_ms(9 * expiry_ms);
+        assert_eq!(all(&state, at), []);
+        let ops = vec![Op::RemoveNode(NodeId(8))];
+        state
+            .apply(state.revision() + 1, api::state::Transaction { at, ops })
+            .unwrap();
+        assert_eq!(state.cluster().unwrap().revoked.len(), 2);
     }
 
     #[test]

@@ -33,7 +33,9 @@ pub mod volumes;
 #[cfg(test)]
 mod tests;
 
-use api::model::{LEVEL, LEVEL_0_2_PRE, NodeId, Role, Service, ServiceMode, Task, Timestamp};
+use api::model::{
+    LEVEL, LEVEL_0_2_PRE, LEVEL_0_5, NodeId, Role, Service, ServiceMode, Task, Timestamp,
+};
 use api::state::{Op, State, Transaction};
 use batch::Batch;
 use orchestrate::TaskRequest;
@@ -118,6 +120,10 @@ fn pass(state: &State, now: Timestamp, ids: &mut dyn FnMut() -> u128, ops_max: u
         .into_iter()
         .for_each(|removal| batch.add_alone(removal));
     batch.add_each(view.removable.into_iter().map(Op::RemoveTask));
+    // Last, because the new tasks of this pass have inherited such times.
+    if state.level() >= LEVEL_0_5 && state.scheduling_times().any(|at| at.is_far_after(now)) {
+        batch.add_each([Op::SetBackTimes]);
+    }
     Decision {
         transactions: batch.finish(),
         next,

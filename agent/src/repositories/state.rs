@@ -14,7 +14,7 @@ use api::model::{
 use api::proto::{SaveStateInput, SavedSnapshot, VolumeSnapshot};
 use distribution::Fetcher;
 use images::{LoadOptions, no_progress};
-use repository::{Backup, Folder, Forget, Keep, List, Open, Restore, Snapshot};
+use repository::{Backup, Folder, Forget, Keep, List, Open, PLACE, Restore, Snapshot};
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write};
@@ -98,16 +98,17 @@ pub(super) async fn save(
         let copy = move |mut file| io::copy(&mut archive, &mut file);
         blocking(move || File::create(path).and_then(copy).map_err(unwritable)).await?;
     }
-    let mut earlier = Vec::new();
-    if content.images.iter().any(|it| it.pinned_image.is_none()) {
-        let states = List {
-            cluster: Some(content.cluster.clone()),
-            group: None,
-            path: Some(format!("{ROOT}/{STATE}")),
-        };
-        earlier = link.run(states, reporter).await?;
-    }
-    let before = earlier.last().and_then(|it| it.metadata.get(UNPUBLISHED));
+    let states = List {
+        cluster: Some(content.cluster.clone()),
+        group: None,
+        path: Some(format!("{ROOT}/{STATE}")),
+    };
+    let earlier = link.run(states, reporter).await?;
+    let last = earlier.iter().max_by_key(|it| it.place());
+    let place = last
+        .and_then(Snapshot::place)
+        .map_or(0, |place| place.saturating_add(1));
+    let before = last.and_then(|it| it.metadata.get(UNPUBLISHED));
     let before = before.map_or("", String::as_str);
     let mut unpublished = Vec::new();
     for image in content.images {
@@ -147,6 +148,7 @@ pub(super) async fn save(
         metadata: (saved.warnings.first().into_iter())
             .map(|first| (LACKS.to_owned(), first.clone()))
             .chain([(UNPUBLISHED.to_owned(), unpublished.join(" "))])
+            .chain([(PLACE.to_owned(), place.to_string())])
             .collect(),
     };
     let start = Instant::now();
@@ -354,7 +356,7 @@ fn open_plain(path: &Path) -> io::Result<File> {
     }
 }
 
-/// `all` is sorted from old to new.
+/// `all` is sorted by time, which decides among snapshots without a [`PLACE`].
 fn choose<'s>(all: &'s [Snapshot], cluster: &str, id: &str) -> Result<&'s Snapshot, String> {
     let path = format!("{ROOT}/{STATE}");
     let of_state = || all.iter().filter(|it| it.paths.contains(&path));
@@ -369,7 +371,7 @@ fn choose<'s>(all: &'s [Snapshot], cluster: &str, id: &str) -> Result<&'s Snapsh
         let mut others = found.iter();
         others.any(|it| series_restored_at(&it.group) != restored_at && it.time > began)
     };
-    if let Some(latest) = found.last()
+    if let Some(&latest) = found.iter().max_by_key(|it| it.place())
         && clusters.len() == 1
         && match id {
             "" => !latest.metadata.contains_key(LACKS) && !has_rival(latest),
@@ -447,8 +449,13 @@ mod tests {
         let restored = format!("{SCHEDULED}~restored-20");
         let succession = [at(10, SCHEDULED), at(30, &restored)];
         let rehearsal = [at(10, SCHEDULED), at(25, SCHEDULED), at(30, &restored)];
+        let clock_was_ahead = [(10, "10"), (99, "9")].map(|(ms, place)| Snapshot {
+            metadata: [(PLACE.into(), place.into())].into(),
+            ..at(ms, SCHEDULED)
+        });
         let chosen = |all, cluster, id| choose(all, cluster, id).map(|it| &*it.id);
         assert_eq!(chosen(&succession[..], "", ""), Ok("30"));
+        assert_eq!(chosen(&clock_was_ahead, "", ""), Ok("10"));
         assert!(
             chosen(&rehearsal, "", "")
                 .unwrap_err()

@@ -84,7 +84,7 @@ impl Health {
         if self.was_healthy {
             return interval;
         }
-        let age = now.since_ms(self.started);
+        let age = now.since_ms(self.started.or_long_ago(now));
         let is_starting = age < self.probe.start_period_ms;
         if self.probe.keeps_schedule {
             return if is_starting {
@@ -115,8 +115,11 @@ impl Health {
             return Verdict::Healthy;
         }
 
-        let age = now.since_ms(self.started);
-        if self.was_healthy || age >= self.counts_from_ms {
+        let age = now.since_ms(self.started.or_long_ago(now));
+        // A longer wait has begun before the clock was set back.
+        let wait_max_ms = self.probe.start_period_ms.max(self.probe.interval_ms);
+        let is_waiting = (1..=wait_max_ms).contains(&self.counts_from_ms.saturating_sub(age));
+        if self.was_healthy || !is_waiting {
             self.failures += 1;
             self.counts_from_ms = age.saturating_add(self.probe.interval_ms);
         }
@@ -156,6 +159,17 @@ mod tests {
             }
         }
         times
+    }
+
+    #[test]
+    fn failures_count_after_the_correction_of_a_clock_that_was_ahead() {
+        let (right, ahead) = (Timestamp(1_000_000), Timestamp(9_000_000_000));
+        for started in [right, ahead] {
+            let mut health = Health::new(probe(), started);
+            health.on_result(false, ahead);
+            let results = [1, 2, 3].map(|n| health.on_result(false, right.plus_ms(n * 10_000)));
+            assert_eq!(results[2], Verdict::Unhealthy);
+        }
     }
 
     #[test]

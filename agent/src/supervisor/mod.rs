@@ -249,7 +249,7 @@ impl Supervisor {
             };
             if end.interrupted
                 && assigned.has_dependencies
-                && rpc::now().since_ms(end.at) < START_ORDER_MS
+                && rpc::now().0.abs_diff(end.at.0) < START_ORDER_MS
             {
                 continue;
             }

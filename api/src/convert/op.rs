@@ -120,6 +120,7 @@ impl From<&Op> for proto::Op {
             Op::NoteWork(work) => Wire::NoteWork((&**work).into()),
             Op::Actor(actor) => Wire::Actor(actor.clone()),
             Op::RaiseLevel(level) => Wire::RaiseLevel(*level),
+            Op::SetBackTimes => Wire::SetBackTimes(true),
             Op::PutVolume(volume) => Wire::PutVolume(volume.to_proto()),
         };
         Self { op: Some(wire) }
@@ -203,6 +204,7 @@ impl TryFrom<proto::Op> for Op {
             Wire::RemoveRecord(key) => Self::RemoveRecord(key.try_into()?),
             Wire::NoteWork(work) => Self::NoteWork(Box::new(work.try_into()?)),
             Wire::Actor(actor) => Self::Actor(actor),
+            Wire::SetBackTimes(_) => Self::SetBackTimes,
             Wire::RaiseLevel(level) => Self::RaiseLevel(known_level("Op", level)?),
             Wire::PutVolume(volume) => Self::PutVolume(Box::new(volume.try_into()?)),
             Wire::RemovePayload(id) => Self::RemovePayload(read("Op", "remove_payload", id)?),

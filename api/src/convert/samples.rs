@@ -219,5 +219,6 @@ fn op() -> impl Strategy<Value = Op> {
         s().prop_map(Op::RemovePayload),
         s().prop_map(Op::PutVolume),
         (0..=LEVEL).prop_map(Op::RaiseLevel),
+        Just(Op::SetBackTimes),
     ]
 }

@@ -82,7 +82,7 @@ pub fn of_text(object: &Subject, severity: Severity, kind: FindingKind, text: &s
 
 /// Returns the severity of an event at the time `at`, or `None` if it is too old to be shown.
 pub fn event_severity(at: Timestamp, now: Timestamp) -> Option<Severity> {
-    match now.since_ms(at) {
+    match now.since_ms(at.or_long_ago(now)) {
         age if age < EVENT_WARNS_MS => Some(Severity::Warning),
         age if age < EVENT_SHOWN_MS => Some(Severity::Note),
         _ => None,

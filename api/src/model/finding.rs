@@ -407,7 +407,7 @@ pub enum FindingKind {
     Update,
     /// The last run of a scheduled job has failed.
     JobFailed,
-    /// A scheduled job has skipped its last due time, or waits because of a wrong clock.
+    /// A scheduled job has skipped its last due time.
     JobSkipped,
     /// The data of a volume has disappeared, or is out of reach.
     VolumeLost,

@@ -4,9 +4,6 @@ use super::{RestartCondition, Schedule, Service, ServiceSpec, Task, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 
-/// A handled time that is further ahead than this, ms, comes from a wrong clock.
-pub const CLOCK_ERROR_MS: u64 = 3_600_000;
-
 /// Times at which a job runs, and the rules for its runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, Proto)]
 pub struct JobSchedule {
@@ -127,7 +124,7 @@ impl JobRuns {
         let mut runs = runs.unwrap_or_default();
         runs.version += 1;
         runs.skipped.clear();
-        if runs.handled < at || runs.handled.since_ms(at) > CLOCK_ERROR_MS {
+        if runs.handled < at || runs.handled.is_far_after(at) {
             runs.handled = at;
         }
         if new.schedule.is_none() {

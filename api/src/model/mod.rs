@@ -125,6 +125,32 @@ use std::collections::BTreeMap;
 pub struct Timestamp(pub i64);
 
 impl Timestamp {
+    /// Milliseconds by which a past event may be dated in the future, because the clocks of machines differ.
+    const CLOCK_ERROR_MS: u64 = 3_600_000;
+
+    /// Returns true if this time of a past event is so far after `now` that one of the two clocks was wrong.
+    #[must_use]
+    pub fn is_far_after(self, now: Self) -> bool {
+        self.since_ms(now) > Self::CLOCK_ERROR_MS
+    }
+
+    /// Returns this time of a past event, or the epoch if it [is far after](Self::is_far_after) `now`. So a wait that has
+    /// begun by a clock that was ahead ends with the correction of that clock.
+    #[must_use]
+    pub fn or_long_ago(self, now: Self) -> Self {
+        if self.is_far_after(now) {
+            Self(0)
+        } else {
+            self
+        }
+    }
+
+    /// Like [`Self::or_long_ago`], for the end of a wait that takes at most `wait_max_ms`.
+    #[must_use]
+    pub fn within(self, wait_max_ms: u64, now: Self) -> Self {
+        self.or_long_ago(now.plus_ms(wait_max_ms))
+    }
+
     /// Returns this time plus `ms` milliseconds, saturating.
     #[must_use]
     pub fn plus_ms(self, ms: u64) -> Self {

@@ -8,12 +8,13 @@ mod repositories;
 mod revisions;
 mod routes;
 mod tasks;
+mod times;
 mod volumes;
 
 use super::{ApplyError, ErrorKind, Event, Holder, Op, State, Transaction};
 use crate::model::{
-    JobRuns, LEVEL_0_3, Meta, NetworkId, Node, NodeId, Role, Service, ServiceId, ServiceSpec,
-    Stack, Task, TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
+    JobRuns, LEVEL_0_3, LEVEL_0_5, Meta, NetworkId, Node, NodeId, Role, Service, ServiceId,
+    ServiceSpec, Stack, Task, TaskId, TaskState, TaskStatus, Timestamp, UpdateStatus,
 };
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -259,6 +260,10 @@ impl Run<'_> {
                 Ok(())
             }
             Op::PutVolume(volume) => self.put_volume(*volume),
+            Op::SetBackTimes => {
+                self.set_back_times();
+                Ok(())
+            }
         }
     }
 
@@ -325,7 +330,11 @@ impl Run<'_> {
             let mut cluster = (*cluster).clone();
             // The node may have received a new certificate just now.
             let until = self.at.plus_ms(cluster.spec.cert_expiry_ms);
-            cluster.revoke(id, until.max(node.cert.not_after), self.at);
+            let passed = match self.state.level >= LEVEL_0_5 {
+                true => self.state.certainly_passed(self.at),
+                false => self.at,
+            };
+            cluster.revoke(id, until.max(node.cert.not_after), passed);
             // With a new revision, an update based on the previous one can't drop this entry.
             cluster.meta = self.changed_meta(cluster.meta);
             self.set_cluster(cluster);

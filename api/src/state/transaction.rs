@@ -170,4 +170,6 @@ pub enum Op {
     RaiseLevel(u32),
     /// Creates or replaces a volume, or removes an empty one. Its `meta` is the one that the caller has read.
     PutVolume(Box<ClusterVolume>),
+    /// Moves the [`super::State::scheduling_times`] that are after the transaction to just before it. Changes no revision.
+    SetBackTimes,
 }

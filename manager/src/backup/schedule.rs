@@ -5,8 +5,7 @@ use api::model::{BackupNote, BackupSchedule, NodeId, Recovery, Timestamp};
 /// Pause after a failed backup, milliseconds. It is shorter if backups are more frequent.
 const RETRY_MS: u64 = 60_000;
 
-/// Returns the time until the next backup, milliseconds, or `None` without a schedule. A backup dated in the future,
-/// after the clock was set back, counts as just made, so that no flood of backups follows.
+/// Returns the time until the next backup, milliseconds, or `None` without a schedule.
 pub fn due_in(recovery: &Recovery, now: Timestamp) -> Option<u64> {
     let schedule = recovery.schedule.as_ref()?;
     let since = |at: Timestamp| now.since_ms(at);
@@ -14,13 +13,13 @@ pub fn due_in(recovery: &Recovery, now: Timestamp) -> Option<u64> {
         .made
         .iter()
         .filter(|note| note.repository == schedule.repository)
-        .map(|note| note.at)
+        .map(|note| note.at.or_long_ago(now))
         .max()
         .map_or(0, |at| schedule.every_ms.saturating_sub(since(at)));
     let retry = recovery.failure.as_ref().map_or(0, |failure| {
         RETRY_MS
             .min(schedule.every_ms)
-            .saturating_sub(since(failure.at))
+            .saturating_sub(since(failure.at.or_long_ago(now)))
     });
     Some(next.max(retry))
 }
@@ -55,7 +54,6 @@ pub fn keep(
         true => is_node(note.node),
         false => is_series(note),
     });
-    notes.sort_by_key(|note| note.at);
     let count = notes.iter().filter(|note| is_series(note)).count();
     let mut spare = count.saturating_sub(most);
     let mut gone = Vec::new();
@@ -163,6 +161,22 @@ mod tests {
         let (notes, gone) = keep(&recovery(1, notes), note(1, 40), |_| true);
         assert_eq!(gone, ["/b/20", "/b/30"]);
         assert_eq!(notes, [note(2, 11), note(1, 40)]);
+    }
+
+    #[test]
+    fn a_wrong_clock_suspends_no_backup_and_deletes_no_newer_one() {
+        let (hour, now, ahead) = (3_600_000, 1_800_000_000_000, 1_900_000_000_000);
+        let mut before = recovery(2, vec![note(1, ahead)]);
+        before.failure = Some(BackupFailure {
+            at: Timestamp(ahead),
+            node: NodeId(1),
+            why: "full".into(),
+        });
+        assert_eq!(due_in(&before, Timestamp(now)), Some(0));
+        let after = recovery(2, keep(&before, note(1, now), |_| true).0);
+        assert_eq!(due_in(&after, Timestamp(now)), Some(hour));
+        let behind = note(1, 5);
+        assert_eq!(keep(&after, behind, |_| true).1, [format!("/b/{ahead}")]);
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Failures, and the waits after them. Pure.
 
+use super::client::RETRY_AFTER_MAX_MS;
 use super::{DAY_MS, MINUTE_MS, Problem, limits};
 use api::model::{AcmeFailure, Certificate, OrderOutcome, RouteSettings, Timestamp};
 use api::state::State;
@@ -58,10 +59,11 @@ pub(super) fn problem(failure: &AcmeFailure) -> Problem {
 }
 
 /// Returns the end of the wait after a failure.
-pub(super) fn ends_at(state: &State, failure: &AcmeFailure) -> Timestamp {
+pub(super) fn ends_at(state: &State, failure: &AcmeFailure, now: Timestamp) -> Timestamp {
+    let limited_until = failure.limited_until.within(RETRY_AFTER_MAX_MS, now);
     match failure.settings_revision == settings_revision(state) {
-        true => failure.retry_at.max(failure.limited_until),
-        false => failure.limited_until,
+        true => failure.retry_at.within(DAY_MS, now).max(limited_until),
+        false => limited_until,
     }
 }
 

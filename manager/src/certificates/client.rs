@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const TERMS_TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// Longest wait that a CA can demand.
-const RETRY_AFTER_MAX_MS: u64 = 8 * DAY_MS;
+pub(super) const RETRY_AFTER_MAX_MS: u64 = 8 * DAY_MS;
 const CHECK_SETTINGS: &str = "check the leader's DNS and firewall, and `--acme-directory` and `--acme-ca` of `clusterctl cluster update`";
 
 /// Client of one job. Its clones share the last `Retry-After`, which the errors of instant-acme lack.

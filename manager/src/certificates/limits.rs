@@ -65,7 +65,7 @@ pub(super) fn wait(
     let outcomes = |is_issued: bool| {
         let all = certificate.outcomes.iter();
         let all = all.filter(move |it| it.is_issued == is_issued && it.directory == directory);
-        all.map(|outcome| outcome.at)
+        all.map(move |outcome| outcome.at.or_long_ago(now))
     };
     let mut waits = vec![(
         FAILURES_PER_HOST.free_at(outcomes(false)),
@@ -79,7 +79,7 @@ pub(super) fn wait(
             "Let's Encrypt has issued its 5 certificates a week for this name",
         ));
         waits.push((
-            ORDERS_PER_ACCOUNT.free_at(orders.copied()),
+            ORDERS_PER_ACCOUNT.free_at(orders.map(|at| at.or_long_ago(now))),
             "the cluster has used up the orders that Let's Encrypt allows in 3 hours",
         ));
     }

@@ -1,7 +1,7 @@
 //! Derives the due jobs from the state and the time. Pure.
 
 use super::source::Source;
-use super::{Problem, backoff, limits, private_ca};
+use super::{DAY_MS, Problem, backoff, limits, private_ca};
 use api::model::{Certificate, DnsZone, Issuer, LEVEL_0_2, Route, Timestamp};
 use api::state::{Op, State};
 use std::collections::BTreeMap;
@@ -116,7 +116,7 @@ pub(super) fn outlook(state: &State, host: &str, now: Timestamp) -> Outlook {
         };
         for failure in [certificate.failure.as_ref(), failure] {
             if let Some(failure) = backoff::relevant(state, failure) {
-                order_at = order_at.max(backoff::ends_at(state, failure));
+                order_at = order_at.max(backoff::ends_at(state, failure, now));
                 // A retry clears the words, and keeps the counts.
                 if !failure.cause.is_empty() {
                     problem = Some(backoff::problem(failure));
@@ -163,7 +163,9 @@ pub(super) fn plan(state: &State, now: Timestamp) -> Plan {
                     certificate.directory == settings.directory() && certificate.renew_at > now;
                 if plan.is_due(order_at, now) {
                     orders.push((certificate.not_after, host));
-                } else if is_current && plan.is_due(certificate.renewal_info_at, now) {
+                } else if is_current
+                    && plan.is_due(certificate.renewal_info_at.within(DAY_MS, now), now)
+                {
                     questions.push(Job::AskRenewal(host.to_owned()));
                 }
             }
@@ -180,7 +182,10 @@ pub(super) fn plan(state: &State, now: Timestamp) -> Plan {
         has_account(state) && account(state).is_some_and(|it| it.email == settings.acme_email);
     if needs_account && !is_registered {
         let failure = account(state).and_then(|account| account.failure.as_ref());
-        if plan.is_due(failure.map_or(now, |it| backoff::ends_at(state, it)), now) {
+        if plan.is_due(
+            failure.map_or(now, |it| backoff::ends_at(state, it, now)),
+            now,
+        ) {
             plan.jobs.push(Job::Register);
         }
     }

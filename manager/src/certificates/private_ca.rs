@@ -6,7 +6,7 @@
 use super::pem::Leaf;
 use super::source::Source;
 use super::{DAY_MS, renewal};
-use crate::ca::{at, backdated, serial};
+use crate::ca::{EARLIEST, at, backdated, serial};
 use crate::leader::Change;
 use crate::refusal::Refusal;
 use api::model::{Certificate, Issuer, PRIVATE_DOMAINS, Timestamp};
@@ -70,7 +70,9 @@ fn current(state: &State, now: Timestamp) -> Result<(Issuer, Option<Op>), rcgen:
     };
     let cluster = state.cluster().map(|cluster| cluster.id.to_string());
     let name = format!("Routes of cluster {}", cluster.unwrap_or_default());
-    let mut params = template(now, ROOT_VALID_MS);
+    let mut params = template(now.max(EARLIEST), ROOT_VALID_MS);
+    // Users install the root once, so its dates must be right even if the clock isn't.
+    params.not_before = backdated(now.min(EARLIEST)).into();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -57,6 +57,10 @@ fn bounded(certificate: &Certificate, renew_at: Timestamp) -> Timestamp {
 
 /// Sets the times of the renewal and of the next request for advice.
 pub(super) fn follow(certificate: &mut Certificate, advice: Advice, now: Timestamp) {
+    if certificate.obtained_at.is_far_after(now) {
+        certificate.obtained_at = now;
+        certificate.renew_at = bounded(certificate, certificate.renew_at);
+    }
     let pause_max_ms = (lifetime_ms(certificate) / 4).clamp(1_000, 12 * HOUR_MS);
     let pause_ms = match advice {
         Advice::Window {

@@ -1,5 +1,6 @@
 //! A user's request to end the backoff of a host. Pure.
 
+use super::client::RETRY_AFTER_MAX_MS;
 use super::source::Source;
 use super::{backoff, limits, plan, time_text};
 use crate::refusal::Refusal;
@@ -54,11 +55,13 @@ pub(crate) fn retry(
         }
     }
     let ended = |failure: Option<&AcmeFailure>| match backoff::relevant(state, failure) {
-        Some(failure) if failure.limited_until > now => Err(refused(format!(
-            "the CA accepts none before {}: {}",
-            time_text(failure.limited_until),
-            failure.cause
-        ))),
+        Some(failure) if failure.limited_until.within(RETRY_AFTER_MAX_MS, now) > now => {
+            Err(refused(format!(
+                "the CA accepts none before {}: {}",
+                time_text(failure.limited_until),
+                failure.cause
+            )))
+        }
         failure => Ok(failure.map(|failure| AcmeFailure {
             cause: String::new(),
             cure: String::new(),

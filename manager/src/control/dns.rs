@@ -1,7 +1,7 @@
 //! Adds, lists and removes zones of DNS. No reply contains their credentials.
 
 use super::{Change, Control};
-use crate::dns::{Provider, Value, plan};
+use crate::dns::{CACHED_MAX_MS, Provider, Value, plan};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::{DnsProvider, DnsZone, LEVEL_0_3, is_in_zone};
 use api::proto::{
@@ -184,7 +184,10 @@ fn row(state: &State, stored: &Stored<'_, DnsZone>) -> DnsZoneRow {
         has_failed: !zone.failure.is_empty(),
         is_changing: !zone.names.is_empty()
             && plan::decided(state, zone, &[], now).wanted != published.addresses,
-        cached_ms: published.cached_until.since_ms(now),
+        cached_ms: published
+            .cached_until
+            .within(CACHED_MAX_MS, now)
+            .since_ms(now),
         problem: crate::findings::dns::of_zone(state, stored)
             .map(|it| it.text())
             .unwrap_or_default(),

@@ -2,7 +2,7 @@
 
 mod attempts;
 mod password;
-mod sessions;
+pub(super) mod sessions;
 mod throttle;
 pub(super) mod totp;
 

@@ -105,7 +105,10 @@ pub async fn remove(control: &Control, request: RemoveUserRequest) -> Result<Don
 
 /// Returns a user as clients may see it.
 pub fn row(name: &str, account: &Account, created_at: Timestamp, now: Timestamp) -> UserRow {
-    let open = account.logins.iter().filter(|login| login.expires_at > now);
+    let open = account
+        .logins
+        .iter()
+        .filter(|login| super::logins::sessions::is_open(login, now));
     UserRow {
         name: name.to_owned(),
         role: proto::AccountRole::from(account.role).into(),

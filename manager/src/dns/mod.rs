@@ -18,6 +18,8 @@ use std::net::IpAddr;
 
 /// TTL of new records. Cloudflare accepts no lower one.
 const TTL_S: u32 = 60;
+/// Longest time for which common resolvers cache a record, whatever its TTL is.
+pub(crate) const CACHED_MAX_MS: u64 = 24 * 3_600_000;
 
 /// Content of a record.
 #[derive(Debug, Clone, PartialEq, Eq)]

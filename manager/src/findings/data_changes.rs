@@ -54,7 +54,7 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
             Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),
             Kind::NoFailover => "if that is a mistake, undo the change".into(),
         };
-        let is_recent = now.since_ms(stored.meta.updated_at) < EVENT_WARNS_MS;
+        let is_recent = now.since_ms(stored.meta.updated_at.or_long_ago(now)) < EVENT_WARNS_MS;
         let severity = if is_recent { Severity::Warning } else { Severity::Note };
         let object = Subject::named(SubjectKind::Volume, data, stack.as_deref());
         Some(object.finding(severity, FindingKind::DataChange, text, cure))

@@ -1,11 +1,9 @@
 //! Findings about scheduled jobs: failed runs, and due times without a run.
 
 use api::model::Severity::{Fault, Warning};
-use api::model::{
-    CLOCK_ERROR_MS, Cure, Finding, FindingKind as Kind, JobRunState, Service, Subject, Timestamp,
-};
+use api::model::{Cure, Finding, FindingKind as Kind, JobRunState, Service, Subject};
 
-pub fn findings(service: &Service, now: Timestamp) -> Vec<Finding> {
+pub fn findings(service: &Service) -> Vec<Finding> {
     let runs = service.runs.as_ref();
     let Some(runs) = runs.filter(|_| service.spec.due_times().is_some()) else {
         return Vec::new();
@@ -33,18 +31,6 @@ pub fn findings(service: &Service, now: Timestamp) -> Vec<Finding> {
             Kind::JobSkipped,
             format!("job {name} skipped its last due time: {}", runs.skipped),
             Cure::new("to see its runs", format!("clusterctl service ps {name}")),
-        ));
-    }
-    let ahead_ms = runs.handled.since_ms(now);
-    if ahead_ms > CLOCK_ERROR_MS {
-        found.push(object.finding(
-            Warning,
-            Kind::JobSkipped,
-            format!(
-                "job {name} waits, because the leader's clock was {} minutes later at its last due time than it is now",
-                ahead_ms / 60_000
-            ),
-            "correct the clock, or if it is right now, change the job's schedule",
         ));
     }
     found

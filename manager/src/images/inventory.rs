@@ -61,12 +61,21 @@ impl Inventory {
         architecture: Option<&str>,
         trust: Trust,
     ) -> Option<&PinnedImage> {
-        let answers = self.images.get(name)?.iter();
-        answers
-            .filter(|answer| answer.counts(trust))
-            .map(|answer| &answer.image)
+        self.named(name, trust)
             .filter(|image| architecture.is_none_or(|wanted| image.runs_on(wanted)))
             .max_by_key(|image| (tagged_at(image), image.tagged_ms, &image.id, &image.digest))
+    }
+
+    /// Returns the images that have this name on the nodes whose word counts.
+    pub fn named<'a>(
+        &'a self,
+        name: &str,
+        trust: Trust,
+    ) -> impl Iterator<Item = &'a PinnedImage> + use<'a> {
+        let answers = self.images.get(name).into_iter().flatten();
+        answers
+            .filter(move |answer| answer.counts(trust))
+            .map(|answer| &answer.image)
     }
 
     /// Returns true if neither a node nor a registry can supply the image.

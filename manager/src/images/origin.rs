@@ -27,6 +27,19 @@ pub fn marked(image: PinnedImage) -> PinnedImage {
     }
 }
 
+/// Returns an image with a time after that of another one. A worker's mark stays.
+pub fn tagged_after(image: &PinnedImage, other: &PinnedImage) -> PinnedImage {
+    let later = PinnedImage {
+        tagged_ms: tagged_at(image).max(tagged_at(other).saturating_add(MARKED_UNIT_MS)),
+        ..image.clone()
+    };
+    if is_from_worker(image) {
+        marked(later)
+    } else {
+        later
+    }
+}
+
 /// Returns the time at which the image got its name, in milliseconds since 1970. 0 if unknown.
 pub fn tagged_at(image: &PinnedImage) -> u64 {
     match is_from_worker(image) {

@@ -3,7 +3,7 @@
 //! [`Job::Decide`] stores the addresses that a zone shall have, and [`Job::Publish`] writes what is stored.
 
 use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
-use crate::dns::{Provider, Value, plan};
+use crate::dns::{CACHED_MAX_MS, Provider, Value, plan};
 use crate::leader::Leader;
 use api::model::{
     DnsChallenge, DnsPublication, DnsZone, HTTP_PORT, Node, NodeId, RecordKind, Timestamp,
@@ -142,7 +142,7 @@ impl Work for Job {
                             let earlier = stored
                                 .published
                                 .as_ref()
-                                .map(|it| it.cached_until)
+                                .map(|it| it.cached_until.within(CACHED_MAX_MS, now))
                                 .unwrap_or_default();
                             // An attempt that has failed later may have removed the address.
                             let mut before = stored.published.iter().flat_map(|it| &it.addresses);

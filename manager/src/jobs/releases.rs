@@ -169,7 +169,7 @@ impl Job {
         let changed_at = state
             .record::<Release>(&self.0)
             .map(|it| it.meta.updated_at);
-        let is_patient = now.since_ms(changed_at.unwrap_or_default()) < SILENCE_MS;
+        let is_patient = now.since_ms(changed_at.unwrap_or_default().or_long_ago(now)) < SILENCE_MS;
         self.change(state, |release| {
             let is_open =
                 |it: &&Tried<'_>| it.2.closed.is_some() || (is_patient && !it.2.untried.is_empty());

@@ -48,14 +48,14 @@ pub(crate) fn polled(
     let is_scheduled = source
         .settings
         .schedule()
-        .is_some_and(|it| it.due(source.pulled_at, now).is_some());
+        .is_some_and(|it| it.due(source.pulled_at.or_long_ago(now), now).is_some());
     let last = source.runs.first();
     // Newer images must not undo a rollback, or a deploy by hand.
     let is_current = state.releases(stack).next().is_none_or(|it| {
         !it.content.commit.is_empty()
             || last.is_some_and(|run| match run.is_unchanged {
                 true => it.content.number == run.release,
-                false => it.meta.created_at < run.at,
+                false => it.meta.created_at < run.at.or_long_ago(now),
             })
     });
     // The server may fail between a poll and its fetch.
@@ -285,6 +285,18 @@ mod tests {
         assert_eq!(poll(&state, source, "b", 2), Some(RunCause::User));
         source.is_paused = true;
         assert_eq!(poll(&state, source, "c", 2), None);
+    }
+
+    #[test]
+    fn a_clock_that_was_ahead_suspends_no_scheduled_pull() {
+        let state = state_of(vec![Op::RaiseLevel(LEVEL)]);
+        let source = &mut StackSource::default();
+        source.settings.pull_schedule = "0 3 * * *".into();
+        poll(&state, source, "a", 0);
+        for day in [700, 1] {
+            assert_eq!(poll(&state, source, "a", day), Some(RunCause::Schedule));
+        }
+        assert_eq!(poll(&state, source, "a", 1), None);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! One operation marks a due time as handled and adds its run. Tasks are created only for runs that are in the state, so no
-//! leader and no clock can start a due time twice.
+//! two leaders can start a due time twice.
 
 use api::model::{JobRun, JobRunState, JobRuns, JobSchedule, Overlap, Service, Timestamp};
 use api::state::Op;
@@ -61,9 +61,11 @@ pub(super) fn handle_due(
         let is_late = |window_ms: u64| now.since_ms(due) > window_ms.max(LATE_MIN_MS);
         let started = match schedule.catch_up_ms.is_some_and(is_late) {
             true => Err("it could not start within the time of catch_up".to_owned()),
+            // The handled time was set back after a wrong clock.
+            false if runs.list.iter().any(|run| run.due == Some(due)) => Ok(()),
             false => match start(runs, schedule, Some(due), now) {
                 Err(_) if schedule.overlap == Overlap::Queue => return None,
-                started => started,
+                started => started.map(drop),
             },
         };
         runs.handled = due;

@@ -139,6 +139,15 @@ fn a_clock_that_was_ahead_suspends_no_backup() {
 }
 
 #[test]
+fn a_policy_that_is_dated_in_the_future_keeps_the_pause_after_a_failure() {
+    let (mut cluster, _) = shop();
+    cluster.now = Timestamp(0).plus_ms(1_000 * HOUR);
+    deploy(&mut cluster, &[("data", hourly())]);
+    run_at(&mut cluster, 2 * HOUR, false);
+    assert!(due_at(&mut cluster, 2 * HOUR + 1).runs.is_empty());
+}
+
+#[test]
 fn one_run_serves_the_volumes_of_an_instant_that_have_one_policy() {
     let (mut cluster, _) = shop();
     deploy(&mut cluster, &[("data", hourly()), ("logs", hourly())]);

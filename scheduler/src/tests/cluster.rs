@@ -293,11 +293,12 @@ impl TestCluster {
                     update: Some(_),
                     ..
                 } | Op::SetRuns { .. }
+                    | Op::SetBackTimes
             )
         };
         let transactions = decision.transactions.iter().chain(&again.transactions);
         if transactions.flat_map(|t| &t.ops).any(is_progress) {
-            // A run has started or ended, or an update has made progress and may have been rolled back.
+            // A run has started or ended, times were set back, or an update has made progress and may have been rolled back.
             return self.pass();
         }
         // The first pass has stopped a service's last ready task, so one on a node that is down is given up.

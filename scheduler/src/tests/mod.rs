@@ -3,6 +3,7 @@
 mod allocation;
 mod backups;
 mod binds;
+mod clocks;
 mod cluster;
 mod companions;
 mod containers;

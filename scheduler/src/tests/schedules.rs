@@ -102,6 +102,20 @@ fn two_leaders_and_a_clock_that_is_set_back_start_a_due_time_once() {
 }
 
 #[test]
+fn a_job_goes_on_after_a_wrong_clock_and_repeats_no_due_time() {
+    let mut cluster = cluster(|_| {});
+    // Ahead, right, behind, and right again.
+    for minute in [1_000_000, 501, 505, 2, 506, 510] {
+        at(&mut cluster, minute);
+        finish(&mut cluster, TaskState::Complete);
+    }
+    assert_eq!(
+        shown(&cluster),
+        "1000000 succeeded, 505 succeeded, 510 succeeded"
+    );
+}
+
+#[test]
 fn a_nightly_job_runs_once_in_the_nights_in_which_the_clocks_change() {
     // Noon before 28 March and 31 October 2027, in minutes since the epoch.
     for noon in [20_904 * 1_440 + 720, 21_121 * 1_440 + 720] {

@@ -348,6 +348,21 @@ fn a_manual_promotion_waits_for_the_lease_and_is_undone_if_the_node_returns() {
 }
 
 #[test]
+fn a_promotion_that_was_undone_by_a_clock_that_was_ahead_delays_no_failover() {
+    let (mut cluster, _) = database(1);
+    let right = cluster.now;
+    cluster.now = right.plus_ms(700 * 24 * 3_600_000);
+    lose(&mut cluster, 1, 3_000);
+    promote(&mut cluster, MANUAL).unwrap();
+    cluster.set_node(NodeId(1), NodeState::Ready);
+    cluster.settle();
+    assert_eq!(last_move(&cluster).step, MoveStep::Undone);
+    cluster.now = right;
+    lose(&mut cluster, 1, STOPPED_MS);
+    promote(&mut cluster, Request::AUTOMATIC).unwrap();
+}
+
+#[test]
 fn a_task_whose_start_is_reported_after_the_failover_doesnt_bring_its_slot_back() {
     let (mut cluster, db) = database(1);
     cluster.now = cluster.now.plus_ms(60_000);

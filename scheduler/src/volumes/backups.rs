@@ -430,15 +430,14 @@ pub fn scheduled<'o>(
             continue;
         }
         let repository = state.repositories().get(policy.repository.as_str());
-        let changed_at = repository.map_or(deployed_at, |it| it.meta.updated_at);
+        let deployed_at = deployed_at.or_long_ago(now);
+        let changed_at = repository.map_or(deployed_at, |it| it.meta.updated_at.or_long_ago(now));
         for (copy, VolumeCopy { node, .. }) in current_copies(observed, volume) {
             if is_stray(state, observed, volume, *node) {
                 continue;
             }
             let record = volume.backups_of(&copy);
-            // A leader whose clock was far ahead must not suspend the backups.
-            let handled = Some(record.and_then(|record| record.due).unwrap_or(deployed_at));
-            let handled = handled.filter(|at| at.since_ms(now) < HOUR_MS);
+            let handled = record.and_then(|record| record.due).unwrap_or(deployed_at);
             let is_new = observed.place.is_some()
                 && record.is_none_or(|it| it.tried.as_ref() != Some(policy));
             let works_at = is_new
@@ -449,7 +448,7 @@ pub fn scheduled<'o>(
                 copy,
                 node: *node,
                 policy,
-                handled: handled.unwrap_or_default(),
+                handled: handled.or_long_ago(now),
                 changed_at: changed_at.max(deployed_at),
                 first_at: works_at.map(|at| at.max(deployed_at)),
             };

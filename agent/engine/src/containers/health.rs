@@ -6,7 +6,6 @@ use crate::{Container, Engine};
 use agent::shared::{Prober, health_probe};
 use jiff::Timestamp;
 use std::convert::Infallible;
-use std::time::Duration;
 
 impl Engine {
     /// Runs the container's checks until the future is dropped.
@@ -18,8 +17,8 @@ impl Engine {
             return std::future::pending().await;
         };
         let started = container.record().state.started.unwrap_or_default();
-        let age =
-            |now: Timestamp| Duration::try_from(now.duration_since(started)).unwrap_or_default();
+        // A clock that was set back must not prolong the start period.
+        let age = |now: Timestamp| now.duration_since(started).unsigned_abs();
         let mut prober = Prober::default();
         loop {
             let mut state = container.record().state.health.clone().unwrap_or_default();

@@ -85,7 +85,7 @@ impl Index {
                 .iter()
                 .filter(|layer| counted.insert(layer.chain_id));
             bytes += DOCUMENT_BYTES + own.map(|layer| layer.bytes).sum::<u64>();
-            let unused_s = seconds(limit.now).saturating_sub(record.last_used_s);
+            let unused_s = seconds(limit.now).abs_diff(record.last_used_s);
             if bytes > limit.bytes_max && unused_s >= limit.grace.as_secs() {
                 over.push(*id);
             }

@@ -41,7 +41,8 @@ impl RouteWait {
         let message = format!("{}: it {}", Reason::ClosedRoute, closed.text());
         let since = self.other_address_since.unwrap_or(now);
         self.other_address_since = closed.has_other_address.then_some(since);
-        if now >= self.deadline || (closed.has_other_address && now.since_ms(since) >= GRACE_MS) {
+        let is_over = now >= self.deadline || self.began.is_far_after(now);
+        if is_over || (closed.has_other_address && now.since_ms(since) >= GRACE_MS) {
             return Err(message);
         }
         let waited_ms = now.since_ms(self.began);

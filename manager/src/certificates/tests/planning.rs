@@ -18,6 +18,34 @@ fn without_https_routes_there_is_no_job_and_no_timer() {
 }
 
 #[test]
+fn failures_by_a_clock_that_was_ahead_delay_no_order() {
+    let limited = Kind::Limited { wait_ms: DAY_MS };
+    for kind in [Kind::Obstacle, Kind::Refusal, limited] {
+        let mut state = registered(&[SHOP]);
+        for _ in 0..5 {
+            fail(&mut state, SHOP, kind, NOW.plus_ms(700 * DAY_MS));
+        }
+        assert_eq!(jobs(&state, NOW), [order(SHOP)], "{kind:?}");
+        retry(&state, SHOP, false, NOW).unwrap();
+    }
+}
+
+#[test]
+fn a_certificate_that_was_obtained_by_a_clock_that_was_ahead_is_renewed_in_time() {
+    let mut state = registered(&[SHOP]);
+    issue(&mut state, SHOP, NOW, DAY_MS);
+    edit(&mut state, SHOP, |_, it| {
+        let ahead = NOW.plus_ms(30 * DAY_MS);
+        (it.obtained_at, it.renew_at, it.renewal_info_at) = (ahead, ahead, ahead);
+    });
+    assert_eq!(jobs(&state, NOW), [Job::AskRenewal(SHOP.into())]);
+    edit(&mut state, SHOP, |_, it| {
+        renewal::follow(it, Advice::Unsupported, NOW)
+    });
+    assert_eq!(order_at(&state, SHOP, NOW), NOW.plus_ms(20 * HOUR_MS));
+}
+
+#[test]
 fn orders_need_an_email_and_then_an_account() {
     let mut state = routed(&[SHOP]);
     assert_eq!(plan::plan(&state, NOW), plan::Plan::default());

@@ -57,6 +57,21 @@ fn private_hosts_get_certificates_without_settings_and_are_renewed() {
 }
 
 #[test]
+fn the_root_and_its_certificates_are_valid_after_the_correction_of_a_clock() {
+    for wrong in [Timestamp(0).plus_ms(DAY_MS), NOW.plus_ms(700 * DAY_MS)] {
+        let mut state = routed(&["shop.test"]);
+        sign(&mut state, wrong);
+        sign(&mut state, NOW);
+        let root = root(&state);
+        verify(&root, &state, "shop.test", "shop.test").unwrap();
+        // Unlike rustls, browsers and OpenSSL check the dates of a root.
+        let (_, pem) = x509_parser::pem::parse_x509_pem(root.as_bytes()).unwrap();
+        let now = x509_parser::time::ASN1Time::from_timestamp(NOW.0 / 1_000).unwrap();
+        assert!(pem.parse_x509().unwrap().validity().is_valid_at(now));
+    }
+}
+
+#[test]
 fn the_root_cannot_vouch_for_public_sites() {
     let mut state = routed(&["com"]);
     sign(&mut state, NOW);

@@ -1,7 +1,7 @@
 //! Chooses the build that a deployed service runs. Pure.
 
 use super::inventory::Inventory;
-use super::origin::{Trust, are_workers_trusted, is_from_worker, tagged_at};
+use super::origin::{Trust, are_workers_trusted, is_from_worker, tagged_after, tagged_at};
 use crate::control::powers::Powers;
 use api::model::{
     ContainerSpec, PinnedImage, PullPolicy, RegistryAuth, Role, ServiceSpec, StackSpec, Timestamp,
@@ -19,6 +19,7 @@ pub struct Pins {
     /// Reasons why registries gave no image, by name.
     pub(super) errors: BTreeMap<String, String>,
     pub(super) powers: Powers,
+    pub(super) now: Timestamp,
 }
 
 /// Image of a service before the deploy.
@@ -161,8 +162,37 @@ impl Pins {
             true => Before::Nothing,
             false => before(state, spec),
         };
-        self.choose(container, before, self.trust(state, spec))
-            .cloned()
+        let chosen = self.choose(container, before, self.trust(state, spec))?;
+        match before {
+            Before::Pinned(old) if self.is_ahead(old) => {
+                let new = Some(chosen).filter(|chosen| !chosen.is_same(old));
+                let new = new.or_else(|| self.named_since_deploy(state, spec));
+                let new = new.filter(|new| !new.is_same(old));
+                Some(new.map_or_else(|| chosen.clone(), |new| tagged_after(new, old)))
+            }
+            _ => Some(chosen.clone()),
+        }
+    }
+
+    /// Returns true if the name of an image is dated by a clock that was ahead.
+    fn is_ahead(&self, image: &PinnedImage) -> bool {
+        Timestamp(0)
+            .plus_ms(tagged_at(image))
+            .is_far_after(self.now)
+    }
+
+    /// Returns the last image that has got a service's name, by a clock that is right, since the service got its build.
+    fn named_since_deploy(&self, state: &State, spec: &ServiceSpec) -> Option<&PinnedImage> {
+        let service = state.service_by_name(&spec.name)?;
+        let created = state
+            .tasks_of_service(service.id)
+            .map(|task| task.meta.created_at);
+        let updated_at = service.update.as_ref().map(|update| update.started_at);
+        let since_ms = updated_at.or_else(|| created.min())?.since_ms(Timestamp(0));
+        self.on_nodes
+            .named(&spec.template.container.image, self.trust(state, spec))
+            .filter(|image| tagged_at(image) > since_ms && !self.is_ahead(image))
+            .max_by_key(|image| tagged_at(image))
     }
 
     fn choose<'a>(
@@ -373,6 +403,33 @@ mod tests {
         assert_eq!(chosen(Pinned(&held), Missing, &[("a", 4)], None), "held");
         assert_eq!(chosen(Pinned(&held), Always, &[], None), "held");
         assert_eq!(chosen(Pinned(&lost), Missing, &[("a", 4)], None), "a");
+    }
+
+    #[test]
+    fn a_build_that_is_dated_in_the_future_gives_way_to_a_later_one() {
+        let at = |seconds: u64| Timestamp(0).plus_ms(BASE_MS + seconds * 1_000);
+        let ahead = image(("ahead", 9_000_000));
+        let built = |old: &PinnedImage, other: Answer| {
+            let mut stored = service(1, "web");
+            let spec = stored.spec.clone();
+            stored.spec.template.container.pinned_image = Some(old.clone());
+            stored.update = Some(api::model::UpdateStatus {
+                started_at: at(50),
+                ..Default::default()
+            });
+            let pins = Pins {
+                now: at(100),
+                ..pins_of(vec![answer(1, ahead.clone()), other])
+            };
+            pins.build(&cluster_with(vec![stored]), &spec).unwrap()
+        };
+        assert_eq!(built(&ahead, answer(1, image(("earlier", 40)))), ahead);
+        for node in [1, 2] {
+            let later = answer(node, image(("later", 60)));
+            let new = built(&ahead, later.clone());
+            assert_eq!((&*new.id, is_from_worker(&new)), ("later", node == 2));
+            assert_eq!(built(&new, later), new, "the next deploy goes back");
+        }
     }
 
     #[test]

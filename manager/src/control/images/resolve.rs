@@ -35,6 +35,7 @@ pub(super) async fn on_nodes(
 ) -> Option<Pins> {
     let mut pins = Pins {
         powers: Powers::of_cluster(state),
+        now: rpc::now(),
         ..Pins::default()
     };
     pins.powers.add(specs.iter().map(|spec| &spec.template));

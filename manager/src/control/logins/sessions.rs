@@ -46,7 +46,7 @@ pub fn open(
     now: Timestamp,
 ) -> Timestamp {
     let expires_at = now.plus_ms(LIFETIME_MS);
-    account.logins.retain(|login| login.expires_at > now);
+    account.logins.retain(|login| is_open(login, now));
     let digest = token.digest();
     push(
         &mut account.logins,
@@ -68,7 +68,12 @@ pub fn open(
 pub fn end(account: &Account, token: &Token, now: Timestamp) -> Option<Timestamp> {
     let digest = token.digest();
     let login = account.logins.iter().find(|login| login.digest == digest)?;
-    (login.expires_at > now).then_some(login.expires_at)
+    is_open(login, now).then_some(login.expires_at)
+}
+
+/// Returns true until a session has expired, or has turned out to be dated by a clock that was ahead.
+pub fn is_open(login: &AccountLogin, now: Timestamp) -> bool {
+    login.expires_at.within(LIFETIME_MS, now) > now
 }
 
 /// Removes a session. Returns false if the account doesn't have it.
@@ -105,6 +110,13 @@ mod tests {
         assert_eq!(end(&account, &two, START), Some(last));
         open(&mut account, &never, None, last);
         assert_eq!(account.logins.len(), 1, "expired sessions are dropped");
+    }
+
+    #[test]
+    fn a_session_ends_with_the_correction_of_a_clock_that_was_ahead() {
+        let (mut account, token) = (Account::default(), Token::random("ann"));
+        open(&mut account, &token, None, START.plus_ms(LIFETIME_MS));
+        assert_eq!(end(&account, &token, START), None);
     }
 
     #[test]

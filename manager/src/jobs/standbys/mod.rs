@@ -52,7 +52,7 @@ impl Rules for Job {
         if is_used {
             let observed = observe(state);
             for set in sets(state, &observed) {
-                match promote::due(state, &observed, &set) {
+                match promote::due(state, &observed, &set).map(|at| at.or_long_ago(now)) {
                     Some(at) if at < now => drop(jobs.insert(Self::Promote(set.name().into()))),
                     at => later.extend(at.map(|at| Timestamp(at.0 + 1))),
                 }

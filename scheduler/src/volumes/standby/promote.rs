@@ -154,7 +154,9 @@ pub fn begin(
     }
     let has_failed = |node| {
         let mut undone = set.volumes(observed).filter_map(undone);
-        undone.any(|(last, was)| last.to == node && now.since_ms(was.at) < 3 * RETRY_MS)
+        undone.any(|(last, was)| {
+            last.to == node && now.since_ms(was.at.or_long_ago(now)) < 3 * RETRY_MS
+        })
     };
     let best = candidates.into_iter().min_by_key(|it| {
         (
@@ -249,7 +251,7 @@ pub fn check(
     if request.failover == Failover::Manual {
         return Ok(());
     }
-    if due(state, observed, set).is_none_or(|at| at > now) {
+    if due(state, observed, set).is_none_or(|at| at.or_long_ago(now) > now) {
         return Err("the failover is not due".into());
     }
     if down_node(state, set.home).is_some_and(|home| home.description.is_stopping) {

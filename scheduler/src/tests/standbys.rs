@@ -349,7 +349,7 @@ fn a_manual_promotion_waits_for_the_lease_and_is_undone_if_the_node_returns() {
 
 #[test]
 fn a_promotion_that_was_undone_by_a_clock_that_was_ahead_delays_no_failover() {
-    let (mut cluster, _) = database(1);
+    let (mut cluster, _) = database(2);
     let right = cluster.now;
     cluster.now = right.plus_ms(700 * 24 * 3_600_000);
     lose(&mut cluster, 1, 3_000);
@@ -359,7 +359,8 @@ fn a_promotion_that_was_undone_by_a_clock_that_was_ahead_delays_no_failover() {
     assert_eq!(last_move(&cluster).step, MoveStep::Undone);
     cluster.now = right;
     lose(&mut cluster, 1, STOPPED_MS);
-    promote(&mut cluster, Request::AUTOMATIC).unwrap();
+    let offer = instants(&cluster, 1_000);
+    begin(&mut cluster, Request::AUTOMATIC, [(3, offer)]).unwrap();
 }
 
 #[test]

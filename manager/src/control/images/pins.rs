@@ -417,10 +417,10 @@ mod tests {
                 started_at: at(50),
                 ..Default::default()
             });
-            let pins = Pins {
-                now: at(100),
-                ..pins_of(vec![answer(1, ahead.clone()), other])
-            };
+            let mut pins = pins_of(vec![answer(1, ahead.clone()), other.clone()]);
+            pins.now = at(100);
+            let on_nodes = Arc::get_mut(&mut pins.on_nodes).unwrap();
+            on_nodes.images.insert(other.image.id.clone(), vec![other]);
             pins.build(&cluster_with(vec![stored]), &spec).unwrap()
         };
         assert_eq!(built(&ahead, answer(1, image(("earlier", 40)))), ahead);

@@ -16,6 +16,9 @@ struct Cli {
     /// Run the example with Patroni instead of one server with a standby; also reboot, redeploy and measure throughput
     #[arg(long)]
     patroni: bool,
+    /// Only replace a machine of the example with Patroni, on machines with systemd and sshd
+    #[arg(long, conflicts_with_all = ["patroni", "losses", "seed"])]
+    replace: bool,
     /// Number of node losses [default: 50, or 30 with --patroni]
     #[arg(long)]
     losses: Option<usize>,
@@ -25,22 +28,28 @@ struct Cli {
 }
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let clock = UNIX_EPOCH.elapsed().unwrap_or_default();
-    let seed = cli.seed.unwrap_or(clock.as_secs() % 1_000_000);
-    let losses = cli.losses.unwrap_or(if cli.patroni { 30 } else { 50 });
-    let run = match cli.patroni {
-        true => failovers::patroni::run,
-        false => failovers::run,
-    };
-    match run(losses, seed, &|line| println!("{line}")) {
-        Ok(()) => {
-            println!("seed {seed}: the database was complete after {losses} losses");
-            ExitCode::SUCCESS
-        }
+    match run(&Cli::parse(), &|line| println!("{line}")) {
+        Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("failovers: {error:#}");
             ExitCode::FAILURE
         }
     }
+}
+
+fn run(cli: &Cli, print: &dyn Fn(&str)) -> anyhow::Result<()> {
+    if cli.replace {
+        return failovers::replacement::run(print);
+    }
+    let clock = UNIX_EPOCH.elapsed().unwrap_or_default();
+    let seed = cli.seed.unwrap_or(clock.as_secs() % 1_000_000);
+    let losses = cli.losses.unwrap_or(if cli.patroni { 30 } else { 50 });
+    match cli.patroni {
+        true => failovers::patroni::run(losses, seed, print)?,
+        false => failovers::run(losses, seed, print)?,
+    }
+    print(&format!(
+        "seed {seed}: the database was complete after {losses} losses"
+    ));
+    Ok(())
 }

@@ -4,6 +4,7 @@
 //! them records how many transactions were committed at which time; all nodes have the same clock.
 
 pub mod patroni;
+pub mod replacement;
 pub mod volume;
 
 use std::{

@@ -18,7 +18,7 @@ use super::{MANAGERS, SUMS, volume, volume::LIMIT};
 use crate::blackbox::rng::Rng;
 use crate::{Lab, Node, lab::links::Cut, paths, run, wait_for};
 
-const EXAMPLE: &str = concat!(
+pub(super) const EXAMPLE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../vagrant/examples/patroni/compose.yml"
 );
@@ -30,6 +30,8 @@ const CONNECTION: &str = "target_session_attrs=read-write&connect_timeout=2\
     &tcp_user_timeout=5000&keepalives_idle=2&keepalives_interval=1";
 /// A loss comes at most this long after the members are complete: one cycle of Patroni's `loop_wait`.
 const DELAY_MS_MAX: u64 = 2_000;
+/// A replica's node stays off for longer than Patroni's `ttl`, so that a primary that can't renew its lock would lose it.
+const REPLICA_AWAY: Duration = Duration::from_secs(25);
 /// Number of throughput measurements for each server. The servers take turns, so that other load affects them alike.
 const ROUNDS: usize = 3;
 
@@ -46,7 +48,8 @@ const SINGLE_SERVER: &str = "cd /var/lib/postgresql/data
 [ -d pgdata ] || { initdb --data-checksums pgdata && echo 'host all all all trust' >>pgdata/pg_hba.conf; }
 exec postgres -D pgdata -c listen_addresses='*'";
 
-/// Loses the primary's node `losses` times, reboots each node, redeploys, powers all members off, and measures throughput.
+/// Loses the primary's node `losses` times and a replica's a third as often, reboots each node, redeploys, powers all members
+/// off, and measures throughput.
 ///
 /// Passes a line about each step to `print`. `seed` decides the moments of the losses.
 pub fn run(losses: usize, seed: u64, print: &dyn Fn(&str)) -> Result<()> {
@@ -139,6 +142,13 @@ impl Soak<'_> {
             (self.print)(&format!(
                 "without a primary in {losses} losses: median {median:.1} s, max {max:.1} s"
             ));
+        }
+        for number in 1..=losses.div_ceil(3) {
+            let primary = self.wait_for_members()?;
+            let mut replicas = self.managers().filter(|node| node.name() != primary.name());
+            let node = replicas.nth(number % 2).context("no replica")?;
+            let name = format!("loss {number} of a replica, {} lost power", node.name());
+            self.step(&name, || self.lose_replica(node))?;
         }
         self.step("rolling reboot", || self.reboot_in_turn())?;
         self.step("redeploy", || self.redeploy())?;
@@ -351,6 +361,14 @@ impl Soak<'_> {
         self.lab.wait_ready()
     }
 
+    fn lose_replica(&self, node: Node<'_>) -> Result<()> {
+        node.power_off()?;
+        thread::sleep(REPLICA_AWAY);
+        self.wait_for_commit()?;
+        node.reboot()?;
+        self.lab.wait_ready()
+    }
+
     /// Drains and reboots each manager. As in `machine reboot`, only the health checks delay the next one.
     fn reboot_in_turn(&self) -> Result<()> {
         for node in self.managers() {
@@ -431,7 +449,7 @@ impl Soak<'_> {
 }
 
 /// Waits until `check` passes. Its commands are costly, so it runs less often than a condition of [`wait_for`].
-fn poll(what: &str, mut check: impl FnMut() -> Result<()>) -> Result<()> {
+pub(super) fn poll(what: &str, mut check: impl FnMut() -> Result<()>) -> Result<()> {
     wait_for(what, LIMIT, || {
         check().inspect_err(|_| thread::sleep(Duration::from_secs(1)))?;
         Ok(true)

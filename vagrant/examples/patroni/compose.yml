@@ -13,7 +13,7 @@ services:
   etcd:
     <<: *member
     hostname: "etcd-{{.Task.Slot}}"
-    command: etcd
+    command: sh /start-etcd.sh
     environment:
       ETCD_NAME: "etcd-{{.Task.Slot}}"
       ETCD_DATA_DIR: /var/lib/postgresql/data/etcd
@@ -23,6 +23,7 @@ services:
       ETCD_ADVERTISE_CLIENT_URLS: "http://etcd-{{.Task.Slot}}:2379"
       ETCD_INITIAL_CLUSTER: etcd-1=http://etcd-1:2380,etcd-2=http://etcd-2:2380,etcd-3=http://etcd-3:2380
       ETCD_AUTO_COMPACTION_RETENTION: 1h
+    configs: [start-etcd.sh]
     networks: [members]
     # The image declares a volume at this path.
     volumes: ["etcd:/var/lib/postgresql/data"]
@@ -42,12 +43,15 @@ services:
     configs: [patroni.yml]
     networks: [default, members]
     volumes: ["db:/var/lib/postgresql/data"]
+    # Parallel queries keep their hash tables in /dev/shm, which has 64 MB by default.
+    shm_size: 1gb
     stop_grace_period: 1m
     # Passes on the primary, and on a replica that has caught up. A replica has an hour for that.
     healthcheck: {test: "curl -fs localhost:8008/read-only?lag=1MB", interval: 10s, retries: 360}
 
 configs:
   patroni.yml: {file: ./patroni.yml}
+  start-etcd.sh: {file: ./start-etcd.sh}
 
 networks:
   # etcd has no authentication, so no application may join this network.

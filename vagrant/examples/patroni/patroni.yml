@@ -1,5 +1,6 @@
 scope: db
-etcd3: {hosts: "etcd-1:2379,etcd-2:2379,etcd-3:2379"}
+# Patroni caches addresses for ten minutes. A member's address changes with its task, but the service's address stays.
+etcd3: {hosts: "etcd:2379", use_proxies: true}
 restapi: {listen: "0.0.0.0:8008"}
 
 postgresql:
@@ -23,7 +24,12 @@ bootstrap:
     ttl: 20
     loop_wait: 2
     retry_timeout: 9
+    # The primary keeps its log for an absent replica this long, up to max_slot_wal_keep_size.
+    member_slots_ttl: 24h
     postgresql:
       use_pg_rewind: true
-      # hot_standby_feedback keeps vacuum on the primary from cancelling a replica's dump.
-      parameters: {wal_sender_timeout: 10s, hot_standby_feedback: "on"}
+      parameters:
+        max_slot_wal_keep_size: 10GB
+        wal_sender_timeout: 10s
+        # Keeps vacuum on the primary from cancelling a replica's dump.
+        hot_standby_feedback: "on"

@@ -136,10 +136,8 @@ impl Plan {
             ..Release::default()
         };
         // Such as Docker's client, `service update`, or an earlier version of clusterd.
-        let is_unrecorded = last.is_none_or(|last| {
-            let is_known = |spec: &ServiceSpec| last.has(&spec.name, &spec.template);
-            last.result == ReleaseResult::Succeeded && !found.services.iter().all(is_known)
-        });
+        let is_unrecorded = last
+            .is_none_or(|last| last.result == ReleaseResult::Succeeded && before.has_left(last));
         let is_needed = is_unrecorded && !self.is_new && !found.services.is_empty();
         let found = is_needed.then(|| closed(before, &found, self.at)).flatten();
         given_up.into_iter().chain(found).collect()

@@ -135,6 +135,15 @@ impl Route {
         format!("{scheme}://{}{}", self.host, self.path)
     }
 
+    /// Returns true if the requests for another route would come to this one, if that didn't exist. Ignores the scheme.
+    #[must_use]
+    pub fn covers(&self, other: &Self) -> bool {
+        let domain = other.host.split_once('.').map(|(_, domain)| domain);
+        let rest = other.path.strip_prefix(&self.path);
+        (self.host == other.host || (domain.is_some() && self.host.strip_prefix("*.") == domain))
+            && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
     /// Returns the ports that the route needs on the nodes.
     #[must_use]
     pub fn node_ports(&self) -> &'static [u16] {

@@ -222,10 +222,8 @@ impl State {
         // A rollback that has not reached the services has left nothing.
         let mut releases = releases.filter(|it| it.is_applied() || it.restores.is_none());
         let current = releases.next()?;
-        if matches!(
-            current.result,
-            ReleaseResult::Succeeded | ReleaseResult::Replaced
-        ) && current.is_applied()
+        if current.is_applied()
+            && !self.is_unproven(current)
             && self.has_left(current)
             && !crate::is_sabotaged!(RollbackSkipsRelease)
         {

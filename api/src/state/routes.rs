@@ -3,7 +3,7 @@
 use super::{State, Stored};
 use crate::model::{
     Certificate, DnsZone, ForwardAuth, Network, PayloadData, Protocol, Release, ReleaseResult,
-    Route, RouteSecret, RouteSettings, Service, ServiceSpec, TaskTemplate, is_in_zone,
+    Route, RouteSecret, RouteSettings, Service, ServiceSpec, TaskTemplate, UpdateState, is_in_zone,
     is_private_host,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,11 +36,26 @@ impl State {
         of_services.chain(dashboard.map(|route| (route, None)))
     }
 
-    /// Returns the release that the services of a stack have, unless it has worked or was replaced.
+    /// Returns the release that the services of a stack have, unless it has worked.
     #[must_use]
     pub fn unproven(&self, service: &Service) -> Option<&Release> {
         let release = self.applied_releases(service.spec.stack.as_deref()?).next();
-        release.filter(|it| matches!(it.result, ReleaseResult::Deploying | ReleaseResult::Failed))
+        release.filter(|it| self.is_unproven(it))
+    }
+
+    /// Returns true until an applied release has worked. If a change by hand has replaced it, that change has to work.
+    pub(super) fn is_unproven(&self, release: &Release) -> bool {
+        if release.result != ReleaseResult::Replaced {
+            return release.result != ReleaseResult::Succeeded;
+        }
+        let mut earlier = self.applied_releases(&release.stack);
+        let worked = earlier.find(|it| it.result == ReleaseResult::Succeeded);
+        self.services_of_stack(&release.stack).any(|service| {
+            let mut proven = self.indexes.proven_services.get(&service.id).into_iter();
+            (service.update.iter()).any(|update| update.state != UpdateState::Completed)
+                && worked
+                    .is_some_and(|it| proven.any(|old| it.has(&old.spec.name, &old.spec.template)))
+        })
     }
 
     /// Returns the routes of the last working release of a service's stack, while a later one has not worked.
@@ -56,7 +71,7 @@ impl State {
     }
 
     /// Returns the routes that a release has dropped, and that are served until it has worked: those that it replaces with
-    /// another address, and guarded ones, whose paths a shorter route of their host would open.
+    /// another address, and guarded ones, whose paths a shorter route or a wildcard would open.
     #[must_use]
     pub fn kept_routes(&self) -> Vec<(&Service, &Route)> {
         let is_same = |a: &Route, b: &Route| (&a.host, &a.path) == (&b.host, &b.path);
@@ -66,8 +81,7 @@ impl State {
             for (spec, old) in self.worked_routes(service) {
                 let is_guarded =
                     !old.allow.is_empty() || old.basic_auth.is_some() || old.forward_auth.is_some();
-                let is_covered =
-                    (routes.iter()).any(|it| (it.https, &it.host) == (old.https, &old.host));
+                let is_covered = routes.iter().any(|it| it.covers(old));
                 let is_added = |new: &Route| !spec.routes.iter().any(|old| is_same(old, new));
                 let is_replaced = spec.name == service.spec.name && routes.iter().any(is_added);
                 let is_free = || {
@@ -87,6 +101,15 @@ impl State {
             }
         }
         kept
+    }
+
+    /// Returns [`Self::routes`] and [`Self::kept_routes`].
+    pub fn routes_in_force(&self) -> impl Iterator<Item = (&Route, Option<&Service>)> {
+        let kept = self.kept_routes().into_iter();
+        let own = self
+            .routes()
+            .map(|(route, of)| (route, of.map(AsRef::as_ref)));
+        own.chain(kept.map(|(service, route)| (route, Some(service))))
     }
 
     /// Returns the service that has the route with this URL.
@@ -137,8 +160,7 @@ impl State {
             Some(self.payloads.get(&id)?.meta.created_at)
         };
         let mut hosts = BTreeMap::new();
-        let kept = self.kept_routes().into_iter().map(|(_, route)| route);
-        let all = self.routes().map(|(route, _)| route).chain(kept);
+        let all = self.routes_in_force().map(|(route, _)| route);
         for route in all.filter(|route| route.https) {
             let own = hosts.entry(route.host.as_str()).or_insert(None);
             if created(Some(route)) > created(*own) {

@@ -204,8 +204,8 @@ fn table(state: &State, for_managers: bool) -> Option<RouteTable> {
 
 /// Returns the routes of all services, and those that stay until a release has worked.
 fn in_force(state: &State) -> Vec<(&Service, &Route)> {
-    let own = (state.routes()).filter_map(|(route, service)| Some((&**service?, route)));
-    own.chain(state.kept_routes()).collect()
+    let all = state.routes_in_force();
+    Vec::from_iter(all.filter_map(|(route, service)| Some((service?, route))))
 }
 
 /// Returns the service from which a release has moved a route, with its configuration and route before, until that release works.
@@ -226,6 +226,23 @@ fn is_same(old: &Route, route: &Route) -> bool {
     old.redirect.is_none() && (&old.host, &old.path) == (&route.host, &route.path)
 }
 
+/// Returns the one of `routes` that would get the requests for `route`, unless it is a redirect.
+fn covering<'a>(routes: impl Iterator<Item = &'a Route>, route: &Route) -> Option<&'a Route> {
+    let all = routes.filter(|it| it.covers(route));
+    let best = all.max_by_key(|it| (it.host == route.host, it.path.len(), it.redirect.is_none()));
+    best.filter(|it| it.redirect.is_none())
+}
+
+/// Returns a route, or the one that replaces it if it is only kept and the service has left its port.
+fn successor<'a>(state: &'a State, service: &'a Service, route: &'a Route) -> &'a Route {
+    let served = || service.spec.served_routes();
+    let is_added = |new: &&Route| !state.worked_routes(service).any(|it| is_same(it.1, new));
+    match served().any(|it| it.port == route.port) {
+        true => route,
+        false => served().find(is_added).unwrap_or(route),
+    }
+}
+
 /// Returns the tasks that take the requests of a route, each with the route as its version has it.
 pub(crate) fn servers<'a>(
     state: &'a State,
@@ -242,14 +259,22 @@ pub(crate) fn servers<'a>(
     let runs = |task: &Task, spec: &ServiceSpec| {
         (state.template(task)).is_some_and(|it| it.follows(&spec.template))
     };
-    // An update may change the image and its port together.
+    // An update may change the image, its port and its URLs together. A task gets only the requests that its version got.
+    let worked = || state.worked_routes(service);
     let version = |task: &Task| {
-        let earlier = (service.previous.as_deref())
-            .filter(|previous| !state.is_current(service, task) && runs(task, previous));
-        let earlier = earlier.and_then(|it| it.routes.iter().find(|it| is_same(it, route)));
-        earlier.unwrap_or(route)
+        if state.is_current(service, task) {
+            return Some(successor(state, service, route));
+        }
+        let proven = state.fallback(service).map(|it| &it.spec);
+        let released = worked().map(|it| it.0);
+        let released = released.filter(|it| it.name == service.spec.name);
+        let earlier = service.previous.as_deref().into_iter().chain(proven);
+        match earlier.chain(released).find(|it| runs(task, it)) {
+            Some(earlier) => covering(earlier.routes.iter(), route),
+            None => Some(route),
+        }
     };
-    let own = Vec::from_iter(ready(service).map(|task| (task, version(task))));
+    let own = Vec::from_iter(ready(service).filter_map(|task| Some((task, version(task)?))));
     // A route that a release moves stays with its former service until a task of the new version is ready.
     let Some((former, spec, old)) = moved_from(state, service, route) else {
         let leaving = state.stand_ins(service).find(|it| is_same(it.1, route));
@@ -273,8 +298,7 @@ pub(crate) fn servers<'a>(
 
 /// Returns a route with the guards that a change removes or widens, until its release has worked and it leads to no old task.
 fn guarded(state: &State, service: &Service, route: &Route) -> Route {
-    let worked = state.worked_routes(service).map(|it| it.1);
-    let worked = worked.filter(|it| is_same(it, route));
+    let worked = covering(state.worked_routes(service).map(|it| it.1), route).into_iter();
     let served = servers(state, service, route).into_iter().map(|it| it.1);
     let earlier = Vec::from_iter(worked.chain(served));
     let mut route = route.clone();

@@ -204,6 +204,10 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
         rows.iter()
             .filter(|it| !it.service.spec.job && it.wanted > it.completed)
     };
+    let subject = |names: Vec<String>| {
+        let verb = plural(names.len(), "is", "are");
+        (!names.is_empty()).then(|| format!("{} {verb}", few(names.iter().map(String::as_str))))
+    };
     // Visitors see the routes, so the services are named only without any.
     let names = |is_chosen: &dyn Fn(&ServiceRow) -> bool| {
         let chosen = || {
@@ -218,8 +222,7 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
         if names.is_empty() {
             names.extend(chosen().map(|it| it.name.clone()));
         }
-        let verb = plural(names.len(), "is", "are");
-        (!names.is_empty()).then(|| format!("{} {verb}", few(names.iter().map(String::as_str))))
+        subject(names)
     };
     // The service that had a route may still serve it.
     let request = ListRoutesRequest {
@@ -234,13 +237,23 @@ pub async fn explain(client: &Client, stack: &str, number: Option<u32>, failure:
             .filter(|it| it.service == row.service.spec.name);
         row.running == 0 && own.any(|it| it.ready_tasks > 0)
     };
+    // The old version doesn't serve the URLs that the release has added.
+    let up = || {
+        let served = routes.iter().filter(|it| {
+            it.ready_tasks > 0 && it.route.iter().all(|route| route.redirect.is_none())
+        });
+        match routes.is_empty() {
+            true => names(&|_| true),
+            false => subject(served.map(|it| it.url.clone()).collect()),
+        }
+    };
     let site = (names(&|it| it.running == 0 && !has_stand_in(it)).map(|it| format!("{it} down")))
         .or_else(|| {
             names(&|it| it.health == Some(Health::Fault) && !has_stand_in(it))
                 .map(|it| format!("{it} partly or wholly down"))
         })
         // Without a release, the wait may have failed for a route.
-        .or_else(|| names(&|_| number.is_some()).map(|it| format!("{it} still up")));
+        .or_else(|| number.and_then(|_| up()).map(|it| format!("{it} still up")));
     match site.filter(|_| !is_closed) {
         Some(site) => failure.facts.insert(0, format!("{release}, and {site}")),
         None => failure.facts[0] = format!("{release}, and {}", failure.facts[0]),

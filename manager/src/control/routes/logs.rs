@@ -70,7 +70,7 @@ pub fn target(control: &Control, state: &State, text: &str) -> Result<String, Re
     if text.is_empty() {
         return Ok(String::new());
     }
-    let seen = state.routes().filter(|(_, service)| {
+    let seen = state.routes_in_force().filter(|(_, service)| {
         control.sees(service.and_then(|service| service.spec.stack.as_deref()))
     });
     let mut names = seen.flat_map(|(route, service)| {

@@ -74,7 +74,7 @@ fn rows(control: &Control, state: &State, stack: &str) -> Result<ListRoutesReply
         lookup::stack(&control.visible(state), stack)?;
     }
     let (hosts, now) = (state.https_hosts(), rpc::now());
-    let mut routes: Vec<_> = state.routes().collect();
+    let mut routes: Vec<_> = state.routes_in_force().collect();
     routes.sort_by_key(|(route, _)| (&route.host, &route.path, route.https));
     let rows = routes.into_iter().filter_map(|(route, service)| {
         let own_stack = service.and_then(|service| service.spec.stack.as_deref());

@@ -195,3 +195,116 @@ fn a_changed_host_and_a_wider_list_of_clients_wait_for_the_release_to_work() {
         ["old.test 10.0.0.0/8"]
     );
 }
+
+/// Returns a stack whose first release has worked with `old`, and whose task still runs after an update to `new` has begun.
+fn updating(old: &[Route], new: &[Route], result: ReleaseResult) -> State {
+    let mut state = shop();
+    let mut service = testing::service(2, "blog_web");
+    service.spec = state.services()[&ServiceId(1)].spec.clone();
+    (service.spec.name, service.spec.stack) = ("blog_web".into(), Some("blog".into()));
+    service.spec.routes = old.to_vec();
+    let record = |state: &State, number, result| {
+        let release = Release {
+            stack: "blog".into(),
+            number,
+            result,
+            phase: ReleasePhase::Watching,
+            services: vec![state.services()[&ServiceId(2)].spec.clone()],
+            ..Release::default()
+        };
+        state.put_record(&release.record_name(), release)
+    };
+    apply(
+        &mut state,
+        vec![Op::RaiseLevel(LEVEL), Op::CreateService(Box::new(service))],
+    );
+    running_on(&mut state, 2, 2, 2, 1, &[(1, 6)]);
+    let first = record(&state, 1, ReleaseResult::Succeeded);
+    apply(&mut state, vec![first]);
+    let service = state.services()[&ServiceId(2)].clone();
+    let mut spec = service.spec.clone();
+    (spec.routes, spec.template.container.image) = (new.to_vec(), "blog:2".into());
+    let update = Op::UpdateService {
+        id: service.id,
+        spec: Box::new(spec),
+        vips: service.vips.clone(),
+        at_revision: service.meta.revision,
+        update: Some(api::model::UpdateStatus::default()),
+    };
+    apply(&mut state, vec![update]);
+    let second = record(&state, 2, result);
+    apply(&mut state, vec![second]);
+    state
+}
+
+/// Returns the URLs of that stack, each with the ports of its tasks and its list of clients.
+fn served(state: &State) -> Vec<String> {
+    let table = super::table(state, false).unwrap();
+    let own = table.routes.iter().filter(|it| it.service == "blog_web");
+    let line = |served: &api::proto::ServedRoute| {
+        let route = served.route.as_ref().unwrap();
+        let ports = Vec::from_iter(served.backends.iter().map(|it| it.port));
+        format!(
+            "{}{} {ports:?}{}",
+            route.host,
+            route.path,
+            route.allow.concat()
+        )
+    };
+    own.map(line).collect()
+}
+
+#[test]
+fn an_old_task_gets_only_the_requests_that_its_version_got() {
+    let at = |host, path: &str, port, is_guarded: bool| Route {
+        path: path.into(),
+        allow: Vec::from_iter(is_guarded.then(|| "10.0.0.0/8".into())),
+        ..route(host, port)
+    };
+    let (open, admin) = (
+        at("a.test", "", 80, false),
+        at("a.test", "/admin", 80, true),
+    );
+    let cases = [
+        (
+            vec![open.clone(), admin.clone()],
+            vec![at("b.test", "", 81, false)],
+            &["b.test []", "a.test [80]", "a.test/admin [80]10.0.0.0/8"][..],
+        ),
+        (
+            vec![at("a.test", "", 80, true)],
+            vec![at("a.test", "/admin", 81, false)],
+            &["a.test/admin [80]10.0.0.0/8", "a.test [80]10.0.0.0/8"],
+        ),
+        (
+            vec![
+                at("*.w.test", "", 80, false),
+                at("admin.w.test", "", 80, true),
+            ],
+            vec![at("*.w.test", "", 80, false)],
+            &["*.w.test [80]", "admin.w.test [80]10.0.0.0/8"],
+        ),
+        (
+            vec![open.clone(), admin],
+            vec![open],
+            &["a.test [80]", "a.test/admin [80]10.0.0.0/8"],
+        ),
+    ];
+    for (old, new, expected) in cases {
+        for result in [ReleaseResult::Failed, ReleaseResult::Replaced] {
+            assert_eq!(
+                served(&updating(&old, &new, result)),
+                expected,
+                "{result:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_kept_route_leads_to_new_tasks_at_their_port() {
+    let (old, new) = ([route("a.test", 80)], [route("b.test", 81)]);
+    let mut state = updating(&old, &new, ReleaseResult::Deploying);
+    running_on(&mut state, 3, 2, 2, 2, &[(1, 7)]);
+    assert_eq!(served(&state), ["b.test [81]", "a.test [80, 81]"]);
+}

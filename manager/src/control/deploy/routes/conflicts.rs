@@ -42,6 +42,18 @@ pub(super) fn of_result(before: &State, after: &State, specs: &[&ServiceSpec]) -
             "the cluster would have {count} routes, and the limit is {ROUTES_MAX}; remove some, or use a name such as *.example.com"
         ));
     }
+    for (holder, kept) in before.kept_routes() {
+        let is_taken = |it: &Route| (&it.host, &it.path) == (&kept.host, &kept.path);
+        let mut others = specs.iter().filter(|it| it.stack != holder.spec.stack);
+        if let Some(other) = others.find(|it| it.routes.iter().any(is_taken)) {
+            problems.push(format!(
+                "service {}: route {} belongs to service {} until a release of its stack has worked without it; deploy that stack first",
+                other.name,
+                kept.url(),
+                holder.spec.name
+            ));
+        }
+    }
     let hosts = after.https_hosts();
     for spec in specs {
         for route in &spec.routes {

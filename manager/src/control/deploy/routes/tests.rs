@@ -295,3 +295,36 @@ proptest! {
         }
     }
 }
+
+/// Has nothing to start, so its release works at once.
+const IDLE: &str = "web: {deploy: {replicas: 0}, x-routes: ['http://a.test -> 80']}";
+const MOVED: &str = "web: {command: new, x-routes: ['http://b.test -> 80']}";
+
+#[test]
+fn no_other_stack_takes_a_route_before_the_release_that_drops_it_has_worked() {
+    let mut state = cluster();
+    deploy(&mut state, "s", &[IDLE]).unwrap();
+    deploy(&mut state, "s", &[MOVED]).unwrap();
+    let refusal = deploy(&mut state, "other", &[IDLE]).unwrap_err();
+    assert!(refusal.contains("belongs to service s_web"), "{refusal}");
+}
+
+#[test]
+fn a_guard_that_was_added_by_hand_is_recorded_before_the_next_release() {
+    let mut state = cluster();
+    deploy(&mut state, "s", &[IDLE]).unwrap();
+    let service = state.service_by_name("s_web").unwrap().clone();
+    let mut spec = service.spec.clone();
+    spec.routes[0].allow = vec!["10.0.0.0/8".into()];
+    let update = Op::UpdateService {
+        id: service.id,
+        spec: Box::new(spec.clone()),
+        vips: service.vips.clone(),
+        at_revision: service.meta.revision,
+        update: None,
+    };
+    apply(&mut state, vec![update]);
+    deploy(&mut state, "s", &[MOVED]).unwrap();
+    let target = state.rollback_target("s").unwrap();
+    assert_eq!(target.services[0].routes, spec.routes);
+}

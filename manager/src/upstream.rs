@@ -160,6 +160,10 @@ impl Policy for ManagerPolicy {
                 .any(|manager| manager.peer.node_id == node)
     }
 
+    fn has_no_state(&self) -> bool {
+        self.handle.read(|state| state.cluster().is_none())
+    }
+
     fn certificate(&self, node: NodeId) -> Option<NodeCert> {
         self.handle
             .read(|state| Some(state.nodes().get(&node)?.cert.clone()))

@@ -94,6 +94,15 @@ fn status(denied: &Denied) -> Status {
     }
 }
 
+/// Returns true if a certificate that isn't valid now still identifies its node. A removed node must learn of its removal,
+/// or it could continue the cluster a second time.
+pub(super) fn has_standing(certificate: &Certificate, policy: &dyn Policy) -> bool {
+    let (node, role) = (certificate.identity.node, certificate.identity.role);
+    certificate.is_renewable(now(), policy.certificate(node).as_ref())
+        || policy.is_gone(node)
+        || (role == api::model::Role::Manager && policy.has_no_state())
+}
+
 /// Returns the caller, from what the listener recorded about the connection. Other listeners may add a [`Caller`]
 /// themselves.
 fn caller(extensions: &http::Extensions, policy: &dyn Policy) -> Caller {
@@ -108,9 +117,7 @@ fn caller(extensions: &http::Extensions, policy: &dyn Policy) -> Caller {
             // Checked at each call: a connection may outlive the certificate it was made with.
             Some(certificate) => match Certificate::from_der(certificate) {
                 Ok(read) if read.is_valid(now()) => Caller::Peer(read.identity, addr),
-                Ok(read) => match read
-                    .is_renewable(now(), policy.certificate(read.identity.node).as_ref())
-                {
+                Ok(read) => match has_standing(&read, policy) {
                     true => Caller::Ended(read.identity, addr),
                     false => Caller::Strange(format!(
                         "node {} shows a certificate that expired over 90 days ago and is not its newest one, as after \

@@ -43,6 +43,10 @@ pub trait Policy: Send + Sync + 'static {
     fn is_demoted(&self, _: NodeId) -> bool {
         false
     }
+    /// Returns true for a manager that has yet to receive the replicated state, so it knows no node.
+    fn has_no_state(&self) -> bool {
+        false
+    }
     /// Returns the node's certificate as the replicated state records it.
     fn certificate(&self, _: NodeId) -> Option<NodeCert> {
         None
@@ -240,7 +244,9 @@ pub fn decide(
             if matches!(caller, Caller::Ended(..)) {
                 // Only a leader can renew certificates, so its election depends on no clock. Managers have the CA's key anyway.
                 let record = policy.certificate(peer.node);
-                let by_manager = record.is_some_and(|record| record.role == Role::Manager);
+                let known = record.map(|record| record.role);
+                let by_manager =
+                    known.or(policy.has_no_state().then_some(peer.role)) == Some(Role::Manager);
                 let is_raft = access == Access::Manager && path.starts_with("/clusterd.v1.Raft/");
                 if access != Access::Renew && !(by_manager && is_raft) {
                     return Err(Denied::Ended(peer.node));

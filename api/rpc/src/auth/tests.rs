@@ -357,3 +357,17 @@ fn an_older_node_keeps_its_rights_and_unknown_rights_are_refused() {
     let refused = identify(path, &caller, None, Some(&later), &MANAGER);
     assert_eq!(refused, Err(Denied::UnknownPrincipal));
 }
+
+#[test]
+fn a_removed_node_learns_of_its_removal_however_old_its_certificate_is() {
+    let der = crate::testing::certificate(NodeId(2), 2020);
+    let old = crate::certificate::Certificate::from_der(&der).unwrap();
+    let gone = Facts {
+        gone: Some(NodeId(2)),
+        ..MANAGER
+    };
+    assert!(layer::has_standing(&old, &gone) && !layer::has_standing(&old, &MANAGER));
+    let caller = Caller::Ended(old.identity, None);
+    let decision = decide("/clusterd.v1.Raft/Health", &caller, None, &gone);
+    assert!(matches!(decision, Err(Denied::Gone { .. })), "{decision:?}");
+}

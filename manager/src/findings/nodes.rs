@@ -79,7 +79,7 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
     let (object, known) = (subject(node), &node.description);
     let mut found = Vec::from_iter(contact(survey, node, seen));
     found.extend(left_out(node, seen));
-    found.extend(seen.twin.map(|addr| twin(&object, addr)));
+    found.extend(twin(node, seen.twin));
     found.extend(cures::slow_disk(&object, seen.sync_p99_us));
     let mut facts = match seen.facts() {
         Some(facts) => facts.clone(),
@@ -127,20 +127,22 @@ pub(crate) fn of_reports(
                 &object,
                 &with_defects(&node.description.defects),
             ));
-            found.extend(twin_of(node.id).map(|addr| twin(&object, addr)));
+            found.extend(twin(node, twin_of(node.id)));
             found.extend(encryption(node, Fault).filter(|_| is_encrypting));
         }
     }
     found
 }
 
-fn twin(object: &Subject, addr: Ipv4Addr) -> Finding {
-    object.finding(
+fn twin(node: &Node, addr: Option<Ipv4Addr>) -> Option<Finding> {
+    // After a quick reboot, the node itself calls while its earlier session is still open.
+    let addr = addr.filter(|addr| *addr != node.addr)?;
+    Some(subject(node).finding(
         Fault,
         Kind::DuplicateIdentity,
         format!("another machine at {addr} uses its identity, as after copying a disk"),
         format!("log in to the copy at {addr}, and take it out of the cluster. That deletes no volume: `sudo clusterctl leave --force`"),
-    )
+    ))
 }
 
 fn encryption(node: &Node, severity: Severity) -> Option<Finding> {

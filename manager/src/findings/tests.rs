@@ -126,6 +126,14 @@ fn status_has_the_defects_that_a_node_reports() {
 }
 
 #[test]
+fn a_node_that_has_rebooted_is_no_copy_of_itself() {
+    let node = crate::testing::node(1, "node1");
+    let state = crate::testing::state_of(vec![api::state::Op::CreateNode(Box::new(node.clone()))]);
+    let count = |addr| super::nodes::of_reports(&state, |_| Some(addr)).len();
+    assert_eq!((count(node.addr), count([192, 0, 2, 99].into())), (0, 1));
+}
+
+#[test]
 fn each_lack_of_a_machine_is_a_finding() {
     type Change = fn(&mut MachineFacts);
     let cases: [(Change, &str); 12] = [

@@ -133,7 +133,7 @@ impl Quorum {
                  Containers keep running.\n\
                  \x20 To lose nothing, start the other managers. This one then gets the state by itself.\n\
                  \x20 If some are lost for good, run `clusterctl status` on a manager whose disk is intact, and follow its advice.\n\
-                 \x20 If there is none, restore a backup of the cluster's state; see `clusterctl restore --help`."
+                 \x20 If there is none, run `clusterctl leave --force` here, and restore a backup of the cluster's state; see `clusterctl restore --help`."
                 .into();
         }
         let down = if self.down.is_empty() {

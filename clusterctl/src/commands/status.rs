@@ -78,7 +78,8 @@ pub async fn run(client: &Client, args: Args) -> Result<u8> {
         true => stale.control().get_status(GetStatusRequest {}).await.ok(),
         false => None,
     };
-    let _ = match known {
+    // A manager that has lost its store knows nothing.
+    let _ = match known.filter(|it| !it.get_ref().cluster_id.is_empty()) {
         Some(known) => {
             let report = report(&stale, info, known.into_inner()).await?;
             show(&report, format).and_then(|()| output::line(""))

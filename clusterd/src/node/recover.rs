@@ -84,8 +84,8 @@ impl Node {
                 "this machine is a worker: run this on a manager that is left, or restore a backup (`clusterctl restore`)"
             );
         };
-        // Otherwise one cluster would become two.
-        if quorum.removals > 0 {
+        // Otherwise one cluster would become two, or continue from an empty store.
+        if quorum.removals > 0 || (quorum.is_recovering && quorum.me.is_empty()) {
             bail!(quorum.explain(0, Vec::new()));
         }
         // The removal was reported earlier. Another former manager may continue the cluster without knowing of it.

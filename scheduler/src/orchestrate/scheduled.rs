@@ -36,6 +36,10 @@ pub(super) fn plan<'v, 'a>(
         for run in runs.list.iter_mut().filter(|run| run.is_running()) {
             plan_run(view, &mut plan, run, schedule, task_history, now);
         }
+        // A clock that was behind has set the handled time back, perhaps to before the job existed.
+        if (runs.handled..=now).contains(&service.meta.created_at) {
+            runs.handled = service.meta.created_at;
+        }
         if let Some(next) = runs::handle_due(&mut runs, schedule, now) {
             plan.wake_at(next);
         }

@@ -41,7 +41,7 @@ fn rare_crashes_do_not_use_up_the_attempts_of_a_window() {
 fn the_tasks_of_a_slot_keep_their_order_whichever_clock_was_wrong() {
     for times in [
         [RIGHT, AHEAD, RIGHT],
-        [RIGHT, Timestamp(DAY_MS as i64), RIGHT],
+        [RIGHT, Timestamp(DAY_MS.cast_signed()), RIGHT],
     ] {
         let mut cluster = cluster_at(RIGHT);
         cluster.settings(|spec| spec.task_history = 10);

@@ -116,6 +116,17 @@ fn a_job_goes_on_after_a_wrong_clock_and_repeats_no_due_time() {
 }
 
 #[test]
+fn a_clock_that_was_behind_starts_no_run_from_before_the_job_existed() {
+    let mut cluster = cluster(|_| {});
+    let right = cluster.now;
+    for now in [Timestamp(right.0 - 400 * 86_400_000 + 1), right] {
+        cluster.now = now;
+        cluster.pass();
+    }
+    assert_eq!(shown(&cluster), "");
+}
+
+#[test]
 fn a_nightly_job_runs_once_in_the_nights_in_which_the_clocks_change() {
     // Noon before 28 March and 31 October 2027, in minutes since the epoch.
     for noon in [20_904 * 1_440 + 720, 21_121 * 1_440 + 720] {

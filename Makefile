@@ -1,7 +1,7 @@
 # Everything a person or a CI does with this repository. `make help` lists it.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help build packages macos demo tour images test test-long test-vm test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits releases blackbox fuzz crashes large bench lint fmt clean
+.PHONY: help build packages macos demo tour images test test-long test-vm test-vm-cluster test-machines test-arm64 release-check fresh-seeds soak failovers operate sim edits releases blackbox fuzz crashes large bench lint fmt clean
 
 CARGO ?= $(shell command -v cargo || echo $(HOME)/.cargo/bin/cargo)
 OUT := $(or $(CARGO_TARGET_DIR),target)
@@ -68,9 +68,16 @@ test-long: ## Run the lab tests that take minutes each: faults during moves, ear
 	@tests/acme-tools
 	$(CARGO) test --workspace --test e2e -- --ignored --test-threads=2 --skip ::record_ --skip ::vm:: --skip container_driver $(FILTER)
 
-test-vm: ## Run the tests of containers, limits and networks in a guest with Debian's kernel (root); FILTER=regex chooses
+test-vm: ## Test containers, limits, networks and a cluster in guests with Debian's newest kernel (root); FILTER=regex chooses
 	@tests/deps test-vm
 	@tests/vm/run "$$FILTER"
+	$(if $(FILTER),,$(MAKE) test-vm-cluster)
+
+test-vm-cluster: ## Only the last part of test-vm: two guests install the .deb and form a cluster (root); DEB=FILE takes one that exists
+	@tests/deps test-vm
+	@tests/images/build
+	$(if $(DEB),,$(MAKE) packages)
+	@tests/vm/cluster/run $(or $(DEB),$(OUT)/packages/clusterd_$(RELEASE)_amd64.deb)
 
 test-machines: ## Test packages, `clusterd install` and `clusterctl machine` on machines with systemd (root); FILTER=text chooses
 	@tests/deps test-machines
@@ -115,12 +122,14 @@ soak: ## Run the long tests for about two hours: simulator, black box, crashes, 
 	$(MAKE) failovers
 
 failovers: ## Lose the node of PostgreSQL under pgbench, with a standby and with Patroni, and check the data each time (root): LOSSES=n SEED=n
-	@tests/deps test
+	@tests/deps test-machines
 	@tests/images/build
+	@tests/backup-tools
 	$(CARGO) build --workspace --bins
 	@tests/images/build-patroni
 	$(OUT)/debug/failovers $(if $(LOSSES),--losses $(LOSSES)) $(if $(SEED),--seed $(SEED))
 	$(OUT)/debug/failovers --patroni $(if $(LOSSES),--losses $(LOSSES)) $(if $(SEED),--seed $(SEED))
+	$(OUT)/debug/failovers --replace
 
 operate: ## Apply random actions and faults to a cluster with data, and check it after each (root): SEED=n STEPS=20 REPLAY=steps COMMIT=id
 	@tests/deps test

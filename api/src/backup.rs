@@ -23,7 +23,7 @@ pub enum EnvelopeError {
     NotABackup,
     /// The format is later than [`FORMAT`].
     #[error(
-        "the backup has format {0}, but this release only reads up to {FORMAT}; upgrade clusterd and clusterctl"
+        "the backup has format {0}, but this version only reads up to {FORMAT}; upgrade clusterd and clusterctl"
     )]
     Newer(u8),
     /// The end of the file is missing.

@@ -37,6 +37,8 @@ pub mod text;
 pub mod wire;
 pub mod yaml;
 
+pub use message::{advice, earlier, message, warning};
+
 /// Returns true if a historic bug is active. Without the feature `sabotage`, it is the constant `false`.
 #[macro_export]
 macro_rules! is_sabotaged {

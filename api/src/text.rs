@@ -1,6 +1,7 @@
 //! Times, sizes and lists as messages show them.
 
 use jiff::Timestamp;
+pub use message::text::{facts, printable, printable_within, shell_word};
 
 /// Formats a past time relative to now, such as "5 minutes ago".
 pub fn ago(at_ms: i64, now: Timestamp) -> String {
@@ -65,45 +66,9 @@ pub fn few<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     }
 }
 
-/// Returns a text of another machine or a user as one line: at most 1,000 characters, with spaces for control characters.
-pub fn printable(text: &str) -> String {
-    printable_within(text, 1_000)
-}
-
-/// Does the same as [`printable`] with another limit.
-pub fn printable_within(text: &str, chars_max: usize) -> String {
-    let shown = |c: char| if c.is_control() { ' ' } else { c };
-    text.chars().take(chars_max).map(shown).collect()
-}
-
 /// Returns the output of a program in a form that no reader of a message takes for a clause or a command of ours.
 pub fn inert(output: &str) -> String {
     output.replace('`', "'").replace("; ", ", ")
-}
-
-/// Divides a text at each `separator` that is outside of double quotes, backticks and parentheses. Leaves out empty parts.
-pub fn clauses<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
-    let (mut parts, mut start) = (Vec::new(), 0);
-    for (at, _) in text.match_indices(separator) {
-        let count = |mark| text[start..at].matches(mark).count();
-        if (count("\"") - count("\\\"")) % 2 == 0 && count("`") % 2 == 0 && count("(") <= count(")")
-        {
-            parts.push(&text[start..at]);
-            start = at + separator.len();
-        }
-    }
-    parts.push(&text[start..]);
-    parts.retain(|part| !part.is_empty());
-    parts
-}
-
-/// Returns a name as one word of a shell's command.
-pub fn shell_word(name: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "-_./:@=+,".contains(c);
-    match !name.is_empty() && name.chars().all(is_plain) {
-        true => name.to_owned(),
-        false => format!("'{}'", name.replace('\'', r"'\''")),
-    }
 }
 
 /// Returns the singular for a count of one, and the plural otherwise.
@@ -126,6 +91,20 @@ pub fn bytes(count: u64) -> String {
     }
 }
 
+/// Formats an amount of memory with a binary unit, as limits are given: "200 MiB", "1.5 GiB".
+pub fn memory(bytes: u64) -> String {
+    let (shift, unit) = match bytes {
+        0x4000_0000.. => (30, "GiB"),
+        0x10_0000.. => (20, "MiB"),
+        0x400.. => (10, "KiB"),
+        _ => (0, "B"),
+    };
+    match (u128::from(bytes) * 10) >> shift {
+        tenths if tenths % 10 == 0 => format!("{} {unit}", tenths / 10),
+        tenths => format!("{}.{} {unit}", tenths / 10, tenths % 10),
+    }
+}
+
 /// Formats the tasks of a service: `1/2`, `completed`, or `1/1 (2 completed)`. Completed tasks are no longer wanted.
 pub fn task_counts(running: u32, wanted: u32, completed: u32) -> String {
     match (running, wanted.saturating_sub(completed), completed) {
@@ -137,7 +116,15 @@ pub fn task_counts(running: u32, wanted: u32, completed: u32) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::task_counts;
+    use super::{memory, task_counts};
+
+    #[test]
+    fn a_limit_of_memory_is_shown_as_it_was_given() {
+        assert_eq!(
+            [0, 200 << 20, 1536 << 20].map(memory),
+            ["0 B", "200 MiB", "1.5 GiB"]
+        );
+    }
 
     #[test]
     fn completed_tasks_are_not_counted_as_missing() {

@@ -3,7 +3,7 @@
 use super::duration;
 use super::field::{Field, Report};
 use super::keys::{self, BACKUP, BACKUP_KEEP};
-use api::model::{BackupKeep, BackupPolicy, Schedule, ScheduleError, VolumePolicy};
+use api::model::{BackupKeep, BackupPolicy, Command, Schedule, ScheduleError, VolumePolicy};
 
 /// Reads the key into the policy of a volume of this stack.
 pub(super) fn read(
@@ -58,7 +58,7 @@ pub(super) fn read(
         None | Some(Some("")) => report.refuse_with(
             field,
             "the repository is missing",
-            "add to: with a name from `clusterctl repository ls`",
+            format!("add to: with a name from {}", Command::repository_ls()),
         ),
         Some(name) => backup.repository = name.unwrap_or_default().into(),
     }

@@ -4,7 +4,7 @@ use super::external;
 use super::field::{Field, Report};
 use super::keys::{self, CONFIG, SECRET};
 use super::{Input, names, node_path};
-use api::model::{Labels, PayloadData, PayloadKey, PayloadKind, PayloadSpec};
+use api::model::{Command, Labels, PayloadData, PayloadKey, PayloadKind, PayloadSpec};
 use api::yaml::shorten;
 use std::collections::BTreeMap;
 
@@ -106,8 +106,11 @@ pub(super) fn read(
 /// Refuses secrets and configs that together are too large for one transaction.
 pub(super) fn check_total(report: &mut Report<'_>, section: &Field<'_>, own: &[PayloadSpec]) {
     if let Some(problem) = api::model::too_much_data(own) {
-        let cure = "create the largest ones first with `clusterctl config create` or `clusterctl secret create`, and \
-                    declare them with external: true";
+        let cure = format!(
+            "create the largest ones first with {} or {}, and declare them with external: true",
+            Command::any_config_create(),
+            Command::any_secret_create()
+        );
         report.refuse_with(section, problem, cure);
     }
 }

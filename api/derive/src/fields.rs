@@ -12,6 +12,8 @@ enum Rule {
     Default,
     /// By the functions of this module of `api::wire`.
     With(Ident),
+    /// As a text and its marks, by `api::wire::Marked`.
+    Marked,
     /// Field by field, as fields of the outer message.
     Flatten(Vec<Ident>),
 }
@@ -61,6 +63,18 @@ impl Code {
                 quote! { crate::wire::#module::from_proto },
                 quote! { crate::wire::#module::sample() },
             ),
+            Rule::Marked => {
+                let marks = quote::format_ident!("{name}_marks");
+                Self {
+                    write: quote! {
+                        #name: crate::wire::Marked::wire_text(&value.#name),
+                        #marks: crate::wire::Marked::wire_marks(&value.#name)
+                    },
+                    read: quote! { #name: crate::wire::Marked::from_wire(wire.#name, wire.#marks) },
+                    samples: vec![(name.clone(), any)],
+                    from_samples: quote! { #name },
+                }
+            }
             Rule::Flatten(inner) => {
                 let paths = inner.iter().map(path);
                 Self {
@@ -86,6 +100,8 @@ fn rule(field: &Field) -> Result<Rule> {
         attribute.parse_nested_meta(|meta| {
             if meta.path.is_ident("default") {
                 rule = Rule::Default;
+            } else if meta.path.is_ident("marked") {
+                rule = Rule::Marked;
             } else if meta.path.is_ident("with") {
                 rule = Rule::With(meta.value()?.parse()?);
             } else if meta.path.is_ident("flatten") {
@@ -96,7 +112,7 @@ fn rule(field: &Field) -> Result<Rule> {
                 })?;
                 rule = Rule::Flatten(inner);
             } else {
-                return Err(meta.error("unknown: use default, with or flatten"));
+                return Err(meta.error("unknown: use default, marked, with or flatten"));
             }
             Ok(())
         })?;

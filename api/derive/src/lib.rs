@@ -20,6 +20,7 @@ use syn::{Data, DeriveInput, Error, Fields, parse_macro_input};
 /// - `#[proto(default)]`: the default is not sent, and an absent field is read as the default. Needed for each enum and
 ///   message that is added to a message of an earlier release, whose records don't have the field.
 /// - `#[proto(flatten(a, b))]`: the fields `a` and `b` of this struct are fields of the outer message.
+/// - `#[proto(marked)]`: a message for users, or a list of them. It also has the field `NAME_marks` on the wire.
 /// - `#[proto(with = module)]`: `api::wire::module` has the functions `to_proto`, `from_proto` and, for tests, `sample`.
 ///
 /// An enum without data has the same variants as the protobuf enum, which also has `Unspecified`; reading that fails.

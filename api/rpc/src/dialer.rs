@@ -7,6 +7,7 @@ use crate::identity::{MANAGER_NAME, node_name};
 use crate::revoked::{Guarded, Revoked};
 use crate::tcp::set_low_latency;
 use crate::tls::Tls;
+use api::model::Command;
 use api::model::NodeId;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
@@ -75,12 +76,13 @@ pub enum DialFault {
 
 impl DialFault {
     /// Returns the text that follows the cause.
-    fn cure(self) -> &'static str {
+    fn cure(self) -> String {
         match self {
-            Self::Clocks => {
-                "; one of the two machines' clocks may be wrong: compare them, and set the wrong one (`timedatectl set-ntp true`)"
-            }
-            Self::NoManager | Self::Other => "",
+            Self::Clocks => format!(
+                "; one of the two machines' clocks may be wrong: compare them, and set the wrong one ({})",
+                Command::set_clock()
+            ),
+            Self::NoManager | Self::Other => String::new(),
         }
     }
 }
@@ -346,11 +348,6 @@ fn shown(seconds: u64) -> String {
     )
 }
 
-/// Message for a manager that doesn't know the CA that signed this node's certificate.
-const STRANGER: &str = "it does not know the CA of this node's certificate: it is of another cluster, or the cluster's CA \
-                        was replaced while this node was away (then it was removed: `clusterctl leave --force` here, then \
-                        join again)";
-
 /// Returns the message for an alert with which the peer rejected this node's certificate.
 fn refusal_of_ours(error: &rustls::Error) -> Option<(DialFault, String)> {
     match error {
@@ -361,7 +358,14 @@ fn refusal_of_ours(error: &rustls::Error) -> Option<(DialFault, String)> {
         )),
         rustls::Error::AlertReceived(
             rustls::AlertDescription::UnknownCA | rustls::AlertDescription::DecryptError,
-        ) => Some((DialFault::Other, STRANGER.into())),
+        ) => Some((
+            DialFault::Other,
+            format!(
+                "it does not know the CA of this node's certificate: it is of another cluster, or the cluster's CA was replaced \
+                 while this node was away (then it was removed: {} here, then join again)",
+                Command::leave_force()
+            ),
+        )),
         _ => None,
     }
 }
@@ -384,7 +388,7 @@ pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
         .and_then(|inner| inner.downcast_ref())
         .or_else(|| deepest.downcast_ref());
     tls.and_then(refusal_of_ours)
-        .map_or_else(|| deepest.to_string(), |(kind, cause)| cause + kind.cure())
+        .map_or_else(|| deepest.to_string(), |(kind, cause)| cause + &kind.cure())
 }
 
 /// Returns whether a call failed before anything was sent, because there was no connection.
@@ -408,7 +412,7 @@ mod tests {
 
     fn told(error: Error) -> String {
         let (kind, cause) = explain(&io::Error::other(error), MANAGER_NAME);
-        cause + kind.cure()
+        cause + &kind.cure()
     }
 
     #[test]

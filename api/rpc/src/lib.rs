@@ -17,6 +17,7 @@ mod clock;
 pub mod dialer;
 mod expired_certificates;
 pub mod identity;
+pub mod messages;
 pub mod places;
 pub mod proxy;
 pub mod remarks;

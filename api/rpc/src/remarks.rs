@@ -1,43 +1,55 @@
 //! Remarks about data that the reply to any call may carry, and questions to its user. Both travel in headers, so a new call
 //! needs no field for them.
 
+use crate::messages;
+use api::message;
+use api::model::Message;
 use api::proto::Candidates;
-use prost::Message;
-use tonic::metadata::{MetadataMap, MetadataValue};
+use prost::Message as _;
+use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
 use tonic::{Code, Request, Status};
 
 const REMARK_HEADER: &str = "x-cluster-remark-bin";
+const MARKS_HEADER: &str = "x-cluster-remark-marks-bin";
 const ANSWER_HEADER: &str = "x-cluster-answer";
 /// Limit for all remarks of a reply in bytes. HTTP/2 limits the size of headers.
-const BYTES_MAX: usize = 6_000;
+const BYTES_MAX: usize = 6_500;
 
 /// Adds lines for the user to a reply.
-pub fn attach(headers: &mut MetadataMap, remarks: &[String]) {
+pub fn attach(headers: &mut MetadataMap, remarks: &[Message]) {
+    let mut append = |remark: &Message| {
+        headers.append_bin(
+            REMARK_HEADER,
+            MetadataValue::from_bytes(remark.to_string().as_bytes()),
+        );
+        headers.append_bin(MARKS_HEADER, messages::header(remark));
+    };
     let mut bytes = 0;
     for (at, remark) in remarks.iter().enumerate() {
         // Each header has an overhead of 32 bytes and its name.
-        bytes += remark.len() + 64;
+        bytes += remark.len() + messages::header(remark).as_encoded_bytes().len() + 128;
         if bytes > BYTES_MAX {
-            let more = format!(
-                "... and {} more; see `clusterctl status`",
-                remarks.len() - at
+            return append(
+                &message!("... and {} more", remarks.len() - at; "see {command}" => status()),
             );
-            headers.append_bin(REMARK_HEADER, MetadataValue::from_bytes(more.as_bytes()));
-            return;
         }
-        headers.append_bin(REMARK_HEADER, MetadataValue::from_bytes(remark.as_bytes()));
+        append(remark);
     }
 }
 
 /// Returns the lines that a reply has for the user.
 #[must_use]
-pub fn read(headers: &MetadataMap) -> Vec<String> {
-    let values = headers
+pub fn read(headers: &MetadataMap) -> Vec<Message> {
+    let mut marks = headers.get_all_bin(MARKS_HEADER).into_iter();
+    let read = |text: &BinaryMetadataValue| {
+        let marks = marks.next();
+        let text = String::from_utf8_lossy(&text.to_bytes().ok()?).into_owned();
+        Some(messages::read(text, marks).printable(1_000))
+    };
+    headers
         .get_all_bin(REMARK_HEADER)
         .into_iter()
-        .filter_map(|it| it.to_bytes().ok());
-    values
-        .map(|it| api::text::printable(&String::from_utf8_lossy(&it)))
+        .filter_map(read)
         .collect()
 }
 
@@ -110,7 +122,7 @@ mod tests {
 
     #[test]
     fn remarks_beyond_the_limit_are_counted() {
-        let (mut headers, remarks) = (MetadataMap::new(), vec!["ü".repeat(468); 10]);
+        let (mut headers, remarks) = (MetadataMap::new(), vec![Message::from("ü".repeat(468)); 10]);
         attach(&mut headers, &remarks);
         let read = read(&headers);
         assert_eq!(read[..6], remarks[..6]);

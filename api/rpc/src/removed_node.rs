@@ -1,8 +1,9 @@
 //! Refusal that a node removed from the cluster receives.
 
-use api::model::NodeId;
-use tonic::Status;
+use api::message;
+use api::model::{Message, NodeId};
 use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
 
 /// Metadata key of the refusal. A node that receives it doesn't reconnect.
 pub const GONE_KEY: &str = "gone";
@@ -12,8 +13,8 @@ pub const GONE_FOR_GOOD: &str = "for-good";
 
 /// Returns the refusal with this text. `for_good`: the removal is in the sender's replicated state.
 #[must_use]
-pub fn refusal(text: String, for_good: bool) -> Status {
-    let mut status = Status::permission_denied(text);
+pub fn refusal(text: impl Into<Message>, for_good: bool) -> Status {
+    let mut status = crate::messages::refusal(Code::PermissionDenied, text);
     let value = if for_good { GONE_FOR_GOOD } else { "1" };
     status
         .metadata_mut()
@@ -23,8 +24,6 @@ pub fn refusal(text: String, for_good: bool) -> Status {
 
 /// Returns the message that names the node and what to do on it.
 #[must_use]
-pub fn message(node: NodeId) -> String {
-    format!(
-        "node {node} was removed from the cluster; run `clusterctl leave --force` on it, then join again"
-    )
+pub fn message(node: NodeId) -> Message {
+    message!("node {node} was removed from the cluster"; "run {command} on it, then join again" => leave_force())
 }

@@ -139,7 +139,7 @@ fn op(op: proto::op::Op) -> String {
 #[test]
 fn each_error_names_the_message_and_the_field() {
     use proto::op::Op;
-    let absent = "missing, or of a kind that this release does not know";
+    let absent = "missing, or of a kind that this version does not know";
     let unknown_op = proto::Transaction {
         at: 1,
         ops: vec![proto::Op { op: None }],
@@ -176,14 +176,14 @@ fn each_error_names_the_message_and_the_field() {
                 id: id(),
                 desired: 99,
             }),
-            "SetTaskDesired.desired: unknown value 99; the sender may run a later release".into(),
+            "SetTaskDesired.desired: unknown value 99; the sender may run a later version".into(),
         ),
         (
             Op::SetTaskDesired(proto::SetTaskDesired {
                 id: id(),
                 desired: 0,
             }),
-            "SetTaskDesired.desired: unknown value 0; the sender may run a later release".into(),
+            "SetTaskDesired.desired: unknown value 0; the sender may run a later version".into(),
         ),
         (
             Op::AssignTask(proto::AssignTask {
@@ -328,7 +328,7 @@ fn an_error_names_the_enum_of_an_unknown_number() {
     let error = enumeration::<proto::TaskState>(99).expect_err("the value is invalid");
     assert_eq!(
         error.to_string(),
-        "TaskState: unknown value 99; the sender may run a later release"
+        "TaskState: unknown value 99; the sender may run a later version"
     );
 }
 

@@ -1,16 +1,20 @@
 //! Findings and cures that `status`, `doctor` and the alerts share, although each gathers its facts by itself.
 
 use crate::model::Severity::{Fault, Warning};
-use crate::model::{Cure, Finding, FindingKind as Kind, Severity, Subject, SubjectKind};
-use crate::text::{few, shell_word};
+use crate::model::{Command, Cure, Finding, FindingKind as Kind, Severity, Subject, SubjectKind};
+use crate::text::few;
 
 /// Difference from which a clock is a fault, milliseconds. A node with such a clock can't join.
 const CLOCK_FAULT_MS: u64 = 5 * 60 * 1_000;
 
 /// Returns the finding about `voters` managers of which some can't be reached, if that endangers the quorum. `reporter`
-/// is a manager that runs.
+/// is a manager that runs, and `nodes` the number of all nodes.
 #[must_use]
-pub fn quorum(voters: usize, peers: Vec<String>, reporter: &str) -> Option<Finding> {
+pub fn quorum(
+    (voters, nodes): (usize, usize),
+    peers: Vec<String>,
+    reporter: &str,
+) -> Option<Finding> {
     let (up, needed) = (voters - peers.len(), voters / 2 + 1);
     let start = Cure::by_hand(format!(
         "bring back {}",
@@ -29,19 +33,19 @@ pub fn quorum(voters: usize, peers: Vec<String>, reporter: &str) -> Option<Findi
             cause,
             vec![
                 start,
-                Cure::new(purpose, "sudo clusterctl init --force-new-cluster"),
+                Cure::new(purpose, Command::init_new_cluster().sudo()),
             ],
         )
     } else if voters == 2 {
         let cause = "the cluster has two managers, and can't be changed if either fails".into();
-        (
-            Warning,
-            cause,
-            vec![Cure::new(
-                "make a third node a manager",
-                "clusterctl node promote NODE",
-            )],
-        )
+        let cure = match nodes > voters {
+            true => Cure::new("make a third node a manager", Command::node_promote("NODE")),
+            false => Cure::new(
+                "add a third machine, with its address as NEW",
+                Command::machine_add("root@NEW"),
+            ),
+        };
+        (Warning, cause, vec![cure])
     } else if voters > 2 && up == needed {
         (
             Warning,
@@ -72,24 +76,21 @@ pub fn replace_node(name: &str, effect: &str) -> Cure {
         format!(
             "if {name} is lost for good, replace it with a new machine at the address NEW{dot}{effect}"
         ),
-        format!("clusterctl machine replace {} root@NEW", shell_word(name)),
+        Command::machine_replace(name, "root@NEW"),
     )
 }
 
 /// Returns the cures for a full disk. None removes a volume.
 #[must_use]
 pub fn free_disk(object: &Subject) -> Vec<Cure> {
-    let (name, node) = (&object.name, shell_word(&object.name));
-    let option = match object.kind {
-        SubjectKind::Node => format!(" --node {node}"),
-        _ => String::new(),
-    };
+    let name = &object.name;
+    let node = (object.kind == SubjectKind::Node).then_some(name.as_str());
     vec![
         Cure::new(
             format!(
                 "remove the images on {name} that no container, service or kept release uses. Any that were built or loaded only there are lost"
             ),
-            format!("clusterctl image prune --all{option}"),
+            Command::image_prune_all(node),
         ),
         Cure::by_hand("if that frees too little, delete other files there or enlarge the disk"),
     ]
@@ -109,7 +110,7 @@ pub fn clock_effect(ahead_ms: i64) -> (Severity, &'static str) {
 pub fn set_clock(machine: &str) -> Cure {
     Cure::new(
         format!("log in to {machine}, and let it correct its clock"),
-        "sudo timedatectl set-ntp true",
+        Command::set_clock().sudo(),
     )
 }
 
@@ -118,7 +119,7 @@ pub fn set_clock(machine: &str) -> Cure {
 pub fn examine_node(name: &str) -> Cure {
     Cure::new(
         format!("to see the reason, log in to {name} and run"),
-        "sudo clusterctl doctor",
+        Command::doctor().sudo(),
     )
 }
 
@@ -145,7 +146,7 @@ pub fn locked(object: &Subject) -> Finding {
         Fault,
         Kind::Locked,
         cause,
-        Cure::new(purpose, "sudo clusterctl unlock"),
+        Cure::new(purpose, Command::unlock().sudo()),
     )
 }
 
@@ -158,21 +159,39 @@ pub fn no_address(object: &Subject, cause: &str) -> Finding {
     );
     let cures = vec![
         Cure::by_hand("give the machine its address back"),
-        Cure::new(purpose, "sudo clusterctl node update --addr ADDRESS self"),
+        Cure::new(purpose, Command::node_address("ADDRESS").sudo()),
     ];
     object.finding(Fault, Kind::NoAddress, cause, cures)
 }
 
+/// Returns the cures for a machine on which clusterd doesn't run.
+#[must_use]
+pub fn start_daemon(is_installed: bool) -> Vec<Cure> {
+    match is_installed {
+        true => vec![
+            Cure::new("start it", Command::daemon_start().sudo()),
+            Cure::new(
+                "if it ends again, read the reason",
+                Command::daemon_log().sudo(),
+            ),
+        ],
+        false => vec![
+            Cure::new(
+                "to make a cluster of a server at the address HOST",
+                Command::machine_init(),
+            ),
+            Cure::new(
+                "to use a cluster that exists, give it a NAME",
+                Command::context_create(),
+            ),
+        ],
+    }
+}
+
 /// Returns the finding about a machine on whose socket nothing listens.
 #[must_use]
-pub fn stopped_daemon(object: &Subject, socket: &str) -> Finding {
-    let cures = vec![
-        Cure::new("start it", "sudo systemctl start clusterd"),
-        Cure::new(
-            "if it ends again, read the reason",
-            "sudo journalctl -u clusterd",
-        ),
-    ];
+pub fn stopped_daemon(object: &Subject, socket: &str, is_installed: bool) -> Finding {
+    let cures = start_daemon(is_installed);
     let cause = format!("clusterd is not running: nothing listens on {socket}");
     object.finding(Fault, Kind::DaemonUnreachable, cause, cures)
 }

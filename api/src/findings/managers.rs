@@ -5,7 +5,7 @@ use crate::model::Severity::Warning;
 use crate::model::{Cure, Finding, FindingKind as Kind};
 use crate::proto::ManagerStatus;
 
-pub(super) fn findings(managers: &[ManagerStatus]) -> Vec<Finding> {
+pub(super) fn findings(managers: &[ManagerStatus], nodes: usize) -> Vec<Finding> {
     let subject = |it: &ManagerStatus| node_subject(&it.node_id, &it.hostname);
     let (up, lost): (Vec<_>, Vec<_>) = managers
         .iter()
@@ -13,7 +13,11 @@ pub(super) fn findings(managers: &[ManagerStatus]) -> Vec<Finding> {
         .partition(|it| it.reachable);
     let peers = Vec::from_iter(lost.iter().map(|it| subject(it).name));
     let reporter = up.first().map_or("this manager", |it| &it.hostname);
-    let mut found = Vec::from_iter(cures::quorum(up.len() + lost.len(), peers, reporter));
+    let mut found = Vec::from_iter(cures::quorum(
+        (up.len() + lost.len(), nodes),
+        peers,
+        reporter,
+    ));
     for manager in managers {
         found.extend(unreachable(manager));
         let sync_us = manager.health.as_ref().map_or(0, |it| it.sync_p99_us);

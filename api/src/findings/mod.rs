@@ -16,11 +16,12 @@ pub use groups::{Group, groups};
 pub use report::{COMMAND_INDENT, Problem, counts, cure_lines, problems, sentence, titled};
 pub use services::{has_no_node, is_slow_start, of_update, tasks_missing, update_effect};
 
+use crate::advice;
 use crate::model::{
-    Cure, Finding, FindingKey, FindingKind, Severity, Subject, SubjectKind, Timestamp,
+    Command, Cure, Finding, FindingKey, FindingKind, Severity, Subject, SubjectKind, Timestamp,
 };
 use crate::proto::{Backups, ClusterStatus};
-use crate::text::{clauses, format_timestamp, plural};
+use crate::text::{facts, format_timestamp, plural};
 use std::collections::BTreeMap;
 
 /// Maximum number of findings in a list, apart from the one that counts the others.
@@ -32,13 +33,13 @@ pub const EVENT_SHOWN_MS: u64 = 24 * 3_600_000;
 
 /// Returns the findings about managers, nodes and backups of the cluster's state.
 pub fn of_status(status: &ClusterStatus, now: Timestamp) -> Vec<Finding> {
-    let mut found = managers::findings(&status.managers);
+    let mut found = managers::findings(&status.managers, status.nodes as usize);
     found.extend(nodes::findings(status, now));
     let failure = status.backups.as_ref().and_then(backup_failure);
     found.extend(failure.map(|cause| {
         let cure = Cure::new(
             "correct the cause, then check the next backup",
-            "clusterctl backup ls",
+            Command::backup_ls(),
         );
         Subject::cluster().finding(Severity::Warning, FindingKind::Backup, cause, cure)
     }));
@@ -63,21 +64,18 @@ pub fn of_earlier_release(status: &ClusterStatus, now: Timestamp) -> Vec<Finding
     if more > 0 {
         let services = plural(more, "service runs", "services run");
         let cause = format!("{more} more {services} fewer tasks than configured");
-        let cure = "see `clusterctl service ls`";
+        let cure = advice!("see {command}" => service_ls());
         found.push(cluster.finding(Severity::Warning, FindingKind::Omitted, cause, cure));
     }
     let texts = status.data_path_warnings.iter();
     let texts = texts
         .chain(&status.data_warnings)
         .chain(&status.job_warnings);
-    found.extend(texts.map(|text| of_text(&cluster, Severity::Warning, FindingKind::Other, text)));
+    let problems = texts.map(|text| crate::earlier::read(text));
+    found.extend(
+        problems.map(|it| cluster.finding_of(Severity::Warning, FindingKind::Other, &it, "")),
+    );
     found
-}
-
-/// Returns the finding for a text of the form `CAUSE; CURE`, or `CAUSE` alone.
-pub fn of_text(object: &Subject, severity: Severity, kind: FindingKind, text: &str) -> Finding {
-    let (cause, cure) = text.split_once("; ").unwrap_or((text, ""));
-    object.finding(severity, kind, cause, cure)
 }
 
 /// Returns the severity of an event at the time `at`, or `None` if it is too old to be shown.
@@ -126,25 +124,26 @@ pub fn sort(findings: &mut [Finding]) {
 }
 
 fn merge(first: Finding, second: Finding) -> Finding {
-    let mut facts = clauses(&first.cause, "; ");
+    let mut all = facts(&first.cause);
     let more = Vec::from_iter(
-        clauses(&second.cause, "; ")
+        facts(&second.cause)
             .into_iter()
-            .filter(|it| !facts.contains(it)),
+            .filter(|it| !all.contains(it)),
     );
-    facts.extend(more);
+    all.extend(more);
     let (severity, cures) = (
         first.severity.min(second.severity),
         [first.cures(), second.cures()].concat(),
     );
     let found = first
         .object
-        .finding(severity, first.kind, facts.join("; "), cures);
+        .finding(severity, first.kind, all.join("; "), cures);
     let mut peers = [first.peers, second.peers].concat();
     peers.sort();
     peers.dedup();
     Finding {
         port: first.port,
+        awaited_volume: first.awaited_volume,
         peers,
         ..found
     }

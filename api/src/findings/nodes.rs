@@ -1,6 +1,6 @@
 //! Findings about nodes: not ready, a wrong clock, a full disk, settings that keep packets from containers.
 
-use super::{cures, node_subject, of_text};
+use super::{cures, node_subject};
 use crate::model::Severity::{Fault, Note, Warning};
 use crate::model::{
     Finding, FindingKind as Kind, NodeState, NodeStatus, Subject, TakenPort, Timestamp,
@@ -130,9 +130,9 @@ fn network(node: &NodeTrouble) -> Vec<Finding> {
         let finding = object.finding(Warning, Kind::PortInUse, cause, cure);
         found.push(Finding { port, ..finding });
     }
-    for problem in &node.network_problems {
-        let text = format!("{title}: {problem}");
-        found.push(of_text(&object, Warning, Kind::Firewall, &text));
+    for problem in node.remarks() {
+        let problem = problem.after(format_args!("{title}: "));
+        found.push(object.finding_of(Warning, Kind::Firewall, &problem, ""));
     }
     for clash in &node.route_clashes {
         found.push(object.finding(

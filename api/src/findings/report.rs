@@ -2,9 +2,9 @@
 
 use super::{Group, groups};
 use crate::model::{
-    Cost, Cure, Finding, FindingKind as Kind, Severity, SubjectKind, cheapest_first,
+    Command, Cost, Cure, Finding, FindingKind as Kind, Severity, SubjectKind, cheapest_first,
 };
-use crate::text::{clauses, few, plural};
+use crate::text::{facts, few, plural};
 use std::borrow::Borrow;
 
 /// Indentation of a line that is a command, and that must not be wrapped.
@@ -37,11 +37,7 @@ pub fn problems<T: Borrow<Finding>>(findings: &[T], is_short: bool) -> Vec<Probl
 
 fn problem<'a, T: Borrow<Finding>>(set: &[Group<'a, T>], is_short: bool) -> Problem<'a, T> {
     let heads = Vec::from_iter(set.iter().map(|it| it.head.borrow()));
-    let mut effects = Vec::from_iter(
-        clauses(&titled(heads[0]), "; ")
-            .into_iter()
-            .map(String::from),
-    );
+    let mut effects = Vec::from_iter(facts(&titled(heads[0])).into_iter().map(String::from));
     if heads.len() > 1 && heads[0].kind == Kind::NodeDown {
         effects = vec![format!("{} nodes are down: {}", heads.len(), names(&heads))];
     } else if heads.len() > 1 {
@@ -127,11 +123,9 @@ impl<'a, T: Borrow<Finding>> Group<'a, T> {
         let head: &Finding = self.head.borrow();
         let all = Vec::from_iter(self.consequences.iter().map(|it| T::borrow(*it)));
         let waiting = all.iter().filter(|it| it.kind == Kind::TasksMissing);
-        let awaited = Vec::from_iter(waiting.filter_map(|it| it.cause.rsplit(' ').next()));
+        let awaited = Vec::from_iter(waiting.map(|it| &it.awaited_volume));
         all.into_iter().filter(move |it| match it.kind {
-            Kind::VolumeLost => {
-                it.cause.contains("; ") || !awaited.contains(&it.object.name.as_str())
-            }
+            Kind::VolumeLost => facts(&it.cause).len() > 1 || !awaited.contains(&&it.object.name),
             _ => it.object != head.object || head.kind != Kind::NodeDown,
         })
     }
@@ -153,7 +147,7 @@ impl<'a, T: Borrow<Finding>> Group<'a, T> {
             "to see the commands for {more} more {}",
             plural(more, "volume", "volumes")
         );
-        cures.extend((more > 0).then(|| Cure::new(purpose, "clusterctl status --verbose")));
+        cures.extend((more > 0).then(|| Cure::new(purpose, Command::status_verbose())));
         cures
     }
 }
@@ -201,7 +195,10 @@ pub fn sentence(clause: &str, end: char) -> String {
     {
         text[..1].make_ascii_uppercase();
     }
-    format!("{text}{end}")
+    match text.ends_with('?') {
+        true => text,
+        false => format!("{text}{end}"),
+    }
 }
 
 /// Counts problems by their severity, as in "1 fault, 2 warnings". Empty if there is none.

@@ -1,10 +1,11 @@
 //! Findings about missing tasks and about updates.
 
 use super::event_severity;
+use crate::advice;
 use crate::model::Reason;
 use crate::model::{
-    Cure, Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState, Timestamp,
-    UpdateState,
+    Command, Cure, Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState,
+    Timestamp, UpdateState,
 };
 use crate::text::plural;
 
@@ -24,13 +25,13 @@ pub fn tasks_missing(
         severity,
         Kind::TasksMissing,
         format!("service {name} runs {running} of {wanted} {tasks}{colon}{reason}"),
-        Cure::new("to see its tasks", format!("clusterctl service ps {name}")),
+        Cure::new("to see its tasks", Command::service_ps(name)),
     )
 }
 
 /// Returns true if no node accepts a task. False for a task that only waits for its turn in a normal start.
 pub fn has_no_node(task: &Task) -> bool {
-    let why = task.status.message.as_str();
+    let why = &task.status.message;
     task.status.state == TaskState::Pending && !why.is_empty() && !Reason::is_turn(why)
 }
 
@@ -57,33 +58,30 @@ pub fn of_update(
     let live = tasks.iter().copied().filter(is_live);
     let (earlier, current): (Vec<&Task>, Vec<&Task>) = live.partition(|task| is_outdated(task));
     if Reason::AwaitsReplicas.is_in(&update.message) && service.paused().is_none() {
-        let text = format!(
-            "the update of service {name} {}",
-            update
-                .message
-                .replacen("; ", "; once they run, the update goes on by itself; ", 1)
-        );
-        return Some(super::of_text(
-            &Subject::service(service),
+        let cause = format!("the update of service {name} {}", update.message.cause());
+        let advice =
+            advice!("once they run, the update goes on by itself").and(update.message.advice());
+        return Some(Subject::service(service).finding(
             Severity::Warning,
             Kind::Update,
-            &text,
+            cause,
+            advice,
         ));
     }
     let obstacle = match service.paused().is_some() {
-        true => Some(update.message.clone()),
+        true => Some(update.message.to_string()),
         false if earlier.is_empty() || update.state.has_ended() => None,
         false => current.iter().find_map(|task| obstacle(task, now)),
     };
     let object = Subject::service(service);
     let deploy_again = Cure::new(
         "read its output, then correct the service and deploy again",
-        format!("clusterctl service logs {name}"),
+        Command::service_logs(name),
     );
     if let Some(reason) = obstacle {
         let rollback = match &service.spec.stack {
-            Some(stack) if is_of_bad_release => format!("clusterctl stack rollback {stack}"),
-            _ => format!("clusterctl service rollback {name}"),
+            Some(stack) if is_of_bad_release => Command::stack_rollback(stack),
+            _ => Command::service_rollback(name),
         };
         let is_rollback = update.state.is_rollback();
         let back = Cure::new("to go back to the version that worked", rollback);

@@ -163,7 +163,12 @@ fn the_status_of_an_earlier_release_gives_findings() {
 fn a_list_has_each_key_once_and_a_limited_length() {
     let about = |name: &str, severity, text: &str| {
         let object = Subject::named(SubjectKind::Volume, name, None);
-        of_text(&object, severity, FindingKind::Standby, text)
+        object.finding_of(
+            severity,
+            FindingKind::Standby,
+            &crate::earlier::read(text),
+            "",
+        )
     };
     let twice = vec![
         about("a", Severity::Note, "one; first cure"),

@@ -1,6 +1,6 @@
 //! Certificates of routes, and their issuers.
 
-use super::{Confidential, Timestamp};
+use super::{Confidential, Message, Timestamp};
 use crate::wire::Proto;
 
 /// Certificate that the cluster obtains and renews. Its record has the name of its host.
@@ -78,7 +78,8 @@ pub struct AcmeFailure {
     /// The problem.
     pub cause: String,
     /// Steps that end the problem.
-    pub cure: String,
+    #[proto(marked)]
+    pub cure: Message,
     /// Number of the CA's refusals since the last success.
     pub refusals: u32,
     /// Number of the failures since the last refusal that count for no limit of the CA, such as failed probes.

@@ -6,6 +6,7 @@
 use super::{
     ClusterVolume, CopyId, Timestamp, VolumeBackup, VolumeCopy, series_name, short_snapshot,
 };
+use crate::model::Command;
 use crate::proto::{self, VolumeSnapshot};
 use crate::text::{ago, bytes, printable};
 use crate::wire::Proto;
@@ -203,43 +204,30 @@ impl DataCopy {
     /// wrong one. The volume starts empty only once its dump is in a file. `among_others` has the lost copy's name and node, if the
     /// volume has several.
     #[must_use]
-    pub fn continuation(&self, name: &str, among_others: Option<(&str, &str)>) -> String {
-        let option = |key, value| format!("--{key} {} ", crate::text::shell_word(value));
-        let (copy, node) = among_others
-            .map(|(copy, node)| (option("copy", copy), option("node", node)))
-            .unwrap_or_default();
-        let (word, id) = (crate::text::shell_word(name), short_snapshot(&self.id));
+    pub fn continuation(&self, name: &str, among_others: Option<(&str, &str)>) -> Command {
+        let ((copy, node), id) = (among_others.unzip(), short_snapshot(&self.id));
         match self.kind {
-            CopyKind::Snapshot => format!("clusterctl volume restore {copy}{word}"),
-            CopyKind::Standby => format!("clusterctl volume promote {word}"),
-            CopyKind::Dump => format!(
-                "clusterctl volume dump --snapshot {id} {word} >dump-{id} && clusterctl volume forget --yes {node}{word}"
-            ),
+            CopyKind::Snapshot => Command::volume_restore(copy, name),
+            CopyKind::Standby => Command::volume_promote(None, name),
+            CopyKind::Dump => {
+                Command::volume_dump_and_forget(id, name, &format!("dump-{id}"), node, name)
+            }
             CopyKind::Aside => self.command(name),
         }
     }
 
     /// Returns the command that continues a volume with this copy.
     #[must_use]
-    pub fn command(&self, name: &str) -> String {
+    pub fn command(&self, name: &str) -> Command {
         let id = short_snapshot(&self.id);
-        printable(&match self.kind {
-            CopyKind::Snapshot => format!(
-                "clusterctl volume restore --from {} --snapshot {id} {name}",
-                self.repository
-            ),
-            CopyKind::Dump => format!(
-                "clusterctl volume dump --from {} --snapshot {id} {name}",
-                self.repository
-            ),
-            CopyKind::Standby => {
-                format!("clusterctl volume promote --node {} {name}", self.hostname)
+        match self.kind {
+            CopyKind::Snapshot => {
+                Command::volume_restore_snapshot(Some(&self.repository), id, name)
             }
-            CopyKind::Aside => format!(
-                "clusterctl volume restore --node {} {}",
-                self.hostname, self.id
-            ),
-        })
+            CopyKind::Dump => Command::volume_dump(Some(&self.repository), id, name),
+            CopyKind::Standby => Command::volume_promote(Some(&self.hostname), name),
+            CopyKind::Aside => Command::volume_restore_aside(&self.hostname, &self.id),
+        }
     }
 
     /// Returns a value that the copies of one line share. Each cluster's copies without a line count as one.

@@ -1,6 +1,6 @@
 //! Zones of DNS whose records the cluster may change.
 
-use super::{Confidential, Node, Timestamp};
+use super::{Confidential, Message, Node, Timestamp};
 use crate::wire::Proto;
 use serde::Serialize;
 use std::net::IpAddr;
@@ -27,7 +27,8 @@ pub struct DnsZone {
     /// TXT records that may exist. One is listed before it is written, and until it is removed.
     pub challenges: Vec<DnsChallenge>,
     /// Reason why the last change of records has failed; empty if it hasn't.
-    pub failure: String,
+    #[proto(marked)]
+    pub failure: Message,
 }
 
 /// Protocol by which records are changed.

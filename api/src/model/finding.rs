@@ -1,7 +1,7 @@
 //! Findings: problems of the cluster and its machines, each with object, cause and cure. They are computed on demand and
 //! never stored.
 
-use super::{Advice, Cure};
+use super::{Advice, Cure, Message};
 use crate::text::printable;
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -49,6 +49,9 @@ pub struct Finding {
     /// The finding of which this one is a consequence. That one follows from no other.
     #[serde(default)]
     pub follows_from: Option<RootCause>,
+    /// Volume or folder for which the tasks wait, if the cause names one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub awaited_volume: String,
 }
 
 /// Reference to a finding that has consequences. Such findings have no port.
@@ -88,7 +91,7 @@ impl Finding {
     #[must_use]
     pub fn cures(&self) -> Vec<Cure> {
         match self.cures.is_empty() {
-            true => Cure::all_in(&self.cure),
+            true => crate::earlier::advice(&self.cure).cures(),
             false => self.cures.clone(),
         }
     }
@@ -99,6 +102,13 @@ impl Finding {
             cures: self.cures,
             text: self.cure,
         } = advice.into();
+    }
+
+    /// Returns cause and cures as a message.
+    #[must_use]
+    pub fn message(&self) -> Message {
+        let cures = self.cures().into_iter().map(Message::from);
+        Message::from(self.cause.as_str()).joined("; ", Message::all(cures))
     }
 
     /// Returns cause and cure as one line.
@@ -206,6 +216,22 @@ impl Subject {
             cure: text,
             cures,
             follows_from: None,
+            awaited_volume: String::new(),
+        }
+    }
+
+    /// Returns a finding with the cause and the cures of a message. `usual` is the advice if that has none.
+    #[must_use]
+    pub fn finding_of(
+        &self,
+        severity: Severity,
+        kind: FindingKind,
+        problem: &Message,
+        usual: impl Into<Advice>,
+    ) -> Finding {
+        match problem.advice() {
+            own if own.is_empty() => self.finding(severity, kind, problem, usual),
+            own => self.finding(severity, kind, problem.cause(), own),
         }
     }
 

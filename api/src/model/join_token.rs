@@ -27,7 +27,8 @@ pub struct JoinToken {
 pub enum TokenError {
     /// The prefix is missing.
     #[error(
-        "not a join token: it must begin with {PREFIX}-{VERSION}-; get one with `clusterctl join-token worker` on a manager"
+        "not a join token: it must begin with {PREFIX}-{VERSION}-; get one with {} on a manager",
+        super::Command::join_worker_token()
     )]
     NotAToken,
     /// Unknown version.
@@ -37,7 +38,8 @@ pub enum TokenError {
     Version(String),
     /// A part has the wrong length.
     #[error(
-        "the join token is incomplete: its {part} has {len} characters instead of {want}; copy the whole token from `clusterctl join-token worker` on a manager"
+        "the join token is incomplete: its {part} has {len} characters instead of {want}; copy the whole token from {} on a manager",
+        super::Command::join_worker_token()
     )]
     Truncated {
         /// Name of the part.

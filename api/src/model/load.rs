@@ -143,7 +143,7 @@ impl DiskUser {
             DiskUse::Volume if super::is_folder(&name) => format!("folder {name}"),
             DiskUse::Volume if self.used_by.is_empty() => format!("volume {name}"),
             DiskUse::Volume => format!("volume {name} of {}", inert(&self.used_by)),
-            DiskUse::UnnamedVolumes => format!("the volumes without a name of {name}"),
+            DiskUse::UnnamedVolumes => format!("the anonymous volumes of {name}"),
             DiskUse::Standby => format!("the standby of volume {name}"),
             DiskUse::LocalCopies => "local copies for backups, standbys, moves and restores".into(),
             DiskUse::SetAside => format!("volume {name}, which was set aside"),

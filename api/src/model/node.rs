@@ -1,8 +1,8 @@
 //! Nodes: the machines of the cluster.
 
 use super::{
-    CopyId, GenericResource, Labels, Meta, NodeId, PathKind, Protocol, StandbyReport, Timestamp,
-    VolumePlugin, VolumeReport,
+    CopyId, GenericResource, Labels, Message, Meta, NodeId, PathKind, Protocol, StandbyReport,
+    Timestamp, VolumePlugin, VolumeReport,
 };
 use crate::wire::Proto;
 use ipnet::Ipv4Net;
@@ -143,10 +143,12 @@ pub struct NodeDescription {
     pub taken_ports: Vec<TakenPort>,
     /// Warnings about settings of the node that keep packets from containers, each with its cure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub network_problems: Vec<String>,
+    #[proto(marked)]
+    pub network_problems: Vec<Message>,
     /// Reasons why the node doesn't serve some routes, each with its cure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub route_problems: Vec<String>,
+    #[proto(marked)]
+    pub route_problems: Vec<Message>,
     /// Routes whose requests keep failing at this node. Up to a limit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub failing_routes: Vec<super::FailingRoute>,

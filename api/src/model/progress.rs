@@ -1,6 +1,6 @@
 //! The state of a service on its way to its configuration, and the causes of failures.
 
-use super::{Reason, Task, TaskId, TaskState};
+use super::{Message, Reason, Task, TaskId, TaskState};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,8 @@ pub struct ServiceProgress {
     #[proto(with = lenient)]
     pub cause: FailureCause,
     /// Newest failure, or the reason for a wait; may be empty.
-    pub text: String,
+    #[proto(marked)]
+    pub text: Message,
     /// Task whose output may explain the failure.
     pub failed_task: Option<TaskId>,
     /// Name of that task.

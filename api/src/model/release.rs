@@ -1,6 +1,8 @@
 //! Releases: the services of a stack as one deploy or rollback has left them.
 
-use super::{CopyId, FailureCause, Route, ServiceId, ServiceSpec, Stack, TaskTemplate, Timestamp};
+use super::{
+    CopyId, FailureCause, Message, Route, ServiceId, ServiceSpec, Stack, TaskTemplate, Timestamp,
+};
 use crate::proto;
 use crate::wire::Proto;
 use serde::Serialize;
@@ -30,7 +32,8 @@ pub struct Release {
     /// Outcome so far.
     pub result: ReleaseResult,
     /// Reason of a failure, or the error of a step that the leader repeats.
-    pub reason: String,
+    #[proto(marked)]
+    pub reason: Message,
     /// Configurations of all services, by name.
     pub services: Vec<ServiceSpec>,
     /// Digests of the notices that the stack's last deploy has printed; see [`notice_digest`].
@@ -163,7 +166,7 @@ impl Release {
     pub fn with_result(&self, result: ReleaseResult) -> Self {
         Self {
             result,
-            reason: String::new(),
+            reason: Message::default(),
             cause: FailureCause::None,
             culprit: String::new(),
             troubled_at: None,
@@ -215,8 +218,8 @@ impl Release {
 
 /// Returns a message or a reason as a release keeps it: one line of limited length.
 #[must_use]
-pub fn release_text(text: &str) -> String {
-    crate::text::printable_within(text, 500)
+pub fn release_text(text: impl Into<Message>) -> Message {
+    text.into().printable(500)
 }
 
 /// Returns the number by which a release remembers a notice.

@@ -4,6 +4,7 @@ mod check;
 mod trial;
 
 pub use check::{ROUTE_SUBNETS_MAX, RouteProblem};
+use message::{Message, message, warning};
 pub use trial::START_TIME_MS;
 
 use super::{Constraint, NodeId, PayloadId, PayloadKey, PayloadKind, TaskId};
@@ -21,9 +22,20 @@ pub const HTTP_PORT: u16 = 80;
 /// Port of HTTPS.
 pub const HTTPS_PORT: u16 = 443;
 /// Remark about routes whose certificates come from the cluster's own CA.
-pub const ROUTE_CA_NOTE: &str = "Private names get certificates from the cluster's own CA; to trust it: `clusterctl route ca > ca.crt`, then `curl --cacert ca.crt URL`, or import the file into your browser";
+#[must_use]
+pub fn route_ca_note() -> Message {
+    message!(
+        "Private names get certificates from the cluster's own CA";
+        "to trust it: {command}, then `curl --cacert ca.crt URL`, or import the file into your browser" => route_ca()
+    )
+}
+
 /// Remark about routes in a cluster where no node can serve them.
-pub const NO_ROUTE_NODE_NOTE: &str = "Warning: no node serves routes now; compare the route constraints in `clusterctl cluster inspect` with `clusterctl node ls`";
+#[must_use]
+pub fn no_route_node_note() -> Message {
+    warning!("no node serves routes now"; "compare the route constraints in {command} with {command}" => cluster_inspect(), node_ls())
+}
+
 /// Domains for which no public CA issues certificates (RFC 2606, 6761, 6762, 8375, and ICANN's reservations).
 pub const PRIVATE_DOMAINS: [&str; 10] = [
     "internal",

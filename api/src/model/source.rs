@@ -1,6 +1,6 @@
 //! Sources: Git repositories from which the leader deploys stacks.
 
-use super::{Confidential, FailureCause, NodeId, Schedule, Timestamp};
+use super::{Confidential, FailureCause, Message, NodeId, Schedule, Timestamp};
 use crate::wire::Proto;
 use serde::Serialize;
 
@@ -30,7 +30,8 @@ pub struct StackSource {
     /// Time after which the schedule for newer images is next due.
     pub pulled_at: Timestamp,
     /// Reason why the last poll has failed, with its cure; empty if it hasn't.
-    pub failure: String,
+    #[proto(marked)]
+    pub failure: Message,
     /// The latest deploys, the newest first.
     pub runs: Vec<SourceRun>,
     /// Builds get only the images that are allowed or come from a registry. False for a link from before 0.4.0.

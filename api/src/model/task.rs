@@ -1,7 +1,7 @@
 //! Tasks: the containers of a service.
 
 use super::{
-    GenericResource, Meta, NetworkId, NodeId, PublishedPort, ServiceId, TaskId, Timestamp,
+    GenericResource, Message, Meta, NetworkId, NodeId, PublishedPort, ServiceId, TaskId, Timestamp,
 };
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
@@ -56,6 +56,17 @@ fn is_zero(number: &u32) -> bool {
 }
 
 impl Task {
+    /// Returns the message without the task's id, which its node's errors have for the log.
+    #[must_use]
+    pub fn message_without_id(&self) -> Message {
+        let message = &self.status.message;
+        let without = |text: String, what| text.replace(&format!("{what} {}: ", self.id), "");
+        message.with_cause(
+            ["task", "container"]
+                .into_iter()
+                .fold(message.cause().into(), without),
+        )
+    }
     /// Returns the task's name, such as `shop_redis.1`.
     #[must_use]
     pub fn name(&self) -> String {
@@ -128,7 +139,8 @@ pub struct TaskStatus {
     /// Time at which the task reached the state, by the clock of the node or manager that reported it.
     pub at: Timestamp,
     /// Progress or error, such as the scheduler's reason for a pending task.
-    pub message: String,
+    #[proto(marked)]
+    pub message: Message,
     /// Process id on the node, once the container has started.
     pub pid: Option<u32>,
     /// Exit code, if the container exited by itself; 128 + signal if a signal killed it.

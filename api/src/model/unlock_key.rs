@@ -42,7 +42,8 @@ impl Autolock {
 pub enum UnlockKeyError {
     /// The prefix is missing.
     #[error(
-        "not an unlock key: it must begin with {PREFIX}-{VERSION}-; get it with `clusterctl unlock-key` on a running manager"
+        "not an unlock key: it must begin with {PREFIX}-{VERSION}-; get it with {} on a running manager",
+        super::Command::unlock_key()
     )]
     NotAKey,
     /// Unknown version.

@@ -1,6 +1,6 @@
 //! Updates of services: the settings that a user chooses, and the progress.
 
-use super::{FailureCause, NodeId, TaskId, Timestamp};
+use super::{FailureCause, Message, NodeId, TaskId, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 
@@ -100,7 +100,8 @@ pub struct UpdateStatus {
     /// End of the update; 0 before.
     pub ended_at: Timestamp,
     /// Reason for a pause or a rollback, or a remark about the update.
-    pub message: String,
+    #[proto(marked)]
+    pub message: Message,
     /// Tasks that a rebalance moves, sorted by slot. Empty in other updates, and after the end.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<TaskMove>,

@@ -7,7 +7,7 @@
 //! a standby is promoted ─────────────────► superseded    (the former copy, until it is set aside)
 //! ```
 
-use super::{CopyId, Meta, NodeId, Promotion, ServiceId, Standby, TaskId, Timestamp};
+use super::{CopyId, Message, Meta, NodeId, Promotion, ServiceId, Standby, TaskId, Timestamp};
 use crate::wire::Proto;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -226,7 +226,8 @@ pub struct VolumeMove {
     /// Present if the target continues without the source's last changes.
     pub promotion: Option<Promotion>,
     /// Reason why the move was undone.
-    pub message: String,
+    #[proto(marked)]
+    pub message: Message,
 }
 
 /// Step of a [`VolumeMove`]. It only moves forward.

@@ -1,6 +1,6 @@
 //! Results of a volume's backups, and the steps of its restore.
 
-use super::{BackupPolicy, ClusterVolume, CopyId, Descent, NodeId, Timestamp};
+use super::{BackupPolicy, ClusterVolume, CopyId, Descent, Message, NodeId, Timestamp};
 use crate::wire::Proto;
 use serde::Serialize;
 
@@ -53,7 +53,8 @@ pub struct FailedBackup {
     /// Number of failed attempts in a row.
     pub attempts: u32,
     /// Error of the last attempt.
-    pub message: String,
+    #[proto(marked)]
+    pub message: Message,
 }
 
 /// Restore of a volume from a snapshot.
@@ -78,7 +79,8 @@ pub struct VolumeRestore {
     /// Current step.
     pub step: RestoreStep,
     /// Reason why the restore was undone or its switch fails, or the place of the replaced data once it is done.
-    pub message: String,
+    #[proto(marked)]
+    pub message: Message,
     /// Stack whose rollback has started it, and decides when it switches; empty for a user's. Needs
     /// [`LEVEL_0_5`](super::LEVEL_0_5).
     #[serde(skip_serializing_if = "String::is_empty")]

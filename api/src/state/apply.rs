@@ -30,7 +30,7 @@ struct Run<'a> {
     revision: u64,
 }
 
-fn refuse(kind: ErrorKind, message: String) -> Outcome {
+fn refuse(kind: ErrorKind, message: impl Into<crate::model::Message>) -> Outcome {
     Err(ApplyError::new(kind, message))
 }
 

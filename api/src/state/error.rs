@@ -1,5 +1,6 @@
 //! Errors of transactions.
 
+use crate::model::Message;
 use serde::{Deserialize, Serialize};
 
 /// Kind of an [`ApplyError`], which determines how the caller reacts.
@@ -24,11 +25,11 @@ pub struct ApplyError {
     /// Kind of the error.
     pub kind: ErrorKind,
     /// Message for the user, with the object and the reason.
-    pub message: String,
+    pub message: Message,
 }
 
 impl ApplyError {
-    pub(super) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+    pub(super) fn new(kind: ErrorKind, message: impl Into<Message>) -> Self {
         Self {
             kind,
             message: message.into(),

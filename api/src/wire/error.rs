@@ -18,10 +18,10 @@ pub struct ConvertError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
     /// A required field is missing.
-    #[error("missing, or of a kind that this release does not know")]
+    #[error("missing, or of a kind that this version does not know")]
     Absent,
     /// Unknown number of an enum.
-    #[error("unknown value {0}; the sender may run a later release")]
+    #[error("unknown value {0}; the sender may run a later version")]
     Enum(i32),
     /// Length of an id that does not have 16 bytes.
     #[error("an id has 16 bytes, not {0}")]

@@ -8,6 +8,7 @@ mod collections;
 mod error;
 mod field;
 pub mod lenient;
+mod marked;
 mod message;
 pub mod port;
 #[cfg(test)]
@@ -17,6 +18,7 @@ mod values;
 pub use api_derive::Proto;
 pub use error::{ConvertError, Problem};
 pub use field::{FieldName, ProtoField, omit_default, or_default, read};
+pub use marked::Marked;
 pub(crate) use message::message_fields;
 #[cfg(test)]
 pub use sample::Sample;

@@ -3,7 +3,7 @@
 use crate::field::{Field, Report};
 use crate::keys::{self, LOGGING};
 use api::log_options::{self, collector_options};
-use api::model::LogSettings;
+use api::model::{Command, LogSettings};
 use api::yaml::shorten;
 use std::collections::BTreeMap;
 
@@ -55,7 +55,10 @@ fn driver(report: &mut Report<'_>, key: &Field<'_>) -> Option<String> {
                 "the driver {:?} is not supported, so nothing would arrive at its destination",
                 shorten(driver)
             ),
-            "use json-file, journald, syslog, fluentd, gelf or none, or remove this key: `clusterctl service logs` shows the output",
+            format!(
+                "use json-file, journald, syslog, fluentd, gelf or none, or remove this key: {} shows the output",
+                Command::any_service_logs()
+            ),
         ),
     }
     None

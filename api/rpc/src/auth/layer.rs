@@ -3,12 +3,14 @@
 use super::{CALLER_HEADER, Caller, Denied, PRINCIPAL_HEADER, Policy, decide, identify};
 use crate::certificate::Certificate;
 use crate::clock::now;
+use api::message;
 use futures_util::future::{Either, Ready, ready};
 use http::{Request, Response};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use tonic::Code;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo, UdsConnectInfo};
@@ -85,13 +87,15 @@ where
 }
 
 fn status(denied: &Denied) -> Status {
-    let text = denied.to_string();
-    match denied {
-        Denied::NoSuchCall(_) => Status::unimplemented(text),
-        Denied::Unidentified(_) | Denied::Strange(_) => Status::unauthenticated(text),
-        Denied::Gone { for_good, .. } => crate::removed_node::refusal(text, *for_good),
-        _ => Status::permission_denied(text),
-    }
+    let code = match denied {
+        Denied::NoSuchCall(_) => Code::Unimplemented,
+        Denied::Unidentified(_) | Denied::Strange(_) => Code::Unauthenticated,
+        Denied::Gone { for_good, .. } => {
+            return crate::removed_node::refusal(denied.message(), *for_good);
+        }
+        _ => Code::PermissionDenied,
+    };
+    crate::messages::refusal(code, denied.message())
 }
 
 /// Returns true if a certificate that isn't valid now still identifies its node. A removed node must learn of its removal,
@@ -119,14 +123,14 @@ fn caller(extensions: &http::Extensions, policy: &dyn Policy) -> Caller {
                 Ok(read) if read.is_valid(now()) => Caller::Peer(read.identity, addr),
                 Ok(read) => match has_standing(&read, policy) {
                     true => Caller::Ended(read.identity, addr),
-                    false => Caller::Strange(format!(
-                        "node {} shows a certificate that expired over 90 days ago and is not its newest one, as after \
-                         restoring an old disk; on that machine, run `clusterctl leave --force`, which deletes no volume, \
-                         and join it again",
-                        read.identity.node
+                    false => Caller::Strange(message!(
+                        "node {} shows a certificate that expired over 90 days ago and is not its newest one, as after restoring an \
+                         old disk",
+                        read.identity.node;
+                        "on that machine, run {command}, which deletes no volume, and join it again" => leave_force()
                     )),
                 },
-                Err(error) => Caller::Strange(error.to_string()),
+                Err(error) => Caller::Strange(error.to_string().into()),
             },
         };
     }

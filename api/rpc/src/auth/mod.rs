@@ -11,6 +11,7 @@ mod principal;
 mod rights;
 mod table;
 
+use api::{message, model::Message};
 pub use layer::{Calls, guard};
 pub use origin::{CALLER_HEADER, Origin, OriginKind};
 pub use principal::{PRINCIPAL_HEADER, Principal, User, Via};
@@ -63,7 +64,7 @@ pub enum Caller {
     /// Node with a certificate of the cluster's CA that has expired or isn't valid yet, and can be renewed.
     Ended(Identity, Option<IpAddr>),
     /// Holder of a certificate of the CA that identifies no node or is too old, with the reason.
-    Strange(String),
+    Strange(Message),
     /// Client without a certificate.
     Unknown(Option<IpAddr>),
 }
@@ -79,7 +80,7 @@ pub enum Denied {
     Unidentified(String),
     /// The caller's certificate identifies no node.
     #[error("{0}")]
-    Strange(String),
+    Strange(Message),
     /// The caller belongs to another cluster.
     #[error("the caller belongs to cluster {theirs}, this is cluster {ours}")]
     OtherCluster {
@@ -113,10 +114,7 @@ pub enum Denied {
     #[error("this node is a worker: run it on a manager ({0})")]
     Worker(String),
     /// A user on a worker called `exec`, which the cluster's settings forbid there.
-    #[error(
-        "this node is a worker, and the cluster is set not to let workers exec: run it on a manager ({0}), where `clusterctl \
-         cluster update --worker-exec=true` allows it"
-    )]
+    #[error("{}", self.message())]
     WorkerExec(String),
     /// A user on a worker asked for the cluster's state, which the cluster's settings hide there.
     #[error(
@@ -129,6 +127,20 @@ pub enum Denied {
     /// The call exceeds the rights of its principal.
     #[error(transparent)]
     Forbidden(#[from] Forbidden),
+}
+
+impl Denied {
+    fn message(&self) -> Message {
+        match self {
+            Self::Gone { node, .. } => removed_node::message(*node),
+            Self::Strange(why) => why.clone(),
+            Self::WorkerExec(managers) => message!(
+                "this node is a worker, and the cluster is set not to let workers exec:";
+                "run it on a manager ({managers}), where {command} allows it" => set_worker_exec()
+            ),
+            _ => self.to_string().into(),
+        }
+    }
 }
 
 /// Returns the principal of a call that [`decide`] has allowed, if its rights include the call. `uid` is the peer of the

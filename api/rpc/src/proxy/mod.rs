@@ -11,6 +11,7 @@
 mod replay;
 mod switch;
 
+use api::model::Message;
 pub use switch::{Switch, Workers};
 
 use crate::auth::{Access, CALLER_HEADER, Caller, Origin, PRINCIPAL_HEADER, Principal, access};
@@ -82,7 +83,7 @@ pub trait Upstream: Send + Sync + 'static {
     /// Returns once [`Upstream::pick`] may return another destination.
     fn changed(&self) -> BoxFuture<'static, ()>;
     /// Returns the message that tells a user why no manager serves the call.
-    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, String>;
+    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, Message>;
 }
 
 /// Returns whether the leader serves this call and other nodes forward it.
@@ -335,7 +336,7 @@ impl Call {
 
 /// Returns the answer to a call that no manager serves.
 async fn no_manager_answer(upstream: &dyn Upstream, failures: Vec<Failure>) -> Response<Body> {
-    Status::unavailable(upstream.explain(failures).await).into_http()
+    crate::messages::refusal(tonic::Code::Unavailable, upstream.explain(failures).await).into_http()
 }
 
 /// Returns whether another node sent the call.

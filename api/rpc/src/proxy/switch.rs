@@ -2,18 +2,21 @@
 
 use super::{Failure, Target, Upstream};
 use crate::dialer::Dialer;
+use crate::messages::refusal;
+use api::message;
+use api::model::Message;
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::Code;
 use tonic::service::Routes;
 
 /// Replaceable upstream for the local socket, which outlives each membership.
 pub struct Switch {
     now: ArcSwapOption<Arc<dyn Upstream>>,
     /// Reason for which all calls are refused for good.
-    closed: ArcSwapOption<String>,
+    closed: ArcSwapOption<Message>,
     moved: watch::Sender<()>,
 }
 
@@ -42,8 +45,8 @@ impl Switch {
 
     /// Refuses all calls from now on with this reason, because the daemon is ending. Callers must not be told that the
     /// node belongs to no cluster.
-    pub fn close(&self, why: &str) {
-        self.closed.store(Some(Arc::new(why.to_owned())));
+    pub fn close(&self, why: impl Into<Message>) {
+        self.closed.store(Some(Arc::new(why.into())));
         self.moved.send_replace(());
     }
 }
@@ -58,12 +61,17 @@ impl Upstream for Switch {
 
     fn pick(&self, failures: &[Failure]) -> Target {
         if let Some(why) = &*self.closed.load() {
-            return Target::Refuse(Status::unavailable(why.as_str()));
+            return Target::Refuse(refusal(Code::Unavailable, &**why));
         }
         match &*self.now.load() {
             Some(upstream) => upstream.pick(failures),
-            None => Target::Refuse(Status::failed_precondition(
-                "this node belongs to no cluster; make one with `clusterctl init`, or join one with `clusterctl join`",
+            None => Target::Refuse(refusal(
+                Code::FailedPrecondition,
+                message!(
+                    "this node belongs to no cluster";
+                    "make one with {command}," => init();
+                    "or join one with {command}" => any_join()
+                ),
             )),
         }
     }
@@ -83,7 +91,7 @@ impl Upstream for Switch {
         })
     }
 
-    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, String> {
+    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, Message> {
         if let Some(why) = &*self.closed.load() {
             return Box::pin(std::future::ready(why.as_ref().clone()));
         }
@@ -151,15 +159,16 @@ impl Upstream for Workers {
         })
     }
 
-    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, String> {
+    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, Message> {
         let known = self.managers.borrow().len();
         let text = if known == 0 {
-            "this node knows no manager; is it still a member? see `clusterctl node ls` on a manager".into()
+            message!("this node knows no manager"; "is it still a member? see {command} on a manager" => node_ls())
         } else {
             let tried: Vec<_> = failures.into_iter().map(|failure| failure.cause).collect();
-            format!(
-                "no manager can be reached: {}; is clusterd running there, and unlocked? If they are elsewhere now and don't find this node either, say where with `clusterctl node update self --manager ADDRESS`",
-                tried.join("; ")
+            message!(
+                "no manager can be reached: {}", tried.join("; ");
+                "is clusterd running there, and unlocked? If they are elsewhere now and don't find this node either, say where with \
+                 {command}" => node_manager()
             )
         };
         Box::pin(std::future::ready(text))

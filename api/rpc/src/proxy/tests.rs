@@ -127,9 +127,12 @@ impl Upstream for Script {
         Box::pin(std::future::pending())
     }
 
-    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, String> {
+    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, api::model::Message> {
         let tried: Vec<_> = failures.into_iter().map(|failure| failure.addr).collect();
-        Box::pin(std::future::ready(format!("tried {}", tried.join(", "))))
+        Box::pin(std::future::ready(api::message!(
+            "tried {}",
+            tried.join(", ")
+        )))
     }
 }
 
@@ -252,7 +255,7 @@ impl Upstream for Out {
         Box::pin(std::future::pending())
     }
 
-    fn explain(&self, _: Vec<Failure>) -> BoxFuture<'static, String> {
+    fn explain(&self, _: Vec<Failure>) -> BoxFuture<'static, api::model::Message> {
         Box::pin(std::future::ready("leave here".into()))
     }
 }
@@ -335,7 +338,7 @@ impl Upstream for Elected {
         })
     }
 
-    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, String> {
+    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, api::model::Message> {
         self.script.explain(failures)
     }
 }
@@ -447,7 +450,7 @@ impl Upstream for Alone {
         Box::pin(std::future::pending())
     }
 
-    fn explain(&self, _: Vec<Failure>) -> BoxFuture<'static, String> {
+    fn explain(&self, _: Vec<Failure>) -> BoxFuture<'static, api::model::Message> {
         Box::pin(std::future::ready("2 of 3 are gone".into()))
     }
 }

@@ -1,6 +1,7 @@
 //! Operations on repositories.
 
 use super::{Outcome, Run, missing, refuse, same_revision};
+use crate::message;
 use crate::model::{KeptPolicy, Repository, Stack, data_title};
 use crate::state::{ErrorKind, State};
 use std::sync::Arc;
@@ -32,7 +33,7 @@ impl State {
             .map(|volume| format!("the restore of {}", data_title(&volume.name)));
         let schedule = self.cluster().and_then(|it| it.recovery.schedule.as_ref());
         let of_state = schedule.filter(|it| it.repository == name);
-        let of_state = of_state.map(|_| "`clusterctl backup schedule`".to_owned());
+        let of_state = of_state.map(|_| crate::model::Command::backup_schedule().to_string());
         scheduled.chain(restored).chain(of_state).collect()
     }
 }
@@ -77,9 +78,10 @@ impl Run<'_> {
         };
         refuse(
             ErrorKind::NotFound,
-            format!(
-                "volume {volume}: x-backup: no repository {name:?}; see `clusterctl repository ls`, or run `clusterctl \
-                 repository create {name} LOCATION`"
+            message!(
+                "volume {volume}: x-backup: no repository {name:?}";
+                "see {command}," => repository_ls();
+                "or run {command}" => repository_create(&name)
             ),
         )
     }

@@ -28,7 +28,7 @@ fn apply(state: &mut State, op: Op) -> Result<(), (ErrorKind, String)> {
     let transaction = resolve(state, revision, vec![op]);
     match state.apply(revision, transaction) {
         Ok(_) => Ok(()),
-        Err(error) => Err((error.kind, error.message)),
+        Err(error) => Err((error.kind, error.message.to_string())),
     }
 }
 

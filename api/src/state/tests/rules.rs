@@ -57,7 +57,7 @@ fn refused(op: Op) -> (ErrorKind, String) {
         .apply(revision, transaction)
         .expect_err("the operation breaks a rule");
     assert_eq!(contents(&state), before);
-    (error.kind, error.message)
+    (error.kind, error.message.to_string())
 }
 
 fn assign(id: u128, node: u128, addresses: Vec<TaskAddress>, ports: Vec<PublishedPort>) -> Op {

@@ -5,18 +5,18 @@ use crate::place::Placer;
 use crate::view::{ClusterView, Condition, TaskView};
 use crate::volumes::observe;
 use api::model::Reason;
-use api::model::{Service, ServiceMode, Timestamp};
+use api::model::{Message, Service, ServiceMode, Timestamp};
 use api::state::State;
 
 /// Obstacle to the next task of a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Obstacle {
     /// No node can run the service's first task, for this reason.
-    NoNode(String),
+    NoNode(Message),
     /// No node can run the successor of a task, for this reason. The task keeps running.
-    NoSuccessor(String),
+    NoSuccessor(Message),
     /// A successor that should start first fits only after the old task has ended, for this reason.
-    NoRoomBeside(String),
+    NoRoomBeside(Message),
 }
 
 /// Returns the obstacle of each selected service that has one. Leaves out waits that end by themselves.

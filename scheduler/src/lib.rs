@@ -34,7 +34,7 @@ pub mod volumes;
 mod tests;
 
 use api::model::{
-    LEVEL, LEVEL_0_2_PRE, LEVEL_0_5, NodeId, Role, Service, ServiceMode, Task, Timestamp,
+    LEVEL, LEVEL_0_2_PRE, LEVEL_0_5, Message, NodeId, Role, Service, ServiceMode, Task, Timestamp,
 };
 use api::state::{Op, State, Transaction};
 use batch::Batch;
@@ -256,7 +256,7 @@ pub fn stopped_by_drain(state: &State, node: &api::model::Node) -> Vec<Stopped> 
             stopped.extend(reason.map(|reason| Stopped {
                 task: on.task.name(),
                 service: spec.name.clone(),
-                reason,
+                reason: reason.to_string(),
                 has_folder: with_folders.contains(spec.name.as_str()),
             }));
         }
@@ -275,7 +275,7 @@ pub fn meets_constraints(node: &api::model::Node, service: &api::model::Service)
 
 /// Returns why a pass would find no node for a task with its revision. None if the task has a node, needs none, or would get one.
 #[must_use]
-pub fn explain(state: &State, task: &Task) -> Option<String> {
+pub fn explain(state: &State, task: &Task) -> Option<Message> {
     if task.node.is_some() || !view::is_live(task) {
         return None;
     }

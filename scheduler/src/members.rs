@@ -5,8 +5,10 @@
 
 use crate::view::{Condition, ServiceTasks, Slot, TaskView, is_live};
 use crate::volumes::SlotRef;
+use api::message;
 use api::model::{
-    FailureAction, Reason, RestartCondition, Service, TaskId, TaskState, UpdatePolicy,
+    Command, FailureAction, Message, Reason, RestartCondition, Service, TaskId, TaskState,
+    UpdatePolicy,
 };
 use api::state::State;
 use api::text::{few, plural};
@@ -69,7 +71,7 @@ impl<'v, 'a> Down<'v, 'a> {
     }
 
     /// Returns the reason for which an update waits, unless all replicas that are down are just being replaced.
-    pub fn update_message(&self, state: &State, is_rollback: bool) -> Option<String> {
+    pub fn update_message(&self, state: &State, is_rollback: bool) -> Option<Message> {
         let is_stuck = |it: &TaskView<'_>| {
             let is_unreachable = it.task.is_ready() && !state.is_ready(it.task);
             is_live(it.task) && (is_unreachable || api::findings::has_no_node(it.task))
@@ -79,31 +81,32 @@ impl<'v, 'a> Down<'v, 'a> {
                 .slots
                 .iter()
                 .any(|slot| slot.tasks.iter().any(is_stuck));
-        let option = if is_rollback { "rollback" } else { "update" };
         is_waiting.then(|| {
             self.message(
                 Vec::from_iter(self.slots.iter().map(|it| it.number)),
-                option,
+                is_rollback,
             )
         })
     }
 
-    fn message(&self, down: Vec<u32>, option: &str) -> String {
-        let name = &self.service.spec.name;
-        let option = format!("--{option}-parallelism {}", down.len() + 1);
+    fn message(&self, down: Vec<u32>, is_rollback: bool) -> Message {
+        let (name, more) = (&self.service.spec.name, down.len() as u64 + 1);
+        let go_on = match is_rollback {
+            true => Command::service_rollback_parallelism(more, name),
+            false => Command::service_update_parallelism(more, name),
+        };
         let names = Vec::from_iter(down.iter().map(|number| format!("{name}.{number}")));
-        format!(
-            "{}: {} {} down, and stopping another one could cost the quorum; to go on anyway, run `clusterctl service update {option} {name}`",
-            Reason::AwaitsReplicas,
-            few(names.iter().map(String::as_str)),
-            plural(names.len(), "is", "are"),
-        )
+        Reason::AwaitsReplicas.with(message!(
+            ": {} {} down, and stopping another one could cost the quorum",
+            few(names.iter().map(String::as_str)), plural(names.len(), "is", "are");
+            "to go on anyway, run {command}" => go_on
+        ))
     }
 }
 
 /// Returns the members that keep running on a drained node, each with the reason. Replicas of the same node don't hold each
 /// other up: they would wait for each other for ever.
-pub(crate) fn kept_in_drain(state: &State, tasks: ServiceTasks<'_, '_>) -> Vec<(TaskId, String)> {
+pub(crate) fn kept_in_drain(state: &State, tasks: ServiceTasks<'_, '_>) -> Vec<(TaskId, Message)> {
     let is_drained =
         |it: &&TaskView<'_>| it.condition == Some(Condition::Drained) && it.task.is_ready();
     let mut drained = tasks.tasks.iter().filter(is_drained).peekable();
@@ -120,7 +123,7 @@ pub(crate) fn kept_in_drain(state: &State, tasks: ServiceTasks<'_, '_>) -> Vec<(
         let others = Vec::from_iter(stopped.iter().filter(|it| it.1 != task.node).map(|it| it.0));
         match others.len() < down.parallelism {
             true => stopped.push((task.slot, task.node)),
-            false => kept.push((task.id, down.message(others, "update"))),
+            false => kept.push((task.id, down.message(others, false))),
         }
     }
     kept

@@ -6,7 +6,8 @@
 use crate::companions;
 use crate::place::{ConstraintFilter, accepts_tasks};
 use api::model::{
-    Availability, MountSource, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId, TaskState,
+    Availability, Message, MountSource, Node, NodeId, NodeState, Service, ServiceId, Task, TaskId,
+    TaskState,
 };
 use api::state::State;
 use std::cmp::Reverse;
@@ -142,7 +143,7 @@ pub(crate) struct ClusterView<'a> {
     /// Tasks of removed services that may still run.
     pub ownerless: Vec<&'a Task>,
     /// Tasks that stay on their drained node for now, with the reasons. Their condition is `Ready`.
-    pub kept_in_drain: Vec<(TaskId, String)>,
+    pub kept_in_drain: Vec<(TaskId, Message)>,
 }
 
 /// Returns true if a task should run and has not ended.

@@ -12,14 +12,14 @@
 use crate::view::{Condition, TaskView, is_live};
 use api::model::Reason;
 use api::model::{
-    ClusterSpec, Dependency, DependencyCondition, NodeState, START_ORDER_MS, Service, Task,
-    TaskState, Timestamp,
+    ClusterSpec, Dependency, DependencyCondition, Message, NodeState, START_ORDER_MS, Service,
+    Task, TaskState, Timestamp,
 };
 use api::state::State;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Returns the reason for which all new tasks of a service still have to wait.
-pub(crate) fn wait(state: &State, service: &Service) -> Option<String> {
+pub(crate) fn wait(state: &State, service: &Service) -> Option<Message> {
     crate::releases::wait_message(state, service).or_else(|| awaited(state, service).map(message))
 }
 
@@ -137,13 +137,13 @@ pub(super) fn after_outage<'a>(
 }
 
 /// Returns the message of a task that waits for a dependency.
-pub(crate) fn message(awaited: &Dependency) -> String {
+pub(crate) fn message(awaited: &Dependency) -> Message {
     let what = match awaited.condition {
         DependencyCondition::Started => "start",
         DependencyCondition::Healthy => "become healthy",
         DependencyCondition::Completed => "complete",
     };
-    format!("{} {} to {what}", Reason::AwaitsService, awaited.service)
+    Reason::AwaitsService.with(format!(" {} to {what}", awaited.service))
 }
 
 /// Returns true if a task shows that its service has started. Tasks that are about to be removed don't count: otherwise

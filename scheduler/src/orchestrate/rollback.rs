@@ -131,7 +131,7 @@ pub fn fail_update(state: &State, service: &Service, reason: &str, now: Timestam
     let status = |state, started_at| UpdateStatus {
         state,
         started_at,
-        message: reason.to_owned(),
+        message: reason.into(),
         cause: FailureCause::Requests,
         ..UpdateStatus::default()
     };

@@ -14,9 +14,10 @@ use super::rollback::automatic_rollback;
 use super::update::{Progress, policy, progress, reason};
 use super::{dependencies, jobs};
 use crate::view::is_live;
+use api::message;
 use api::model::{
-    FailureAction, FailureCause, LEVEL_0_3, Reason, Service, TaskMove, TaskState, Timestamp,
-    UpdateState, UpdateStatus,
+    FailureAction, FailureCause, LEVEL_0_3, Message, Reason, Service, TaskMove, TaskState,
+    Timestamp, UpdateState, UpdateStatus,
 };
 use api::state::{Op, State};
 
@@ -29,12 +30,12 @@ enum Rollout {
     /// The service returns to its previous configuration.
     Undone(Failure),
     /// A rebalance ends early, for this reason. The configuration is not at fault.
-    Stopped(String),
+    Stopped(Message),
 }
 
 /// Reason to pause an update.
 pub(super) struct Failure {
-    pub reason: String,
+    pub reason: Message,
     pub cause: FailureCause,
     /// True if the configuration is not tried again.
     pub is_final: bool,
@@ -45,7 +46,7 @@ fn dependency_failure(state: &State, service: &Service) -> Option<Failure> {
     let name = &dependencies::awaited(state, service)?.service;
     state.service_by_name(name)?.paused()?;
     Some(Failure {
-        reason: format!("it waits for service {name}, which has failed"),
+        reason: message!("it waits for service {name}, which has failed"),
         cause: FailureCause::Dependency,
         is_final: false,
     })
@@ -69,7 +70,7 @@ fn interruption(plan: &Plan<'_, '_>) -> Option<Failure> {
         None if is_untried || own.any(|t| t.task.status.state == TaskState::Running) => {
             return None;
         }
-        None => "its tasks were stopped before a new one had worked".to_owned(),
+        None => "its tasks were stopped before a new one had worked".into(),
     };
     Some(Failure {
         reason,
@@ -143,14 +144,16 @@ pub(super) fn advance(state: &State, plan: &mut Plan<'_, '_>, now: Timestamp) {
                     return plan.ops.push(op);
                 }
                 Err(problem) => pause(Failure {
-                    reason: format!("{}; it can't be rolled back: {problem}", failure.reason),
+                    reason: failure
+                        .reason
+                        .joined("; ", format!("it can't be rolled back: {problem}")),
                     ..failure
                 }),
             }
         }
         Rollout::Stopped(reason) => UpdateStatus {
             state: UpdateState::Completed,
-            message: format!("{}: {reason}", Reason::RebalanceStopped),
+            message: Reason::RebalanceStopped.with(reason.after(": ")),
             ..status.clone()
         },
     };
@@ -248,13 +251,13 @@ fn going_on(plan: &Plan<'_, '_>, status: &UpdateStatus, state: UpdateState) -> U
         .waits_for_members
         .clone()
         .filter(|_| update.has_outdated());
-    let reason = Reason::of(&status.message);
+    let reason = status.message.reason();
     let (message, cause) = match (state.is_rollback(), reason) {
         (true, Some(Reason::RollbackRequested)) => {
             (waits.unwrap_or(status.message.clone()), status.cause)
         }
         (true, Some(Reason::AwaitsReplicas)) => (
-            waits.unwrap_or(Reason::RollbackRequested.to_string()),
+            waits.unwrap_or(Reason::RollbackRequested.into()),
             status.cause,
         ),
         // The reason for an automatic rollback stays.
@@ -262,7 +265,7 @@ fn going_on(plan: &Plan<'_, '_>, status: &UpdateStatus, state: UpdateState) -> U
         (false, _) => {
             let is_reordered = reason == Some(Reason::StoppedFirst)
                 || (update.starts_first && update.has_stopped_first);
-            let remark = is_reordered.then(|| Reason::StoppedFirst.to_string());
+            let remark = is_reordered.then(|| Reason::StoppedFirst.into());
             (waits.or(remark).unwrap_or_default(), FailureCause::None)
         }
     };

@@ -9,7 +9,8 @@
 //! One operation marks a due time as handled and adds its run. Tasks are created only for runs that are in the state, so no
 //! two leaders can start a due time twice.
 
-use api::model::{JobRun, JobRunState, JobRuns, JobSchedule, Overlap, Service, Timestamp};
+use api::message;
+use api::model::{JobRun, JobRunState, JobRuns, JobSchedule, Message, Overlap, Service, Timestamp};
 use api::state::Op;
 
 /// Milliseconds by which a run may start late, whatever `catch_up` is. Covers an election.
@@ -23,23 +24,21 @@ const ENDED_MAX: usize = 20;
 ///
 /// # Errors
 /// The reason why the job can't run now, with the cure.
-pub fn run_now(service: &Service, now: Timestamp) -> Result<(Op, JobRun), String> {
+pub fn run_now(service: &Service, now: Timestamp) -> Result<(Op, JobRun), Message> {
     let name = &service.spec.name;
     let (Some(schedule), Some(runs)) = (&service.spec.schedule, &service.runs) else {
-        return Err(format!(
-            "service {name} has no schedule; `clusterctl service restart {name}` starts its tasks again"
-        ));
+        return Err(
+            message!("service {name} has no schedule"; "{command} starts its tasks again" => service_restart(&name)),
+        );
     };
     if service.spec.due_times().is_none() {
-        return Err(format!(
-            "job {name} is suspended; resume it with `clusterctl service scale {name}=1`"
-        ));
+        return Err(
+            message!("job {name} is suspended"; "resume it with {command}" => service_scale(&name, 1)),
+        );
     }
     let mut runs = runs.clone();
     let run = start(&mut runs, schedule, None, now).map_err(|reason| {
-        format!(
-            "job {name} can't start: {reason}; wait for the end, or stop the job by scaling it to 0"
-        )
+        message!("job {name} can't start: {reason}"; "wait for the end, or stop the job by scaling it to 0")
     })?;
     Ok((set(service, runs), run))
 }

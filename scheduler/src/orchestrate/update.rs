@@ -8,8 +8,10 @@ use super::plan::{Plan, TaskRequest};
 use super::slot;
 use crate::members::Down;
 use crate::view::{Condition, ServiceTasks, Slot, TaskView, is_live};
+use api::message;
 use api::model::{
-    RestartCondition, Service, Task, TaskMove, TaskState, Timestamp, UpdateOrder, UpdatePolicy,
+    Message, RestartCondition, Service, Task, TaskMove, TaskState, Timestamp, UpdateOrder,
+    UpdatePolicy,
 };
 use api::state::State;
 use std::collections::BTreeSet;
@@ -36,7 +38,7 @@ pub(crate) struct RollingUpdate<'a> {
     /// Number of further replicas that may stop; see [`crate::members`].
     spare: usize,
     /// Reason why none may.
-    pub(super) waits_for_members: Option<String>,
+    pub(super) waits_for_members: Option<Message>,
 }
 
 /// Outcome of placing a service's tasks.
@@ -309,11 +311,11 @@ fn last_failure<'v, 'a>(
 }
 
 /// Returns the reason for a pause or a rollback.
-pub(crate) fn reason(task: &Task) -> String {
+pub(crate) fn reason(task: &Task) -> Message {
     let why = match (task.status.message.as_str(), task.status.exit_code) {
-        ("", Some(code)) => format!("exit code {code}"),
-        ("", None) => task.status.state.as_str().to_owned(),
-        (message, _) => message.to_owned(),
+        ("", Some(code)) => message!("exit code {code}"),
+        ("", None) => task.status.state.as_str().into(),
+        _ => task.status.message.clone(),
     };
-    format!("task {} failed: {why}", task.name())
+    why.after(format_args!("task {} failed: ", task.name()))
 }

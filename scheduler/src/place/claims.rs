@@ -8,10 +8,11 @@ use super::filters::ConstraintFilter;
 use super::volumes::Volumes;
 use crate::view::{ClusterView, Condition, ServiceTasks};
 use crate::volumes::{Data, SlotRef, is_shared_by_plugin, loss_cure, replicas_share};
+use api::message;
 use api::model::Reason;
 use api::model::{
-    ClusterVolume, CopyState, LEVEL_0_2_PRE, NodeId, NodeState, PathKind, REPORTED_PATHS_MAX,
-    Service, VolumeCopy, data_title, is_folder, split_slot,
+    ClusterVolume, CopyState, LEVEL_0_2_PRE, Message, NodeId, NodeState, PathKind,
+    REPORTED_PATHS_MAX, Service, VolumeCopy, data_title, is_folder, split_slot,
 };
 use std::collections::BTreeSet;
 
@@ -23,7 +24,7 @@ pub(super) enum Claim {
     /// One of these nodes, which have this volume or path.
     Only(Vec<u32>, String),
     /// No node, for this reason.
-    Wait(String),
+    Wait(Message),
 }
 
 /// Data of one service's slots.
@@ -152,7 +153,7 @@ impl<'a> Claims<'a> {
         &self,
         view: &ClusterView<'a>,
         sources: &'s [Source<'s>],
-    ) -> Result<Found<'s>, String> {
+    ) -> Result<Found<'s>, Message> {
         let mut found: Found<'s> = None;
         for source in sources {
             let name = source.data.name.as_str();
@@ -184,12 +185,10 @@ impl<'a> Claims<'a> {
                         && source.data.mount.options.project.is_none() => {}
                 Some((before, other)) => {
                     let node = before.first().and_then(|id| view.state.nodes().get(id));
-                    return Err(format!(
-                        "the data of {} is on {}, and that of {} on {}; bring them together with `clusterctl volume move`",
-                        data_title(other),
-                        node.map_or("", |node| &node.description.hostname),
-                        data_title(name),
-                        first.hostname
+                    return Err(message!(
+                        "the data of {} is on {}, and that of {} on {}",
+                        data_title(other), node.map_or("", |node| &node.description.hostname), data_title(name), first.hostname;
+                        "bring them together with {command}" => any_volume_move()
                     ));
                 }
             }
@@ -256,7 +255,7 @@ impl<'a> Claims<'a> {
         view: &ClusterView<'a>,
         sources: &'s [Source<'s>],
         mut found: Found<'s>,
-    ) -> Result<Found<'s>, String> {
+    ) -> Result<Found<'s>, Message> {
         for source in sources.iter().filter(|source| source.home().is_none()) {
             let path = source.data.name.as_str();
             let candidates = found.as_ref().map_or(&self.eligible, |(nodes, _)| nodes);
@@ -282,7 +281,7 @@ impl<'a> Claims<'a> {
                         && known.level >= LEVEL_0_2_PRE
                         && known.paths.len() < REPORTED_PATHS_MAX =>
                     {
-                        return Err(format!("{} {path}", Reason::AwaitsPaths));
+                        return Err(Reason::AwaitsPaths.with(format!(" {path}")));
                     }
                     None => {}
                 }
@@ -330,18 +329,19 @@ fn nodes_with(
 }
 
 /// Returns the message of a task whose copy is missing.
-fn missing(view: &ClusterView<'_>, name: &str, copy: &VolumeCopy) -> String {
+fn missing(view: &ClusterView<'_>, name: &str, copy: &VolumeCopy) -> Message {
     let (title, node, cure) = (
         data_title(name),
         &copy.hostname,
         loss_cure(view.state, name),
     );
-    match view.node_index(copy.node) {
-        Some(_) => format!(
-            "waits for the data of {title}, which has disappeared from {node}; restore it there, or {cure}"
-        ),
-        None => format!(
-            "waits for the data of {title}, which is on the removed node {node}; join that machine again, or {cure}"
-        ),
-    }
+    let waits = match view.node_index(copy.node) {
+        Some(_) => {
+            message!("waits for the data of {title}, which has disappeared from {node}"; "restore it there,")
+        }
+        None => {
+            message!("waits for the data of {title}, which is on the removed node {node}"; "join that machine again,")
+        }
+    };
+    waits.or(cure)
 }

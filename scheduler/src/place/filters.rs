@@ -128,13 +128,34 @@ fn canonical_arch(text: &str) -> &str {
 /// Checks that a node accepts new tasks.
 ///
 /// # Errors
-/// Returns the state that prevents it, as used in "1 of 2 nodes is drained".
-pub(crate) fn accepts_tasks(node: &Node) -> Result<(), &'static str> {
+/// Returns the state that prevents it.
+pub(crate) fn accepts_tasks(node: &Node) -> Result<(), Absence> {
     match (node.status.state, node.spec.availability) {
-        (NodeState::Down, _) => Err("down"),
-        (NodeState::Unknown, _) => Err("not ready yet"),
-        (NodeState::Ready, Availability::Pause) => Err("paused"),
-        (NodeState::Ready, Availability::Drain) => Err("drained"),
+        (NodeState::Down, _) => Err(Absence::Down),
+        (NodeState::Unknown, _) => Err(Absence::NotReady),
+        (NodeState::Ready, Availability::Pause) => Err(Absence::Paused),
+        (NodeState::Ready, Availability::Drain) => Err(Absence::Drained),
         (NodeState::Ready, Availability::Active) => Ok(()),
+    }
+}
+
+/// State in which a node accepts no tasks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Absence {
+    Down,
+    NotReady,
+    Paused,
+    Drained,
+}
+
+impl Absence {
+    /// Returns the state as in "1 of 2 nodes is drained".
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Down => "down",
+            Self::NotReady => "not ready yet",
+            Self::Paused => "paused",
+            Self::Drained => "drained",
+        }
     }
 }

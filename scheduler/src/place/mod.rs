@@ -24,8 +24,8 @@ use crate::orchestrate::{Outgoing, Placed, Plan, TaskRequest, dependencies, shut
 use crate::view::{ClusterView, ServiceTasks};
 use crate::volumes::Observed;
 use api::model::{
-    GenericResource, Meta, NodeState, Service, Task, TaskAddress, TaskId, TaskState, TaskStatus,
-    Timestamp,
+    GenericResource, Message, Meta, NodeState, Service, Task, TaskAddress, TaskId, TaskState,
+    TaskStatus, Timestamp,
 };
 use api::state::{Holder, Op};
 use promises::Promises;
@@ -37,6 +37,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use volumes::Volumes;
 
+pub use filters::Absence;
 pub(crate) use filters::{ConstraintFilter, accepts_tasks};
 
 /// Places the tasks of all services in a pass, and keeps count of what they take.
@@ -368,7 +369,7 @@ impl<'v, 'a> Placer<'v, 'a> {
         }
         let status = self.status(
             TaskState::Shutdown,
-            "its node is down, and its successor has its address".into(),
+            "its node is down, and its successor has its address",
         );
         lost.into_iter()
             .map(|id| Op::SetTaskStatus {
@@ -446,11 +447,11 @@ impl<'v, 'a> Placer<'v, 'a> {
         }
     }
 
-    fn status(&self, state: TaskState, message: String) -> TaskStatus {
+    fn status(&self, state: TaskState, message: impl Into<Message>) -> TaskStatus {
         TaskStatus {
             state,
             at: self.now,
-            message,
+            message: message.into(),
             ..TaskStatus::default()
         }
     }

@@ -272,7 +272,7 @@ impl<'a> Placer<'_, 'a> {
     pub(super) fn unfit(&mut self, needs: &Needs<'a>, node: u32) -> Option<Unfit> {
         let on = self.view.nodes.get(node as usize)?.node;
         if let Err(state) = accepts_tasks(on) {
-            return Some(Unfit::State(state));
+            return Some(Unfit::State(state.as_str()));
         }
         if let Some(at) = needs.filters.iter().position(|filter| !filter.matches(on)) {
             return Some(Unfit::Constraint(at));

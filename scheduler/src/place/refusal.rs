@@ -1,21 +1,23 @@
 //! Explains why a service's tasks find no node.
 
 use super::Placer;
+use super::accepts_tasks;
 use super::claims::{Claim, Claims};
 use super::needs::{Needs, Unfit};
 use super::reasons::Reasons;
 use crate::orchestrate::{TaskRequest, dependencies};
 use crate::view::ServiceTasks;
 use crate::volumes::{waits_for, waits_for_plugin};
+use api::message;
 use api::model::Reason;
-use api::model::{LEVEL_0_3, Service};
+use api::model::{LEVEL_0_3, Message, Service};
 
 /// The reasons for one service's tasks.
 pub(crate) struct Refusals<'a> {
     needs: Needs<'a>,
     claims: Option<Claims<'a>>,
     /// Reason of all tasks that may run on any node. None before the first.
-    of_any: Option<Option<String>>,
+    of_any: Option<Option<Message>>,
 }
 
 impl<'v, 'a> Placer<'v, 'a> {
@@ -34,7 +36,7 @@ impl<'v, 'a> Placer<'v, 'a> {
             .description
             .feature_level();
         if level < LEVEL_0_3 && tasks.tasks.iter().any(|it| it.task.status.has_inner_volume) {
-            return Some("runs an earlier release that would hide the volume's files".into());
+            return Some("runs an earlier version that would hide the volume's files".into());
         }
         self.reason_of_all(tasks, |placer, tasks| {
             let mut needs = Needs::new(placer, &tasks);
@@ -49,18 +51,18 @@ impl<'v, 'a> Placer<'v, 'a> {
         &mut self,
         tasks: ServiceTasks<'v, 'a>,
         request: &TaskRequest<'a>,
-    ) -> Option<String> {
+    ) -> Option<Message> {
         self.reason_of_all(tasks, |placer, tasks| {
             placer.refusals(tasks).of(placer, request)
         })
     }
 
     /// Returns the reason against a service's tasks, unless one of the revisions that they may get has none.
-    fn reason_of_all(
+    fn reason_of_all<T>(
         &mut self,
         tasks: ServiceTasks<'v, 'a>,
-        mut reason: impl FnMut(&mut Self, ServiceTasks<'v, 'a>) -> Option<String>,
-    ) -> Option<String> {
+        mut reason: impl FnMut(&mut Self, ServiceTasks<'v, 'a>) -> Option<T>,
+    ) -> Option<T> {
         let waits =
             tasks.service.paused().is_some() || tasks.tasks.iter().any(|t| t.task.node.is_none());
         let fallback = self.view.state.fallback(tasks.service);
@@ -99,7 +101,11 @@ impl<'a> Refusals<'a> {
     }
 
     /// Returns why a task would find no node now, or none if it would find one.
-    pub fn of(&mut self, placer: &mut Placer<'_, 'a>, request: &TaskRequest<'a>) -> Option<String> {
+    pub fn of(
+        &mut self,
+        placer: &mut Placer<'_, 'a>,
+        request: &TaskRequest<'a>,
+    ) -> Option<Message> {
         self.needs.set_slot(placer, request.slot, request.replaces);
         let reason = self.of_nodes(placer, request);
         reason.or_else(|| request.awaits.map(dependencies::message))
@@ -109,10 +115,10 @@ impl<'a> Refusals<'a> {
         &mut self,
         placer: &mut Placer<'_, 'a>,
         request: &TaskRequest<'a>,
-    ) -> Option<String> {
+    ) -> Option<Message> {
         if let Some(node) = request.node {
             let clause = self.clause(placer, node);
-            let text = clause.map(|clause| format!("{} {clause}", placer.hostname(node)));
+            let text = clause.map(|clause| message!("{} {clause}", placer.hostname(node)));
             return text.or_else(|| self.of_cluster(placer));
         }
         if let Some(claims) = self.claims.as_ref().filter(|_| !request.is_idle) {
@@ -138,7 +144,7 @@ impl<'a> Refusals<'a> {
     }
 
     /// Returns why the nodes with a slot's volumes can't run its task.
-    fn of_claim(&self, placer: &mut Placer<'_, 'a>, claim: Claim) -> Option<String> {
+    fn of_claim(&self, placer: &mut Placer<'_, 'a>, claim: Claim) -> Option<Message> {
         let (nodes, name) = match claim {
             Claim::Any(_) => return None,
             Claim::Wait(reason) => return Some(reason),
@@ -160,27 +166,30 @@ impl<'a> Refusals<'a> {
             .into_iter()
             .min_by_key(|(node, _)| !has_copy(*node))?;
         let (hostname, clause) = (placer.hostname(node), unfit.clause(&self.needs));
+        let absence = placer
+            .view
+            .nodes
+            .get(node as usize)
+            .and_then(|it| accepts_tasks(it.node).err());
 
         Some(match unfit {
             Unfit::Busy(_) | Unfit::NoHost | Unfit::NoPlugin(_) => {
-                format!("waits for {hostname}, which {clause}")
+                message!("waits for {hostname}, which {clause}")
             }
             _ if has_copy(node) => waits_for_plugin(placer.view.state, &hostname, &clause, &name)
-                .unwrap_or_else(|| waits_for(placer.view.state, &hostname, &clause, &name)),
-            _ => format!(
-                "waits for {hostname}, which {clause} and has {name}; copy that to another node"
-            ),
+                .unwrap_or_else(|| {
+                    waits_for(placer.view.state, &hostname, (&clause, absence), &name)
+                }),
+            _ => {
+                message!("waits for {hostname}, which {clause} and has {name}"; "copy that to another node")
+            }
         })
     }
 
     /// Returns why no node of the cluster can run a task.
-    fn of_any(&self, placer: &mut Placer<'_, 'a>) -> Option<String> {
+    fn of_any(&self, placer: &mut Placer<'_, 'a>) -> Option<Message> {
         if let Some(hosts) = self.needs.hosts.as_ref().filter(|hosts| hosts.is_empty()) {
-            return Some(format!(
-                "{} {} to run",
-                Reason::AwaitsService,
-                hosts.service
-            ));
+            return Some(Reason::AwaitsService.with(format!(" {} to run", hosts.service)));
         }
         let nodes = &placer.view.nodes;
         let mut reasons = Reasons::new(nodes.len());
@@ -190,14 +199,15 @@ impl<'a> Refusals<'a> {
                 None => return self.of_cluster(placer),
             }
         }
-        Some(reasons.text())
+        Some(reasons.text().into())
     }
 
     /// Returns the reason that doesn't depend on the node.
-    fn of_cluster(&self, placer: &mut Placer<'_, 'a>) -> Option<String> {
+    fn of_cluster(&self, placer: &mut Placer<'_, 'a>) -> Option<Message> {
         // The start order comes last: this pass may stop the dependency, and the next one has to give the same reason.
         placer
             .full_network(&self.needs)
+            .map(Message::from)
             .or_else(|| dependencies::wait(placer.view.state, self.needs.service))
     }
 }

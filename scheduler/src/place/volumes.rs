@@ -136,7 +136,7 @@ impl<'a> Volumes<'a> {
                 let reason = || {
                     let held = format!("held by the restore of {}", data_title(&name));
                     match volume.restoring().is_none() && volume.awaited_copies().next().is_some() {
-                        true => format!("{held} ({})", crate::volumes::RESUME_CURE),
+                        true => format!("{held} ({})", crate::volumes::resume_cure()),
                         false => held,
                     }
                 };

@@ -5,7 +5,7 @@ use crate::orchestrate::shut_down;
 use crate::view::is_live;
 use crate::volumes::{observe, put, restores};
 use api::model::{
-    FailureCause, NetworkMode, NodeState, Reason, Release, ReleaseData, ReleasePhase,
+    FailureCause, Message, NetworkMode, NodeState, Reason, Release, ReleaseData, ReleasePhase,
     ReleaseResult, RestoreStep, Service, Task, VolumeRestore,
 };
 use api::state::{Op, State};
@@ -82,14 +82,14 @@ pub(crate) fn is_abandoned(state: &State, restore: &VolumeRestore) -> bool {
 }
 
 /// Returns the reason why a service may have no task now. After a failure, that holds only if some data has been replaced.
-pub(crate) fn wait_message(state: &State, service: &Service) -> Option<String> {
+pub(crate) fn wait_message(state: &State, service: &Service) -> Option<Message> {
     let release = newest(state, service.spec.stack.as_deref()?)?;
     let is_held = release.phase == ReleasePhase::Restoring
         && (release.result == ReleaseResult::Deploying
             || release.data.iter().any(|it| it.restored.is_some()))
         && release.stops.contains(&service.spec.name);
     let volumes = || api::text::few(release.data.iter().map(|it| it.volume.as_str()));
-    is_held.then(|| format!("{} restore of {}", Reason::AwaitsData, volumes()))
+    is_held.then(|| Reason::AwaitsData.with(format!(" restore of {}", volumes())))
 }
 
 /// Returns a release before its switch after its next transition, if one is due, and the changes that go with it.
@@ -107,7 +107,9 @@ pub(super) fn advance(state: &State, release: &Release) -> (Option<Release>, Vec
         let mut next = release.clone();
         for data in &mut next.data {
             let done = restore_of(state, data).filter(|it| it.step == RestoreStep::Done);
-            data.restored = done.map(|it| it.message.clone()).or(data.restored.take());
+            data.restored = done
+                .map(|it| it.message.to_string())
+                .or(data.restored.take());
         }
         return (Some(next), Vec::new());
     }
@@ -123,10 +125,13 @@ pub(super) fn advance(state: &State, release: &Release) -> (Option<Release>, Vec
             Some(it) if it.is_filled && is_down(state, it.to) => "its node is down".into(),
             Some(_) => return None,
         };
-        Some((name, format!("{name} can't be restored: {why}")))
+        Some((
+            name,
+            Message::after(why, format_args!("{name} can't be restored: ")),
+        ))
     });
     if let Some((name, reason)) = failure {
-        let failed = failed(release, FailureCause::Restore, name, &reason);
+        let failed = failed(release, FailureCause::Restore, name, reason);
         return (
             Some(Release {
                 is_final: true,

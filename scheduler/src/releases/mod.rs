@@ -22,8 +22,8 @@ pub use progress::progress;
 pub(crate) use removals::removals;
 
 use api::model::{
-    FailureCause, Release, ReleasePhase, ReleaseResult, ServiceProgress, ServiceSpec, ServiceStage,
-    Timestamp, release_text,
+    FailureCause, Message, Release, ReleasePhase, ReleaseResult, ServiceProgress, ServiceSpec,
+    ServiceStage, Timestamp, release_text,
 };
 use api::state::{Op, State};
 
@@ -63,7 +63,12 @@ pub(crate) fn advance(state: &State, now: Timestamp) -> (Vec<Vec<Op>>, Option<Ti
 
 /// Returns the release with the result `failed`.
 #[must_use]
-pub fn failed(release: &Release, cause: FailureCause, culprit: &str, reason: &str) -> Release {
+pub fn failed(
+    release: &Release,
+    cause: FailureCause,
+    culprit: &str,
+    reason: impl Into<Message>,
+) -> Release {
     Release {
         cause,
         culprit: culprit.to_owned(),

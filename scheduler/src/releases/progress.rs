@@ -3,9 +3,11 @@
 use crate::orchestrate::{ended_for_good, reason, waits_for_failure};
 use crate::view::{is_live, newest_first};
 use api::findings::{has_no_node, update_effect};
+use api::message;
 use api::model::{
-    FailureAction, FailureCause, NodeState, RELEASE_PATIENCE_MS, Reason, START_TIME_MS, Service,
-    ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp, UpdateState, UpdateStatus,
+    FailureAction, FailureCause, Message, NodeState, RELEASE_PATIENCE_MS, Reason, START_TIME_MS,
+    Service, ServiceProgress, ServiceStage as Stage, Task, TaskState, Timestamp, UpdateState,
+    UpdateStatus,
 };
 use api::state::State;
 
@@ -26,18 +28,18 @@ pub(super) fn of_rollback(service: &Service) -> Option<ServiceProgress> {
         .update
         .as_ref()
         .filter(|it| it.state.is_rollback())?;
-    let (name, why) = (&service.spec.name, &update.message);
-    let text = format!(
-        "the update of {name} has failed, and its configuration before is in use again: {why}"
-    );
+    let (name, why) = (&service.spec.name, update.message.clone());
+    let text = why.after(format_args!(
+        "the update of {name} has failed, and its configuration before is in use again: "
+    ));
     Some(at_stage(Stage::Failed, update.cause, text))
 }
 
-fn at_stage(stage: Stage, cause: FailureCause, text: String) -> ServiceProgress {
+fn at_stage(stage: Stage, cause: FailureCause, text: impl Into<Message>) -> ServiceProgress {
     ServiceProgress {
         stage,
         cause,
-        text,
+        text: text.into(),
         patience_ms: RELEASE_PATIENCE_MS,
         ..ServiceProgress::default()
     }
@@ -134,10 +136,10 @@ impl Judge<'_> {
             .iter()
             .find(|it| wanted == 0 && it.status.state == TaskState::Pending);
         let idle = idle.map(|it| {
-            format!(
-                "{} runs on no node: {}",
-                service.spec.name, it.status.message
-            )
+            it.status
+                .message
+                .clone()
+                .after(format_args!("{} runs on no node: ", service.spec.name))
         });
         slots.truncate(wanted);
         let worst = slots
@@ -195,11 +197,10 @@ impl Judge<'_> {
         match (ended_for_good(state, service, &own, self.now), own.first()) {
             (Some(false), _) => return plain(Stage::Works),
             (Some(true), Some(last)) if stays => {
-                let text = format!(
-                    "task {} has failed and its restart_policy allows no restart: {}",
-                    last.name(),
-                    why(last)
-                );
+                let text = why(last).after(format_args!(
+                    "task {} has failed and its restart_policy allows no restart: ",
+                    last.name()
+                ));
                 return ServiceProgress {
                     text,
                     ..self.failure(Stage::Failed, last)
@@ -239,13 +240,9 @@ impl Judge<'_> {
         match FailureCause::of(task) {
             FailureCause::Crash if self.service.spec.job => {
                 let text = match stage {
-                    Stage::Troubled if self.is_awaited && task.restarts > 0 => {
-                        format!(
-                            "job {} keeps failing: {}",
-                            self.service.spec.name,
-                            reason(task)
-                        )
-                    }
+                    Stage::Troubled if self.is_awaited && task.restarts > 0 => reason(task).after(
+                        format_args!("job {} keeps failing: ", self.service.spec.name),
+                    ),
                     _ => self.line(task),
                 };
                 at_stage(stage, FailureCause::Job, text)
@@ -279,10 +276,10 @@ impl Judge<'_> {
             "update"
         };
         let effect = update_effect(service, ready().any(|it| !state.is_current(service, it)));
-        let text = format!(
-            "the {change} of {} {effect}: {}",
-            service.spec.name, update.message
-        );
+        let text = update.message.clone().after(format_args!(
+            "the {change} of {} {effect}: ",
+            service.spec.name
+        ));
         at_stage(stage, cause, text)
     }
 
@@ -295,24 +292,20 @@ impl Judge<'_> {
     }
 
     /// Returns a line such as `shop_web.1 on node1 failed: exit code 1`.
-    fn line(&self, task: &Task) -> String {
+    fn line(&self, task: &Task) -> Message {
         let node = task.node.and_then(|id| self.state.nodes().get(&id));
         let place = node.map_or_else(String::new, |it| format!(" on {}", it.description.hostname));
-        format!(
-            "{}{place} {}: {}",
+        why(task).after(format_args!(
+            "{}{place} {}: ",
             task.name(),
-            task.status.state.as_str(),
-            why(task)
-        )
+            task.status.state.as_str()
+        ))
     }
 }
 
-/// Returns a task's message without its id.
-fn why(task: &Task) -> String {
+fn why(task: &Task) -> Message {
     match (task.status.message.as_str(), task.status.exit_code) {
-        ("", Some(code)) => format!("exit code {code}"),
-        (message, _) => (["task", "container"].iter()).fold(message.to_owned(), |text, what| {
-            text.replace(&format!("{what} {}: ", task.id), "")
-        }),
+        ("", Some(code)) => message!("exit code {code}"),
+        _ => task.message_without_id(),
     }
 }

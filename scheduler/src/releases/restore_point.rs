@@ -4,9 +4,12 @@
 
 use crate::volumes::backups::current_copies;
 use crate::volumes::{SlotRef, observe, policies};
-use api::model::{Release, ReleaseData, ReleaseResult, Service, Timestamp, short_snapshot};
+use api::model::{
+    Command, Message, Release, ReleaseData, ReleaseResult, Service, Timestamp, short_snapshot,
+};
 use api::state::State;
 use api::text::shell_word;
+use api::{message, warning};
 use std::collections::BTreeSet;
 
 /// Returns the backups that a release needs. `state` has its services and policies.
@@ -83,7 +86,7 @@ pub fn replaced(state: &State, target: &Release) -> Option<String> {
 ///
 /// # Errors
 /// If there is none, or one can't be restored.
-pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, String> {
+pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, Message> {
     let (stack, number) = (&target.stack, target.number);
     let point = after(state, target);
     let end = point.map_or(u32::MAX, |it| it.number);
@@ -93,7 +96,7 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
     if let Some(text) =
         replaced(state, target).filter(|_| between.iter().any(|it| it.returns_data()))
     {
-        return Err(format!(
+        return Err(message!(
             "no backup has the data of release {number}: {text}"
         ));
     }
@@ -105,8 +108,9 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
                 "VOLUME".into(),
             ),
         };
-        return Err(format!(
-            "no release after {number} has taken a backup{why}; roll back without --data, and choose a snapshot: `clusterctl volume snapshots {name}`"
+        return Err(message!(
+            "no release after {number} has taken a backup{why}";
+            "roll back without --data, and choose a snapshot: {command}" => volume_snapshots(Some(&name))
         ));
     };
     let changes = |it: &&Release| {
@@ -120,17 +124,19 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
     for backup in point.restore_point() {
         let name = shell_word(&backup.volume);
         if let Some(other) = unsaved {
-            return Err(format!(
-                "release {} has changed a service without a backup, so no backup before a release has the data of release {number}; roll back without --data, and choose a snapshot: `clusterctl volume snapshots {name}`",
-                other.number
+            return Err(message!(
+                "release {} has changed a service without a backup, so no backup before a release has the data of release {number}",
+                other.number;
+                "roll back without --data, and choose a snapshot: {command}" => volume_snapshots(Some(&name))
             ));
         }
         if backup.is_dump {
             return Err(dump_cure(state, target, backup));
         }
         if !backup.copy.is_empty() {
-            return Err(format!(
-                "volume {name} has several copies; roll back without --data, and restore each: `clusterctl volume snapshots {name}`"
+            return Err(message!(
+                "volume {name} has several copies";
+                "roll back without --data, and restore each: {command}" => volume_snapshots(Some(&name))
             ));
         }
     }
@@ -138,41 +144,42 @@ pub fn of_rollback(state: &State, target: &Release) -> Result<Vec<ReleaseData>, 
 }
 
 /// Returns the refusal of a rollback to a dump, with the steps that do the same by hand. No program may meet the empty database.
-fn dump_cure(state: &State, target: &Release, backup: &ReleaseData) -> String {
-    let (name, snapshot) = (shell_word(&backup.volume), short_snapshot(&backup.snapshot));
+fn dump_cure(state: &State, target: &Release, backup: &ReleaseData) -> Message {
+    let (name, snapshot) = (&backup.volume, short_snapshot(&backup.snapshot));
     let users = observe(state).demand.services(&backup.volume).to_vec();
     let users = Vec::from_iter(users.iter().map(|it| it.spec.name.as_str()));
     let reaching = super::reaching_data(state, &target.stack, std::slice::from_ref(backup));
-    let (mut stop, mut start) = (String::new(), String::new());
+    let (mut stop, mut start) = (Vec::new(), Vec::new());
     for spec in reaching
         .iter()
         .filter_map(|it| Some(&state.service_by_name(it)?.spec))
     {
         if let Some(replicas) = spec.mode.replicas().filter(|_| !spec.job) {
-            stop += &format!(" {}=0", spec.name);
+            stop.push(format!("{}=0", spec.name));
             let is_client = !users.contains(&&*spec.name) && target.service(&spec.name).is_some();
-            start.extend(is_client.then(|| format!(" {}={replicas}", spec.name)));
+            start.extend(is_client.then(|| format!("{}={replicas}", spec.name)));
         }
     }
-    let steps = [
-        format!("volume dump --snapshot {snapshot} {name} > dump"),
-        format!("service scale{stop}"),
-        format!("volume backup {name}"),
-        format!("service rm {}", users.join(" ")),
-        format!("volume rm {name}"),
-        format!("stack rollback --to {} {}", target.number, target.stack),
-    ];
-    let start = if start.is_empty() {
-        start
-    } else {
-        format!(" && clusterctl service scale {}", start.trim_start())
-    };
-    format!(
-        "the backup of {name} is a dump, which only the database's client can load, so nothing was changed. The following steps take the site down, and go back to \
-         the time of the dump. Get the dump, back up the present files, and go back with an empty volume: `clusterctl {}`. Then load \
-         the dump, with the database's client in place of CLIENT: `clusterctl exec -i {} CLIENT < dump{start}`",
-        steps.join(" && clusterctl "),
-        users.first().unwrap_or(&"SERVICE")
+    let go_back = Command::volume_dump_to_file(snapshot, name)
+        .then(Command::service_scale_all(stop))
+        .then(Command::volume_backup(name))
+        .then(Command::service_rm_all(Vec::from_iter(
+            users.iter().map(ToString::to_string),
+        )))
+        .then(Command::volume_rm(None, name))
+        .then(Command::stack_rollback_to(
+            target.number.into(),
+            &target.stack,
+        ));
+    let mut load = Command::exec_with_dump(users.first().unwrap_or(&"SERVICE"));
+    if !start.is_empty() {
+        load = load.then(Command::service_scale_all(start));
+    }
+    message!(
+        "the backup of {name} is a dump, which only the database's client can load, so nothing was changed. The following steps \
+         take the site down, and go back to the time of the dump.";
+        "Get the dump, back up the present files, and go back with an empty volume: {command}." => go_back;
+        "Then load the dump, with the database's client in place of CLIENT: {command}" => load
     )
 }
 
@@ -190,10 +197,7 @@ pub fn kept(states: [&State; 2], stack: &str, data: &[ReleaseData]) -> Vec<Strin
         }
         let mut tasks = state.tasks_of_service(service.id);
         if tasks.any(|it| !it.status.slot_data.is_empty()) {
-            names.insert(format!(
-                "the volumes without a name of {}",
-                service.spec.name
-            ));
+            names.insert(format!("the anonymous volumes of {}", service.spec.name));
         }
     }
     names.retain(|name| data.iter().all(|it| it.volume != *name));
@@ -202,7 +206,7 @@ pub fn kept(states: [&State; 2], stack: &str, data: &[ReleaseData]) -> Vec<Strin
 
 /// Returns a remark for each volume of a rollback that has a newer backup.
 #[must_use]
-pub fn newer_backups(state: &State, stack: &str, data: &[ReleaseData]) -> Vec<String> {
+pub fn newer_backups(state: &State, stack: &str, data: &[ReleaseData]) -> Vec<Message> {
     let newer = |own: &ReleaseData| {
         let deploys = state
             .applied_releases(stack)
@@ -210,8 +214,9 @@ pub fn newer_backups(state: &State, stack: &str, data: &[ReleaseData]) -> Vec<St
         let mut all = deploys.flat_map(|it| it.restore_point().map(|data| (it.number, data)));
         let (number, newest) =
             all.find(|it| it.1.volume == own.volume && it.1.taken_at > own.taken_at)?;
-        Some(format!(
-            "Warning: {} has a newer backup from before release {number}, snapshot {}. If no release has changed its format until then, roll back without --data and restore that one",
+        Some(warning!(
+            "{} has a newer backup from before release {number}, snapshot {}. If no release has changed its format until then, roll \
+             back without --data and restore that one",
             own.volume,
             short_snapshot(&newest.snapshot)
         ))

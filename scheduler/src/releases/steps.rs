@@ -1,8 +1,8 @@
 //! The steps of a release that need work by the leader, and their results.
 
 use api::model::{
-    FailureCause, RELEASE_PATIENCE_MS, Release, ReleasePhase, ReleaseResult, Route, Service,
-    ServiceSpec, Task, Timestamp,
+    FailureCause, Message, RELEASE_PATIENCE_MS, Release, ReleasePhase, ReleaseResult, Route,
+    Service, ServiceSpec, Task, Timestamp,
 };
 use api::state::State;
 
@@ -89,7 +89,7 @@ pub fn activity(release: &Release) -> String {
 pub struct Setback<'a> {
     /// Service or volume.
     pub culprit: &'a str,
-    pub reason: &'a str,
+    pub reason: &'a Message,
     /// A further attempt would fail, too.
     pub is_lasting: bool,
 }
@@ -106,7 +106,7 @@ pub fn after_failure(
         // The site may be down, so a rollback goes on without its restore point.
         Step::Save(at) if release.saves_data => {
             let mut next = release.clone();
-            next.data[*at].failure = api::model::release_text(setback.reason);
+            next.data[*at].failure = api::model::release_text(setback.reason).to_string();
             return next;
         }
         Step::Save(_) => (FailureCause::Backup, RELEASE_PATIENCE_MS),

@@ -71,7 +71,7 @@ fn run_at(cluster: &mut TestCluster, ms: u64, succeeds: bool) -> u64 {
     );
     let noted = match succeeds {
         true => backups::note_success(&observe(&state), saved, Some(&run)),
-        false => backups::note_failure(&state, &observe(&state), (&run, node), "full", now),
+        false => backups::note_failure(&state, &observe(&state), (&run, node), &"full".into(), now),
     };
     cluster.apply(noted.into_iter().map(put).collect());
     run.due.since_ms(Timestamp(0))

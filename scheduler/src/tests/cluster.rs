@@ -408,7 +408,7 @@ impl TestCluster {
 
     /// Returns the status message of the live task in a slot.
     pub fn message(&self, service: ServiceId, slot: u32) -> String {
-        self.slot(service, slot).status.message
+        self.slot(service, slot).status.message.to_string()
     }
 
     /// Returns the number of live tasks on a node.

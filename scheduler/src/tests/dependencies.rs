@@ -26,7 +26,7 @@ fn two(nodes: u128) -> (TestCluster, ServiceId, ServiceId) {
 fn waiting(cluster: &TestCluster, service: ServiceId) -> Vec<String> {
     let live = cluster.live(service).into_iter();
     live.filter(|task| task.node.is_none())
-        .map(|task| task.status.message)
+        .map(|task| task.status.message.to_string())
         .collect()
 }
 

@@ -10,9 +10,12 @@ fn begin(cluster: &mut TestCluster) -> Result<(), String> {
     let observed = observe(&state);
     let group = moves::group(&state, &observed, "data", NodeId(1));
     let nodes = [1, 2].map(|node| &*state.nodes()[&NodeId(node)]);
-    cluster.apply(moves::begin(&state, &observed, &group, nodes, &mut || {
-        ids.next().unwrap()
-    })?);
+    cluster.apply(
+        moves::begin(&state, &observed, &group, nodes, &mut || {
+            ids.next().unwrap()
+        })
+        .map_err(|it| it.to_string())?,
+    );
     cluster.settle();
     Ok(())
 }

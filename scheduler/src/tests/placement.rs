@@ -125,7 +125,10 @@ fn the_message_of_an_unplaced_task_names_the_state_of_the_node() {
         let service = cluster.service(1, 1, |_| {});
         cluster.pass();
         let message = cluster.slot(service, 1).status.message;
-        assert_eq!(message, format!("no suitable node: the only one {words}"));
+        assert_eq!(
+            message.as_str(),
+            format!("no suitable node: the only one {words}")
+        );
     }
 }
 

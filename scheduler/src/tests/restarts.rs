@@ -287,7 +287,7 @@ fn the_last_errors_of_a_task_that_keeps_failing_stay_in_the_history() {
         let message = format!("image x not found ({n})");
         let status = TaskStatus {
             state: TaskState::Rejected,
-            message,
+            message: message.into(),
             ..TaskStatus::default()
         };
         cluster.apply(vec![api::state::Op::SetTaskStatus { id, status }]);

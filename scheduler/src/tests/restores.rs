@@ -25,7 +25,7 @@ pub fn begin(cluster: &mut TestCluster, from: Option<u128>, to: u128) {
         step: RestoreStep::Filling,
         stack: String::new(),
         is_filled: false,
-        message: String::new(),
+        message: Default::default(),
     });
     cluster.apply(vec![put(volume)]);
     cluster.pass();

@@ -4,6 +4,7 @@ use super::volumes::{report, with};
 use crate::volumes::standby::promote::{self, Instants, Request};
 use crate::volumes::standby::{Set, work};
 use crate::volumes::{after_recovery, moves, observe, put, retained};
+use api::model::Message;
 use api::model::*;
 use api::proto::standby_change::Action;
 use api::state::Op;
@@ -103,7 +104,7 @@ fn begin<const N: usize>(
     cluster: &mut TestCluster,
     request: Request,
     offers: [(u128, Instants); N],
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let offers = BTreeMap::from(offers.map(|(node, instants)| (NodeId(node), instants)));
     let (state, mut ids) = (cluster.state.clone(), 100..);
     let observed = observe(&state);
@@ -123,7 +124,7 @@ fn begin<const N: usize>(
 }
 
 /// Promotes with a recent instant on node2.
-fn promote(cluster: &mut TestCluster, request: Request) -> Result<(), String> {
+fn promote(cluster: &mut TestCluster, request: Request) -> Result<(), Message> {
     let offer = instants(cluster, 1_000);
     begin(cluster, request, [(2, offer)])
 }
@@ -144,7 +145,7 @@ fn last_move(cluster: &TestCluster) -> VolumeMove {
 }
 
 #[track_caller]
-fn assert_refused(result: Result<(), String>, part: &str) {
+fn assert_refused(result: Result<(), Message>, part: &str) {
     let reason = result.unwrap_err();
     assert!(reason.contains(part), "{reason}");
 }

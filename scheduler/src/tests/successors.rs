@@ -187,7 +187,7 @@ fn an_update_says_that_it_has_stopped_a_task_first() {
             .as_ref()
             .unwrap()
             .message,
-        Reason::StoppedFirst.to_string()
+        api::model::Message::from(Reason::StoppedFirst)
     );
 }
 

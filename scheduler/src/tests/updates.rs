@@ -259,7 +259,7 @@ fn updated_by(policy: UpdatePolicy) -> (TestCluster, ServiceId) {
 
 fn update_state(cluster: &TestCluster, service: ServiceId) -> (UpdateState, String) {
     let update = cluster.state.services()[&service].update.clone().unwrap();
-    (update.state, update.message)
+    (update.state, update.message.to_string())
 }
 
 /// Starts the tasks that match, and lets all others end that have to.

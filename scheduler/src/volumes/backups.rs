@@ -6,9 +6,10 @@
 use super::mounts::SlotRef;
 use super::{Observed, hidden_data, plugin_of, policies};
 use crate::place::ConstraintFilter;
+use api::message;
 use api::model::{
     BackupOptions, BackupPolicy, BackupRecord, ClusterVolume, CopyState, FailedBackup, KeptPolicy,
-    LEVEL_0_2, LEVEL_0_3, MountSource, NodeId, NodeState, PathKind, Service, StackSource,
+    LEVEL_0_2, LEVEL_0_3, Message, MountSource, NodeId, NodeState, PathKind, Service, StackSource,
     Timestamp, VolumeBackup, VolumeCopy, VolumePolicy, data_title, is_folder, split_slot,
 };
 use api::state::State;
@@ -240,25 +241,25 @@ impl<'a> Parts<'a> {
 
     /// Returns the reason why a node can't back the parts up now.
     #[must_use]
-    pub fn obstacle(&self, state: &State, observed: &Observed<'_>, on: NodeId) -> Option<String> {
+    pub fn obstacle(&self, state: &State, observed: &Observed<'_>, on: NodeId) -> Option<Message> {
         let Some(node) = state.nodes().get(&on) else {
             return Some(
-                "its node was removed; restore it with `clusterctl volume restore`".into(),
+                message!("its node was removed"; "restore it with {command}" => any_volume_restore()),
             );
         };
         let hostname = &node.description.hostname;
         if node.status.state != NodeState::Ready {
-            return Some(format!("node {hostname} is not ready; bring it back"));
+            return Some(message!("node {hostname} is not ready"; "bring it back"));
         }
         let level = if self.is_dumped { LEVEL_0_3 } else { LEVEL_0_2 };
         if node.description.feature_level() < level {
-            return Some(format!(
-                "node {hostname} runs an earlier release; upgrade clusterd there"
-            ));
+            return Some(
+                message!("node {hostname} runs an earlier version"; "upgrade clusterd there"),
+            );
         }
         let hidden = hidden_data(state, self.writers.values().copied(), on);
-        if let Some((cause, cure)) = hidden.filter(|_| !self.is_dumped) {
-            return Some(format!("{cause}; {cure}"));
+        if hidden.is_some() && !self.is_dumped {
+            return hidden;
         }
         let mut volumes = self.copies.keys().filter_map(|it| observed.volumes.get(it));
         volumes.find_map(|volume| {
@@ -269,7 +270,7 @@ impl<'a> Parts<'a> {
                 _ => return None,
             };
             let title = data_title(&volume.name);
-            Some(format!("{title} {clause}; see `clusterctl volume ls`"))
+            Some(message!("{title} {clause}"; "see {command}" => volume_ls()))
         })
     }
 }
@@ -577,7 +578,7 @@ pub fn note_failure(
     state: &State,
     observed: &Observed<'_>,
     (run, on): (&Run, NodeId),
-    message: &str,
+    message: &Message,
     now: Timestamp,
 ) -> Vec<ClusterVolume> {
     let all = scheduled(state, observed, now);
@@ -592,7 +593,7 @@ pub fn note_failure(
             record.failure = Some(FailedBackup {
                 at: now,
                 attempts: before.saturating_add(1),
-                message: message.to_owned(),
+                message: message.clone(),
             });
         })
     };

@@ -2,8 +2,10 @@
 
 use super::put;
 use crate::view::is_live;
+use api::message;
 use api::model::{
-    ClusterVolume, CopyState, MoveStep, NodeId, NodeState, StandbyState, VolumeCopy, data_title,
+    ClusterVolume, CopyState, Message, MoveStep, NodeId, NodeState, StandbyState, VolumeCopy,
+    data_title,
 };
 use api::state::{Op, State};
 
@@ -11,17 +13,17 @@ use api::state::{Op, State};
 ///
 /// # Errors
 /// If a task runs with the copy, or the volume is moving.
-pub fn forget(state: &State, volume: &ClusterVolume, node: NodeId) -> Result<Op, String> {
+pub fn forget(state: &State, volume: &ClusterVolume, node: NodeId) -> Result<Op, Message> {
     let (name, title) = (&volume.name, data_title(&volume.name));
     if volume.moving().is_some() {
-        return Err(format!(
-            "{title} is moving; end that first with `clusterctl volume move --cancel {name}`"
-        ));
+        return Err(
+            message!("{title} is moving"; "end that first with {command}" => volume_move_cancel(&name)),
+        );
     }
     if volume.restoring().is_some() {
-        return Err(format!(
-            "{title} is being restored; end that first with `clusterctl volume restore --cancel {name}`"
-        ));
+        return Err(
+            message!("{title} is being restored"; "end that first with {command}" => volume_restore_cancel(&name)),
+        );
     }
     let is_up = state
         .nodes()
@@ -29,10 +31,9 @@ pub fn forget(state: &State, volume: &ClusterVolume, node: NodeId) -> Result<Op,
         .is_some_and(|node| node.status.state != NodeState::Down);
     let mut tasks = super::moves::tasks_with(state, node, name);
     if let Some(task) = tasks.find(|task| is_up && is_live(task)) {
-        return Err(format!(
-            "{title} is in use by {}, which runs; stop that service first",
-            task.name()
-        ));
+        return Err(
+            message!("{title} is in use by {}, which runs", task.name(); "stop that service first"),
+        );
     }
     let mut volume = volume.clone();
     // The source of a move that has not been deleted yet is better than an empty volume.

@@ -4,7 +4,8 @@
 //! those files into the named volume. Until then, no backup, move or standby has them.
 
 use super::last_users;
-use api::model::{LEVEL_0_3, NodeId, Service, TaskState, covering_volume};
+use api::message;
+use api::model::{LEVEL_0_3, Message, NodeId, Service, TaskState, covering_volume};
 use api::state::State;
 
 /// Returns cause and cure if the last task of one of these services on a node has such data.
@@ -12,7 +13,7 @@ pub fn hidden_data<'a>(
     state: &'a State,
     services: impl IntoIterator<Item = &'a Service>,
     node: NodeId,
-) -> Option<(String, String)> {
+) -> Option<Message> {
     let known = &state.nodes().get(&node)?.description;
     let has_run = |task: &api::model::Task| {
         (TaskState::Running..=TaskState::Failed).contains(&task.status.state)
@@ -30,11 +31,9 @@ pub fn hidden_data<'a>(
             true => format!("upgrade clusterd on node {}, then ", known.hostname),
             false => String::new(),
         };
-        Some((
-            format!(
-                "the files of service {service} at {path} are outside volume {name}, because its image declares that path as a volume"
-            ),
-            format!("{upgrade}run `clusterctl service restart {service}`, which moves them into it"),
+        Some(message!(
+            "the files of service {service} at {path} are outside volume {name}, because its image declares that path as a volume";
+            "{upgrade}run {command}, which moves them into it" => service_restart(&service)
         ))
     })
 }

@@ -27,6 +27,7 @@ mod scope;
 pub mod standby;
 pub(crate) mod unnamed;
 
+pub use crate::place::Absence;
 pub use demand::Demand;
 pub(crate) use demand::is_giving_up;
 pub use forget::{after_recovery, forget, source_of_move};
@@ -44,11 +45,14 @@ pub use policies::{failing_over, of_stack as policies_of_stack, policies};
 pub use retained::{image_key, retained, startable_specs, variant_key};
 pub use scope::Scope;
 
-use api::model::{ClusterVolume, CopyKind, data_title, is_folder};
+use api::model::{ClusterVolume, CopyKind, Message, data_title, is_folder};
 use api::state::{Op, State};
+use api::{advice, message};
 
-/// Advice for data that is awaited after the restore of a whole cluster.
-pub(crate) const RESUME_CURE: &str = "run `clusterctl restore --resume` to get its backup";
+/// Returns the advice for data that is awaited after the restore of a whole cluster.
+pub(crate) fn resume_cure() -> Message {
+    advice!("run {command} to get its backup" => restore_resume())
+}
 
 /// Returns the operation that stores a volume.
 #[must_use]
@@ -58,37 +62,44 @@ pub fn put(volume: ClusterVolume) -> Op {
 
 /// Returns the message of a task whose data is on a node that can't run it. `clause` is the reason, such as `is down`.
 #[must_use]
-pub fn waits_for(state: &State, hostname: &str, clause: &str, name: &str) -> String {
-    let cure = match (clause, is_folder(name)) {
-        ("is down" | "is not ready yet", _) => {
-            format!(
-                "bring the node back, or if it is lost for good, {}",
-                loss_cure(state, name)
-            )
+pub fn waits_for(
+    state: &State,
+    hostname: &str,
+    (clause, absence): (&str, Option<Absence>),
+    name: &str,
+) -> Message {
+    let cure = match (absence, is_folder(name)) {
+        (Some(Absence::Down | Absence::NotReady), _) => {
+            loss_cure(state, name).leading("bring the node back, or if it is lost for good, ")
         }
-        ("is drained", true) => {
-            format!("copy the folder to another node, or {}", forget_cure(name))
+        (Some(Absence::Drained | Absence::Paused), _) if state.nodes().len() == 1 => {
+            advice!("let it run tasks again with {command}" => node_activate(hostname))
+        }
+        (None, _) if state.nodes().len() == 1 => {
+            advice!("change the service or the node, so that they suit each other")
+        }
+        (Some(Absence::Drained), true) => {
+            advice!("copy the folder to another node,").or(forget_cure(name))
         }
         (_, true) => {
-            format!(
-                "copy the folder to another node, then run `clusterctl volume forget {}`",
-                api::text::shell_word(name)
-            )
+            advice!("copy the folder to another node, then run {command}" => volume_forget(None, name))
         }
-        (_, false) => format!("move it with `clusterctl volume move {name} NODE`"),
+        (_, false) => advice!("move it with {command}" => volume_move(None, name, "NODE")),
     };
-    format!(
-        "waits for {hostname}, which {clause} and has the data of {}; {cure}",
+    message!(
+        "waits for {hostname}, which {clause} and has the data of {}",
         data_title(name)
     )
+    .awaiting(name)
+    .and(cure)
 }
 
 /// Returns the advice for continuing after the loss of a volume.
 #[must_use]
-pub fn loss_cure(state: &State, name: &str) -> String {
+pub fn loss_cure(state: &State, name: &str) -> Message {
     let volume = state.volumes().get(name);
     if volume.is_some_and(|volume| volume.awaited_copies().next().is_some()) {
-        return RESUME_CURE.into();
+        return resume_cure();
     }
     let best = volume.and_then(|volume| {
         let lost = volume.copies.iter().filter(|copy| copy.state.holds_data());
@@ -108,7 +119,7 @@ pub fn loss_cure(state: &State, name: &str) -> String {
             > 1
     });
     if has_several && best.is_some() {
-        return "run `clusterctl status` to see the copies that can replace it".into();
+        return advice!("run {command} to see the copies that can replace it" => status());
     }
     let Some(copy) = best else {
         return forget_cure(name);
@@ -121,14 +132,12 @@ pub fn loss_cure(state: &State, name: &str) -> String {
         }
         CopyKind::Aside => "continue with the copy that was set aside",
     };
-    format!("run `{}` to {purpose}", copy.continuation(name, None))
+    let command = copy.continuation(name, None);
+    advice!("run {command} to {purpose}" => command)
 }
 
 /// Returns the advice for starting without the data of a volume.
 #[must_use]
-pub fn forget_cure(name: &str) -> String {
-    format!(
-        "run `clusterctl volume forget {}` to start without that data",
-        api::text::shell_word(name)
-    )
+pub fn forget_cure(name: &str) -> Message {
+    advice!("run {command} to start without that data" => volume_forget(None, name))
 }

@@ -11,9 +11,11 @@
 use super::mounts::{SlotRef, is_data_on};
 use super::{Observed, put, standby};
 use crate::companions;
+use api::message;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, LEVEL_0_2_PRE, Line, MoveStep, Node, NodeId, NodeState,
-    Service, Standby, StandbyState, Task, TaskId, VolumeCopy, VolumeMove, is_folder, split_slot,
+    ClusterVolume, CopyId, CopyState, LEVEL_0_2_PRE, Line, Message, MoveStep, Node, NodeId,
+    NodeState, Service, Standby, StandbyState, Task, TaskId, VolumeCopy, VolumeMove, is_folder,
+    split_slot,
 };
 use api::state::{Op, State};
 use std::collections::{BTreeMap, BTreeSet};
@@ -90,7 +92,7 @@ pub fn begin(
     group: &Group<'_>,
     [from, to]: [&Node; 2],
     ids: &mut dyn FnMut() -> u128,
-) -> Result<Vec<Op>, String> {
+) -> Result<Vec<Op>, Message> {
     check_nodes(state, observed, group, [from, to])?;
     let (source, target) = (&from.description.hostname, &to.description.hostname);
     let uses_standby = from.description.feature_level() >= api::model::LEVEL_0_2
@@ -108,34 +110,34 @@ pub fn begin(
             return Err(refusal);
         }
         if volume.moving().is_some() {
-            return Err(format!(
-                "volume {name} is moving already; `clusterctl volume move --cancel {name}` ends that"
-            ));
+            return Err(
+                message!("volume {name} is moving already"; "{command} ends that" => volume_move_cancel(&name)),
+            );
         }
         if volume.restoring().is_some() {
-            return Err(format!(
-                "volume {name} is being restored; `clusterctl volume restore --cancel {name}` ends that"
-            ));
+            return Err(
+                message!("volume {name} is being restored"; "{command} ends that" => volume_restore_cancel(&name)),
+            );
         }
         let copy = volume
             .copy_on(from.id)
             .filter(|copy| copy.state == CopyState::Present && copy.id.is_some());
         let Some(copy) = copy else {
-            return Err(format!(
-                "node {source} reports no current files of volume {name}; see `clusterctl volume ls`"
-            ));
+            return Err(
+                message!("node {source} reports no current files of volume {name}"; "see {command}" => volume_ls()),
+            );
         };
         match volume.copy_on(to.id).map(|copy| copy.state) {
             None => {}
             Some(CopyState::Obsolete | CopyState::Superseded) => {
-                return Err(format!(
-                    "node {target} is still removing an earlier copy of volume {name}; try again"
-                ));
+                return Err(
+                    message!("node {target} is still removing an earlier copy of volume {name}"; "try again"),
+                );
             }
             Some(_) => {
-                return Err(format!(
-                    "node {target} has another copy of volume {name}, with its own files; remove it first with `clusterctl \
-                     volume rm --node {target} {name}`"
+                return Err(message!(
+                    "node {target} has another copy of volume {name}, with its own files";
+                    "remove it first with {command}" => volume_rm(Some(target), &name)
                 ));
             }
         }
@@ -159,7 +161,7 @@ pub fn begin(
             step: MoveStep::Copying,
             uses_standby,
             promotion: None,
-            message: String::new(),
+            message: Message::default(),
         });
         ops.push(put(volume));
     }
@@ -185,35 +187,31 @@ fn check_nodes(
     observed: &Observed<'_>,
     group: &Group<'_>,
     [from, to]: [&Node; 2],
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let (source, target) = (&from.description.hostname, &to.description.hostname);
     for node in [from, to] {
         let name = &node.description.hostname;
         if node.status.state != NodeState::Ready {
-            return Err(format!("node {name} is not ready; a move needs both nodes"));
+            return Err(message!("node {name} is not ready"; "a move needs both nodes"));
         }
         if node.description.feature_level() < LEVEL_0_2_PRE {
-            return Err(format!(
-                "node {name} runs an earlier release; upgrade clusterd there"
-            ));
+            return Err(message!("node {name} runs an earlier version"; "upgrade clusterd there"));
         }
     }
     for (name, service) in &group.services {
         if service.spec.mode.replicas().is_none() {
-            return Err(format!(
+            return Err(message!(
                 "the global service {name} uses it, and needs a copy on each node"
             ));
         }
         if let Some(clause) = crate::obstacle(state, service, to.id) {
-            return Err(format!(
-                "service {name} can't run on node {target}, which {clause}; change that first, or choose another node"
-            ));
+            return Err(
+                message!("service {name} can't run on node {target}, which {clause}"; "change that first, or choose another node"),
+            );
         }
     }
-    if let Some((cause, cure)) =
-        super::hidden_data(state, group.services.values().copied(), from.id)
-    {
-        return Err(format!("{cause}; {cure}"));
+    if let Some(hidden) = super::hidden_data(state, group.services.values().copied(), from.id) {
+        return Err(hidden);
     }
     for path in &group.paths {
         let kind = |node: &Node| node.description.paths.get(path).copied();
@@ -225,15 +223,16 @@ fn check_nodes(
                 .get(path)
                 .is_some_and(|folder| folder.copy_on(from.id).is_some());
         if is_written && from.spec.availability != api::model::Availability::Drain {
-            return Err(format!(
-                "its services also write the folder {path}, and only volumes can move; stop those services with `clusterctl node update \
-                 --availability drain {source}`; then copy the folder to node {target} yourself, and repeat this command"
+            return Err(message!(
+                "its services also write the folder {path}, and only volumes can move";
+                "stop those services with {command}" => node_drain(&source);
+                "then copy the folder to node {target} yourself, and repeat this command"
             ));
         }
         if (is_written || has_content(from)) && !has_content(to) {
-            return Err(format!(
-                "its services also mount {path}, which node {target} lacks; copy it there first"
-            ));
+            return Err(
+                message!("its services also mount {path}, which node {target} lacks"; "copy it there first"),
+            );
         }
     }
     Ok(())
@@ -290,8 +289,9 @@ pub fn enter(
     observed: &Observed<'_>,
     id: CopyId,
     step: MoveStep,
-    message: &str,
+    message: impl Into<Message>,
 ) -> Vec<ClusterVolume> {
+    let message = message.into();
     let changed = observed.volumes.values().filter_map(|volume| {
         let moving = volume
             .moving()
@@ -313,7 +313,7 @@ pub fn enter(
         }
         volume.last_move = Some(VolumeMove {
             step,
-            message: message.to_owned(),
+            message: message.clone(),
             ..moving.clone()
         });
         Some(volume)

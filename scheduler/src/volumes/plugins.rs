@@ -4,7 +4,8 @@
 //! `global`, or the user's label, frees them.
 
 use super::{SlotRef, forget_cure};
-use api::model::{Mount, Node, SHARED_LABEL, has_shared_label, plugin_name};
+use api::message;
+use api::model::{Message, Mount, Node, SHARED_LABEL, has_shared_label, plugin_name};
 use api::state::State;
 
 /// Returns true if a mount names a plugin that gives each node the same files.
@@ -52,31 +53,35 @@ pub fn plugin_of<'a>(state: &'a State, name: &str) -> Option<&'a str> {
 
 /// Returns the reason why clusterd doesn't move, export or otherwise copy a volume, if it is a plugin's.
 #[must_use]
-pub fn plugin_refusal(state: &State, name: &str) -> Option<String> {
+pub fn plugin_refusal(state: &State, name: &str) -> Option<Message> {
     Some(refusal(plugin_of(state, name)?, name))
 }
 
 /// Returns the reason why clusterd doesn't read or write a node's copy of a volume, if that copy is a plugin's.
 #[must_use]
-pub fn plugin_refusal_on(node: &Node, name: &str) -> Option<String> {
+pub fn plugin_refusal_on(node: &Node, name: &str) -> Option<Message> {
     Some(refusal(node.description.plugin_volumes.get(name)?, name))
 }
 
-fn refusal(plugin: &str, name: &str) -> String {
-    format!(
-        "the plugin {plugin} keeps the files of volume {name}, so clusterd doesn't copy them; use the tools of that storage, \
-         or a container that mounts the volume"
+fn refusal(plugin: &str, name: &str) -> Message {
+    message!(
+        "the plugin {plugin} keeps the files of volume {name}, so clusterd doesn't copy them";
+        "use the tools of that storage, or a container that mounts the volume"
     )
 }
 
 /// Returns the message of a task that a plugin's volume holds to a node that can't run it. `clause` is the reason.
 #[must_use]
-pub fn waits_for_plugin(state: &State, hostname: &str, clause: &str, name: &str) -> Option<String> {
+pub fn waits_for_plugin(
+    state: &State,
+    hostname: &str,
+    clause: &str,
+    name: &str,
+) -> Option<Message> {
     let plugin = plugin_of(state, name)?;
-    Some(format!(
-        "waits for {hostname}, which {clause} and may have the data of volume {name}, because the plugin {plugin} has the \
-         scope local; if all nodes reach the same files, give the volume `x-shared: true` or the label {SHARED_LABEL}=true; \
-         otherwise wait, or {}",
-        forget_cure(name)
-    ))
+    Some(message!(
+        "waits for {hostname}, which {clause} and may have the data of volume {name}, because the plugin {plugin} has the scope local";
+        "if all nodes reach the same files, give the volume `x-shared: true` or the label {SHARED_LABEL}=true";
+        "otherwise wait,"
+    ).or(forget_cure(name)))
 }

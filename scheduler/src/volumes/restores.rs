@@ -13,8 +13,8 @@ use super::{Observed, put};
 use crate::view::is_live;
 use api::model::Reason;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, Line, Node, NodeId, NodeState, RestoreStep, Service, Task,
-    TaskState, Timestamp, VolumeBackup, VolumeCopy, VolumeRestore, is_folder,
+    ClusterVolume, CopyId, CopyState, Line, Message, Node, NodeId, NodeState, RestoreStep, Service,
+    Task, TaskState, Timestamp, VolumeBackup, VolumeCopy, VolumeRestore, is_folder,
 };
 use api::state::{Op, State};
 use std::collections::BTreeSet;
@@ -39,7 +39,7 @@ pub fn cancel(observed: &Observed<'_>, id: CopyId) -> Vec<ClusterVolume> {
     let cancelled = |(volume, restore): (&ClusterVolume, &VolumeRestore)| ClusterVolume {
         last_restore: Some(VolumeRestore {
             step: RestoreStep::Undone,
-            message: Reason::RestoreCancelled.to_string(),
+            message: Reason::RestoreCancelled.into(),
             ..restore.clone()
         }),
         ..volume.clone()
@@ -75,14 +75,15 @@ pub fn enter(
     observed: &Observed<'_>,
     id: CopyId,
     step: RestoreStep,
-    message: &str,
+    message: impl Into<Message>,
 ) -> Vec<ClusterVolume> {
+    let message = message.into();
     let volumes = volumes_of(observed.volumes.values(), id);
     let earlier = volumes.filter(|(_, restore)| restore.step < step.min(RestoreStep::Done));
     let changed = earlier.map(|(volume, restore)| ClusterVolume {
         last_restore: Some(VolumeRestore {
             step,
-            message: message.to_owned(),
+            message: message.clone(),
             ..restore.clone()
         }),
         ..volume.clone()
@@ -103,12 +104,16 @@ pub fn filled(observed: &Observed<'_>, id: CopyId) -> Vec<ClusterVolume> {
 
 /// Returns the volumes of a restore with the error of its switch. Empty if they have it already.
 #[must_use]
-pub fn note_failed_switch(observed: &Observed<'_>, id: CopyId, error: &str) -> Vec<ClusterVolume> {
+pub fn note_failed_switch(
+    observed: &Observed<'_>,
+    id: CopyId,
+    error: &Message,
+) -> Vec<ClusterVolume> {
     let volumes = volumes_of(observed.volumes.values(), id);
-    let open = volumes.filter(|(_, it)| it.step == RestoreStep::Switching && it.message != error);
+    let open = volumes.filter(|(_, it)| it.step == RestoreStep::Switching && it.message != *error);
     let noted = open.map(|(volume, restore)| ClusterVolume {
         last_restore: Some(VolumeRestore {
-            message: error.to_owned(),
+            message: error.clone(),
             ..restore.clone()
         }),
         ..volume.clone()
@@ -164,7 +169,7 @@ pub fn finish(
         }
         volume.last_restore = Some(VolumeRestore {
             step: RestoreStep::Done,
-            message: kept(old, restore),
+            message: kept(old, restore).into(),
             ..restore.clone()
         });
         volume
@@ -229,13 +234,13 @@ pub(crate) fn advance(
 fn next_step(
     state: &State,
     all: &[(&ClusterVolume, &VolumeRestore)],
-) -> Option<(RestoreStep, String)> {
+) -> Option<(RestoreStep, Message)> {
     let (_, first) = all.first()?;
     let Some(to) = state.nodes().get(&first.to) else {
         return Some((RestoreStep::Undone, "its node was removed".into()));
     };
     if first.step < RestoreStep::Switching && crate::releases::is_abandoned(state, first) {
-        return Some((RestoreStep::Undone, Reason::RestoreCancelled.to_string()));
+        return Some((RestoreStep::Undone, Reason::RestoreCancelled.into()));
     }
     let may_have_replaced =
         first.step == RestoreStep::Switching && all.iter().any(|(_, it)| it.from == Some(it.to));
@@ -245,7 +250,7 @@ fn next_step(
         (all.iter()).any(|(volume, it)| it.from == Some(it.to) && !volume.standbys.is_empty());
     if (first.step > RestoreStep::Filling || has_standby) && is_down(to) && !may_have_replaced {
         let reason = format!("node {} went down", to.description.hostname);
-        return Some((RestoreStep::Undone, reason));
+        return Some((RestoreStep::Undone, reason.into()));
     }
     let is_lost = |task: &Task| {
         let node = task.node.and_then(|id| state.nodes().get(&id));
@@ -253,5 +258,5 @@ fn next_step(
     };
     let mut tasks = all.iter().flat_map(|(it, _)| tasks_in_the_way(state, it));
     (first.step == RestoreStep::Stopping && tasks.all(is_lost))
-        .then(|| (RestoreStep::Switching, String::new()))
+        .then(|| (RestoreStep::Switching, Message::default()))
 }

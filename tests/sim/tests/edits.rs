@@ -33,7 +33,7 @@ const KINDS: &[&str] = &[
     "edit: mount a folder",
     "edit: mount a volume",
     "edit: mount a volume of the other stack",
-    "edit: mount a volume without a name",
+    "edit: mount an anonymous volume",
     "edit: remove a mount",
     "edit: remove a service",
     "edit: rename a folder",

@@ -205,8 +205,8 @@ fn deleted_elsewhere(before: &State, changes: &[DataChange]) -> Vec<DataChange> 
 
 fn unnamed_files(service: &str, path: &str) -> String {
     match path {
-        "" => format!("the files of service {service} in volumes without a name"),
-        _ => format!("the files of service {service} at {path}, in a volume without a name,"),
+        "" => format!("the files of service {service} in anonymous volumes"),
+        _ => format!("the files of service {service} at {path}, in an anonymous volume,"),
     }
 }
 
@@ -260,7 +260,7 @@ fn hidden<'a>(
     let earlier = uses(before, former.service.id);
     added.retain(|path, _| !earlier.contains_key(path));
     let title = |name: &str| match after.data[name].is_unnamed {
-        true => "a volume without a name".into(),
+        true => "an anonymous volume".into(),
         false => data_title(name),
     };
     let effects = added.into_iter().map(|(path, other)| {
@@ -468,8 +468,8 @@ fn of_placement(
     };
     let (service, node) = (&now.service.spec.name, &left.description.hostname);
     let files = match (old.is_unnamed, now.path) {
-        (true, "") => "its volumes without a name".to_owned(),
-        (true, path) => format!("its files at {path}, in a volume without a name"),
+        (true, "") => "its anonymous volumes".to_owned(),
+        (true, path) => format!("its files at {path}, in an anonymous volume"),
         (false, _) => format!("the files of {}", data_title(name)),
     };
     Some((

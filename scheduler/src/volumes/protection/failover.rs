@@ -4,9 +4,10 @@ use crate::place::ConstraintFilter;
 use crate::volumes::moves::tasks_with;
 use crate::volumes::standby::{Set, promote};
 use crate::volumes::{Observed, SlotRef, copies, hidden_data, replicas_share};
+use api::message;
 use api::model::{
-    ClusterVolume, Failover, Node, NodeState, Role, Service, StandbyState, Task, Timestamp,
-    VolumeCopy, rank, split_slot,
+    ClusterVolume, Failover, Message, Node, NodeState, Role, Service, StandbyState, Task,
+    Timestamp, VolumeCopy, rank, split_slot,
 };
 use api::state::State;
 
@@ -16,7 +17,7 @@ pub enum Obstacle<'a> {
     /// The services also write this folder.
     Folder(String),
     /// Files of an earlier release are outside their volume. Has cause and cure.
-    Hidden(String, String),
+    Hidden(Message),
     /// A task has no lease, so it goes on writing on a node that is cut off.
     NotExclusive(&'a Task),
     /// The next replica of this service gets its own copy.
@@ -34,38 +35,37 @@ impl Obstacle<'_> {
 
     /// Returns cause and cure.
     #[must_use]
-    pub fn text(&self, state: &State, set: &Set<'_>) -> String {
+    pub fn text(&self, state: &State, set: &Set<'_>) -> Message {
         let down = state
             .nodes()
             .get(&set.home)
             .filter(|it| it.status.state == NodeState::Down);
         match (self, down.map(|it| &it.description.hostname)) {
-            (Self::Folder(path), _) => format!(
-                "its services also write the folder {path}, which no standby has; use a named volume, or give the folder up \
-                 with `clusterctl volume forget {path}`"
+            (Self::Folder(path), _) => message!(
+                "its services also write the folder {path}, which no standby has";
+                "use a named volume,";
+                "or give the folder up with {command}" => volume_forget(None, &path)
             ),
-            (Self::Hidden(cause, _), Some(home)) => format!(
-                "{cause}; bring node {home} back, or give those files up with `clusterctl node rm --force {home}`"
+            (Self::Hidden(hidden), Some(home)) => message!(
+                "{}", hidden.cause();
+                "bring node {home} back,";
+                "or give those files up with {command}" => node_rm_force(&home)
             ),
-            (Self::Hidden(cause, cure), None) => format!("{cause}; {cure}"),
-            (Self::NotExclusive(task), Some(home)) => format!(
-                "task {} isn't exclusive, so it may still write on node {home}; turn that machine off, and run `clusterctl \
-                 node rm --force {home}`",
-                task.name()
+            (Self::Hidden(hidden), None) => hidden.clone(),
+            (Self::NotExclusive(task), Some(home)) => message!(
+                "task {} isn't exclusive, so it may still write on node {home}", task.name();
+                "turn that machine off, and run {command}" => node_rm_force(&home)
             ),
-            (Self::NotExclusive(task), None) => format!(
-                "task {} isn't exclusive, so it would go on writing on a node that is cut off; deploy a version of service {} \
-                 that works, which makes it exclusive",
-                task.name(),
-                task.service_name
+            (Self::NotExclusive(task), None) => message!(
+                "task {} isn't exclusive, so it would go on writing on a node that is cut off", task.name();
+                "deploy a version of service {} that works, which makes it exclusive", task.service_name
             ),
-            (Self::Replicas(service), _) => format!(
-                "each replica of service {} gets its own copy; run one replica, or add {{{{.Task.Slot}}}} to the volume's name",
-                service.spec.name
+            (Self::Replicas(service), _) => message!(
+                "each replica of service {} gets its own copy", service.spec.name;
+                "run one replica, or add {{{{.Task.Slot}}}} to the volume's name"
             ),
             (Self::NoNode, _) => {
-                "no other node meets the constraints of its services; let a second node meet them"
-                    .into()
+                message!("no other node meets the constraints of its services"; "let a second node meet them")
             }
         }
     }
@@ -83,9 +83,7 @@ pub fn obstacles<'a>(
         set.written_folder(state, observed)
             .map(|path| Obstacle::Folder(path.to_owned())),
     );
-    found.extend(
-        hidden_data(state, services(), set.home).map(|(cause, cure)| Obstacle::Hidden(cause, cure)),
-    );
+    found.extend(hidden_data(state, services(), set.home).map(Obstacle::Hidden));
     for name in &set.group.volumes {
         let endless = tasks_with(state, set.home, name)
             .filter(|task| promote::stops_after_ms(state, task, name).is_none());
@@ -134,7 +132,7 @@ pub enum Fate {
         /// The interval in milliseconds.
         every_ms: u64,
         /// Way in which the services continue there, or the reason why they can't.
-        failover: Result<Failover, String>,
+        failover: Result<Failover, Message>,
     },
     /// A backup has the data of this time.
     Backup(Timestamp),
@@ -164,10 +162,7 @@ pub fn fate(
             .filter_map(|id| Some(&**state.nodes().get(&id)?));
         let unfit = nodes.filter(is_whole).map(|node| {
             let clause = set.obstacle(state, observed, node)?;
-            Some(format!(
-                "node {}, which has the standby copy, {clause}; correct that",
-                node.description.hostname
-            ))
+            Some(message!("node {}, which has the standby copy, {clause}", node.description.hostname; "correct that"))
         });
         let unfit = unfit.min()?;
         let obstacles = obstacles(state, observed, set);
@@ -181,7 +176,7 @@ pub fn fate(
             .or_else(|| {
                 let later = promote::later_copy(observed, set)
                     .filter(|_| policy.failover == Failover::Automatic);
-                later.map(|it| it + "; remove that copy, as `clusterctl status` shows")
+                later.map(|it| message!("{it}"; "remove that copy, as {command} shows" => status()))
             });
         let problem = problem.filter(|_| !api::is_sabotaged!(DoctorIgnoresObstacles));
         Some(Fate::Standby {
@@ -201,7 +196,7 @@ pub fn fate(
     })
 }
 
-fn no_majority(state: &State, copy: &VolumeCopy) -> Option<String> {
+fn no_majority(state: &State, copy: &VolumeCopy) -> Option<Message> {
     let managers = || {
         state
             .nodes()
@@ -209,6 +204,7 @@ fn no_majority(state: &State, copy: &VolumeCopy) -> Option<String> {
             .filter(|it| it.spec.role == Role::Manager)
     };
     let left = managers().filter(|it| it.id != copy.node && it.status.state != NodeState::Down);
-    (managers().any(|it| it.id == copy.node) && left.count() * 2 <= managers().count())
-        .then(|| "a failover needs a majority of the managers; keep three managers running".into())
+    (managers().any(|it| it.id == copy.node) && left.count() * 2 <= managers().count()).then(
+        || message!("a failover needs a majority of the managers"; "keep three managers running"),
+    )
 }

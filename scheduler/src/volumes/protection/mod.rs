@@ -17,7 +17,8 @@ use super::demand::all_sources;
 use super::standby::{self, Set};
 use super::{Observed, plugin_of, policies, unnamed};
 use api::model::{
-    BackupPolicy, MountSource, PathKind, Service, ServiceId, StandbyPolicy, is_folder, unnamed_name,
+    BackupPolicy, Message, MountSource, PathKind, Service, ServiceId, StandbyPolicy, is_folder,
+    unnamed_name,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +56,7 @@ pub struct Protection<'a> {
     /// Policy of the standbys that include the data.
     pub standby: Option<StandbyPolicy>,
     /// Reasons why its services can't continue on a standby with their configuration.
-    pub failover_problems: Vec<String>,
+    pub failover_problems: Vec<Message>,
 }
 
 impl Protection<'_> {

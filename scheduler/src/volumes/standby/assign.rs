@@ -28,10 +28,10 @@ impl<'v, 'a> Obstacles<'v, 'a> {
     pub fn of(&mut self, set: &Set<'_>, observed: &Observed<'_>, node: &Node) -> Option<String> {
         let view = self.view;
         if let Err(state) = accepts_tasks(node) {
-            return Some(format!("is {state}"));
+            return Some(format!("is {}", state.as_str()));
         }
         if node.description.feature_level() < LEVEL_0_2 {
-            return Some("runs an earlier release".into());
+            return Some("runs an earlier version".into());
         }
         if let Some(path) = set.missing_path(view.state, observed, node) {
             return Some(format!("lacks {path}"));

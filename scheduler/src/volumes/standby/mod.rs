@@ -16,9 +16,10 @@ pub(super) use reports::{can_replace, note_reports, note_switch};
 
 use super::moves::{self, Group};
 use super::{Observed, policies};
+use api::message;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, LEVEL_0_2, Node, NodeId, NodeState, PathKind, Standby,
-    StandbyPolicy, is_folder,
+    ClusterVolume, CopyId, CopyState, LEVEL_0_2, Message, Node, NodeId, NodeState, PathKind,
+    Standby, StandbyPolicy, is_folder,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +78,7 @@ impl<'a> Set<'a> {
         state: &'a State,
         observed: &Observed<'a>,
         volume: &ClusterVolume,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Message> {
         Self::with(state, observed, &standby_policies(state), volume)
     }
 
@@ -86,7 +87,7 @@ impl<'a> Set<'a> {
         observed: &Observed<'a>,
         policies: &BTreeMap<String, StandbyPolicy>,
         volume: &ClusterVolume,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Message> {
         let home = home(volume)?;
         let mut group = moves::group(state, observed, &volume.name, home);
         if group.services.is_empty() {
@@ -98,12 +99,12 @@ impl<'a> Set<'a> {
         });
         for (name, service) in &group.services {
             if service.spec.mode.replicas().is_none() {
-                return Err(format!(
+                return Err(message!(
                     "the global service {name} has its own copy on each node"
                 ));
             }
             if service.spec.template.placement.ignore_volumes {
-                return Err(format!("service {name} has ignore_volumes"));
+                return Err(message!("service {name} has ignore_volumes"));
             }
         }
         let mut guarded = group.volumes.clone();
@@ -119,17 +120,17 @@ impl<'a> Set<'a> {
         for volume in set.volumes(observed) {
             let name = &volume.name;
             if let Some(plugin) = known.and_then(|known| known.plugin_volumes.get(name)) {
-                return Err(format!(
+                return Err(message!(
                     "the plugin {plugin} keeps the files of volume {name}"
                 ));
             }
             if self::home(volume)? != home {
-                return Err(format!("volume {} is on another node", volume.name));
+                return Err(message!("volume {} is on another node", volume.name));
             }
         }
         match set.group.volumes.contains(&volume.name) {
             true => Ok(set),
-            false => Err(format!("no node has the data of volume {}", volume.name)),
+            false => Err(message!("no node has the data of volume {}", volume.name)),
         }
     }
 
@@ -276,10 +277,10 @@ fn add_former_companions(observed: &Observed<'_>, home: NodeId, names: &mut BTre
 }
 
 /// Returns the only node with the data of a volume.
-fn home(volume: &ClusterVolume) -> Result<NodeId, String> {
+fn home(volume: &ClusterVolume) -> Result<NodeId, Message> {
     let name = &volume.name;
     if is_folder(name) {
-        return Err(format!("{name} is a folder, and no named volume"));
+        return Err(message!("{name} is a folder, and no named volume"));
     }
     let mut nodes: BTreeSet<NodeId> = volume.homes().map(|(_, node)| node).collect();
     if nodes.is_empty() {
@@ -287,10 +288,11 @@ fn home(volume: &ClusterVolume) -> Result<NodeId, String> {
         nodes.extend(copies.map(|copy| copy.node));
     }
     match nodes.pop_first() {
-        None => Err(format!("no node has the data of volume {name}")),
+        None => Err(message!("no node has the data of volume {name}")),
         Some(node) if nodes.is_empty() => Ok(node),
-        Some(_) => Err(format!(
-            "volume {name} is on several nodes, each with its own files; run one replica, or add {{{{.Task.Slot}}}} to its name"
+        Some(_) => Err(message!(
+            "volume {name} is on several nodes, each with its own files";
+            "run one replica, or add {{{{.Task.Slot}}}} to its name"
         )),
     }
 }

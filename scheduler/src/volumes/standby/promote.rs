@@ -8,12 +8,15 @@
 //! A promotion is a move, so the same passes take these steps. The source's copy is superseded instead of deleted.
 
 use super::{Set, is_intact};
+use crate::place::{Absence, accepts_tasks};
 use crate::volumes::moves::tasks_with;
 use crate::volumes::protection::{Obstacle, obstacles};
 use crate::volumes::{Observed, SlotRef, copies, put};
+use api::message;
 use api::model::{
-    ClusterVolume, CopyId, CopyState, Disconnect, Failover, MoveStep, Node, NodeId, NodeState,
-    Promotion, StandbyState, Task, Timestamp, VolumeCopy, VolumeMove, instant_text, seconds_text,
+    ClusterVolume, CopyId, CopyState, Disconnect, Failover, Message, MoveStep, Node, NodeId,
+    NodeState, Promotion, StandbyState, Task, Timestamp, VolumeCopy, VolumeMove, instant_text,
+    seconds_text,
 };
 use api::state::{Op, State};
 use std::cmp::Reverse;
@@ -112,7 +115,7 @@ fn has_stopped(state: &State, node: NodeId, name: &str) -> bool {
 
 /// Returns the reason why no standby of a set can be promoted now, whatever its instant.
 #[must_use]
-pub fn blocker(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> Option<String> {
+pub fn blocker(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> Option<Message> {
     // A node that works stops its tasks when it is asked to.
     let is_down = down_node(state, set.home).is_some();
     let applies = |it: &Obstacle<'_>| match it {
@@ -135,7 +138,7 @@ pub fn begin(
     (request, offers): (Request, &BTreeMap<NodeId, Instants>),
     now: Timestamp,
     ids: &mut dyn FnMut() -> u128,
-) -> Result<Vec<Op>, String> {
+) -> Result<Vec<Op>, Message> {
     check(state, observed, set, request, now)?;
     let mut reasons = Vec::new();
     let mut candidates = Vec::new();
@@ -149,7 +152,9 @@ pub fn begin(
         });
         match checked {
             Ok(candidate) => candidates.push(candidate),
-            Err(clause) => reasons.push(format!("node {} {clause}", node.description.hostname)),
+            Err(clause) => {
+                reasons.push(clause.after(format_args!("node {} ", node.description.hostname)))
+            }
         }
     }
     let has_failed = |node| {
@@ -166,9 +171,11 @@ pub fn begin(
         )
     });
     let best = best.ok_or_else(|| match (reasons.is_empty(), request.node) {
-        (false, _) => reasons.join("; "),
-        (true, Some(_)) => "that node has no standby copy; see `clusterctl volume ls`".into(),
-        (true, None) => "it has no standby copy; see `clusterctl volume ls`".into(),
+        (false, _) => Message::all(reasons),
+        (true, Some(_)) => {
+            message!("that node has no standby copy"; "see {command}" => volume_ls())
+        }
+        (true, None) => message!("it has no standby copy"; "see {command}" => volume_ls()),
     })?;
     let is_newer = |node: &NodeId| {
         offers
@@ -183,7 +190,7 @@ pub fn begin(
         let (Some(copy), Some((source, _))) =
             (volume.copy_on(set.home), best.instants.get(&volume.name))
         else {
-            return Err(format!("volume {} has no copy", volume.name));
+            return Err(message!("volume {} has no copy", volume.name));
         };
         let id = CopyId(ids());
         let mut volume = volume.clone();
@@ -201,7 +208,7 @@ pub fn begin(
             from: set.home,
             to: best.node.id,
             step: MoveStep::Stopping,
-            message: String::new(),
+            message: Message::default(),
             uses_standby: true,
             promotion: Some(Promotion {
                 taken_at: best.taken_at,
@@ -228,21 +235,20 @@ pub fn check(
     set: &Set<'_>,
     request: Request,
     now: Timestamp,
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let name = set.name();
     if set.volumes(observed).any(|own| own.moving().is_some()) {
-        return Err(format!(
-            "it is moving; `clusterctl volume move --cancel {name}` ends that"
-        ));
+        return Err(message!("it is moving"; "{command} ends that" => volume_move_cancel(&name)));
     }
     if set.is_changing(observed) {
-        return Err(format!(
-            "it is being restored; `clusterctl volume restore --cancel {name}` ends that"
-        ));
+        return Err(
+            message!("it is being restored"; "{command} ends that" => volume_restore_cancel(&name)),
+        );
     }
     if !request.is_forced && set.loss(state, observed).is_none() {
-        return Err(format!(
-            "its node is not lost, or not yet marked as down, which takes some seconds; `clusterctl volume move {name} NODE` keeps the last changes, and --force sets them aside"
+        return Err(message!(
+            "its node is not lost, or not yet marked as down, which takes some seconds";
+            "{command} keeps the last changes, and --force sets them aside" => volume_move(None, &name, "NODE")
         ));
     }
     if let Some(reason) = blocker(state, observed, set) {
@@ -259,7 +265,7 @@ pub fn check(
             "its node was stopped in an orderly way, and has changes that no standby has".into(),
         );
     }
-    later_copy(observed, set).map_or(Ok(()), Err)
+    later_copy(observed, set).map_or(Ok(()), |later| Err(later.into()))
 }
 
 /// Names a copy that was used after the set's own, which rules an automatic failover out. A state from a backup may not know
@@ -297,17 +303,16 @@ impl<'c> Candidate<'c> {
         set: &Set<'_>,
         node: &'c Node,
         instants: Option<&'c Instants>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Message> {
         if node.id == set.home {
             return Err("has the volume itself".into());
         }
         if let Some(clause) = set.obstacle(state, observed, node) {
-            return Err(match clause.as_str() {
-                "is drained" | "is paused" => format!(
-                    "{clause}, until you run `clusterctl node update --availability active {}`",
-                    node.description.hostname
-                ),
-                _ => clause,
+            return Err(match accepts_tasks(node) {
+                Err(Absence::Drained | Absence::Paused) => {
+                    message!("{clause},"; "until you run {command}" => node_activate(&node.description.hostname))
+                }
+                _ => clause.into(),
             });
         }
         let instants = instants.ok_or("doesn't answer")?;
@@ -318,14 +323,14 @@ impl<'c> Candidate<'c> {
             if copy.is_some_and(|copy| copy.state.is_transient())
                 || volume.slots_on(node.id).next().is_some()
             {
-                return Err(format!("is still removing an earlier copy of {name}"));
+                return Err(message!("is still removing an earlier copy of {name}"));
             }
             let Some((standby, (source, at))) = volume.standby_on(node.id).zip(instants.get(name))
             else {
-                return Err(format!("has no whole copy of volume {name}"));
+                return Err(message!("has no whole copy of volume {name}"));
             };
             if *taken_at.get_or_insert(*at) != *at {
-                return Err(format!("has volume {name} from another moment"));
+                return Err(message!("has volume {name} from another moment"));
             }
             // The node's answer may be later than its last report.
             let is_reported = standby.source == Some(*source);
@@ -350,7 +355,7 @@ impl<'c> Candidate<'c> {
         observed: &Observed<'_>,
         set: &Set<'_>,
         now: Timestamp,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Message> {
         for (standby, _) in set.standbys_on(observed, self.node.id) {
             match standby.state {
                 StandbyState::Active => {}
@@ -367,7 +372,7 @@ impl<'c> Candidate<'c> {
         let every_ms = set.policy.unwrap_or_default().every_ms;
         let age_max_ms = every_ms.saturating_mul(INTERVALS_MAX).max(AGE_MAX_MS);
         if lost_at.since_ms(self.taken_at) > age_max_ms {
-            return Err(format!(
+            return Err(message!(
                 "has a copy from {}, which lacks more than {} of changes",
                 instant_text(self.taken_at, lost_at),
                 seconds_text(age_max_ms)

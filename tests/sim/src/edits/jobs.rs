@@ -160,7 +160,7 @@ impl Cluster {
             ids,
         ) {
             Ok(ops) => self.commit(ops).map(|_| Ok(())),
-            Err(reason) => Ok(Err(reason)),
+            Err(reason) => Ok(Err(reason.to_string())),
         }
     }
 }

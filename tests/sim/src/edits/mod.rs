@@ -39,8 +39,11 @@ pub struct Fault {
 
 pub(crate) type Checked<T = ()> = Result<T, Fault>;
 
-pub(crate) fn fault<T>(check: &'static str, text: String) -> Checked<T> {
-    Err(Fault { check, text })
+pub(crate) fn fault<T>(check: &'static str, text: impl ToString) -> Checked<T> {
+    Err(Fault {
+        check,
+        text: text.to_string(),
+    })
 }
 
 /// Number of times that each kind of step and check has occurred.

@@ -62,7 +62,7 @@ fn kind_of(edit: &Edit) -> &'static str {
         Edit::RenameData(..) => "edit: rename a volume",
         Edit::Set(_, Setting::Image(_)) => "edit: change an image",
         Edit::Set(service, Setting::Mount(_, mount)) => match &mount.source {
-            None => "edit: mount a volume without a name",
+            None => "edit: mount an anonymous volume",
             Some(it) if is_folder(it) => "edit: mount a folder",
             Some(it) if stack_of(it) == stack_of(service) => "edit: mount a volume",
             Some(_) => "edit: mount a volume of the other stack",

@@ -36,7 +36,7 @@ impl Transcript {
         let (service, place) = (format!("service {service}"), format!(" at {path},"));
         self.lines[since..].iter().any(|line| {
             names(line, &service)
-                && (line.contains(&place) || line.contains("volumes without a name"))
+                && (line.contains(&place) || line.contains("anonymous volumes"))
                 && phrases.iter().any(|it| line.contains(it))
         })
     }

@@ -13,6 +13,7 @@ use api::model::{
 };
 use api::proto::ExecStart;
 use api::state::{Op, State};
+use api::wire::Marked;
 use manager::decisions::{
     Author, Refusal, Rollback, guard, one_off_job, plan, postponed, removal, rollback, scaling,
     single,
@@ -120,7 +121,7 @@ impl User {
                 Some((prepared, mut switch)) => guard(&prepared, &mut switch, now)?,
                 None => guard(state, &mut ops, now)?,
             };
-            Ok((ops, [verdict.lines(|_| true), notes].concat()))
+            Ok((ops, [verdict.lines(|_| true).wire_text(), notes].concat()))
         });
         let is_accepted = judged.is_ok();
         let (ops, lines) = judged.unwrap_or_else(|it| (Vec::new(), vec![format!("Refused: {it}")]));

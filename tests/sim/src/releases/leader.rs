@@ -138,7 +138,7 @@ impl World {
         let ready = tasks.filter(|task| state.is_ready(task));
         for task in ready.filter(|task| state.template(task).is_some_and(|own| **own == *wanted)) {
             if let Some(Err(failure)) = task.node.map(|node| self.reach(node)) {
-                trial.untried = failure.text;
+                trial.untried = failure.text.to_string();
             } else if trial.closed.is_none() && !self.accepts(task.id, route.port) {
                 trial.closed = Some(ClosedPort {
                     port: route.port.into(),

@@ -25,7 +25,7 @@ enum Life {
     Starts,
     Hangs,
     Listens,
-    Ended(TaskState, String),
+    Ended(TaskState, api::model::Message),
 }
 
 #[derive(Debug, Clone)]
@@ -48,7 +48,7 @@ impl Container {
 }
 
 fn crash(why: &str) -> Life {
-    Life::Ended(TaskState::Failed, format!("exit code 1: {why}"))
+    Life::Ended(TaskState::Failed, api::message!("exit code 1: {why}"))
 }
 
 /// Returns the port on which a task has to listen before it is ready. Follows `dispatch::view::assigned_task`.
@@ -106,7 +106,7 @@ impl World {
         match own.life {
             Life::Ended(..) => return,
             _ if own.stops_at.is_some_and(|at| self.is_due(at)) => {
-                own.life = Life::Ended(TaskState::Shutdown, String::new());
+                own.life = Life::Ended(TaskState::Shutdown, Default::default());
             }
             Life::Starts if self.is_due(own.started_at.plus_ms(start_ms)) => {
                 own.life = self.start_program(&mut own);
@@ -144,7 +144,7 @@ impl World {
             self.write(DATABASE, |data| data.format = data.format.max(file.format));
         }
         match file.flaw {
-            _ if service == JOB => Life::Ended(TaskState::Complete, String::new()),
+            _ if service == JOB => Life::Ended(TaskState::Complete, Default::default()),
             Some(Flaw::Crash) => crash("a bug"),
             Some(Flaw::Hang) => Life::Hangs,
             Some(Flaw::Damage) => {
@@ -217,7 +217,7 @@ impl World {
                     _ => template.start_time_ms(),
                 };
                 if self.is_due(own.started_at.plus_ms(limit_ms)) {
-                    let message = format!("{}: port {port} is closed", Reason::ClosedRoute);
+                    let message = Reason::ClosedRoute.with(format!(": port {port} is closed"));
                     own.life = Life::Ended(TaskState::Failed, message);
                 }
             } else {

@@ -225,7 +225,7 @@ impl World {
                 self.next
             };
         }
-        fault("the cluster settles", "it keeps changing".into())
+        fault("the cluster settles", "it keeps changing")
     }
 
     /// Runs a pass of the scheduler, and returns the time of the next one.

@@ -86,7 +86,7 @@ impl Expected {
             }
             if !is_said {
                 let source = held.mount.source.as_deref();
-                let title = source.map_or("a volume without a name".into(), data_title);
+                let title = source.map_or("an anonymous volume".into(), data_title);
                 let text = format!("{service}.{slot} had {title} at {path}, which is now {fate:?}");
                 return fault(CHECK, text);
             }

@@ -150,7 +150,7 @@ fn check_data(
     };
     let promoted = match Set::of(&cluster.state, &observed, &observed.volumes[name]) {
         Ok(set) => trial.promote(&set, request)?,
-        Err(reason) => Err(reason),
+        Err(reason) => Err(reason.to_string()),
     };
     trial.settle()?;
     counts.add("check: a promised promotion by hand worked");

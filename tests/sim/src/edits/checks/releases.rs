@@ -7,6 +7,7 @@ use crate::edits::file::{File, MISSING_IMAGE};
 use crate::edits::{Checked, Counts, fault};
 use api::model::{ServiceSpec, StackSpec};
 use api::state::Op;
+use api::wire::Marked;
 use manager::decisions::{Author, guard, plan};
 use std::collections::BTreeMap;
 
@@ -166,7 +167,7 @@ pub fn repetition_changes_nothing(
         reply.created,
         reply.updated,
         reply.removed,
-        verdict.lines(|_| true),
+        verdict.lines(|_| true).wire_text(),
     ]
     .concat();
     // The release notes which notices were printed.

@@ -16,18 +16,20 @@ use crate::local_node::LocalNode;
 use crate::membership_client::join_raft;
 use crate::raft_client::client;
 use api::convert;
+use api::message;
 use api::model::NodeId;
 use api::proto::raft_client::RaftClient;
 use api::proto::{AnnounceReply, AnnounceRequest, HealthRequest};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use rpc::messages::refusal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Interval of the checks.
 const LOOK: Duration = Duration::from_secs(1);
@@ -224,9 +226,13 @@ impl AddressAnnouncer {
             return Ok(());
         }
         tracing::error!(%node, first = known, second = addr, "two machines have the identity of a manager");
-        Err(Status::already_exists(format!(
-            "two machines have the identity of manager {node}: the one at {known} is connected, this one calls from {addr}; is this a cloned disk? run `clusterctl leave --force` on the copy, then join it again"
-        )))
+        Err(refusal(
+            Code::AlreadyExists,
+            message!(
+                "two machines have the identity of manager {node}: the one at {known} is connected, this one calls from {addr}";
+                "is this a cloned disk? run {command} on the copy, then join it again" => leave_force()
+            ),
+        ))
     }
 }
 

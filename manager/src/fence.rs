@@ -334,10 +334,10 @@ mod tests {
         fence.open();
         assert_eq!(fence.check(), Ok(()));
         // A leader that doesn't know this manager may have a stale state. Other refusals don't concern removal.
-        fence.heard("192.0.2.1:2377", &refusal("not known".into(), false));
+        fence.heard("192.0.2.1:2377", &refusal("not known", false));
         fence.heard("192.0.2.1:2377", &Status::permission_denied("no"));
         assert_eq!(fence.check(), Ok(()));
-        fence.heard("192.0.2.2:2377", &refusal("gone".into(), true));
+        fence.heard("192.0.2.2:2377", &refusal("gone", true));
         fence.open();
         assert_eq!(fence.outside().as_deref(), Some("192.0.2.2:2377"));
         assert!(fence.check().is_err());

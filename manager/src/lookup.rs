@@ -1,14 +1,17 @@
 //! Lookup of objects by name, id or id prefix. Errors suggest the most similar name.
 
 use crate::refusal::{OLD_MANAGER, Refusal};
+use api::message;
 use api::model::ClusterVolume;
-use api::model::{LEVEL_0_3, Network, Node, Payload, PayloadKind, Release, Service, Stack, Task};
+use api::model::{
+    Command, LEVEL_0_3, Network, Node, Payload, PayloadKind, Release, Service, Stack, Task,
+};
 use api::state::{Lookup, State};
 use scheduler::volumes::Observed;
 use std::sync::Arc;
 
 fn found<'a, T>(
-    what: &str,
+    (what, list): (&str, fn() -> Command),
     text: &str,
     lookup: Lookup<T>,
     names: impl Iterator<Item = &'a str>,
@@ -19,11 +22,11 @@ fn found<'a, T>(
             "{text:?} matches {count} {what}s: give more of the id"
         ))),
         Lookup::Missing => Err(Refusal::not_found(match nearest(text, names) {
-            Some(name) => format!("no {what} {text:?}; did you mean {name:?}?"),
-            None if what == "task" => {
-                format!("no task {text:?}; see `clusterctl service ps SERVICE`")
+            Some(name) => message!("no {what} {text:?}"; "did you mean {name:?}?"),
+            None => {
+                let list = list();
+                message!("no {what} {text:?}"; "see {command}" => list)
             }
-            None => format!("no {what} {text:?}; see `clusterctl {what} ls`"),
         })),
     }
 }
@@ -41,20 +44,34 @@ pub fn service(state: &State, text: &str) -> Result<Arc<Service>, Refusal> {
         Lookup::Found(service) if state.removed_stack(&service).is_some() => Lookup::Missing,
         other => other,
     };
-    found("service", text, lookup, names)
+    found(("service", Command::service_ls), text, lookup, names)
 }
 
 /// Finds a network.
 pub fn network(state: &State, text: &str) -> Result<Arc<Network>, Refusal> {
     let names = state.networks().values().map(|n| n.spec.name.as_str());
-    found("network", text, state.find_network(text), names)
+    found(
+        ("network", Command::network_ls),
+        text,
+        state.find_network(text),
+        names,
+    )
 }
 
 /// Finds a secret or a config.
 pub fn payload(state: &State, kind: PayloadKind, text: &str) -> Result<Arc<Payload>, Refusal> {
     let of_kind = state.payloads().values().filter(|b| b.spec.kind == kind);
     let names = of_kind.map(|b| b.spec.name.as_str());
-    found(kind.as_str(), text, state.find_payload(kind, text), names)
+    let list = match kind {
+        PayloadKind::Secret => Command::secret_ls,
+        PayloadKind::Config => Command::config_ls,
+    };
+    found(
+        (kind.as_str(), list),
+        text,
+        state.find_payload(kind, text),
+        names,
+    )
 }
 
 /// Finds a node.
@@ -63,7 +80,12 @@ pub fn node(state: &State, text: &str) -> Result<Arc<Node>, Refusal> {
         .nodes()
         .values()
         .map(|n| n.description.hostname.as_str());
-    found("node", text, state.find_node(text), names)
+    found(
+        ("node", Command::node_ls),
+        text,
+        state.find_node(text),
+        names,
+    )
 }
 
 /// Returns a node's name for messages.
@@ -81,7 +103,7 @@ pub fn stack(state: &State, name: &str) -> Result<Arc<Stack>, Refusal> {
         .get(name)
         .map_or(Lookup::Missing, |stack| Lookup::Found(stack.clone()));
     found(
-        "stack",
+        ("stack", Command::stack_ls),
         name,
         lookup,
         state.stacks().keys().map(|name| &**name),
@@ -92,7 +114,12 @@ pub fn stack(state: &State, name: &str) -> Result<Arc<Stack>, Refusal> {
 pub fn task(state: &State, text: &str) -> Result<Arc<Task>, Refusal> {
     let names: Vec<String> = state.tasks().values().map(|t| t.name()).collect();
     let names = names.iter().map(String::as_str);
-    found("task", text, state.find_task(text), names)
+    found(
+        ("task", || Command::service_ps("SERVICE")),
+        text,
+        state.find_task(text),
+        names,
+    )
 }
 
 /// Target of `logs` and `exec`.
@@ -119,8 +146,8 @@ pub fn target(state: &State, text: &str) -> Result<Target, Refusal> {
                 .map(|s| s.spec.name.as_str())
                 .chain(tasks.iter().map(String::as_str));
             Err(Refusal::not_found(match nearest(text, names) {
-                Some(name) => format!("no service or task {text:?}; did you mean {name:?}?"),
-                None => format!("no service or task {text:?}; see `clusterctl service ls`"),
+                Some(name) => message!("no service or task {text:?}"; "did you mean {name:?}?"),
+                None => message!("no service or task {text:?}"; "see {command}" => service_ls()),
             }))
         }
         (service, task) => {
@@ -161,9 +188,7 @@ pub fn nearest<'a>(text: &str, names: impl Iterator<Item = &'a str>) -> Option<&
 pub fn release<'a>(state: &'a State, name: &str, number: u32) -> Result<&'a Release, Refusal> {
     let mut kept = releases(state, name)?.into_iter();
     kept.find(|it| it.number == number).ok_or_else(|| {
-        Refusal::not_found(format!(
-            "stack {name} keeps no release {number}; see `clusterctl stack history {name}`"
-        ))
+        Refusal::not_found(message!("stack {name} keeps no release {number}"; "see {command}" => stack_history(&name)))
     })
 }
 
@@ -176,9 +201,9 @@ pub fn releases<'a>(state: &'a State, name: &str) -> Result<Vec<&'a Release>, Re
         true if state.level() < LEVEL_0_3 => Err(Refusal::first(format!(
             "stack {name} has no releases: {OLD_MANAGER}"
         ))),
-        true => Err(Refusal::first(format!(
-            "stack {name} has no releases until `clusterctl deploy` changes it; `clusterctl service rollback SERVICE` \
-             undoes the last change of one service"
+        true => Err(Refusal::first(message!(
+            "stack {name} has no releases until {} changes it", Command::deploy();
+            "{command} undoes the last change of one service" => service_rollback("SERVICE")
         ))),
     }
 }
@@ -194,8 +219,9 @@ pub fn rollback_target<'a>(
     }
     releases(state, name)?;
     state.rollback_target(name).ok_or_else(|| {
-        Refusal::first(format!(
-            "stack {name} has no earlier release that worked; choose one of `clusterctl stack history {name}` with --to"
+        Refusal::first(message!(
+            "stack {name} has no earlier release that worked";
+            "choose one of {command} with --to" => stack_history(&name)
         ))
     })
 }
@@ -217,8 +243,8 @@ pub fn volume<'o>(observed: &'o Observed<'_>, name: &str) -> Result<&'o ClusterV
     known().find(|volume| volume.name == name).ok_or_else(|| {
         Refusal::not_found(
             match nearest(name, known().map(|volume| volume.name.as_str())) {
-                Some(similar) => format!("no volume {name:?}; did you mean {similar:?}?"),
-                None => format!("no volume {name:?}; see `clusterctl volume ls`"),
+                Some(similar) => message!("no volume {name:?}"; "did you mean {similar:?}?"),
+                None => message!("no volume {name:?}"; "see {command}" => volume_ls()),
             },
         )
     })

@@ -8,7 +8,7 @@
 use crate::dispatch::{Overview, managers};
 use crate::fence::is_for_good;
 use api::convert;
-use api::model::{Former, Node, NodeId, NodeState};
+use api::model::{Command, Former, Node, NodeId, NodeState};
 use api::proto::machine_client::MachineClient;
 use api::proto::raft_client::RaftClient;
 use api::proto::{GoneOnRequest, NoteManagersRequest, RaftPeer};
@@ -144,8 +144,8 @@ async fn tell_former(handle: &Handle, dialer: &Dialer) {
                 tracing::error!(%node, addr, "a removed manager refuses to stop: {}", status.message());
                 if is_rival {
                     tracing::error!(
-                        "it has also removed this manager, so there are two clusters now: end one with `clusterctl leave --force` \
-                         on its managers"
+                        "it has also removed this manager, so there are two clusters now: end one with {} on its managers",
+                        Command::leave_force()
                     );
                 }
             }

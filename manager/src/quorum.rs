@@ -3,7 +3,9 @@
 use crate::fence::{Answer, Fence, answer, ask};
 use crate::local_node::LocalNode;
 use crate::refusal::reason;
+use api::message;
 use api::model::NodeId;
+use api::model::{Command, Message};
 use futures_util::future::join_all;
 use raft_store::ManagerState;
 use rpc::dialer::Dialer;
@@ -114,27 +116,34 @@ impl Quorum {
     /// Returns the message for users whose call wasn't served. `revision` is the revision of this manager's state,
     /// `causes` are other failures.
     #[must_use]
-    pub fn explain(&self, revision: u64, causes: Vec<String>) -> String {
+    pub fn explain(&self, revision: u64, causes: Vec<String>) -> Message {
         // Nothing else matters for a removed machine.
         if let Some(addr) = &self.removed_by {
-            let mut text = format!(
-                "this machine was removed from the cluster, according to the manager at {addr}: run `clusterctl leave --force` here, then join it again"
+            let mut text = message!(
+                "this machine was removed from the cluster, according to the manager at {addr}:";
+                "run {command} here, then join it again" => leave_force()
             );
             if self.removals == 0 {
-                text.push_str(&format!(
-                    "\n\nNo manager confirms it now. Only if the cluster that continued without this machine is lost for good, too: \
-                     `clusterctl init --force-new-cluster` here continues with this machine's state (revision {revision})."
-                ));
+                let rest = format!(
+                    "No manager confirms it now. Only if the cluster that continued without this machine is lost for good, too: \
+                     {} here continues with this machine's state (revision {revision}).",
+                    Command::init_new_cluster()
+                );
+                text = text.joined("\n\n", rest);
             }
             return text;
         }
         if self.is_recovering {
-            return "this manager's copy of the cluster's state is missing or old, and too few other managers answer to replace it\n\n\
+            return message!(
+                "this manager's copy of the cluster's state is missing or old, and too few other managers answer to replace it\n\n\
                  Containers keep running.\n\
                  \x20 To lose nothing, start the other managers. This one then gets the state by itself.\n\
-                 \x20 If some are lost for good, run `clusterctl status` on a manager whose disk is intact, and follow its advice.\n\
-                 \x20 If there is none, run `clusterctl leave --force` here, and restore a backup of the cluster's state; see `clusterctl restore --help`."
-                .into();
+                 \x20 If some are lost for good, run {} on a manager whose disk is intact, and follow its advice.\n\
+                 \x20 If there is none, run {} here, and restore a backup of the cluster's state; see {}.",
+                Command::status(),
+                Command::leave_force(),
+                Command::restore_help()
+            );
         }
         let down = if self.down.is_empty() {
             causes
@@ -161,12 +170,14 @@ impl Quorum {
                 "\n\nContainers keep running. Commands that only read, and `exec`, work with --stale.\n\
                  \x20 To lose nothing, bring a manager back: start its machine and its clusterd, and unlock it if it is locked.\n\
                  \x20 If the managers are up at other addresses, run this on {me} with the ADDRESS of one:\n\
-                 \x20   sudo clusterctl node update self --manager ADDRESS\n\
+                 \x20   {}\n\
                  \x20 Only if they are lost for good, make {me} the only manager. Changes after its revision {revision} are lost, and a manager that comes back has to leave and join again. Run this there:\n\
-                 \x20   sudo clusterctl init --force-new-cluster"
-));
+                 \x20   {}",
+                Command::node_manager().sudo().line(),
+                Command::init_new_cluster().sudo().line()
+            ));
         }
-        text
+        text.into()
     }
 }
 

@@ -1,14 +1,16 @@
 //! Refusals of calls, and their conversion to gRPC statuses.
 
 use api::convert::ConvertError;
+use api::model::Message;
 use api::state::{ApplyError, ErrorKind};
 use raft_store::ProposeError;
 use rpc::dialer::root_cause;
+use rpc::messages;
 use rpc::proxy::retry_elsewhere;
 use tonic::{Code, Status};
 
 pub(crate) const OLD_MANAGER: &str =
-    "a manager of an earlier release would ignore this setting; upgrade clusterd on all managers";
+    "a manager of an earlier version would ignore this setting; upgrade clusterd on all managers";
 
 /// Refused call. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -17,12 +19,12 @@ pub struct Refusal {
     /// Kind of refusal, for programs.
     pub code: Code,
     /// Object, cause and cure, for users.
-    pub text: String,
+    pub text: Message,
 }
 
 impl Refusal {
     /// An object doesn't exist.
-    pub fn not_found(text: impl Into<String>) -> Self {
+    pub fn not_found(text: impl Into<Message>) -> Self {
         Self {
             code: Code::NotFound,
             text: text.into(),
@@ -30,7 +32,7 @@ impl Refusal {
     }
 
     /// The request makes no sense.
-    pub fn invalid(text: impl Into<String>) -> Self {
+    pub fn invalid(text: impl Into<Message>) -> Self {
         Self {
             code: Code::InvalidArgument,
             text: text.into(),
@@ -38,7 +40,7 @@ impl Refusal {
     }
 
     /// Something else has to be done first.
-    pub fn first(text: impl Into<String>) -> Self {
+    pub fn first(text: impl Into<Message>) -> Self {
         Self {
             code: Code::FailedPrecondition,
             text: text.into(),
@@ -46,7 +48,7 @@ impl Refusal {
     }
 
     /// The object has changed since the caller read it. Programs may read it again and repeat the change.
-    pub fn changed(text: impl Into<String>) -> Self {
+    pub fn changed(text: impl Into<Message>) -> Self {
         Self {
             code: Code::Aborted,
             text: text.into(),
@@ -54,7 +56,7 @@ impl Refusal {
     }
 
     /// The name exists already.
-    pub fn taken(text: impl Into<String>) -> Self {
+    pub fn taken(text: impl Into<Message>) -> Self {
         Self {
             code: Code::AlreadyExists,
             text: text.into(),
@@ -62,7 +64,7 @@ impl Refusal {
     }
 
     /// A limit or a pool is exhausted.
-    pub fn exhausted(text: impl Into<String>) -> Self {
+    pub fn exhausted(text: impl Into<Message>) -> Self {
         Self {
             code: Code::ResourceExhausted,
             text: text.into(),
@@ -76,7 +78,11 @@ const BYTES_MAX: usize = 4096;
 
 impl From<Refusal> for Status {
     fn from(refusal: Refusal) -> Self {
-        Self::new(refusal.code, shortened(refusal.text))
+        let text = shortened(refusal.text.to_string());
+        match refusal.text == text.as_str() {
+            true => messages::refusal(refusal.code, refusal.text),
+            false => messages::refusal(refusal.code, text),
+        }
     }
 }
 
@@ -150,11 +156,16 @@ pub fn propose_status(error: ProposeError, written: bool) -> Status {
 /// Returns the reason for which a call to another node failed: that node's message, or the cause that kept the call
 /// from reaching it.
 pub fn reason(status: &Status) -> String {
+    problem(status).to_string()
+}
+
+/// Does the same as [`reason`], and keeps the cures.
+pub fn problem(status: &Status) -> Message {
     match status.code() {
         Code::Unavailable | Code::Unknown if std::error::Error::source(status).is_some() => {
-            root_cause(status)
+            root_cause(status).into()
         }
-        _ => status.message().to_owned(),
+        _ => messages::of_status(status),
     }
 }
 

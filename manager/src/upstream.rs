@@ -2,7 +2,7 @@
 
 use crate::local_node::LocalNode;
 use crate::quorum::Quorum;
-use api::model::{NodeCert, NodeId, Role};
+use api::model::{Message, NodeCert, NodeId, Role};
 use api::state::State;
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
@@ -74,7 +74,7 @@ impl Upstream for ManagerUpstream {
         })
     }
 
-    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, String> {
+    fn explain(&self, failures: Vec<Failure>) -> BoxFuture<'static, Message> {
         let local = self.local.clone();
         Box::pin(async move {
             let quorum = Quorum::of(&local).await;

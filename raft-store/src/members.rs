@@ -3,6 +3,7 @@
 use crate::error::{ProposeError, stopped};
 use crate::handle::Handle;
 use crate::types::{LogId, Peer, TypeConfig, index_or_zero};
+use api::message;
 use api::model::NodeId;
 use openraft::async_runtime::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -83,9 +84,11 @@ fn check_remaining(all: &[ManagerState], removed: NodeId) -> Result<(), ProposeE
     let (voters, reached) = (rest().count(), rest().filter(|m| m.reachable).count());
     if voters == 0 {
         return Err(ProposeError::Unavailable(
-            "this is the last manager: the cluster's state would be lost with it; make another node one first (`clusterctl \
-             node promote`)"
-                .into(),
+            message!(
+                "this is the last manager: the cluster's state would be lost with it";
+                "make another node one first ({command})" => any_node_promote()
+            )
+            .to_string(),
         ));
     }
     if reached * 2 <= voters {

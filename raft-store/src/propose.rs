@@ -5,6 +5,7 @@ use crate::handle::Handle;
 use crate::proposal_cache::CachedProposal;
 use crate::types::{Proposal, TypeConfig};
 use api::convert;
+use api::message;
 use api::state::{ApplyError, ErrorKind, Op, State, Transaction};
 use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
@@ -59,10 +60,9 @@ impl Handle {
         if transaction.ops.iter().any(adds) && self.reserve.is_low() {
             return Err(ProposeError::Refused(ApplyError {
                 kind: ErrorKind::Invalid,
-                message: format!(
-                    "the disk of the leader at {} is full, so it accepts no new service, secret or config; free space \
-                     there, for example with `clusterctl image prune` or `clusterctl volume rm`",
-                    self.own.addr
+                message: message!(
+                    "the disk of the leader at {} is full, so it accepts no new service, secret or config", self.own.addr;
+                    "free space there, for example with {command} or {command}" => image_prune(), any_volume_rm()
                 ),
             }));
         }
@@ -82,7 +82,7 @@ impl Handle {
                 let message = format!("invalid change: {error}");
                 Err(ProposeError::Refused(ApplyError {
                     kind: ErrorKind::Invalid,
-                    message,
+                    message: message.into(),
                 }))
             }
         }

@@ -27,6 +27,7 @@ pub(crate) use marks::QUORUM_FILE;
 pub(crate) use receiver::send_test;
 
 use crate::leader::Leader;
+use api::advice;
 use api::model::{
     Alert, Finding, FindingKind, RecordKind, Severity, Subject, SubjectKind, Timestamp,
 };
@@ -125,8 +126,9 @@ pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
                 message::duration(now.since_ms(since)),
                 alert.delivery.error
             ),
-            format!(
-                "repair the receiver, then test it: `clusterctl alert test {name}`; if you no longer need this alert, remove it: `clusterctl alert rm {name}`"
+            advice!(
+                "repair the receiver, then test it: {command}" => alert_test(&name);
+                "if you no longer need this alert, remove it: {command}" => alert_rm(&name)
             ),
         )
     };

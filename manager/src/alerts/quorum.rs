@@ -38,7 +38,7 @@ impl Loss {
         }
         let peers: Vec<String> = down.iter().map(|voter| voter.name.clone()).collect();
         Some(Self {
-            finding: api::findings::cures::quorum(voters.len(), peers, &own.name)?,
+            finding: api::findings::cures::quorum((voters.len(), voters.len()), peers, &own.name)?,
             is_reporter: up.iter().all(|voter| voter.id >= me),
         })
     }

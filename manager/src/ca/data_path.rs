@@ -4,7 +4,9 @@ use api::model::{
     ClusterSpec, DATA_PATH_PORT, LEVEL_0_2, LEVEL_0_4, NodeDescription, data_path_port,
 };
 use api::state::State;
-use tonic::Status;
+use api::{advice, message};
+use rpc::messages::refusal;
+use tonic::{Code, Status};
 
 /// Returns the refusal of a joining node whose release would ignore the settings.
 pub fn refuse_join(spec: &ClusterSpec, level: u32) -> Option<Status> {
@@ -34,13 +36,14 @@ pub fn refuse_session(state: &State, node: &NodeDescription) -> Option<Status> {
     let port = state.cluster()?.spec.data_path_port;
     let used = data_path_port(node.data_path_port.into()).filter(|used| *used != port)?;
     let cure = match node.feature_level() < LEVEL_0_2 {
-        true => "upgrade its clusterd",
-        false => "run `clusterctl leave --force` on it, then join it again",
+        true => advice!("upgrade its clusterd"),
+        false => advice!("run {command} on it, then join it again" => leave_force()),
     };
-    Some(Status::failed_precondition(format!(
-        "the cluster's data path is on {port}/udp, but node {} uses {used}/udp; {cure}",
+    let cause = message!(
+        "the cluster's data path is on {port}/udp, but node {} uses {used}/udp",
         node.hostname
-    )))
+    );
+    Some(refusal(Code::FailedPrecondition, cause.and(cure)))
 }
 
 #[cfg(test)]

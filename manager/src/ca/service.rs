@@ -5,6 +5,7 @@ use super::{CaError, Limiter, Renewal, data_path, issue, role_of, root_digest};
 use crate::fence::Fence;
 use crate::refusal::propose_status;
 use api::convert;
+use api::message;
 use api::model::{
     Availability, Meta, Node, NodeCert, NodeDescription, NodeId, NodeSpec, NodeState, NodeStatus,
 };
@@ -14,12 +15,13 @@ use api::state::{Op, State, Transaction};
 use raft_store::Handle;
 use rpc::auth::{Caller, Origin};
 use rpc::certificate::Certificate;
+use rpc::messages::refusal;
 use rpc::now;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 /// Maximum size of a certificate request, bytes.
 const CSR_MAX: usize = 16 * 1024;
@@ -129,10 +131,13 @@ fn check_loopback(state: &State, wish: &Wish) -> Result<(), Status> {
     let mut nodes = state.nodes().values();
     match nodes.find(|node| node.addr.is_loopback() != wish.addr.is_loopback()) {
         None => Ok(()),
-        Some(node) if node.addr.is_loopback() => Err(Status::failed_precondition(format!(
-            "node {} has the address {}, which no other machine reaches; run `clusterctl node update self --addr ADDRESS` there first",
-            node.description.hostname, node.addr
-        ))),
+        Some(node) if node.addr.is_loopback() => Err(refusal(
+            Code::FailedPrecondition,
+            message!(
+                "node {} has the address {}, which no other machine reaches", node.description.hostname, node.addr;
+                "run {command} there first" => node_own_address("ADDRESS")
+            ),
+        )),
         Some(_) => Err(Status::invalid_argument(format!(
             "other nodes can't reach this machine at {}; give another --advertise-addr",
             wish.addr
@@ -181,8 +186,12 @@ impl ca_server::Ca for CaService {
                 .unwrap_or_else(PoisonError::into_inner)
                 .wrong(from, Instant::now());
             tracing::warn!(%from, hostname = %wish.hostname, "a wrong join token");
-            return Err(Status::permission_denied(
-                "the join token is not valid: the cluster's tokens were changed, or the text is incomplete; get a new one with `clusterctl join-token worker` or `clusterctl join-token manager` on a manager",
+            return Err(refusal(
+                Code::PermissionDenied,
+                message!(
+                    "the join token is not valid: the cluster's tokens were changed, or the text is incomplete";
+                    "get a new one with {command} or {command} on a manager" => join_worker_token(), join_manager_token()
+                ),
             ));
         };
         if let Some(refusal) = data_path::refuse_join(&cluster.spec, request.level) {

@@ -5,12 +5,15 @@ use super::client::Client;
 use super::renewal::{self, Advice};
 use super::store::{Stop, Store};
 use super::{Problem, pem, plan};
-use api::model::{Confidential, Timestamp};
+use api::advice;
+use api::model::{Confidential, Message, Timestamp};
 use instant_acme::{Account, CertificateIdentifier, Error, ExternalAccountKey, NewAccount};
 use rcgen::KeyPair;
 use tonic::Status;
 
-const CHECK_EMAIL: &str = "check the address of `clusterctl cluster update --acme-email`";
+fn check_email() -> Message {
+    advice!("check the address of {command}" => any_acme_email())
+}
 
 /// Describes a key that can't be created or read.
 pub(super) fn bad_key(error: rcgen::Error) -> Setback {
@@ -50,7 +53,7 @@ pub(super) async fn connect(store: &Store<'_>) -> Result<(Client, Account), Stop
     let account = builder
         .from_parts(stored.account_url, key.into(), directory)
         .await;
-    let account = account.map_err(|error| client.setback(&error, CHECK_EMAIL))?;
+    let account = account.map_err(|error| client.setback(&error, check_email()))?;
     Ok((client, account))
 }
 
@@ -94,7 +97,7 @@ async fn create_or_update(store: &Store<'_>) -> Result<(String, Confidential), S
     if !stored.account_url.is_empty() {
         let (client, account) = connect(store).await?;
         let updated = account.update_contacts(&contact).await;
-        updated.map_err(|error| client.setback(&error, CHECK_EMAIL))?;
+        updated.map_err(|error| client.setback(&error, check_email()))?;
         return Ok((stored.account_url, stored.key_pem));
     }
     let client = Client::new(&store.settings)?;
@@ -109,9 +112,9 @@ async fn create_or_update(store: &Store<'_>) -> Result<(String, Confidential), S
         .map(|key| ExternalAccountKey::new(stored.external_id, &key));
     let cure = match external {
         Some(_) => {
-            "check `--acme-email`, `--acme-eab-id` and `--acme-eab-key` of `clusterctl cluster update`"
+            advice!("check `--acme-email`, `--acme-eab-id` and `--acme-eab-key` of {command}" => any_cluster_update())
         }
-        None => CHECK_EMAIL,
+        None => check_email(),
     };
     let created = builder
         .create(

@@ -3,7 +3,8 @@
 use super::backoff::{Kind, Setback};
 use super::{DAY_MS, HOUR_MS, Problem, pem};
 use crate::http_client::body;
-use api::model::{RouteSettings, Timestamp};
+use api::advice;
+use api::model::{Message, RouteSettings, Timestamp};
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http_body::Body;
@@ -23,7 +24,6 @@ const TERMS_TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// Longest wait that a CA can demand.
 pub(super) const RETRY_AFTER_MAX_MS: u64 = 8 * DAY_MS;
-const CHECK_SETTINGS: &str = "check the leader's DNS and firewall, and `--acme-directory` and `--acme-ca` of `clusterctl cluster update`";
 
 /// Client of one job. Its clones share the last `Retry-After`, which the errors of instant-acme lack.
 #[derive(Clone)]
@@ -60,16 +60,16 @@ impl Client {
     }
 
     /// Classifies an error of the last request. `cure` applies if the CA has refused it.
-    pub fn setback(&self, error: &Error, cure: &str) -> Setback {
+    pub fn setback(&self, error: &Error, cure: Message) -> Setback {
         let Error::Api(refusal) = error else {
             return Setback::obstacle(unreachable(&self.directory, &root_cause(error)));
         };
         let kind = kind_of(refusal, self.retry_after_ms());
         let cure = match kind {
             Kind::Refusal => cure,
-            Kind::UnknownAccount => "the cluster creates a new account and tries again",
-            Kind::Limited { .. } => "the cluster tries again when the CA allows it",
-            Kind::Obstacle => "the cluster tries again",
+            Kind::UnknownAccount => "the cluster creates a new account and tries again".into(),
+            Kind::Limited { .. } => "the cluster tries again when the CA allows it".into(),
+            Kind::Obstacle => "the cluster tries again".into(),
         };
         Setback {
             kind,
@@ -126,7 +126,7 @@ impl HttpClient for Client {
 fn unreachable(directory: &str, why: &str) -> Problem {
     Problem::new(
         format!("the leader can't use the CA at {directory}: {why}"),
-        CHECK_SETTINGS,
+        advice!("check the leader's DNS and firewall, and `--acme-directory` and `--acme-ca` of {command}" => any_cluster_update()),
     )
 }
 

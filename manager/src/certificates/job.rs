@@ -79,7 +79,11 @@ impl Work for Slot {
         drop(state);
         let outcome = work(leader, store, &job).await.map_err(Failure::from);
         if let Some(failure) = (outcome.as_ref().err()).filter(|it| it.cause != Cause::Outdated) {
-            tracing::warn!(?job, reason = failure.text, "can't store certificates");
+            tracing::warn!(
+                ?job,
+                reason = failure.text.as_str(),
+                "can't store certificates"
+            );
         }
         outcome
     }

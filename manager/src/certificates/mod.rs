@@ -38,7 +38,7 @@ pub(crate) use private_ca::root;
 pub(crate) use report::{findings, row};
 pub(crate) use retry::retry;
 
-use api::model::Timestamp;
+use api::model::{Message, Timestamp};
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -48,16 +48,15 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Problem {
     cause: String,
-    cure: String,
+    cure: Message,
 }
 
 impl Problem {
     /// Keeps each text to one short line: parts of them come from other servers.
-    fn new(cause: impl AsRef<str>, cure: impl AsRef<str>) -> Self {
-        let line = |text: &str| api::text::printable_within(text, 900);
+    fn new(cause: impl AsRef<str>, cure: impl Into<Message>) -> Self {
         Self {
-            cause: line(cause.as_ref()),
-            cure: line(cure.as_ref()),
+            cause: api::text::printable_within(cause.as_ref(), 900),
+            cure: cure.into().into_advice().printable(900),
         }
     }
 }

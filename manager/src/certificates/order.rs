@@ -13,7 +13,10 @@ use super::{Problem, limits, plan, probe, renewal, time_text};
 use crate::dns::challenge::{self, Place};
 use crate::dns::{Provider, Value};
 use crate::leader::proxies::serving_nodes;
-use api::model::{Certificate, CertificateAttempt, DnsChallenge, DnsZone, OrderOutcome};
+use api::advice;
+use api::model::{
+    Certificate, CertificateAttempt, Command, DnsChallenge, DnsZone, Message, OrderOutcome,
+};
 use api::state::State;
 use instant_acme::{
     Account, ChallengeStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus,
@@ -128,7 +131,10 @@ async fn method(state: &State, host: &str) -> Result<Method, Problem> {
         }
         (Place::Outside, Some(base)) => Err(Problem::new(
             format!("_acme-challenge.{base} leads to no zone of the cluster"),
-            "add its zone with `clusterctl dns add`, or make that name a CNAME of one in a zone of `clusterctl dns ls`",
+            advice!(
+                "add its zone with {command}," => any_dns_add();
+                "or make that name a CNAME of one in a zone of {command}" => dns_ls()
+            ),
         )),
         (Place::Hiding, Some(base)) => Err(Problem::new(
             format!(
@@ -181,22 +187,20 @@ struct Ordering<'a> {
 }
 
 impl Ordering<'_> {
-    fn retry_command(&self) -> String {
-        let quote = if self.host.starts_with('*') { "'" } else { "" };
-        format!("run `clusterctl route retry {quote}{}{quote}`", self.host)
+    /// Returns the cure that orders again, after these words.
+    fn retry_after(&self, words: &str) -> Message {
+        advice!("{words} run {command}" => route_retry(false, &self.host))
     }
 
     fn failed(&self, error: &Error) -> Setback {
-        self.client.setback(
-            error,
-            &format!("correct this, and {}", self.retry_command()),
-        )
+        self.client
+            .setback(error, self.retry_after("correct this, and"))
     }
 
     fn refused(&self, cause: &str) -> Setback {
         Setback {
             kind: Kind::Refusal,
-            problem: Problem::new(cause, format!("to try again now, {}", self.retry_command())),
+            problem: Problem::new(cause, self.retry_after("to try again now,")),
         }
     }
 
@@ -355,11 +359,10 @@ impl Ordering<'_> {
                 .add(&record.name, &[value], &[])
                 .await
         };
-        add.await.map_err(|text| {
-            let (cause, cure) = text
-                .rsplit_once("; ")
-                .unwrap_or((&text, "the cluster tries again"));
-            Problem::new(format!("{} can't be written: {cause}", record.name), cure)
+        add.await.map_err(|problem| {
+            let cure = Some(problem.advice()).filter(|it| !it.is_empty());
+            let cause = format!("{} can't be written: {}", record.name, problem.cause());
+            Problem::new(cause, cure.unwrap_or("the cluster tries again".into()))
         })?;
         challenge::spread(&state, &record).await;
         // The other order may have failed, or wait for its turn.
@@ -434,10 +437,13 @@ impl Ordering<'_> {
                 "point the name's A and AAAA records to the nodes ({nodes}) or their public addresses, open port 80 in the firewall"
             ),
             name => {
-                format!("check that the provider of `clusterctl dns ls` serves {name} to the CA")
+                format!(
+                    "check that the provider of {} serves {name} to the CA",
+                    Command::dns_ls()
+                )
             }
         };
-        let cure = format!("{cure}, and {}", self.retry_command());
+        let cure = self.retry_after(&format!("{cure}, and"));
         Setback {
             kind: Kind::Refusal,
             problem: Problem::new(cause, cure),

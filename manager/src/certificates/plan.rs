@@ -2,7 +2,8 @@
 
 use super::source::Source;
 use super::{DAY_MS, Problem, backoff, limits, private_ca};
-use api::model::{Certificate, DnsZone, Issuer, LEVEL_0_2, Route, Timestamp};
+use api::advice;
+use api::model::{Certificate, DnsZone, Issuer, LEVEL_0_2, Message, Route, Timestamp};
 use api::state::{Op, State};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -87,20 +88,23 @@ pub(super) fn has_open_order(certificate: &Certificate, directory: &str) -> bool
 pub(super) fn outlook(state: &State, host: &str, now: Timestamp) -> Outlook {
     let (settings, certificate) = (state.route_settings(), certificate(state, host));
     let directory = settings.directory();
-    let blocked = |cause: &str, cure: &str| Outlook {
+    let blocked = |cause: &str, cure: Message| Outlook {
         order_at: None,
         problem: Some(Problem::new(cause, cure)),
     };
     if host.starts_with("*.") && state.records::<DnsZone>().next().is_none() {
         return blocked(
             "a CA can't validate a wildcard over HTTP",
-            "give the cluster its zone with `clusterctl dns add`, name a secret with your own certificate in the route's `certificate`, or add a route for each name",
+            advice!(
+                "give the cluster its zone with {command}, name a secret with your own certificate in the route's `certificate`, or \
+                 add a route for each name" => any_dns_add()
+            ),
         );
     }
     if settings.acme_email.is_empty() {
         return blocked(
             "the cluster orders no certificates until it has an email address for the CA",
-            "run `clusterctl cluster update --acme-email ADDRESS`",
+            advice!("run {command}" => set_acme_email()),
         );
     }
     let is_open = has_open_order(certificate, directory);

@@ -3,6 +3,7 @@
 use super::Problem;
 use super::reachability::{Answer, Answers};
 use crate::leader::{Leader, proxies};
+use api::advice;
 use api::model::{CertificateAttempt, HTTP_PORT};
 use futures_util::future::join_all;
 use reqwest::redirect::{Attempt, Policy};
@@ -54,7 +55,7 @@ pub(super) async fn wait_for_nodes(leader: &Leader, token: &str) -> Result<(), P
                     missing.join(", ")
                 ),
             };
-            let cure = "see `clusterctl status`, or select other nodes with `clusterctl cluster update --route-constraint`";
+            let cure = advice!("see {command}," => status(); "or select other nodes with {command}" => any_route_constraint());
             return Err(Problem::new(cause, cure));
         }
         sleep(pause).await;

@@ -1,7 +1,8 @@
 //! Decides from the leader's own requests for a name whether an order is worth its cost. Pure.
 
 use super::{Problem, backoff};
-use api::model::{Certificate, Node};
+use api::advice;
+use api::model::{Certificate, Command, Node};
 use api::state::State;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -55,8 +56,12 @@ pub(super) fn judge(
                     format!(
                         "a CDN redirects the challenge of {host} to HTTPS, and trusts no certificate of the nodes yet"
                     ),
-                    "give the cluster the zone with `clusterctl dns add`; or use Cloudflare's mode Full until the certificate exists; \
-                     or exempt /.well-known/acme-challenge/ from the redirect; or give the route an origin certificate",
+                    advice!(
+                        "give the cluster the zone with {command}" => any_dns_add();
+                        "or use Cloudflare's mode Full until the certificate exists";
+                        "or exempt /.well-known/acme-challenge/ from the redirect";
+                        "or give the route an origin certificate"
+                    ),
                 ));
             }
         }
@@ -88,7 +93,8 @@ pub(super) fn judge(
     );
     if !is_silent {
         cure += &format!(
-            " (if only the leader sees the name wrongly: `clusterctl route retry --force {host}`)"
+            " (if only the leader sees the name wrongly: {})",
+            Command::route_retry(true, host)
         );
     }
     let failure = backoff::relevant(state, certificate.failure.as_ref());

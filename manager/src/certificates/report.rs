@@ -3,10 +3,11 @@
 use super::source::Source;
 use super::{DAY_MS, Problem, backoff, own, plan, renewal, time_text};
 use api::model::{
-    Finding, FindingKind, Route, RouteSecret, Severity, Subject, SubjectKind, Timestamp,
+    Finding, FindingKind, Message, Route, RouteSecret, Severity, Subject, SubjectKind, Timestamp,
 };
 use api::proto::CertificateRow;
 use api::state::State;
+use api::wire::Marked;
 use std::collections::BTreeMap;
 
 /// Time before the end of a user's certificate from which the cluster warns.
@@ -82,13 +83,15 @@ pub(crate) fn row(
     now: Timestamp,
 ) -> CertificateRow {
     let standing = standing(state, host, own, now);
+    let problem = standing
+        .problem
+        .map(|it| Message::from(it.cause).joined("; ", it.cure));
+    let problem = problem.unwrap_or_default();
     CertificateRow {
         source: standing.source.to_owned(),
         not_after: standing.not_after.0,
-        problem: standing
-            .problem
-            .map(|it| it.to_string())
-            .unwrap_or_default(),
+        problem: problem.wire_text(),
+        problem_marks: problem.wire_marks(),
         next_order_at: standing.next_order_at.unwrap_or_default().0,
     }
 }

@@ -4,6 +4,7 @@ use super::client::RETRY_AFTER_MAX_MS;
 use super::source::Source;
 use super::{backoff, limits, plan, time_text};
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{AcmeFailure, Timestamp};
 use api::state::{Op, State};
 
@@ -16,8 +17,9 @@ pub(crate) fn retry(
     now: Timestamp,
 ) -> Result<Vec<Op>, Refusal> {
     let Some(own) = state.https_hosts().get(host).copied() else {
-        return Err(Refusal::not_found(format!(
-            "no https route has the host {host:?}; `clusterctl route ls` lists the routes"
+        return Err(Refusal::not_found(message!(
+            "no https route has the host {host:?}";
+            "{command} lists the routes" => route_ls()
         )));
     };
     let refused = |why: String| Refusal::first(format!("no order for {host}: {why}"));
@@ -64,7 +66,7 @@ pub(crate) fn retry(
         }
         failure => Ok(failure.map(|failure| AcmeFailure {
             cause: String::new(),
-            cure: String::new(),
+            cure: Default::default(),
             retry_at: now,
             ..failure.clone()
         })),

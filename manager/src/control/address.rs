@@ -5,12 +5,14 @@ use super::{Control, lookup};
 use crate::dispatch::managers;
 use crate::refusal::{Refusal, reason};
 use api::convert;
+use api::message;
 use api::model::{Node, NodeState};
 use api::proto::machine_client::MachineClient;
 use api::proto::{
     NoteManagersRequest, SetAddressRequest, SetNodeAddressReply, SetNodeAddressRequest,
 };
 use api::state::State;
+use rpc::messages::refusal;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -89,11 +91,13 @@ pub async fn set(
             Err(_) => silent.push(format!("{at} does not answer")),
         }
     }
-    Err(Status::unavailable(format!(
-        "node {} can't be reached ({}); run `clusterctl node update self --addr {addr}` on it",
-        lookup::name(&node),
-        silent.join("; ")
-    )))
+    Err(refusal(
+        Code::Unavailable,
+        message!(
+            "node {} can't be reached ({})", lookup::name(&node), silent.join("; ");
+            "run {command} on it" => node_own_address(&addr.to_string())
+        ),
+    ))
 }
 
 #[cfg(test)]

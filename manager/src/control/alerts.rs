@@ -4,6 +4,7 @@ use super::{Change, Control, validate};
 use crate::alerts::send_test;
 use crate::alerts::target::{self, Choices, Target};
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{Alert, LEVEL_0_2, Timestamp};
 use api::proto::{AddAlertRequest, AlertName, AlertRow, Done, ListAlertsReply, ListAlertsRequest};
 use api::state::{Op, State, Stored};
@@ -52,8 +53,9 @@ fn free_name(state: &State, name: &str, alert: &Alert) -> Result<String, Refusal
     let all = || state.records::<Alert>();
     if let Some(same) = all().find(|other| other.content.url == alert.url) {
         let name = same.name;
-        return Err(Refusal::taken(format!(
-            "alert {name} has this URL already; to change it, run `clusterctl alert rm {name}` first"
+        return Err(Refusal::taken(message!(
+            "alert {name} has this URL already";
+            "to change it, run {command} first" => alert_rm(&name)
         )));
     }
     if all().count() >= ALERTS_MAX {
@@ -75,8 +77,10 @@ fn free_name(state: &State, name: &str, alert: &Alert) -> Result<String, Refusal
     }
     match is_free(name) {
         true => Ok(name.to_owned()),
-        false => Err(Refusal::taken(format!(
-            "alert {name} exists already; choose another --name, or run `clusterctl alert rm {name}` first"
+        false => Err(Refusal::taken(message!(
+            "alert {name} exists already";
+            "choose another --name,";
+            "or run {command} first" => alert_rm(&name)
         ))),
     }
 }
@@ -119,9 +123,9 @@ pub async fn remove(control: &Control, request: AlertName) -> Result<Done, Statu
 fn find<'a>(state: &'a State, name: &str) -> Result<Stored<'a, Alert>, Refusal> {
     state.record(name).ok_or_else(|| {
         let name = hide_url(name);
-        Refusal::not_found(format!(
-            "no such alert: {name:?}; `clusterctl alert ls` lists the names"
-        ))
+        Refusal::not_found(
+            message!("no such alert: {name:?}"; "{command} lists the names" => alert_ls()),
+        )
     })
 }
 

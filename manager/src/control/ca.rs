@@ -4,6 +4,7 @@ use super::{Change, Control};
 use crate::ca::{bring, cross_sign, laggards, make_root, root_digest};
 use crate::refusal::Refusal;
 use api::convert;
+use api::message;
 use api::model::Timestamp;
 use api::proto::{self, CaLaggard, CaStatus, GetCaRequest, RotateCaRequest};
 use api::state::{Op, State};
@@ -87,7 +88,7 @@ pub async fn rotate(control: &Control, request: RotateCaRequest) -> Result<CaSta
             }
             if cluster.retiring.is_some() {
                 return Err(Refusal::first(
-                    "another CA rotation is in progress; `clusterctl ca show` lists the nodes it waits for",
+                    message!("another CA rotation is in progress"; "{command} lists the nodes it waits for" => ca_show()),
                 ));
             }
             let new = match new {

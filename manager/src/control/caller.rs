@@ -7,6 +7,7 @@ use super::permission::{Permission, denied};
 use super::{Control, stack_view, worker_view};
 use crate::ReplyStream;
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{Account, Service};
 use api::state::{Op, State, Transaction};
 use futures_util::future::BoxFuture;
@@ -144,7 +145,7 @@ fn current(state: &State, name: &str) -> Result<Principal, Refusal> {
 fn access_ended(name: &str) -> Refusal {
     Refusal {
         code: tonic::Code::Unauthenticated,
-        text: format!("user {name} was changed or removed; log in again"),
+        text: message!("user {name} was changed or removed"; "log in again"),
     }
 }
 

@@ -4,6 +4,7 @@ use super::{Change, Control};
 use crate::certificates;
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{LEVEL_0_2, Timestamp};
 use api::proto::{CertificateRow, GetRouteCaRequest, RetryCertificateRequest, RouteCa};
 use api::state::State;
@@ -32,9 +33,9 @@ pub async fn retry(
         let is_visible = routes
             .any(|(_, service)| control.sees(service.and_then(|it| it.spec.stack.as_deref())));
         if !is_visible {
-            return Err(Refusal::not_found(format!(
-                "no route has the host {host:?}; `clusterctl route ls` lists the routes"
-            )));
+            return Err(Refusal::not_found(
+                message!("no route has the host {host:?}"; "{command} lists the routes" => route_ls()),
+            ));
         }
         let ops = certificates::retry(state, &host, request.force, now)?;
         Ok(Change { ops, answer: () })

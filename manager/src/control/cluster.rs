@@ -5,6 +5,7 @@ mod routes;
 use super::{Change, Control, validate};
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::convert;
+use api::message;
 use api::model::{Cluster, LEVEL_0_2, RouteSettings};
 use api::proto::{
     ClusterInfo, ClusterSpec, GetUnlockKeyReply, GetUnlockKeyRequest, InspectClusterRequest, Meta,
@@ -27,9 +28,8 @@ fn info(cluster: &Cluster, routes: &RouteSettings) -> ClusterInfo {
         meta: Some(Meta::from(&cluster.meta)),
         spec: Some(ClusterSpec::from(&cluster.spec)),
         autolock: cluster.lock.key.is_some(),
-        unlock_key: String::new(),
         routes: Some(routes.into()),
-        notes: Vec::new(),
+        ..ClusterInfo::default()
     }
 }
 
@@ -114,10 +114,11 @@ pub async fn update(
             if settings != *state.route_settings() {
                 ops.push(state.put_record("", settings));
             }
-            answer.notes = [probed.clone(), routes::review(state, &ops)?].concat();
+            answer.add_remarks(&probed);
+            answer.add_remarks(routes::review(state, &ops)?);
             let opened =
                 super::open_ports::opened(&old.spec.closed_subnets, &cluster.spec.closed_subnets);
-            answer.notes.extend(opened);
+            answer.add_remarks(opened);
 
             if cluster.lock != old.lock
                 && let Some(key) = &cluster.lock.key
@@ -142,7 +143,7 @@ pub async fn unlock_key(
             }
             let key = cluster.lock.key.as_ref().ok_or_else(|| {
                 Refusal::first(
-                    "autolock is off, so there is no unlock key; turn it on with `clusterctl cluster update --autolock=true`",
+                    message!("autolock is off, so there is no unlock key"; "turn it on with {command}" => set_autolock()),
                 )
             })?;
             let answer = GetUnlockKeyReply {

@@ -58,7 +58,7 @@ fn change(
         && let Some(old) = managers.find(|node| !node.description.stores_containers)
     {
         return Err(Refusal::first(format!(
-            "containers can't join overlay networks while manager {} runs an earlier release; upgrade clusterd there",
+            "containers can't join overlay networks while manager {} runs an earlier version; upgrade clusterd there",
             old.description.hostname
         )));
     }

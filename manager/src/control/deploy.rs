@@ -31,12 +31,13 @@ use super::{guard, lookup, networks, scheduled_jobs, size_limit, validate, volum
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::model::{
-    DataChange, DataChangeKind, EndpointMode, LEVEL_0_2, Leaving, Network, NetworkAttachment,
-    NetworkId, Payload, PayloadId, PayloadKey, PayloadRef, Protocol, Service, ServiceId,
-    ServiceSpec, Stack, StackService, StackSpec, TaskAddress, Timestamp, UpdateStatus,
+    DataChange, DataChangeKind, EndpointMode, LEVEL_0_2, Leaving, Message, Network,
+    NetworkAttachment, NetworkId, Payload, PayloadId, PayloadKey, PayloadRef, Protocol, Service,
+    ServiceId, ServiceSpec, Stack, StackService, StackSpec, TaskAddress, Timestamp, UpdateStatus,
 };
 use api::proto::DeployStackReply;
 use api::state::{Op, State, Transaction};
+use api::{message, warning};
 use scheduler::volumes::failing_over;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +46,7 @@ struct Plan {
     state: State,
     at: Timestamp,
     ops: Vec<Op>,
-    problems: Vec<String>,
+    problems: Vec<Message>,
     reply: DeployStackReply,
     /// The stack doesn't exist yet.
     is_new: bool,
@@ -77,8 +78,7 @@ pub fn plan(
     plan.record(state, &spec.name, author, Vec::new(), &mut new_id)?;
     // The tasks of a new service give their reasons themselves.
     plan.reply
-        .notes
-        .extend(warnings::of(&plan.state, &plan.ops, false));
+        .add_remarks(warnings::of(&plan.state, &plan.ops, false));
     Ok((plan.preparation.unwrap_or(plan.ops), plan.reply))
 }
 
@@ -120,8 +120,9 @@ pub fn single(
     let revision = there.map(|there| there.meta.revision);
     if revision != at_revision {
         return Err(match (revision, at_revision) {
-            (Some(_), None) => Refusal::taken(format!(
-                "service {name} exists already; change it with `clusterctl service update {name}`"
+            (Some(_), None) => Refusal::taken(message!(
+                "service {name} exists already";
+                "change it with {command}" => service_update(&name)
             )),
             (None, _) => Refusal::not_found(format!("service {name} was removed meanwhile")),
             _ => Refusal::changed(format!("service {name} has changed meanwhile; try again")),
@@ -142,8 +143,11 @@ pub fn single(
     plan.service(name, &service, &ids, &mut new_id);
     plan.finish_routes(state, [name].into_iter());
     if let Some(service) = plan.state.service_by_name(name) {
-        plan.problems
-            .extend(scheduled_jobs::dependency_problems(&plan.state, service));
+        plan.problems.extend(
+            scheduled_jobs::dependency_problems(&plan.state, service)
+                .into_iter()
+                .map(Into::into),
+        );
     }
     plan.result().map(|plan| plan.ops)
 }
@@ -169,8 +173,7 @@ pub fn dry_run(
     )?;
     size_limit::check(state, &plan.ops)?;
     plan.reply
-        .notes
-        .extend(warnings::of(&plan.state, &plan.ops, true));
+        .add_remarks(warnings::of(&plan.state, &plan.ops, true));
     let changes = changes::changes(state, &plan.state, spec, &plan.reply, show_values);
     Ok((
         plan.preparation.unwrap_or(plan.ops),
@@ -219,8 +222,7 @@ fn build(
     plan.policies(state, spec);
     plan.finish_routes(state, spec.services.keys());
     plan.reply
-        .notes
-        .extend(volumes::notes::of_deploy(state, &plan.state, spec));
+        .add_remarks(volumes::notes::of_deploy(state, &plan.state, spec));
     plan.result()
 }
 
@@ -251,7 +253,7 @@ impl Plan {
     fn result(self) -> Result<Self, Refusal> {
         match self.problems.is_empty() {
             true => Ok(self),
-            false => Err(Refusal::first(self.problems.join("\n"))),
+            false => Err(Refusal::first(Message::list(self.problems.iter().cloned()))),
         }
     }
 
@@ -356,20 +358,21 @@ impl Plan {
         if let Some(setting) = spec.template.container.guards_setting().or(scheduled)
             && self.state.level() < api::model::LEVEL_0_2
         {
-            self.problems.push(format!(
-                "service {name}: {setting}: a manager runs an earlier release; upgrade clusterd on all managers first"
+            self.problems.push(message!(
+                "service {name}: {setting}: a manager runs an earlier version";
+                "upgrade clusterd on all managers first"
             ));
         }
         self.fit_level(&mut spec);
         self.problems
-            .extend(super::open_ports::problem(&self.state, &spec));
+            .extend(super::open_ports::problem(&self.state, &spec).map(Into::into));
         let protocols = spec.ports.iter().map(|port| port.protocol);
         let mut protocols = protocols.chain(spec.ingress_ports.iter().map(|port| port.protocol));
         if protocols.any(|protocol| protocol == Protocol::Sctp)
             && let Some(old) = networks::old_manager(&self.state)
         {
             self.problems
-                .push(format!("service {name}: SCTP ports: {old}"));
+                .push(message!("service {name}: SCTP ports: {old}"));
             return;
         }
         if !self.prepare_routes(&mut spec, ids, new_id) {
@@ -388,9 +391,7 @@ impl Plan {
                     || "belongs to no stack".to_owned(),
                     |stack| format!("belongs to stack {stack}"),
                 );
-                self.problems.push(format!(
-                    "service {name} exists already and {owner}: use another name, or remove that service first"
-                ));
+                self.problems.push(message!("service {name} exists already and {owner}: use another name, or remove that service first"));
             }
             Some(there) => self.kept_service(&there, spec),
         }
@@ -408,7 +409,7 @@ impl Plan {
         spec.docker_form = None;
         spec.platforms.clear();
         if spec.max_concurrent.is_some() || !spec.template.container.resources.generic.is_empty() {
-            self.problems.push(format!(
+            self.problems.push(message!(
                 "service {}: generic resources and a limit of concurrent tasks: {OLD_MANAGER}",
                 spec.name
             ));
@@ -425,7 +426,7 @@ impl Plan {
         let id = former.map_or(id, |it| it.service);
         drop(changes);
         if let Err(problem) = ports::choose(&self.state, &mut spec, None) {
-            self.problems.push(problem);
+            self.problems.push(problem.into());
             return;
         }
         match vips(&self.state, &spec, &BTreeMap::new()) {
@@ -473,8 +474,8 @@ impl Plan {
                 .mounts
                 .iter_mut()
                 .for_each(|mount| mount.options.project = None);
-            self.reply.notes.push(format!(
-                "Warning: no project files are copied for service {} until its node {} is upgraded",
+            self.reply.add_remark(warning!(
+                "no project files are copied for service {} until its node {} is upgraded",
                 spec.name,
                 lookup::name(old)
             ));
@@ -514,7 +515,7 @@ impl Plan {
             spec.template.force += 1;
         }
         if let Err(problem) = ports::choose(&self.state, &mut spec, Some(&there.spec)) {
-            self.problems.push(problem);
+            self.problems.push(problem.into());
             return;
         }
         // A service that is left of the removed stack or of a release is updated in any case, so that the scheduler doesn't

@@ -3,9 +3,10 @@
 use super::{Control, images, permission, sources};
 use crate::refusal::Refusal;
 use crate::sources::limits;
-use api::model::{Platform, PullPolicy, ServiceSpec, StackSpec, go_arch};
+use api::model::{Message, Platform, PullPolicy, ServiceSpec, StackSpec, go_arch};
 use api::proto::DeployStackReply;
 use api::state::State;
+use api::{message, warning};
 
 /// Maximum number of images that a remark names.
 const NAMES_MAX: usize = 3;
@@ -108,9 +109,9 @@ impl<'a> Resolved<'a> {
                 .pinned_image
                 .as_ref()
                 .is_some_and(|pin| pin.digest.is_some());
-            reply.notes.extend(other_processor(state, spec));
+            reply.add_remarks(other_processor(state, spec));
             if let Some(reason) = self.pins.registry_error(image) {
-                reply.notes.push(unreachable(state, spec, reason));
+                reply.add_remark(unreachable(state, spec, reason));
             } else if policy == PullPolicy::Missing
                 && is_pulled
                 && (is_idle || is_latest(image))
@@ -128,16 +129,16 @@ impl<'a> Resolved<'a> {
                 ""
             };
             unchecked.truncate(NAMES_MAX);
-            reply.notes.push(format!(
-                "No registry was asked for a newer {}{more}; use `clusterctl deploy --pull`, or set `pull_policy: always`",
-                unchecked.join(", ")
+            reply.add_remark(message!(
+                "No registry was asked for a newer {}{more}", unchecked.join(", ");
+                "use {command}, or set `pull_policy: always`" => deploy_pull()
             ));
         }
     }
 }
 
 /// Returns the warning for a service whose registry gave no image.
-fn unreachable(state: &State, spec: &ServiceSpec, reason: &str) -> String {
+fn unreachable(state: &State, spec: &ServiceSpec, reason: &str) -> Message {
     let (name, container) = (&spec.name, &spec.template.container);
     let image = &container.image;
     let stored = state.service_by_name(name);
@@ -146,21 +147,20 @@ fn unreachable(state: &State, spec: &ServiceSpec, reason: &str) -> String {
             .tasks_of_service(service.id)
             .any(|task| task.is_ready())
     });
-    match (&container.pinned_image, runs) {
-        (Some(_), _) => format!(
-            "Warning: service {name} uses the cluster's copy of {image}, which may be old: {reason}"
-        ),
-        (None, true) => format!(
-            "Warning: service {name} keeps its current tasks until a node has {image}, and the cluster keeps trying to get it: {reason}"
-        ),
-        (None, false) => {
-            format!("Warning: service {name} can't start until a node has {image}: {reason}")
+    let effect = match (&container.pinned_image, runs) {
+        (Some(_), _) => {
+            warning!("service {name} uses the cluster's copy of {image}, which may be old")
         }
-    }
+        (None, true) => warning!(
+            "service {name} keeps its current tasks until a node has {image}, and the cluster keeps trying to get it"
+        ),
+        (None, false) => warning!("service {name} can't start until a node has {image}"),
+    };
+    effect.joined(": ", api::earlier::read(reason))
 }
 
 /// Returns the warning for a service whose image is for a processor that no node has. With `platform`, the user has chosen one.
-fn other_processor(state: &State, spec: &ServiceSpec) -> Option<String> {
+fn other_processor(state: &State, spec: &ServiceSpec) -> Option<Message> {
     let container = &spec.template.container;
     let built = Platform {
         os: "linux".into(),
@@ -171,11 +171,10 @@ fn other_processor(state: &State, spec: &ServiceSpec) -> Option<String> {
     let own = go_arch(&nodes().find(|node| !node.arch.is_empty())?.arch);
     let fits = nodes().any(|node| fitting.iter().flatten().any(|it| it.is_of(node)));
     (!fits && container.platform.is_none()).then(|| {
-        format!(
-            "Warning: image {} of service {} is for {}, and no node has that processor, so it starts only under emulation; build it for linux/{own}",
-            container.image,
-            spec.name,
-            api::text::inert(&built.to_string())
+        warning!(
+            "image {} of service {} is for {}, and no node has that processor, so it starts only under emulation",
+            container.image, spec.name, api::text::inert(&built.to_string());
+            "build it for linux/{own}"
         )
     })
 }

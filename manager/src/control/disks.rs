@@ -40,7 +40,7 @@ async fn ask(control: &Control, node: &Node, request: &MeasureDisksRequest) -> D
         {
             Ok(Ok(report)) => Ok(report.into_inner()),
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                Err("it runs an earlier release".into())
+                Err("it runs an earlier version".into())
             }
             Ok(Err(status)) => Err(reason(&status)),
             Err(_) => Err("it doesn't answer".into()),

@@ -3,7 +3,8 @@
 use super::{Change, Control};
 use crate::dns::{CACHED_MAX_MS, Provider, Value, plan};
 use crate::refusal::{OLD_MANAGER, Refusal};
-use api::model::{DnsProvider, DnsZone, LEVEL_0_3, is_in_zone};
+use api::message;
+use api::model::{DnsProvider, DnsZone, LEVEL_0_3, Message, is_in_zone};
 use api::proto::{
     self, AddDnsZoneRequest, DnsZoneName, DnsZoneRow, Done, ListDnsZonesReply, ListDnsZonesRequest,
 };
@@ -70,7 +71,7 @@ fn requested(state: &State, name: &str, request: &AddDnsZoneRequest) -> Result<D
         let names: Result<BTreeSet<_>, _> = request.names.iter().map(|it| host(it)).collect();
         zone.names = Vec::from_iter(names.map_err(|text| invalid(&text))?);
     }
-    (zone.published, zone.failure) = (None, String::new());
+    (zone.published, zone.failure) = (None, Message::default());
     let is_generic = matches!(zone.provider, DnsProvider::Rfc2136 | DnsProvider::Http);
     if let Some(outside) = zone.names.iter().find(|it| !is_in_zone(it, name)) {
         Err(invalid(&format!(
@@ -96,7 +97,7 @@ fn requested(state: &State, name: &str, request: &AddDnsZoneRequest) -> Result<D
 }
 
 /// Writes and removes a record like that of a challenge. At the top of the zone, it hides no name.
-async fn try_access(name: &str, zone: &DnsZone) -> Result<(), String> {
+async fn try_access(name: &str, zone: &DnsZone) -> Result<(), Message> {
     let (provider, record) = (
         Provider::new(name, zone)?,
         format!("_acme-challenge.{name}"),
@@ -156,7 +157,11 @@ pub async fn remove(control: &Control, request: DnsZoneName) -> Result<Done, Sta
                 .remove(&challenge.name, &[Value::Text(challenge.value)])
                 .await
             {
-                tracing::warn!(name = challenge.name, reason, "a TXT record stays");
+                tracing::warn!(
+                    name = challenge.name,
+                    reason = reason.as_str(),
+                    "a TXT record stays"
+                );
                 break;
             }
         }
@@ -165,11 +170,8 @@ pub async fn remove(control: &Control, request: DnsZoneName) -> Result<Done, Sta
 }
 
 fn find<'a>(state: &'a State, name: &str) -> Result<Stored<'a, DnsZone>, Refusal> {
-    let missing = || {
-        Refusal::not_found(format!(
-            "no such zone: {name}; `clusterctl dns ls` lists them"
-        ))
-    };
+    let missing =
+        || Refusal::not_found(message!("no such zone: {name}"; "{command} lists them" => dns_ls()));
     state.record(name).ok_or_else(missing)
 }
 

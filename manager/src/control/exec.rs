@@ -10,6 +10,7 @@ use super::permission::{Permission, denied};
 use super::powers::{self, Powers};
 use crate::ReplyStream;
 use crate::refusal::{Refusal, reason};
+use api::message;
 use api::model::{NodeId, Task, TaskId, TaskState};
 use api::proto::agent_client::AgentClient;
 use api::proto::exec_input::Input;
@@ -131,10 +132,9 @@ async fn permit(control: &Control, worker: NodeId, id: TaskId) -> Result<Permiss
     if let Some(node) = other.and_then(|node| state.nodes().get(&node)) {
         let answer = powers::volumes_with_options(control, node).await;
         with_options = answer.ok_or_else(|| {
-            Refusal::first(format!(
-                "node {} doesn't list the volumes of task {}; see `clusterctl node ls`",
-                lookup::name(node),
-                task.name()
+            Refusal::first(message!(
+                "node {} doesn't list the volumes of task {}", lookup::name(node), task.name();
+                "see {command}" => node_ls()
             ))
         })?;
         may_enter(&state, worker, id, &with_options)?;
@@ -203,9 +203,7 @@ fn resolve(state: &State, text: &str, worker: Option<NodeId>) -> Result<Place, R
                 .min_by_key(|t| (!state.is_ready(t), t.node != worker, t.slot, t.id))
                 .cloned()
                 .ok_or_else(|| {
-                    Refusal::first(format!(
-                        "service {name} has no running task; see `clusterctl service ps {name}`"
-                    ))
+                    Refusal::first(message!("service {name} has no running task"; "see {command}" => service_ps(&name)))
                 })?
         }
     };

@@ -6,10 +6,11 @@
 use super::validate;
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::{
-    DataChange, DataChangeKind as Kind, KeptPolicy, LEVEL_0_4, MountSource, RecordContent,
+    DataChange, DataChangeKind as Kind, KeptPolicy, LEVEL_0_4, Message, MountSource, RecordContent,
     RecordKind, Release, Service, ServiceId, StackSpec, Timestamp,
 };
 use api::state::{Op, State, Transaction};
+use api::{message, warning};
 use scheduler::volumes::protection::{Side, anticipate, difference, may_have_data, protection};
 use scheduler::volumes::{Scope, failing_over, observe_within};
 use std::collections::BTreeSet;
@@ -49,16 +50,16 @@ impl Verdict {
     }
 
     /// Returns the lines for a user who `sees` some stacks, the warnings first.
-    pub fn lines(&self, sees: impl Fn(Option<&str>) -> bool) -> Vec<String> {
+    pub fn lines(&self, sees: impl Fn(Option<&str>) -> bool) -> Vec<Message> {
         let mut changes =
             Vec::from_iter(self.changes.iter().filter(|it| sees(it.stack.as_deref())));
         changes.sort_by_key(|it| !self.is_surprising(it));
         let changes = changes.into_iter().map(|it| match self.is_surprising(it) {
-            true => format!("Warning: {}", it.text),
-            false => it.text.clone(),
+            true => warning!("{}", it.text),
+            false => it.text.as_str().into(),
         });
         let exclusive = self.exclusive.iter().filter(|it| sees(it.spec.stack.as_deref())).map(|it| {
-            format!(
+            message!(
                 "service {} fails over with a volume that has x-standby, so it becomes exclusive: it stops while its node reaches no \
                  majority of the managers",
                 it.spec.name
@@ -69,7 +70,10 @@ impl Verdict {
             .iter()
             .find(|it| self.is_surprising(it) && !sees(it.stack.as_deref()));
         let hidden = hidden.map(|_| {
-            "Warning: this takes data or its protection from a service of another stack; ask an administrator to see `clusterctl status`".into()
+            warning!(
+                "this takes data or its protection from a service of another stack";
+                "ask an administrator to see {command}" => status()
+            )
         });
         let lines = hidden.into_iter().chain(changes).chain(exclusive);
         let (mut lines, mut seen) = (Vec::from_iter(lines), BTreeSet::new());
@@ -162,9 +166,9 @@ pub fn judge(before: &State, ops: &mut Vec<Op>, at: Timestamp) -> Result<Verdict
         let is_needed = change.kind == Kind::SetAside && is_removed;
         if before.level() < LEVEL_0_4 && is_needed {
             let name = &change.service_name;
-            return Err(Refusal::first(format!(
-                "service {name} has volumes without a name, which can't be set aside yet: {OLD_MANAGER}, or delete them with \
-                 `clusterctl service rm {name}`"
+            return Err(Refusal::first(message!(
+                "service {name} has anonymous volumes, which can't be set aside yet:";
+                "{OLD_MANAGER}, or delete them with {command}" => service_rm(&name)
             )));
         }
         let is_finding = verdict.is_surprising(change) && change.kind != Kind::Deleted;

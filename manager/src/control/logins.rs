@@ -26,7 +26,7 @@ const WRONG: &str = "wrong name or password, or a wrong or missing code";
 fn unauthenticated(text: &str) -> Refusal {
     Refusal {
         code: Code::Unauthenticated,
-        text: text.to_owned(),
+        text: text.to_owned().into(),
     }
 }
 

@@ -78,9 +78,10 @@ pub use volumes::moves::begin as begin_move;
 use crate::leader::{Change, Leader, actor};
 use crate::lookup::{self, are_workers_strict};
 use crate::refusal::Refusal;
-use api::model::{NodeId, Timestamp};
+use api::model::{Message, NodeId, Timestamp};
 use api::proto::Candidates;
 use api::state::{Op, State};
+use api::{message, warning};
 use rpc::auth::Principal;
 use rpc::proxy::STALE_HEADER;
 use rpc::remarks::{self, InDoubt};
@@ -104,7 +105,7 @@ pub(crate) struct Control {
     logins: Arc<logins::Throttle>,
     one_offs: Arc<one_off::Calls>,
     /// Lines for the user, which the reply carries.
-    remarks: Arc<Mutex<Vec<String>>>,
+    remarks: Arc<Mutex<Vec<Message>>>,
     /// Treatment of a doubt about the right copy of a volume.
     in_doubt: InDoubt,
     /// Stack whose source deploys a commit with this request.
@@ -209,28 +210,27 @@ impl Control {
                 } else {
                     ". Its copies, the best first:"
                 };
-                remarks.push(format!("Warning: {}{list}", candidates.doubt));
+                remarks.push(warning!("{}{list}", candidates.doubt));
                 let copies = candidates
                     .copies
                     .iter()
                     .filter_map(|it| api::model::DataCopy::try_from(it.clone()).ok());
-                remarks.extend(
-                    copies.map(|it| format!("  {}: {}", it.describe(rpc::now()), it.command(name))),
-                );
+                remarks.extend(copies.map(|it| {
+                    message!("  {}: {}", it.describe(rpc::now()), it.command(name).line())
+                }));
             }
         }
         Ok(())
     }
 
-    fn remarks(&self) -> MutexGuard<'_, Vec<String>> {
+    fn remarks(&self) -> MutexGuard<'_, Vec<Message>> {
         self.remarks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a reply with the remarks of its request.
     fn respond<T>(&self, reply: T) -> Response<T> {
         let mut response = Response::new(reply);
-        let mut lines = self.remarks().clone();
-        texts::hide(self, &mut lines);
+        let lines = Vec::from_iter(self.remarks().iter().map(|it| texts::of_message(self, it)));
         remarks::attach(response.metadata_mut(), &lines);
         response
     }

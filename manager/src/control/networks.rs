@@ -2,6 +2,7 @@
 
 use super::{Change, Control, lookup, validate};
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{ContainerEndpoint, NetworkId, NetworkSpec, Node, Role};
 use api::proto::{
     self, CreateNetworkRequest, ListNetworksReply, ListNetworksRequest, NetworkRow,
@@ -73,7 +74,7 @@ pub fn old_manager(state: &State) -> Option<String> {
     };
     let old = state.nodes().values().find(is_old)?;
     Some(format!(
-        "manager {} runs an earlier release; upgrade clusterd there first, or remove that node",
+        "manager {} runs an earlier version; upgrade clusterd there first, or remove that node",
         old.description.hostname
     ))
 }
@@ -214,9 +215,9 @@ pub async fn remove(
             }
             let held = ending(state, id);
             if held > 0 {
-                return Err(Refusal::first(format!(
-                    "network {name} is still held by {held} task(s) that are ending: {}; see `clusterctl node ls` for a node that is down, or try again",
-                    holders(state, id).join(", ")
+                return Err(Refusal::first(message!(
+                    "network {name} is still held by {held} task(s) that are ending: {}", holders(state, id).join(", ");
+                    "see {command} for a node that is down, or try again" => node_ls()
                 )));
             }
             Ok(Change { ops: vec![Op::RemoveNetwork(id)], answer: RemoveNetworkReply {} })

@@ -3,6 +3,7 @@
 use super::{Change, Control, lookup, managers, validate, volumes};
 use crate::refusal::{Refusal, propose_status};
 use api::convert;
+use api::message;
 use api::model::{Availability, Cluster, LEVEL_0_2, Node, NodeId, NodeState, Role};
 use api::proto::{
     self, ListNodesReply, ListNodesRequest, NodeRow, RemoveNodeReply, RemoveNodeRequest,
@@ -203,8 +204,9 @@ fn check_off(state: &State, node: &Node) -> Result<(), Refusal> {
         name => name.to_owned(),
     };
     if node.status.state == NodeState::Ready {
-        return Err(Refusal::first(format!(
-            "node {name} is ready: run `clusterctl leave` on it first, or remove it with --force"
+        return Err(Refusal::first(message!(
+            "node {name} is ready:";
+            "run {command} on it first, or remove it with --force" => leave()
         )));
     }
     let tasks = state.tasks_of_node(node.id);
@@ -239,26 +241,26 @@ pub async fn remove(
         .iter()
         .filter(|manager| manager.voter && manager.peer.node_id != node.id);
     if is_manager && others.next().is_none() {
-        return Err(Refusal::first(format!(
-            "node {name} is the only manager, and the cluster ends without it; to end the cluster, run `clusterctl leave \
-             --force` on it"
+        return Err(Refusal::first(message!(
+            "node {name} is the only manager, and the cluster ends without it";
+            "to end the cluster, run {command} on it" => leave_force()
         ))
         .into());
     }
     if !request.force {
         control.local.handle.read(|state| check_off(state, &node))?;
         if node.spec.role == Role::Manager && is_manager {
-            return Err(Refusal::first(format!(
-                "node {name} is a manager that is down, and its vote still counts: start it again and run `clusterctl leave` on it, or use --force if it is gone for good; `clusterctl machine replace {name} NEW` also brings its services back"
+            return Err(Refusal::first(message!(
+                "node {name} is a manager that is down, and its vote still counts:";
+                "start it again and run {command} on it, or use --force if it is gone for good" => leave();
+                "{command} also brings its services back" => machine_replace(&name, "NEW")
             ))
             .into());
         }
     }
     if is_manager {
         if node.id == control.local.id {
-            return Err(Refusal::first(format!(
-                "node {name} leads the cluster: run `clusterctl leave` on it instead"
-            ))
+            return Err(Refusal::first(message!("node {name} leads the cluster:"; "run {command} on it instead" => leave()))
             .into());
         }
         control
@@ -276,11 +278,11 @@ pub async fn remove(
                 check_off(state, node)?;
             }
             let ops = known.map(|node| Op::RemoveNode(node.id));
+            let mut answer = RemoveNodeReply::default();
+            answer.add_remarks(volumes::notes::of_removal(state, node.id));
             Ok(Change {
                 ops: ops.into_iter().collect(),
-                answer: RemoveNodeReply {
-                    notes: volumes::notes::of_removal(state, node.id),
-                },
+                answer,
             })
         })
         .await

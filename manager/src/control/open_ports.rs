@@ -1,8 +1,9 @@
 //! Settings that open or close the cluster's network: published ports, and subnets that containers may not reach. Pure.
 
 use crate::refusal::{OLD_MANAGER, Refusal};
-use api::model::{LEVEL_0_4, Protocol, ServiceSpec};
+use api::model::{LEVEL_0_4, Message, Protocol, ServiceSpec};
 use api::state::{Op, State};
+use api::warning;
 use ipnet::Ipv4Net;
 use std::collections::BTreeSet;
 
@@ -22,7 +23,7 @@ const DATABASES: [(u16, &str); 11] = [
 ];
 
 /// Returns a warning for each port that a change opens to everyone, if it had `x-allow` or is that of a database.
-pub(super) fn warnings(state: &State, ops: &[Op]) -> Vec<String> {
+pub(super) fn warnings(state: &State, ops: &[Op]) -> Vec<Message> {
     let changed = ops.iter().filter_map(|op| match op {
         Op::CreateService(new) => Some((None, &new.spec)),
         Op::UpdateService { id, spec, .. } => Some((state.services().get(id), &**spec)),
@@ -48,10 +49,10 @@ pub(super) fn warnings(state: &State, ops: &[Op]) -> Vec<String> {
                 }
                 _ => continue,
             };
-            found.push(format!(
-                                "Warning: service {} opens port {}{what} to everyone who reaches a node, even with ufw. Services reach each other \
-                 without it. To admit only some clients, give the port `x-allow: [ADDRESS]` in a Compose file",
-new.name, port.published
+            found.push(warning!(
+                "service {} opens port {}{what} to everyone who reaches a node, even with ufw. Services reach each other without \
+                 it. To admit only some clients, give the port `x-allow: [ADDRESS]` in a Compose file",
+                new.name, port.published
             ));
         }
     }
@@ -83,17 +84,16 @@ pub(super) fn problem(state: &State, spec: &ServiceSpec) -> Option<String> {
 }
 
 /// Returns a warning if a new list of closed subnets leaves out some of the old one.
-pub(super) fn opened(old: &[Ipv4Net], new: &[Ipv4Net]) -> Option<String> {
+pub(super) fn opened(old: &[Ipv4Net], new: &[Ipv4Net]) -> Option<Message> {
     let left = old
         .iter()
         .filter(|old| !new.iter().any(|it| it.contains(*old)));
     let left = Vec::from_iter(left.map(ToString::to_string));
     let all = new.iter().map(ToString::to_string).chain(left.clone());
-    let options = String::from_iter(all.map(|it| format!(" --closed-subnet {it}")));
     (!left.is_empty()).then(|| {
-        format!(
-            "Warning: containers may reach {} again, because --closed-subnet replaces the list. To keep that closed, run `clusterctl cluster update{options}`",
-            left.join(", ")
+        warning!(
+            "containers may reach {} again, because --closed-subnet replaces the list.", left.join(", ");
+            "To keep that closed, run {command}" => set_closed_subnets(all.collect())
         )
     })
 }
@@ -167,7 +167,11 @@ mod tests {
                 at_revision: 0,
                 update: None,
             };
-            let said = warnings(&state_of(vec![Op::CreateService(Box::new(old))]), &[op]).concat();
+            let said = Message::list(warnings(
+                &state_of(vec![Op::CreateService(Box::new(old))]),
+                &[op],
+            ))
+            .to_string();
             assert!(
                 said.contains(expected) && said.is_empty() == expected.is_empty(),
                 "{said}"

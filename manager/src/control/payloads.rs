@@ -4,7 +4,8 @@ use super::{Change, Control, lookup, validate};
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{LEVEL_0_2, Meta, Payload, PayloadId, PayloadKind, PayloadSpec};
+use api::message;
+use api::model::{Command, LEVEL_0_2, Meta, Payload, PayloadId, PayloadKind, PayloadSpec};
 use api::proto::{
     self, CreatePayloadRequest, ListPayloadsReply, ListPayloadsRequest, PayloadData, PayloadRow,
     ReadConfigRequest, RemovePayloadReply, RemovePayloadRequest, UpdatePayloadRequest,
@@ -94,9 +95,13 @@ pub async fn create(
     control
         .change(|state, _| {
             if state.payloads_named(&key).next().is_some() {
-                return Err(Refusal::taken(format!(
-                    "{key} exists already, and its content can't be changed: use another name, or remove it first with `clusterctl {} rm {}`",
-                    key.kind, key.name
+                let remove = match key.kind {
+                    PayloadKind::Secret => Command::secret_rm(&key.name),
+                    PayloadKind::Config => Command::config_rm(&key.name),
+                };
+                return Err(Refusal::taken(message!(
+                    "{key} exists already, and its content can't be changed:";
+                    "use another name, or remove it first with {command}" => remove
                 )));
             }
             if spec.is_template && state.level() < LEVEL_0_2 {

@@ -3,6 +3,7 @@
 use super::Control;
 use crate::ReplyStream;
 use crate::refusal::Refusal;
+use api::model::Message;
 use api::state::{Event, State};
 use futures_util::{StreamExt, stream};
 use raft_store::WatchEvent;
@@ -10,7 +11,7 @@ use tokio::sync::watch;
 use tonic::Code;
 
 /// Returns the refusal of a call that its caller may not make.
-pub fn denied(text: impl Into<String>) -> Refusal {
+pub fn denied(text: impl Into<Message>) -> Refusal {
     Refusal {
         code: Code::PermissionDenied,
         text: text.into(),

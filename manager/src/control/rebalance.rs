@@ -2,7 +2,7 @@
 
 use super::{Change, Control, lookup};
 use crate::refusal::Refusal;
-use api::model::{LEVEL_0_2, NodeId, Timestamp};
+use api::model::{Command, LEVEL_0_2, NodeId, Timestamp};
 use api::proto::{PlannedMove, RebalanceReply, RebalanceRequest};
 use api::state::State;
 use scheduler::rebalance::{self, Pinned};
@@ -23,7 +23,7 @@ fn plan(
 ) -> Result<Change<RebalanceReply>, Refusal> {
     if state.level() < LEVEL_0_2 {
         return Err(Refusal::first(
-            "a manager of an earlier release can't continue a rebalance; upgrade clusterd on all managers",
+            "a manager of an earlier version can't continue a rebalance; upgrade clusterd on all managers",
         ));
     }
     let mut named = BTreeSet::new();
@@ -56,9 +56,10 @@ fn plan(
     }
     let notes = pinned.into_iter().map(|(reason, names)| {
         let why = match reason {
-            Pinned::Data => {
-                "their volumes or folders are on their nodes; see `clusterctl volume move`"
-            }
+            Pinned::Data => &format!(
+                "their volumes or folders are on their nodes; see {}",
+                Command::any_volume_move()
+            ),
             Pinned::Companion => "they share a network namespace with another service",
             Pinned::Updating => "they are starting, or an update or a rebalance is in progress",
         };

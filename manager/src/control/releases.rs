@@ -6,17 +6,20 @@ use crate::jobs::{Due, History, Next, Outcome, Rules, Work};
 use crate::leader::Leader;
 use crate::refusal::Refusal;
 use api::model::{
-    LEVEL_0_5, RecordKind, Release, ReleaseData, ReleaseResult, Timestamp, short_snapshot,
+    LEVEL_0_5, Message, RecordKind, Release, ReleaseData, ReleaseResult, Timestamp, short_snapshot,
 };
 use api::proto::{
     self, CompareReleasesReply, CompareReleasesRequest, DeployStackReply, Done, ListReleasesReply,
     ListReleasesRequest, ReleaseImage, ReleaseRow, ReportRoutesRequest, RollbackStackRequest,
 };
 use api::state::{Event, Op, State, Stored};
+use api::wire::Marked;
+use api::{message, warning};
+use rpc::messages::refusal;
 use scheduler::releases::is_retried;
 use scheduler::releases::steps::{self, Setback, Step};
 use std::time::Duration;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Longest time for which the reply to a client before 0.5.0 waits for the switch.
 const SWITCH_BOUND: Duration = Duration::from_secs(3_600);
@@ -96,9 +99,13 @@ pub(super) async fn await_switch(
         Some((ReleaseResult::Failed, reason)) => Err(Status::failed_precondition(format!(
             "release {number} has failed: {reason}"
         ))),
-        Some(_) => Err(Status::failed_precondition(format!(
-            "release {number} has not reached the services; see `clusterctl stack history {stack}`"
-        ))),
+        Some(_) => Err(refusal(
+            Code::FailedPrecondition,
+            message!(
+                "release {number} has not reached the services";
+                "see {command}" => stack_history(&stack)
+            ),
+        )),
     }
 }
 
@@ -133,6 +140,18 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
             id: id.unwrap_or_default(),
         }
     });
+    // The reason for which a task gets no node may name a service of another stack.
+    let (reason, notes): (Message, Vec<Message>) = match control.is_limited() {
+        true => Default::default(),
+        false => (
+            release.reason.clone(),
+            release
+                .data
+                .iter()
+                .filter_map(|it| data_note(release, it))
+                .collect(),
+        ),
+    };
     ReleaseRow {
         number: release.number,
         at: stored.meta.created_at.0,
@@ -140,11 +159,8 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
         message: release.message.clone(),
         restores: release.restores,
         result: proto::ReleaseResult::from(release.result).into(),
-        // The reason for which a task gets no node may name a service of another stack.
-        reason: match control.is_limited() {
-            true => String::new(),
-            false => release.reason.clone(),
-        },
+        reason: reason.wire_text(),
+        reason_marks: reason.wire_marks(),
         images: images.collect(),
         commit: release.commit.clone(),
         phase: proto::ReleasePhase::from(release.phase).into(),
@@ -152,30 +168,22 @@ fn row(control: &Control, state: &State, stored: &Stored<'_, Release>) -> Releas
         culprit: release.culprit.clone(),
         is_retried: is_retried(state, release, rpc::now()),
         activity: activity(control, release),
-        notes: Vec::from_iter(
-            release
-                .data
-                .iter()
-                .filter(|_| !control.is_limited())
-                .filter_map(|it| data_note(release, it)),
-        ),
+        notes: notes.wire_text(),
+        notes_marks: notes.wire_marks(),
     }
 }
 
 /// Returns the line about a volume that a rollback has restored, or has failed to save.
-fn data_note(release: &Release, data: &ReleaseData) -> Option<String> {
+fn data_note(release: &Release, data: &ReleaseData) -> Option<Message> {
     let (name, snapshot) = (&data.volume, short_snapshot(&data.snapshot));
     if release.saves_data && !data.failure.is_empty() {
-        return Some(format!(
-            "Warning: the rollback goes on although {}",
-            data.failure
-        ));
+        return Some(warning!("the rollback goes on although {}", data.failure));
     }
     let line = format!(
         "Restored {name} from snapshot {snapshot}. {}",
         data.restored.as_ref()?
     );
-    Some(line.trim_end().to_owned())
+    Some(line.trim_end().into())
 }
 
 /// Returns the leader's present work for a release, with the error of a download that it repeats.
@@ -282,7 +290,7 @@ pub async fn rollback(
         reply.changes.clear();
     }
     if control.is_limited() {
-        reply.notes.clear();
+        (reply.notes, reply.notes_marks) = Default::default();
     }
     Ok(reply)
 }

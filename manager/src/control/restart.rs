@@ -2,6 +2,7 @@
 
 use super::{Change, Control, lookup, services};
 use crate::refusal::Refusal;
+use api::message;
 use api::model::Service;
 use api::proto::{self, RestartServiceRequest};
 use api::state::Op;
@@ -28,9 +29,9 @@ pub async fn restart(
 fn restarting(service: &Service) -> Result<Op, Refusal> {
     let mut spec = service.spec.clone();
     if spec.schedule.is_some() {
-        return Err(Refusal::invalid(format!(
-            "service {0} runs on a schedule; `clusterctl service run {0}` runs it now",
-            spec.name
+        return Err(Refusal::invalid(message!(
+            "service {} runs on a schedule", spec.name;
+            "{command} runs it now" => service_run(&spec.name)
         )));
     }
     spec.template.force = spec.template.force.wrapping_add(1);

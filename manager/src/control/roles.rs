@@ -51,7 +51,9 @@ pub async fn set(
             let node = lookup::node(state, &node.id.to_string())?;
             let known = &node.description;
 if role == Role::Manager && !known.version.is_empty() && known.feature_level() < state.level() {
-    return Err(Refusal::first(format!("node {name} runs an earlier release, which can't store this cluster's state; upgrade clusterd there first")));
+    return Err(Refusal::first(format!(
+        "node {name} runs an earlier version, which can't store this cluster's state; upgrade clusterd there first"
+    )));
 }
 let mut spec = node.spec.clone();
             spec.role = role;

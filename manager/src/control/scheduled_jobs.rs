@@ -13,10 +13,10 @@ pub async fn run(control: &Control, request: RunJobRequest) -> Result<proto::Job
             let service = lookup::service(state, &request.service)?;
             let hint = match service.spec.schedule {
                 Some(_) => "",
-                None => ", and a command after `--` runs with its settings",
+                None => "and a command after `--` runs with its settings",
             };
             let (op, run) = scheduler::run_now(&service, at)
-                .map_err(|reason| Refusal::first(format!("{reason}{hint}")))?;
+                .map_err(|reason| Refusal::first(reason.joined(", ", hint)))?;
             Ok(Change {
                 ops: vec![op],
                 answer: (&run).into(),
@@ -76,7 +76,7 @@ mod tests {
             ..JobSchedule::default()
         });
         let planned = deploy::single(state, &changed, Some(job.meta.revision), Timestamp(0), || 9);
-        planned.err().map(|refusal| refusal.text)
+        planned.err().map(|refusal| refusal.text.to_string())
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
         assert!(
             refusal(&state)
                 .unwrap()
-                .contains("scheduled jobs: a manager runs an earlier release")
+                .contains("scheduled jobs: a manager runs an earlier version")
         );
         apply(&mut state, vec![Op::RaiseLevel(LEVEL)]);
         assert_eq!(refusal(&state), None);

@@ -192,7 +192,7 @@ pub async fn rollback(
             let update = UpdateStatus {
                 state: UpdateState::RollingBack,
                 started_at: at,
-                message: Reason::RollbackRequested.to_string(),
+                message: Reason::RollbackRequested.into(),
                 ..UpdateStatus::default()
             };
             let op = scheduler::rollback(state, &service, update).map_err(Refusal::first);

@@ -88,7 +88,7 @@ fn reason(state: &State, service: &Service) -> String {
         .filter(|last| state.is_current(service, last) && !state.is_ready(last))
         .filter_map(|last| trouble(state, last))
         .min()
-        .map(|(_, text)| text)
+        .map(|(_, text)| text.to_string())
         .unwrap_or_default()
 }
 

@@ -1,6 +1,7 @@
 //! Maximum size of the cluster's state. Pure.
 
 use crate::refusal::Refusal;
+use api::message;
 use api::model::ALL_DATA_MAX;
 use api::state::{Op, State};
 
@@ -23,10 +24,9 @@ pub fn check(state: &State, ops: &[Op]) -> Result<(), Refusal> {
     if held + new <= ALL_DATA_MAX {
         return Ok(());
     }
-    Err(Refusal::exhausted(format!(
-        "the cluster's secrets and configs have {} MiB, and the limit is {} MiB: remove some (`clusterctl config ls`, `clusterctl secret ls`)",
-        held >> 20,
-        ALL_DATA_MAX >> 20
+    Err(Refusal::exhausted(message!(
+        "the cluster's secrets and configs have {} MiB, and the limit is {} MiB:", held >> 20, ALL_DATA_MAX >> 20;
+        "remove some ({command}, {command})" => config_ls(), secret_ls()
     )))
 }
 

@@ -5,9 +5,10 @@ use crate::leader::address;
 use crate::refusal::{OLD_MANAGER, Refusal, reason};
 use crate::sources::settings::{self, Remote};
 use crate::sources::{git, limits, output, plan, results};
+use api::message;
 use api::model::{
-    Confidential, LEVEL_0_3, LEVEL_0_4, SourceRun, SourceSecrets, SourceSettings, StackSource,
-    StackSpec,
+    Command, Confidential, LEVEL_0_3, LEVEL_0_4, SourceRun, SourceSecrets, SourceSettings,
+    StackSource, StackSpec,
 };
 use api::proto::control_client::ControlClient;
 use api::proto::{
@@ -27,9 +28,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn find<'a>(state: &'a State, stack: &str) -> Result<&'a StackSource, Refusal> {
     let missing = || {
-        Refusal::not_found(format!(
-            "stack {stack:?} has no source; `clusterctl stack source` lists those that have one"
-        ))
+        Refusal::not_found(
+            message!("stack {stack:?} has no source"; "{command} lists those that have one" => stack_source(None)),
+        )
     };
     Ok(state.record(stack).ok_or_else(missing)?.content)
 }
@@ -79,12 +80,14 @@ pub(super) fn admit_effects(
     let more = match effects.len() {
         1 => String::new(),
         count => format!(
-            " (and {} more, which `clusterctl deploy --plan` shows)",
-            count - 1
+            " (and {} more, which {} shows)",
+            count - 1,
+            Command::deploy_plan()
         ),
     };
-    Err(super::permission::denied(format!(
-        "a commit may not take data or its protection away: {first}{more}. Change the commit, or if that is intended run `{command}`"
+    Err(super::permission::denied(message!(
+        "a commit may not take data or its protection away: {first}{more}.";
+        "Change the commit, or if that is intended run {command}" => command
     )))
 }
 
@@ -293,9 +296,15 @@ pub async fn sync(control: &Control, request: SyncStackRequest) -> Result<Source
             plan::cancel(&mut source, "the source was paused");
         }
         let source = match request.is_paused {
-            Some(is_paused) => StackSource { is_paused, ..source },
+            Some(is_paused) => StackSource {
+                is_paused,
+                ..source
+            },
             None if source.is_paused => {
-                return Err(Refusal::first(format!("the source of stack {stack} is paused; run `clusterctl stack resume {stack}` first")));
+                return Err(Refusal::first(message!(
+                    "the source of stack {stack} is paused";
+                    "run {command} first" => stack_resume(&stack)
+                )));
             }
             None => forced(source, "`stack sync`"),
         };
@@ -364,8 +373,9 @@ pub async fn output(
             .iter()
             .find(|run| run.number == *number);
         let run = run.ok_or_else(|| {
-            Refusal::not_found(format!(
-                "stack {stack} has no run {number}; `clusterctl stack source {stack}` lists them"
+            Refusal::not_found(message!(
+                "stack {stack} has no run {number}";
+                "{command} lists them" => stack_source(Some(stack))
             ))
         })?;
         Ok::<_, Refusal>(run.manager.map(|id| (id, state.nodes().get(&id).cloned())))

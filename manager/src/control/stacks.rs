@@ -10,6 +10,7 @@ use api::proto::{
     RemoveStackRequest, StackRow,
 };
 use api::state::{Op, State};
+use api::wire::Marked;
 use rpc::{blocking, now};
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -119,7 +120,9 @@ pub async fn deploy(
 /// Moves the remarks of a deploy into its reply for a client that doesn't read them elsewhere.
 fn for_level(control: &Control, level: u32, mut reply: DeployStackReply) -> DeployStackReply {
     if level < LEVEL_0_4 {
-        reply.notes.splice(..0, control.remarks().drain(..));
+        let remarks = std::mem::take(&mut *control.remarks());
+        reply.notes.splice(..0, remarks.wire_text());
+        reply.notes_marks.splice(..0, remarks.wire_marks());
     }
     reply
 }

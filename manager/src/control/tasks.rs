@@ -6,6 +6,7 @@ use api::convert;
 use api::model::{Task, TaskState};
 use api::proto::{self, ListTasksReply, ListTasksRequest, TaskRow};
 use api::state::State;
+use api::wire::Marked;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tonic::Status;
@@ -84,7 +85,7 @@ fn row(state: &State, task: &Task) -> TaskRow {
     let node = task.node.and_then(|id| state.nodes().get(&id));
     let mut shown = proto::Task::from(task);
     if let (Some(status), Some(reason)) = (&mut shown.status, shortage::held(state, task)) {
-        status.message = reason;
+        (status.message, status.message_marks) = (reason.wire_text(), reason.wire_marks());
     }
     // Ports that every node accepts lead to the task, too.
     let owner = state.services().get(&task.service);

@@ -2,7 +2,7 @@
 
 use super::{Control, redact};
 use crate::ReplyStream;
-use api::model::{HIDDEN, MountSource};
+use api::model::{HIDDEN, Message, MountSource};
 use api::proto::*;
 use api::state::State;
 use futures_util::StreamExt;
@@ -76,7 +76,9 @@ impl Secrets {
         Self(all)
     }
 
-    fn hide(&self, text: &mut String) {
+    /// Returns true if the text had one.
+    fn hide(&self, text: &mut String) -> bool {
+        let mut is_changed = false;
         let is_name = |c: char| c.is_alphanumeric() || c == '_';
         for secret in self.0.iter().filter(|it| !it.is_empty()) {
             let is_word =
@@ -90,88 +92,91 @@ impl Secrets {
                     && !(before.ends_with('`') && after.starts_with(' '));
                 if secret.len() > COMMON_WORD_MAX || (is_whole && (!is_common || is_marked)) {
                     text.replace_range(at..at + secret.len(), HIDDEN);
+                    is_changed = true;
                 }
             }
         }
+        is_changed
     }
+}
+
+/// A part of a reply that may have hidden values.
+pub(super) enum Part<'a> {
+    Text(&'a mut String),
+    /// Removes something that repeats or measures a text.
+    Derived(Box<dyn FnOnce() + 'a>),
 }
 
 /// A reply with sentences.
 pub(super) trait Texts {
-    fn texts(&mut self) -> Vec<&mut String>;
+    fn texts(&mut self) -> Vec<Part<'_>>;
 }
 
 macro_rules! texts {
-    ($($type:ty: $it:ident => [$($part:expr),+];)+) => {$(
+    ($($type:ty: $it:ident => [$($part:expr),+] $(+ [$($derived:expr),+])?;)+) => {$(
         impl Texts for $type {
-            fn texts(&mut self) -> Vec<&mut String> {
+            fn texts(&mut self) -> Vec<Part<'_>> {
                 let $it = self;
-                [$($part.texts()),+].into_iter().flatten().collect()
+                let parts = [$($part.texts()),+].into_iter().flatten();
+                parts$(.chain([$(Part::Derived(Box::new(|| $derived = Default::default()))),+]))?.collect()
             }
         }
     )+};
 }
 
 impl Texts for String {
-    fn texts(&mut self) -> Vec<&mut String> {
-        vec![self]
+    fn texts(&mut self) -> Vec<Part<'_>> {
+        vec![Part::Text(self)]
     }
 }
 
 impl<T: Texts> Texts for Vec<T> {
-    fn texts(&mut self) -> Vec<&mut String> {
+    fn texts(&mut self) -> Vec<Part<'_>> {
         self.iter_mut().flat_map(T::texts).collect()
     }
 }
 
 impl<T: Texts> Texts for Option<T> {
-    fn texts(&mut self) -> Vec<&mut String> {
+    fn texts(&mut self) -> Vec<Part<'_>> {
         self.iter_mut().flat_map(T::texts).collect()
     }
 }
 
-impl Texts for Finding {
-    fn texts(&mut self) -> Vec<&mut String> {
-        // A hidden value may be divided between two cures. Clients read the same from the text.
-        self.cures.clear();
-        vec![&mut self.cause, &mut self.cure]
-    }
-}
-
 texts! {
+    Finding: it => [it.cause, it.cure] + [it.cures, it.awaited_volume];
     ClusterStatus: it => [it.findings, it.services_short, it.data_warnings, it.job_warnings];
     ServiceTrouble: it => [it.message];
     Findings: it => [it.findings];
 
     ListReleasesReply: it => [it.releases];
-    ReleaseRow: it => [it.reason, it.culprit, it.activity, it.notes];
-    DeployStackReply: it => [it.notes];
+    ReleaseRow: it => [it.reason, it.culprit, it.activity, it.notes] + [it.reason_marks, it.notes_marks];
+    DeployStackReply: it => [it.notes] + [it.notes_marks];
     ListServicesReply: it => [it.services];
     ServiceRow: it => [it.service, it.progress];
-    ServiceProgress: it => [it.text];
+    ServiceProgress: it => [it.text] + [it.text_marks];
     Service: it => [it.update, it.runs];
-    UpdateStatus: it => [it.message];
+    UpdateStatus: it => [it.message] + [it.message_marks];
     JobRuns: it => [it.list];
     JobRun: it => [it.message];
     ListTasksReply: it => [it.tasks];
     TaskRow: it => [it.task];
     Task: it => [it.status];
-    TaskStatus: it => [it.message];
+    TaskStatus: it => [it.message] + [it.message_marks];
     ListVolumesReply: it => [it.volumes];
     VolumeRow: it => [it.backup];
     BackupState: it => [it.last, it.failure];
     VolumeBackup: it => [it.warning];
-    FailedBackup: it => [it.message];
-    MoveStatus: it => [it.state, it.notes];
-    VolumeMove: it => [it.message];
-    RestoreStatus: it => [it.state, it.notes];
-    VolumeRestore: it => [it.message];
+    FailedBackup: it => [it.message] + [it.message_marks];
+    MoveStatus: it => [it.state, it.notes] + [it.notes_marks];
+    VolumeMove: it => [it.message] + [it.message_marks];
+    RestoreStatus: it => [it.state, it.notes] + [it.notes_marks];
+    VolumeRestore: it => [it.message] + [it.message_marks];
     ListRoutesReply: it => [it.routes];
     RouteRow: it => [it.last_error];
     RouteError: it => [it.text];
     ListSourcesReply: it => [it.sources];
     SourceRow: it => [it.source];
-    StackSource: it => [it.failure, it.runs];
+    StackSource: it => [it.failure, it.runs] + [it.failure_marks];
     SourceRun: it => [it.reason];
 }
 
@@ -183,9 +188,22 @@ fn secrets(control: &Control) -> Secrets {
 pub(super) fn hide(control: &Control, reply: &mut impl Texts) {
     if !control.principal.sees_values() {
         let secrets = std::cell::LazyCell::new(|| secrets(control));
-        for text in reply.texts().into_iter().filter(|it| !it.is_empty()) {
-            secrets.hide(text);
+        let mut is_changed = false;
+        for part in reply.texts() {
+            match part {
+                Part::Text(text) => is_changed |= !text.is_empty() && secrets.hide(text),
+                // Clients then read the cures from the text.
+                Part::Derived(remove) => is_changed.then(remove).unwrap_or_default(),
+            }
         }
+    }
+}
+
+/// Does the same for a message.
+pub(super) fn of_message(control: &Control, message: &Message) -> Message {
+    match hidden(control, message.to_string()) {
+        text if *message == text.as_str() => message.clone(),
+        text => api::earlier::read(&text),
     }
 }
 
@@ -205,7 +223,11 @@ pub(super) fn of_error(control: &Control, status: Status) -> Status {
     let text = hidden(control, status.message().to_owned());
     match text == status.message() {
         true => status,
-        false => Status::with_metadata(status.code(), text, status.metadata().clone()),
+        false => {
+            let mut metadata = status.metadata().clone();
+            metadata.remove_bin(rpc::messages::MARKS_HEADER);
+            Status::with_metadata(status.code(), text, metadata)
+        }
     }
 }
 

@@ -3,9 +3,11 @@
 use super::{Control, lookup};
 use crate::ReplyStream;
 use crate::refusal::reason;
+use api::message;
 use api::proto::TunnelData;
 use api::proto::machine_client::MachineClient;
 use futures_util::{StreamExt, future};
+use rpc::messages::refusal;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Code, Request, Status, Streaming};
@@ -21,7 +23,10 @@ pub async fn open(
     let first = first
         .filter(|first| !first.node.is_empty() && first.data.is_empty())
         .ok_or_else(|| {
-            Status::invalid_argument("the request names no node; see `clusterctl node ls`")
+            refusal(
+                Code::InvalidArgument,
+                message!("the request names no node"; "see {command}" => node_ls()),
+            )
         })?;
     let node = control
         .read(|state| lookup::node(state, &first.node))

@@ -5,6 +5,7 @@ use super::{Change, Control, lookup, validate};
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
 use api::convert;
+use api::message;
 use api::model::{Account, AccountRole, LEVEL_0_2, LEVEL_0_4, PasswordHash, Timestamp};
 use api::proto::{
     self, AddUserRequest, Done, ListUsersReply, ListUsersRequest, RemoveUserRequest,
@@ -124,8 +125,8 @@ fn find<'a>(state: &'a State, name: &str) -> Result<Stored<'a, Account>, Refusal
     state.record(name).ok_or_else(|| {
         let names = state.records::<Account>().map(|user| user.name);
         Refusal::not_found(match lookup::nearest(name, names) {
-            Some(other) => format!("no user {name:?}; did you mean {other:?}?"),
-            None => format!("no user {name:?}; see `clusterctl user ls`"),
+            Some(other) => message!("no user {name:?}"; "did you mean {other:?}?"),
+            None => message!("no user {name:?}"; "see {command}" => user_ls()),
         })
     })
 }
@@ -196,13 +197,14 @@ fn check_room(state: &State, name: &str) -> Result<(), Refusal> {
         return Err(Refusal::first(format!("user {name}: {OLD_MANAGER}")));
     }
     if state.record::<Account>(name).is_some() {
-        return Err(Refusal::taken(format!(
-            "user {name} exists already; change it with `clusterctl user update {name}`"
-        )));
+        return Err(Refusal::taken(
+            message!("user {name} exists already"; "change it with {command}" => user_update(&name)),
+        ));
     }
     if state.records::<Account>().count() >= USERS_MAX {
-        return Err(Refusal::exhausted(format!(
-            "the cluster has {USERS_MAX} users, which is the limit; remove one with `clusterctl user rm`"
+        return Err(Refusal::exhausted(message!(
+            "the cluster has {USERS_MAX} users, which is the limit";
+            "remove one with {command}" => any_user_rm()
         )));
     }
     Ok(())

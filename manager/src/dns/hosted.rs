@@ -2,7 +2,8 @@
 
 use super::{Address, Value};
 use crate::http_client;
-use api::model::{DnsProvider, DnsZone};
+use api::message;
+use api::model::{DnsProvider, DnsZone, Message};
 use api::text::printable_within;
 use reqwest::{Client, Method, StatusCode};
 use rpc::dialer::root_cause;
@@ -118,7 +119,7 @@ fn json(body: &impl Serialize) -> Option<Vec<u8>> {
 }
 
 impl Api {
-    pub fn new(name: &str, zone: &DnsZone) -> Result<Self, String> {
+    pub fn new(name: &str, zone: &DnsZone) -> Result<Self, Message> {
         let url = match (zone.server.trim_end_matches('/'), zone.provider) {
             ("", DnsProvider::Cloudflare) => CLOUDFLARE,
             ("", DnsProvider::Hetzner) => HETZNER,
@@ -131,7 +132,7 @@ impl Api {
                 && it.query().is_none()
         });
         let parsed = parsed.ok_or(
-            "--server is not valid; use a URL such as https://dns.example.com/api, without a user",
+            message!("--server is not valid"; "use a URL such as https://dns.example.com/api, without a user"),
         )?;
         let mut roots = rustls::RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
@@ -157,7 +158,7 @@ impl Api {
         method: Method,
         path: &str,
         body: Option<Vec<u8>>,
-    ) -> Result<Option<Vec<u8>>, String> {
+    ) -> Result<Option<Vec<u8>>, Message> {
         let (url, is_read) = (&self.url, method == Method::GET);
         let mut request = self.client.request(method, format!("{url}{path}"));
         request = match (self.provider, self.credentials.split_once(':')) {
@@ -171,9 +172,9 @@ impl Api {
                 .body(body);
         }
         let failed = |error: reqwest::Error| {
-            format!(
-                "{url} doesn't answer ({}); check the managers' DNS and firewall",
-                root_cause(&error)
+            message!(
+                "{url} doesn't answer ({})", root_cause(&error);
+                "check the managers' DNS and firewall"
             )
         };
         let mut repeats = 0;
@@ -226,10 +227,7 @@ impl Api {
                             .into()
                     }
                 };
-                Err(format!(
-                    "{url} answers {status}: {}; {cure}",
-                    printable_within(&text, 300)
-                ))
+                Err(message!("{url} answers {status}: {}", printable_within(&text, 300); "{cure}"))
             }
         }
     }
@@ -239,25 +237,22 @@ impl Api {
         method: Method,
         path: &str,
         body: Option<Vec<u8>>,
-    ) -> Result<Option<T>, String> {
+    ) -> Result<Option<T>, Message> {
         let parse = |body: Vec<u8>| serde_json::from_slice(&body);
         let parsed = self.send(method, path, body).await?.map(parse).transpose();
         parsed.map_err(|error| {
-            format!(
-                "the answer of {} can't be read ({error}); check --server",
-                self.url
-            )
+            message!("the answer of {} can't be read ({error})", self.url; "check --server")
         })
     }
 
     /// Returns the path of the zone's records at Cloudflare.
-    async fn records_path(&self) -> Result<String, String> {
+    async fn records_path(&self) -> Result<String, Message> {
         let find = async || {
             let zones: Option<Listed<Record>> = self
                 .read(Method::GET, &format!("/zones?name={}", self.zone), None)
                 .await?;
             let id = zones.and_then(|zones| Some(zones.result.into_iter().next()?.id));
-            id.ok_or_else(|| format!("the token sees no zone {}; give it the permissions Zone Read and DNS Edit there", self.zone))
+            id.ok_or_else(|| message!("the token sees no zone {}", self.zone; "give it the permissions Zone Read and DNS Edit there"))
         };
         Ok(format!(
             "/zones/{}/dns_records",
@@ -265,7 +260,7 @@ impl Api {
         ))
     }
 
-    async fn records(&self, name: &str, kind: &str) -> Result<Vec<Record>, String> {
+    async fn records(&self, name: &str, kind: &str) -> Result<Vec<Record>, Message> {
         let path = format!(
             "{}?name={name}&type={kind}&per_page=500",
             self.records_path().await?
@@ -280,23 +275,20 @@ impl Api {
         format!("/zones/{}/rrsets/{relative}/{kind}", self.zone)
     }
 
-    async fn set(&self, name: &str, kind: &str) -> Result<Option<Set>, String> {
+    async fn set(&self, name: &str, kind: &str) -> Result<Option<Set>, Message> {
         let reply: Option<SetReply> = self
             .read(Method::GET, &self.set_path(name, kind), None)
             .await?;
         Ok(reply.map(|it| it.rrset))
     }
 
-    async fn zone_ttl_s(&self) -> Result<u32, String> {
+    async fn zone_ttl_s(&self) -> Result<u32, Message> {
         let find = async || {
             let reply: Option<ZoneReply> = self
                 .read(Method::GET, &format!("/zones/{}", self.zone), None)
                 .await?;
             reply.map(|it| it.zone.ttl).ok_or_else(|| {
-                format!(
-                    "the token sees no zone {}; use one of the zone's project",
-                    self.zone
-                )
+                message!("the token sees no zone {}", self.zone; "use one of the zone's project")
             })
         };
         self.ttl_s.get_or_try_init(find).await.copied()
@@ -308,7 +300,7 @@ impl Api {
         name: &str,
         values: &[Value],
         ttl_s: Option<u32>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         let change = |kind| {
             self.change_set(
                 name,
@@ -329,7 +321,7 @@ impl Api {
         kind: &str,
         values: Vec<&Value>,
         ttl_s: Option<u32>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         if values.is_empty() {
             return Ok(());
         }
@@ -372,15 +364,15 @@ impl Api {
                 _ => break,
             }
         }
-        Err(format!(
-            "Hetzner has not completed the change of {name}; see the zone in its console"
-        ))
+        Err(
+            message!("Hetzner has not completed the change of {name}"; "see the zone in its console"),
+        )
     }
 
-    async fn post_challenge(&self, path: &str, name: &str, value: &Value) -> Result<(), String> {
+    async fn post_challenge(&self, path: &str, name: &str, value: &Value) -> Result<(), Message> {
         let Value::Text(value) = value else {
             return Err(
-                "the provider http changes only the records of challenges; use another one".into(),
+                message!("the provider http changes only the records of challenges"; "use another one"),
             );
         };
         let body = Challenge {
@@ -390,7 +382,7 @@ impl Api {
         self.send(Method::POST, path, json(&body)).await.map(drop)
     }
 
-    pub async fn addresses(&self, name: &str) -> Result<Vec<Address>, String> {
+    pub async fn addresses(&self, name: &str) -> Result<Vec<Address>, Message> {
         let mut found = Vec::new();
         let mut note = |text: &str, ttl_s, is_proxied| {
             found.extend(text.parse().map(|address| Address {
@@ -426,7 +418,7 @@ impl Api {
         values: &[Value],
         ttl_s: u32,
         proxied: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         if self.provider == DnsProvider::Hetzner {
             return self.change_sets(name, values, Some(ttl_s)).await;
         }
@@ -454,7 +446,7 @@ impl Api {
         Ok(())
     }
 
-    pub async fn remove(&self, name: &str, values: &[Value]) -> Result<(), String> {
+    pub async fn remove(&self, name: &str, values: &[Value]) -> Result<(), Message> {
         if self.provider == DnsProvider::Hetzner {
             return self.change_sets(name, values, None).await;
         }

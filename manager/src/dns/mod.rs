@@ -13,7 +13,7 @@ pub(crate) mod plan;
 mod rfc2136;
 mod wire;
 
-use api::model::{DnsProvider, DnsZone};
+use api::model::{DnsProvider, DnsZone, Message};
 use std::net::IpAddr;
 
 /// TTL of new records. Cloudflare accepts no lower one.
@@ -54,7 +54,7 @@ pub(crate) enum Provider {
 }
 
 impl Provider {
-    pub fn new(name: &str, zone: &DnsZone) -> Result<Self, String> {
+    pub fn new(name: &str, zone: &DnsZone) -> Result<Self, Message> {
         match zone.provider {
             DnsProvider::Rfc2136 => rfc2136::Server::new(name, zone).map(Self::Rfc2136),
             _ => hosted::Api::new(name, zone).map(Self::Hosted),
@@ -66,7 +66,7 @@ impl Provider {
         matches!(self, Self::Hosted(_))
     }
 
-    pub async fn addresses(&self, name: &str) -> Result<Vec<Address>, String> {
+    pub async fn addresses(&self, name: &str) -> Result<Vec<Address>, Message> {
         match self {
             Self::Rfc2136(server) => server.addresses(name).await,
             Self::Hosted(api) => api.addresses(name).await,
@@ -79,7 +79,7 @@ impl Provider {
         name: &str,
         values: &[Value],
         beside: &[Address],
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         let ttl_s = beside.iter().map(|it| it.ttl_s).min().unwrap_or(TTL_S);
         match self {
             // One update, so that a name never has only a part of the addresses that a wildcard gave it.
@@ -97,7 +97,7 @@ impl Provider {
         }
     }
 
-    pub async fn remove(&self, name: &str, values: &[Value]) -> Result<(), String> {
+    pub async fn remove(&self, name: &str, values: &[Value]) -> Result<(), Message> {
         match self {
             _ if values.is_empty() => Ok(()),
             Self::Rfc2136(server) => server.update(name, values, None).await,

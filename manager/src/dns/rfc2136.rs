@@ -1,6 +1,7 @@
 //! Dynamic updates (RFC 2136), signed with TSIG.
 
 use super::{Address, Value, wire};
+use api::message;
 use api::model::DnsZone;
 use hickory_proto::op::{Message, OpCode, Query, ResponseCode, UpdateMessage};
 use hickory_proto::rr::rdata::{TXT, tsig::TsigAlgorithm};
@@ -60,30 +61,36 @@ fn signer(text: &str) -> Option<TSigner> {
 }
 
 impl Server {
-    pub fn new(name: &str, zone: &DnsZone) -> Result<Self, String> {
+    pub fn new(name: &str, zone: &DnsZone) -> Result<Self, api::model::Message> {
         let signer = signer(&zone.credentials.text);
         Ok(Self {
             address: zone.server.clone(),
             zone: wire::name(name)?,
-            signer: signer.ok_or("the credentials are no TSIG key with HMAC-SHA256, -384 or -512; make one with `tsig-keygen clusterd`")?,
+            signer: signer.ok_or(message!(
+                "the credentials are no TSIG key with HMAC-SHA256, -384 or -512";
+                "make one with `tsig-keygen clusterd`"
+            ))?,
         })
     }
 
-    async fn send(&self, mut message: Message) -> Result<Message, String> {
+    async fn send(&self, mut message: Message) -> Result<Message, api::model::Message> {
         let (address, now_s) = (&self.address, rpc::now().0.unsigned_abs() / 1_000);
         let verifier = message
             .finalize(&self.signer, now_s)
             .map_err(|error| error.to_string())?;
         let (answer, bytes) = wire::exchange(address, &message).await.map_err(|error| {
-            format!("the name server {address} doesn't answer ({error}); check --server, and that the managers reach it by TCP")
+            message!(
+                "the name server {address} doesn't answer ({error})";
+                "check --server, and that the managers reach it by TCP"
+            )
         })?;
         let cure = match answer.metadata.response_code {
             ResponseCode::NoError | ResponseCode::NXDomain => {
                 return match verifier.map(|mut verifier| verifier.verify(&bytes)) {
                     Some(Ok(_)) => Ok(answer),
-                    _ => Err(format!(
-                        "the answer of {address} isn't signed with the key; check --server"
-                    )),
+                    _ => Err(
+                        message!("the answer of {address} isn't signed with the key"; "check --server"),
+                    ),
                 };
             }
             ResponseCode::NotAuth => "check the key, the name of the zone, and the clocks",
@@ -92,13 +99,12 @@ impl Server {
             }
             _ => "see its log",
         };
-        Err(format!(
-            "the name server {address} answers \"{}\"; {cure}",
-            answer.metadata.response_code
-        ))
+        Err(
+            message!("the name server {address} answers \"{}\"", answer.metadata.response_code; "{cure}"),
+        )
     }
 
-    pub async fn addresses(&self, name: &str) -> Result<Vec<Address>, String> {
+    pub async fn addresses(&self, name: &str) -> Result<Vec<Address>, api::model::Message> {
         let mut found = Vec::new();
         for kind in [RecordType::A, RecordType::AAAA] {
             let answers = self.send(wire::question(name, kind)?).await?.answers;
@@ -122,7 +128,7 @@ impl Server {
         name: &str,
         values: &[Value],
         ttl_s: Option<u32>,
-    ) -> Result<(), String> {
+    ) -> Result<(), api::model::Message> {
         let mut message = Message::query();
         message.metadata.op_code = OpCode::Update;
         message.metadata.recursion_desired = false;

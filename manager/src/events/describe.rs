@@ -235,7 +235,7 @@ fn task(state: &State, old: Option<&Task>, new: Option<&Task>) -> Option<Cluster
         name: new.name(),
         id: convert::id_bytes(new.id.0),
         node: hostname(state, new),
-        message: new.status.message.clone(),
+        message: new.status.message.to_string(),
         exit_code: new.status.exit_code,
         ..ClusterEvent::default()
     })

@@ -54,7 +54,7 @@ impl EventFile {
         match is_whole {
             true => file.bytes = Some(content.len()),
             false => tracing::warn!(
-                "{path} is damaged or of a later release; it is replaced, and keeps {} events",
+                "{path} is damaged or of a later version; it is replaced, and keeps {} events",
                 events.len()
             ),
         }

@@ -43,7 +43,7 @@ pub(super) fn describe(
                 to,
                 format!("{trigger} failover from node {from}, with the copy from {instant}"),
             ),
-            MoveStep::Undone => add("promotion undone", to, last.message.clone()),
+            MoveStep::Undone => add("promotion undone", to, last.message.to_string()),
             _ => {}
         }
     }
@@ -54,7 +54,7 @@ pub(super) fn describe(
         match last.step {
             MoveStep::Copying => add("move started", to, from),
             MoveStep::Done => add("moved", to, from),
-            MoveStep::Undone => add("move undone", to, last.message.clone()),
+            MoveStep::Undone => add("move undone", to, last.message.to_string()),
             _ => {}
         }
     }
@@ -71,7 +71,7 @@ pub(super) fn describe(
         match last.step {
             RestoreStep::Filling => add("restore started", host(last.to), source),
             RestoreStep::Done => add("restored", host(last.to), source),
-            RestoreStep::Undone => add("restore undone", host(last.to), last.message.clone()),
+            RestoreStep::Undone => add("restore undone", host(last.to), last.message.to_string()),
             _ => {}
         }
     }
@@ -92,7 +92,7 @@ pub(super) fn describe(
         if let Some(failure) = &record.failure
             && before.is_none_or(|it| it.failure.is_none())
         {
-            add("backup failed", "", failure.message.clone());
+            add("backup failed", "", failure.message.to_string());
         }
     }
     for standby in &new.standbys {

@@ -5,12 +5,14 @@ use crate::findings::volumes::Volumes;
 use crate::lookup;
 use api::convert;
 use api::model::{
-    Advice, BackupPolicy, ClusterVolume, CopyKind, Cost, Cure, Finding, FindingKind, LEVEL_0_2,
-    LEVEL_0_3, NodeState, PAUSE_MAX_MS, Repository, RestoreStep, STOPPED_MAX_MS, Severity,
-    StackSpec, Subject, SubjectKind, Timestamp, VolumeCopy, data_title, is_folder,
+    Advice, BackupPolicy, ClusterVolume, Command, CopyKind, Cost, Cure, Finding, FindingKind,
+    LEVEL_0_2, LEVEL_0_3, Message, NodeState, PAUSE_MAX_MS, Repository, RestoreStep,
+    STOPPED_MAX_MS, Severity, StackSpec, Subject, SubjectKind, Timestamp, VolumeCopy, data_title,
+    is_folder,
 };
 use api::proto::{BackupState, VolumeRow};
 use api::state::State;
+use api::{advice, message, warning};
 use scheduler::volumes::backups::{self, Parts, Scheduled, current_copies};
 use scheduler::volumes::{
     Observed, copies, observe, plugin_refusal, policies, policies_of_stack, restores,
@@ -50,26 +52,27 @@ pub(crate) fn add_to_rows(state: &State, now: Timestamp, rows: &mut [VolumeRow])
 }
 
 /// Returns the reason why a restore waits: a node is down, or the switch fails.
-pub fn restore_wait(state: &State, volume: &ClusterVolume) -> Option<String> {
+pub fn restore_wait(state: &State, volume: &ClusterVolume) -> Option<Message> {
     let restore = volume.restoring()?;
     let to = state.nodes().get(&restore.to)?;
     if restore.step == RestoreStep::Switching && to.status.state == NodeState::Down {
         let node = lookup::name(to);
-        return Some(format!(
-            "node {node} went down during the switch; bring it back, or if it is lost for good, run `clusterctl node rm --force {node}`"
+        return Some(message!(
+            "node {node} went down during the switch";
+            "bring it back,";
+            "or if it is lost for good, run {command}" => node_rm_force(&node)
         ));
     }
     if restore.step == RestoreStep::Switching && !restore.message.is_empty() {
-        return Some(format!(
-            "the switch is repeated, and the services stay stopped, until this error ends: {}; `clusterctl volume restore \
-             --cancel {}` returns to the former data",
-            restore.message, volume.name
+        return Some(message!(
+            "the switch is repeated, and the services stay stopped, until this error ends: {}", restore.message;
+            "{command} returns to the former data" => volume_restore_cancel(&volume.name)
         ));
     }
     let task = restores::tasks_in_the_way(state, volume).find(|task| state.may_still_run(task))?;
-    Some(format!(
-        "task {} may still run on its node, which is down; the end of its lease or the node's removal frees it",
-        task.name()
+    Some(message!(
+        "task {} may still run on its node, which is down", task.name();
+        "the end of its lease or the node's removal frees it"
     ))
 }
 
@@ -110,7 +113,7 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
         let cause = format!("{} is not restored yet", data_title(&volume.name));
         let cure = Cure::new(
             "continue the restore of the cluster",
-            "clusterctl restore --resume",
+            Command::restore_resume(),
         )
         .into();
         Some(warning(&volume.name, FindingKind::Restore, (cause, cure)))
@@ -120,15 +123,15 @@ pub(crate) fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
         let last = restores::failed_without_data(volume).filter(|_| !is_awaited)?;
         let (name, title) = (&volume.name, data_title(&volume.name));
         let cause = format!("the restore of {title} has failed: {}", last.message);
-        let word = api::text::shell_word(name);
+
         let cancel = Cure::new(
             "to let its tasks start without that data",
-            format!("clusterctl volume restore --cancel {word}"),
+            Command::volume_restore_cancel(name),
         );
         let cure = vec![
             Cure::new(
                 "correct the cause, and repeat it",
-                format!("clusterctl volume restore {word}"),
+                Command::volume_restore(None, name),
             ),
             cancel.costing(Cost::Data),
         ]
@@ -172,8 +175,9 @@ fn of_repository(state: &State, repository: &Repository) -> Option<Finding> {
     {
         (
             format!("repository {name} is a folder of node {hostname}, which was removed"),
-            format!(
-                "if another NODE has the folder now, name it: `clusterctl repository update --node NODE {name}`; if the folder is lost, remove the repository: `clusterctl repository rm {name}`"
+            advice!(
+                "if another NODE has the folder now, name it: {command}" => repository_move(&name);
+                "if the folder is lost, remove the repository: {command}" => repository_rm(&name)
             ),
         )
     } else if repository
@@ -191,15 +195,13 @@ fn of_repository(state: &State, repository: &Repository) -> Option<Finding> {
             .checked
             .as_ref()
             .filter(|it| !it.failure.is_empty())?;
-        let option = if last.read_data { " --read-data" } else { "" };
+
         (
             format!(
                 "the check of repository {name} has failed: {}",
                 last.failure
             ),
-            format!(
-                "correct the cause, and repeat the check: `clusterctl repository check{option} {name}`"
-            ),
+            advice!("correct the cause, and repeat the check: {command}" => repository_check(last.read_data, name)),
         )
     };
     let object = Subject::named(SubjectKind::Repository, name, None);
@@ -214,10 +216,10 @@ pub(crate) fn unprotected_state(state: &State) -> Option<Finding> {
     let recovery = &state.cluster()?.recovery;
     let has_backup = recovery.schedule.is_some() || recovery.by_hand.is_some();
     let cure = match state.repositories().keys().next() {
-        Some(name) => format!(
-            "to back it up every 6 hours: `clusterctl backup schedule --every 6h --keep 14 --to {name}`"
-        ),
-        None => "create a repository, and see `clusterctl backup schedule --help`".into(),
+        Some(name) => {
+            advice!("to back it up every 6 hours: {command}" => backup_schedule_to(&name))
+        }
+        None => advice!("create a repository, and see {command}" => backup_schedule_help()),
     };
     (!has_backup && !state.services().is_empty()).then(|| {
         let cause = "the cluster's state has no backup, so its stacks, secrets and certificates are lost with the managers";
@@ -242,7 +244,7 @@ fn late(
 
     if let Some(failure) = copy.failure() {
         let cause = format!("the backup of {title} has failed: {}", failure.message);
-        let command = format!("clusterctl volume backup {}", api::text::shell_word(name));
+        let command = Command::volume_backup(name);
         let cure = obstacle().map_or_else(
             || Cure::new("the cluster repeats it later. To try it now", command).into(),
             Into::into,
@@ -327,7 +329,7 @@ fn of_nodes(
 }
 
 /// Returns the problems and the remarks of a deploy's `x-backup` keys. `state` is the one after the deploy.
-pub(crate) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<String>, Vec<String>) {
+pub(crate) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<Message>, Vec<Message>) {
     let (mut problems, mut notes) = (BTreeSet::new(), BTreeSet::new());
     let stack = state.stacks().get(spec.name.as_str());
     let observed = observe(state);
@@ -339,10 +341,10 @@ pub(crate) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<String>, Vec<St
         let Some(policy) = &policy.backup else {
             continue;
         };
-        problems.extend(plugin_refusal(state, &name).map(|reason| format!("x-backup: {reason}")));
+        problems.extend(plugin_refusal(state, &name).map(|reason| reason.after("x-backup: ")));
         if !policy.options.dump.is_empty() {
             if state.level() < LEVEL_0_3 {
-                problems.insert("dump in x-backup: a manager runs an earlier release; upgrade clusterd on all managers first".into());
+                problems.insert("dump in x-backup: a manager runs an earlier version; upgrade clusterd on all managers first".into());
             }
             let writers = backups::writers(&observed, &name).into_iter();
             let data = writers.flat_map(|it| scheduler::volumes::SlotRef::new(it, 1).data());
@@ -350,12 +352,15 @@ pub(crate) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<String>, Vec<St
                 !it.mount.read_only && !is_folder(&it.name) && !policies.contains_key(&it.name)
             });
             notes.extend(others.map(|it| {
-                format!("Warning: the dump of volume {name} leaves out volume {}; give that its own x-backup, or x-backup: false", it.name)
+                warning!(
+                    "the dump of volume {name} leaves out volume {}", it.name;
+                    "give that its own x-backup, or x-backup: false"
+                )
             }));
         }
         let runner = backups::command_problem(state, &observed, &name, &policy.options);
         let problem = check(policy).err().or(runner);
-        problems.extend(problem.map(|problem| format!("{}: {problem}", data_title(&name))));
+        problems.extend(problem.map(|problem| message!("{}: {problem}", data_title(&name))));
         for service in backups::writers(&observed, &name) {
             let data = scheduler::volumes::SlotRef::new(service, 1).data();
             let mut binds = data.filter(|it| it.mount.bind_root().is_some() && !it.mount.read_only);
@@ -363,10 +368,7 @@ pub(crate) fn of_deploy(state: &State, spec: &StackSpec) -> (Vec<String>, Vec<St
                 .next()
                 .filter(|_| !policy.options.binds && policy.options.dump.is_empty());
             notes.extend(first.map(|bind| {
-                format!(
-                    "service {}: its backups leave out {}; binds: true in x-backup includes folders",
-                    service.spec.name, bind.name
-                )
+                message!("service {}: its backups leave out {}", service.spec.name, bind.name; "binds: true in x-backup includes folders")
             }));
         }
     }

@@ -1,5 +1,6 @@
 //! Effects of earlier changes on data, while they last. Pure.
 
+use api::advice;
 use api::findings::EVENT_WARNS_MS;
 use api::model::{
     DataChange, DataChangeKind as Kind, Finding, FindingKind, Severity, Subject, SubjectKind,
@@ -46,9 +47,9 @@ pub fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
         let cure = match kind {
             Kind::SetAside | Kind::Deleted => return None,
             Kind::Replaced if !is_folder(data) && !state.volumes().contains_key(data.as_str()) => "if you need them, undo the change".into(),
-            Kind::Replaced | Kind::Unmounted if is_folder(data) => format!("if you need that data, mount {data} as before"),
+            Kind::Replaced | Kind::Unmounted if is_folder(data) => advice!("if you need that data, mount {data} as before"),
             Kind::Replaced | Kind::Unmounted => {
-                format!("if you need that data, mount {data} as before; to see its size: `clusterctl volume inspect {data}`")
+                advice!("if you need that data, mount {data} as before"; "to see its size: {command}" => volume_inspect(&data))
             }
             Kind::NoBackup => "its earlier backups are kept. For new ones, give the volume `x-backup: {to: REPOSITORY, schedule: '@daily'}` in its Compose file, or `x-backup: false` if it needs none".into(),
             Kind::NoStandby => "if that is a mistake, give it x-standby in its Compose file".into(),

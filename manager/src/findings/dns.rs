@@ -2,10 +2,11 @@
 
 use crate::dns::plan;
 use crate::leader::proxies::serving_nodes;
+use api::advice;
 use api::model::Severity::{Fault, Warning};
 use api::model::{
-    Availability, DnsZone, Finding, FindingKind, Node, NodeState, OUT_OF_DNS_LABEL, Route, Subject,
-    SubjectKind, is_private_host,
+    Availability, Command, DnsZone, Finding, FindingKind, Message, Node, NodeState,
+    OUT_OF_DNS_LABEL, Route, Subject, SubjectKind, is_private_host,
 };
 use api::state::{State, Stored};
 use api::text::few;
@@ -27,7 +28,7 @@ pub(crate) fn findings(state: &State) -> impl Iterator<Item = Finding> {
 /// Returns a zone's gravest problem.
 pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Finding> {
     let (name, zone) = (stored.name, stored.content);
-    let finding = |severity, cause: String, cure: &str| {
+    let finding = |severity, cause: String, cure: Message| {
         Some(Subject::named(SubjectKind::Zone, name, None).finding(
             severity,
             FindingKind::Dns,
@@ -42,14 +43,16 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
         } else {
             Fault
         };
-        let (cause, cure) = zone
-            .failure
-            .rsplit_once("; ")
-            .unwrap_or((&zone.failure, "correct the cause, and the cluster tries again. To give it another token: `clusterctl dns add --help`"));
+        let usual = advice!("correct the cause, and the cluster tries again. To give it another token: {command}" => dns_add_help());
         return finding(
             severity,
-            format!("the records of zone {name} can't be changed: {cause}"),
-            cure,
+            format!(
+                "the records of zone {name} can't be changed: {}",
+                zone.failure.cause()
+            ),
+            Some(zone.failure.advice())
+                .filter(|it| !it.is_empty())
+                .unwrap_or(usual),
         );
     }
     if zone.names.is_empty() {
@@ -62,11 +65,9 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
     };
     let lacking = Vec::from_iter(plan::candidates(state).filter(lacks_ipv4));
     if let Some(first) = lacking.first() {
-        let known = String::from_iter(
-            first
-                .public_addresses()
-                .iter()
-                .map(|it| format!(" --public-addr {it}")),
+        let give = Command::node_public_address(
+            first.public_addresses().to_vec(),
+            &first.description.hostname,
         );
         return finding(
             Warning,
@@ -74,10 +75,7 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
                 "the names of zone {name} don't lead to nodes without a public address for IPv4: {}",
                 few(lacking.iter().map(|node| &*node.description.hostname))
             ),
-            &format!(
-                "give each node its public ADDRESS: `clusterctl node update --public-addr ADDRESS{known} {}`",
-                first.description.hostname
-            ),
+            advice!("give each node its public ADDRESS: {command}" => give),
         );
     }
     if !published.foreign.is_empty() {
@@ -85,7 +83,10 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
         return finding(
             Warning,
             format!("zone {name} has records that lead to no node: {records}"),
-            "if one is a public address of a node, give it to --public-addr of `clusterctl node update`. Otherwise delete them at the provider",
+            advice!(
+                "if one is a public address of a node, give it to --public-addr of {command}. Otherwise delete them at the \
+                 provider" => any_node_update()
+            ),
         );
     }
     let is_forgotten = |node: &&Arc<Node>| {
@@ -103,9 +104,7 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
             format!(
                 "the names of zone {name} don't lead to node {node}, whose removal was not completed"
             ),
-            &format!(
-                "to let them lead to it again: `clusterctl node update --label-rm {OUT_OF_DNS_LABEL} {node}`"
-            ),
+            advice!("to let them lead to it again: {command}" => node_label_rm(&OUT_OF_DNS_LABEL, &node)),
         );
     }
     let is_below = |host: &str| {
@@ -118,18 +117,13 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
         && !zone.names.contains(host)
         && !plan::candidates(state).all(scheduler::routes::is_manager)
     {
-        let options: String = zone
-            .names
-            .iter()
-            .chain([host])
-            .map(|it| format!(" --follow '{it}'"))
-            .collect();
+        let names = api::model::Quoted(zone.names.iter().chain([host]).cloned().collect());
         return finding(
             Warning,
             format!(
                 "a wildcard of zone {name} leads the dashboard's name {host} to workers, which don't serve it"
             ),
-            &format!("give that name its own records: `clusterctl dns add {name}{options}`"),
+            advice!("give that name its own records: {command}" => dns_follow(name, names)),
         );
     }
     let ttl = api::text::format_duration(published.ttl_s.into());
@@ -139,7 +133,7 @@ pub(crate) fn of_zone(state: &State, stored: &Stored<'_, DnsZone>) -> Option<Fin
     finding(
         Warning,
         cause,
-        "set their TTL to 60 seconds at the provider",
+        "set their TTL to 60 seconds at the provider".into(),
     )
     .filter(|_| published.ttl_s > TTL_MAX_S)
 }
@@ -195,7 +189,7 @@ pub(crate) fn of_name(state: &State, name: &str, addresses: &[IpAddr]) -> Option
         ),
         _ => return None,
     };
-    let cure = format!("{cure}, or let the cluster keep them: `clusterctl dns add --help`");
+    let cure = advice!("{cure}, or let the cluster keep them: {command}" => dns_add_help());
     Some(Subject::named(SubjectKind::Route, name, None).finding(
         severity,
         FindingKind::Dns,

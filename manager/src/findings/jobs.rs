@@ -1,7 +1,7 @@
 //! Findings about scheduled jobs: failed runs, and due times without a run.
 
 use api::model::Severity::{Fault, Warning};
-use api::model::{Cure, Finding, FindingKind as Kind, JobRunState, Service, Subject};
+use api::model::{Command, Cure, Finding, FindingKind as Kind, JobRunState, Service, Subject};
 
 pub fn findings(service: &Service) -> Vec<Finding> {
     let runs = service.runs.as_ref();
@@ -19,9 +19,9 @@ pub fn findings(service: &Service) -> Vec<Finding> {
             vec![
                 Cure::new(
                     "to find the reason, read its output",
-                    format!("clusterctl service logs {name}"),
+                    Command::service_logs(name),
                 ),
-                Cure::new("to run it again", format!("clusterctl service run {name}")),
+                Cure::new("to run it again", Command::service_run(name)),
             ],
         ));
     }
@@ -30,7 +30,7 @@ pub fn findings(service: &Service) -> Vec<Finding> {
             Warning,
             Kind::JobSkipped,
             format!("job {name} skipped its last due time: {}", runs.skipped),
-            Cure::new("to see its runs", format!("clusterctl service ps {name}")),
+            Cure::new("to see its runs", Command::service_ps(name)),
         ));
     }
     found

@@ -3,12 +3,12 @@
 use super::subject;
 use api::model::Severity::Warning;
 use api::model::{
-    Cost, Cure, DiskUse, DiskUser, Finding, FindingKind as Kind, Node, NodeState, STRAIN_MINUTES,
-    Service, Strain, StrainKind, Subject, SubjectKind, is_folder,
+    Command, Cost, Cure, DiskUse, DiskUser, Finding, FindingKind as Kind, Node, NodeState,
+    STRAIN_MINUTES, Service, Strain, StrainKind, Subject, SubjectKind, is_folder,
 };
 use api::requests::{format_latency, rounded};
 use api::state::State;
-use api::text::{bytes, few, format_duration, inert, printable, shell_word};
+use api::text::{bytes, few, format_duration, inert, printable};
 use std::collections::BTreeMap;
 
 /// Number of kills within a day from which a service has a finding.
@@ -56,10 +56,7 @@ fn slow_route(state: &State, url: &str, reports: &[(&Node, &Strain)]) -> Option<
     let object = Subject::named(SubjectKind::Route, url, spec.stack.as_deref());
     let cure = Cure::new(
         "to see which requests are slow",
-        format!(
-            "clusterctl route logs --min-duration 1s --tail 20 {}",
-            shell_word(url)
-        ),
+        api::model::Command::route_slow_logs(url),
     );
     let cause = format!(
         "{url} is slow: service {} answers in {now}, and usually in {usual}",
@@ -70,11 +67,11 @@ fn slow_route(state: &State, url: &str, reports: &[(&Node, &Strain)]) -> Option<
 
 fn overloaded(node: &Node, strain: &Strain) -> Finding {
     let object = subject(node);
-    let (resource, option, unit): (_, _, fn(u64) -> String) = match strain.kind {
-        StrainKind::Cpu => ("CPU", "--limit-cpu CPUS", |milli| {
+    let (resource, unit): (_, fn(u64) -> String) = match strain.kind {
+        StrainKind::Cpu => ("CPU", |milli| {
             format!("{} CPUs", rounded(milli as f64 / 1e3))
         }),
-        _ => ("memory", "--limit-memory SIZE", bytes),
+        _ => ("memory", api::text::memory),
     };
     let shares = Vec::from_iter(
         strain
@@ -93,20 +90,20 @@ fn overloaded(node: &Node, strain: &Strain) -> Finding {
         .filter(|_| of_tasks >= strain.reference / 3)
     {
         Some(first) => {
-            let service = shell_word(service_of(&first.task));
-            cures.push(
-                Cure::new(
-                    "to protect the other tasks, set a limit, and the same in the Compose file",
-                    format!("clusterctl service update {option} {service}"),
-                )
-                .costing(Cost::Pause),
-            );
+            let limit = match strain.kind {
+                StrainKind::Cpu => Command::service_limit_cpu("CPUS", service_of(&first.task)),
+                _ => Command::service_limit_memory("SIZE", service_of(&first.task)),
+            };
+            cures.push(Cure::new(
+                "to protect the other tasks, set a limit, and the same in the Compose file",
+                limit,
+            ));
             format!("most is used by {}", few(shares.iter().map(String::as_str)))
         }
         None => {
             cures.push(Cure::new(
                 format!("to see which programs use it, log in to {name}"),
-                "sudo top",
+                api::model::Command::top().sudo(),
             ));
             "no single task uses much of it".to_owned()
         }
@@ -141,7 +138,7 @@ fn at_limit(service: &Service, kind: StrainKind, reports: &[(&Node, &Strain)]) -
     let count = current.map(|it| it.amount).reduce(u64::saturating_add)?;
     let (spec, limits) = (&service.spec, &service.spec.template.container.resources);
     let name = &spec.name;
-    let (cause, option) = match kind {
+    let (cause, raise) = match kind {
         // A job may be meant to take its time.
         StrainKind::Throttled if !spec.job => {
             let cpus = limits.nano_cpus_max? as f64 / 1e9;
@@ -149,7 +146,7 @@ fn at_limit(service: &Service, kind: StrainKind, reports: &[(&Node, &Strain)]) -
                 format!(
                     "service {name} has been slowed down by its limit of {cpus} CPUs for at least {STRAIN_MINUTES} minutes"
                 ),
-                format!("--limit-cpu {}", 2.0 * cpus),
+                Command::service_limit_cpu(&(2.0 * cpus).to_string(), name),
             )
         }
         StrainKind::Killed if count >= KILLS_MIN => {
@@ -163,13 +160,13 @@ fn at_limit(service: &Service, kind: StrainKind, reports: &[(&Node, &Strain)]) -
                     cause,
                     Cure::new(
                         "to see which containers use the memory",
-                        "clusterctl stats --no-stream",
+                        api::model::Command::stats(),
                     ),
                 ));
             };
             (
-                format!("{cause}, at its limit of {mib} MiB"),
-                format!("--limit-memory {}M", 2 * mib),
+                format!("{cause}, at its limit of {}", api::text::memory(mib << 20)),
+                Command::service_limit_memory(&format!("{}M", 2 * mib), name),
             )
         }
         _ => return None,
@@ -178,15 +175,11 @@ fn at_limit(service: &Service, kind: StrainKind, reports: &[(&Node, &Strain)]) -
         Some(_) => "raise the limit, and do the same in the Compose file",
         None => "raise the limit",
     };
-    let cure = Cure::new(
-        purpose,
-        format!("clusterctl service update {option} {name}"),
-    );
     Some(Subject::service(service).finding(
         Warning,
         Kind::AtLimit,
         cause,
-        cure.costing(Cost::Pause),
+        Cure::new(purpose, raise),
     ))
 }
 
@@ -235,11 +228,11 @@ pub(crate) fn explain_disks(state: &State, findings: &mut [Finding]) {
 
 fn free_space(state: &State, node: &Node, user: &DiskUser) -> Vec<Cure> {
     let object = subject(node);
-    let (on, name) = (shell_word(&object.name), shell_word(&user.name));
+    let (on, name) = (&object.name, &user.name);
     let list = |purpose: &str| {
         Cure::new(
             format!("{purpose}. To see what else takes space"),
-            format!("clusterctl df {on}"),
+            api::model::Command::df(on),
         )
     };
     let is_used = || {
@@ -262,29 +255,26 @@ fn free_space(state: &State, node: &Node, user: &DiskUser) -> Vec<Cure> {
     };
     let remove = |command| {
         vec![
-            Cure::new(
-                "to see what else takes space",
-                format!("clusterctl df {on}"),
-            ),
-            Cure::new("if nobody needs that data, delete it", command).costing(Cost::Data),
+            Cure::new("to see what else takes space", api::model::Command::df(on)),
+            Cure::new("if nobody needs that data, delete it", command),
         ]
     };
     match user.kind {
         DiskUse::Task if is_job() => vec![list("those files are deleted when the job ends")],
 DiskUse::Task => vec![Cure::new(
     "if nobody needs those files, restart the service. That deletes what each of its tasks has written outside its volumes",
-    format!("clusterctl service restart {}", shell_word(service_of(&user.name))),
+    api::model::Command::service_restart(service_of(&user.name)),
 ).costing(Cost::Changes)],
-DiskUse::Container => remove(format!("clusterctl rm --force --node {on} {name}")),
+DiskUse::Container => remove(api::model::Command::container_rm(on, name)),
         DiskUse::Volume | DiskUse::SetAside if !is_folder(&user.name) && user.used_by.is_empty() && !is_used() => {
-            remove(format!("clusterctl volume rm --node {on} {name}"))
+            remove(api::model::Command::volume_rm(Some(on), name))
         }
         DiskUse::Volume
             if !is_folder(&user.name) && is_used() && state.nodes().values().any(|it| has_room(it)) =>
         {
             vec![Cure::new(
                 "enlarge the disk, or move the volume with its services to a node that has enough room",
-                format!("clusterctl volume move --from {on} {name} NODE"),
+                api::model::Command::volume_move(Some(on), name, "NODE"),
             )]
         }
         DiskUse::Volume | DiskUse::UnnamedVolumes | DiskUse::SetAside => {
@@ -304,14 +294,14 @@ DiskUse::Log => vec![list(
         DiskUse::Images => api::findings::cures::free_disk(&object),
         DiskUse::BuildCache => vec![Cure::new(
             format!("log in to {}, and empty the cache", object.name),
-            "sudo docker builder prune --all",
+            api::model::Command::prune_build_cache().sudo(),
         )],
         DiskUse::Other => [Cure::new(
             format!(
                 "log in to {}, find the large folders, and delete what isn't needed",
                 object.name
             ),
-            "sudo du -xh -d3 / | sort -h | tail -20",
+            api::model::Command::largest_folders().sudo(),
         )]
         .into_iter()
         .chain(api::findings::cures::free_disk(&object).into_iter().take(1))

@@ -1,11 +1,12 @@
 //! What the loss of each machine would cost, for `doctor` and for the first deploy of a stack. Pure.
 
 use api::model::{
-    CopyState, Cure, Failover, Finding, FindingKind, Node, NodeState, PathKind, Role, Service,
-    Severity, Subject, Timestamp, data_title, is_folder, seconds_text,
+    Command, CopyState, Cure, Failover, Finding, FindingKind, Message, Node, NodeState, PathKind,
+    Role, Service, Severity, Subject, Timestamp, data_title, is_folder, seconds_text,
 };
 use api::state::State;
 use api::text::{ago, few, plural};
+use api::{advice, message};
 use scheduler::volumes::backups::current_copies;
 use scheduler::volumes::protection::{Fate, Protection, fate, protection};
 use scheduler::volumes::standby::{Set, sets};
@@ -65,11 +66,11 @@ pub fn of_crowded(state: &State) -> impl Iterator<Item = Finding> {
                 Some(volume) if scheduler::has_members(service) && !is_folder(&volume) => {
                     Cure::new(
                         "move a replica with its volume to another NODE",
-                        format!("clusterctl volume move {volume} NODE"),
+                        Command::volume_move(None, &volume, "NODE"),
                     )
                 }
                 Some(volume) => Cure::by_hand(format!("they stay with {}", data_title(&volume))),
-                None => Cure::new("spread them", format!("clusterctl rebalance {name}")),
+                None => Cure::new("spread them", Command::rebalance(name)),
             };
             let cause = format!(
                 "all {} replicas of service {name} run on node {}, and would stop together",
@@ -93,7 +94,7 @@ struct Cluster<'a> {
 #[derive(Default)]
 struct Losses<'a> {
     data: BTreeMap<String, Vec<String>>,
-    cures: BTreeSet<String>,
+    cures: BTreeSet<Message>,
     /// Services that fail over by themselves.
     continuing: BTreeSet<&'a str>,
 }
@@ -121,7 +122,9 @@ impl<'a> Cluster<'a> {
             );
             clauses.push(format!("{noun} {} {verb}", few(stops.iter().copied())));
             if losses.data.is_empty() && state.nodes().len() > 1 {
-                losses.cures.insert(format!("let a second node suit the service. To see why none does: `clusterctl node drain --plan {}`", node.description.hostname));
+                losses.cures.insert(advice!(
+                    "let a second node suit the service. To see why none does: {command}" => node_drain_plan(&node.description.hostname)
+                ));
             }
         }
         if !unsure.is_empty() {
@@ -134,8 +137,7 @@ impl<'a> Cluster<'a> {
                 few(unsure.iter().copied())
             ));
             losses.cures.insert(
-                "finish the update or roll it back. To see what it waits for: `clusterctl status`"
-                    .into(),
+                advice!("finish the update or roll it back. To see what it waits for: {command}" => status()),
             );
         }
         for (fate, names) in &losses.data {
@@ -156,13 +158,13 @@ impl<'a> Cluster<'a> {
             clauses.push("the managers lose their majority".into());
             losses
                 .cures
-                .insert("grow to three managers, each with its address as NEW: `clusterctl machine add root@NEW`".into());
+                .insert(advice!("grow to three managers, each with its address as NEW: {command}" => machine_add("root@NEW")));
         }
         Some(Subject::node(node.id, &node.description.hostname).finding(
             Severity::Note,
             FindingKind::UnprotectedData,
             format!("if this machine is lost, {}", clauses.join("; ")),
-            Vec::from_iter(losses.cures).join("; "),
+            Message::all(losses.cures),
         ))
     }
 
@@ -198,7 +200,7 @@ impl<'a> Cluster<'a> {
                     .push(title);
                 losses
                     .cures
-                    .insert("give a path with data a named volume".into());
+                    .insert(advice!("give a path with data a named volume"));
             }
             let volume = observed.volumes.get(name);
             let mut copies = volume
@@ -226,7 +228,9 @@ impl<'a> Cluster<'a> {
                     .entry(fate)
                     .or_default()
                     .push(format!("a replica of {}", writer.service.spec.name));
-                losses.cures.insert("if the replicas copy the data to each other, a new one gets it from the others".into());
+                losses.cures.insert(advice!(
+                    "if the replicas copy the data to each other, a new one gets it from the others"
+                ));
                 continue;
             }
             let set = self
@@ -238,43 +242,42 @@ impl<'a> Cluster<'a> {
                 Fate::Standby {
                     failover: Err(problem),
                     ..
-                } => &format!("{} can't fail over: {problem}", data_title(name)),
+                } => problem
+                    .clone()
+                    .after(format_args!("{} can't fail over: ", data_title(name))),
                 Fate::Standby {
                     failover: Ok(Failover::Manual),
                     ..
                 } => {
                     "with `failover: automatic` in x-standby, the standby copy takes over by itself"
+                        .into()
                 }
                 Fate::Standby { .. } => {
                     losses
                         .continuing
                         .extend(set.iter().flat_map(|set| set.group.services.keys()));
-                    "a shorter `every` in x-standby loses less"
+                    "a shorter `every` in x-standby loses less".into()
                 }
                 _ if is_folder(name) => {
-                    "use a named volume with `x-standby` in place of the folder"
+                    "use a named volume with `x-standby` in place of the folder".into()
                 }
-                _ if data.standby.is_some() => data
-                    .failover_problems
-                    .first()
-                    .map(String::as_str)
-                    .unwrap_or(
-                        "wait for the first standby copy. To see it: `clusterctl volume ls`",
-                    ),
-                _ if state.nodes().len() > 1 => ADD_STANDBY,
+                _ if data.standby.is_some() => data.failover_problems.first().cloned().unwrap_or(
+                    advice!("wait for the first standby copy. To see it: {command}" => volume_ls()),
+                ),
+                _ if state.nodes().len() > 1 => ADD_STANDBY.into(),
                 Fate::Backup(_) if data.backup.is_some() => {
-                    "a more frequent schedule in x-backup loses less"
+                    "a more frequent schedule in x-backup loses less".into()
                 }
                 Fate::Lost
                     if data
                         .backup
                         .is_some_and(|it| !self.is_on(&it.repository, node)) =>
                 {
-                    "wait for the first backup. To see it: `clusterctl volume ls`"
+                    advice!("wait for the first backup. To see it: {command}" => volume_ls())
                 }
-                _ => ADD_BACKUP,
+                _ => ADD_BACKUP.into(),
             };
-            losses.cures.insert(cure.to_owned());
+            losses.cures.insert(cure.into_advice());
             let loss = match fate {
                 Fate::Standby { every_ms, .. } => {
                     format!("about {} of changes", seconds_text(every_ms))
@@ -318,7 +321,7 @@ fn half_updated<'a>(state: &'a State, node: &Node) -> BTreeSet<&'a str> {
 }
 
 /// Returns the remark about the volumes of a new stack that are lost with their machine.
-pub(crate) fn of_new_stack(state: &State, stack: &str) -> Option<String> {
+pub(crate) fn of_new_stack(state: &State, stack: &str) -> Option<Message> {
     let policies = std::cell::LazyCell::new(|| policies(state));
     let (mut services, mut volumes) = (BTreeSet::new(), BTreeSet::new());
     for service in state.services_of_stack(stack) {
@@ -343,11 +346,10 @@ pub(crate) fn of_new_stack(state: &State, stack: &str) -> Option<String> {
         ADD_BACKUP
     };
     (!volumes.is_empty()).then(|| {
-        format!(
-            "if a machine is lost, so is its data in {}, and {} {}; to prevent that, {cure}",
-            few(volumes.iter().map(String::as_str)),
-            few(services.iter().copied()),
-            plural(services.len(), "stops", "stop")
+        message!(
+            "if a machine is lost, so is its data in {}, and {} {}",
+            few(volumes.iter().map(String::as_str)), few(services.iter().copied()), plural(services.len(), "stops", "stop");
+            "to prevent that, {cure}"
         )
     })
 }

@@ -1,7 +1,8 @@
 //! Findings about a single machine: kernel, cgroups, firewall, ports and disk.
 
+use api::advice;
 use api::model::Severity::{Fault, Warning};
-use api::model::{Cure, Finding, FindingKind as Kind, Subject};
+use api::model::{Command, Cure, Finding, FindingKind as Kind, Subject};
 use api::proto::{MachineFacts, PortUse, UsedPort};
 
 /// Oldest supported kernel.
@@ -48,11 +49,11 @@ pub(super) fn with_defects(names: &[String]) -> MachineFacts {
 pub fn of_machine(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
     let mut found = kernel(object, facts);
     found.extend(cgroups(object, facts));
-    for warning in facts.firewalls.iter().take(LISTED_MAX) {
+    for warning in facts.remarks().iter().take(LISTED_MAX) {
         let fallback = "make the firewall accept the packets that the node forwards for containers";
-        let (cause, cure) = warning.split_once("; ").unwrap_or((warning, fallback));
+
         // Rules that name addresses instead of links may accept the packets.
-        found.push(object.finding(Warning, Kind::Firewall, cause, cure));
+        found.push(object.finding_of(Warning, Kind::Firewall, warning, fallback));
     }
     let used = facts.used_ports.iter().take(LISTED_MAX);
     found.extend(used.filter_map(|used| used_port(object, used)));
@@ -60,7 +61,7 @@ pub fn of_machine(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
     found.extend(facts.awaits_reboot.then(|| {
         let cure = Cure::new(
             "reboot the machines that need it, one after the other",
-            "clusterctl machine reboot --if-required",
+            Command::machine_reboot(),
         );
         object.finding(
             api::model::Severity::Note,
@@ -102,7 +103,9 @@ fn kernel(object: &Subject, facts: &MachineFacts) -> Vec<Finding> {
             Fault,
             Kind::Kernel,
             format!("the kernel has no {name}, so {effect}"),
-            format!("use a kernel with CONFIG_{option}, or log in to the machine and load the module: `sudo modprobe {module}`"),
+            advice!(
+                "use a kernel with CONFIG_{option}, or log in to the machine and load the module: {command}" => load_module(&module).sudo()
+            ),
         )
     });
     let mut found: Vec<Finding> = missing.collect();
@@ -154,13 +157,13 @@ fn cgroups(object: &Subject, facts: &MachineFacts) -> Option<Finding> {
         (
             Fault,
             "no cgroups are mounted, so containers can't start".into(),
-            "log in to the machine, and mount them: `sudo mount -t cgroup2 none /sys/fs/cgroup`",
+            advice!("log in to the machine, and mount them: {command}" => mount_cgroups().sudo()),
         )
     } else if facts.cgroup_v1 && missing.iter().any(|name| name == "memory") {
         (
             Fault,
             "cgroup v1 is mounted without its memory controller".into(),
-            "boot with cgroup_enable=memory, or use cgroup v2",
+            advice!("boot with cgroup_enable=memory, or use cgroup v2"),
         )
     } else if !missing.is_empty() {
         (
@@ -169,8 +172,10 @@ fn cgroups(object: &Subject, facts: &MachineFacts) -> Option<Finding> {
                 "these cgroup controllers are missing, so containers can't have such limits: {}",
                 missing.join(", ")
             ),
-            "remove cgroup_disable from the kernel's command line, or add cgroup_enable=memory; if this machine is a \
-             container, delegate the controllers to it",
+            advice!(
+                "remove cgroup_disable from the kernel's command line, or add cgroup_enable=memory";
+                "if this machine is a container, delegate the controllers to it"
+            ),
         )
     } else {
         return None;

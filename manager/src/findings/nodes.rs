@@ -2,12 +2,18 @@
 
 use super::machine::with_defects;
 use super::{Answer, Observation, Survey, few, names, of_machine, subject};
+use api::advice;
 use api::findings::cures;
+use api::model::Cure;
 use api::model::Severity::{Fault, Warning};
-use api::model::{Finding, FindingKind as Kind, Node, NodeId, NodeState, Role, Severity, Subject};
+use api::model::{
+    Command, Finding, FindingKind as Kind, Message, Node, NodeId, NodeState, Role, Severity,
+    Subject,
+};
 use api::model::{LEVEL_0_4, LINK_LOCAL};
 use api::proto::{MachineFacts, PortUse};
 use api::state::State;
+use api::wire::Marked;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
@@ -25,17 +31,14 @@ pub(super) fn of_cluster(survey: &Survey) -> Vec<Finding> {
 /// Returns the note for a cluster whose containers reach the metadata service of a cloud.
 fn metadata(survey: &Survey) -> Option<Finding> {
     let closed = &survey.state.cluster()?.spec.closed_subnets;
-    let options = closed
-        .iter()
-        .chain([&LINK_LOCAL])
-        .map(|it| format!(" --closed-subnet {it}"));
+    let subnets = closed.iter().chain([&LINK_LOCAL]).map(ToString::to_string);
     let is_open =
         survey.state.level() >= LEVEL_0_4 && !closed.iter().any(|it| it.contains(&LINK_LOCAL));
     is_open.then(|| Subject::cluster().finding(
         api::model::Severity::Note,
         api::model::FindingKind::Firewall,
         "containers reach link-local addresses, at which a cloud gives out the credentials of the machine",
-        format!("unless a container needs those addresses, close them: `clusterctl cluster update{}`", String::from_iter(options)),
+        Cure::new("unless a container needs those addresses, close them", Command::set_closed_subnets(subnets.collect())),
     ))
 }
 
@@ -46,7 +49,11 @@ fn quorum(survey: &Survey) -> Option<Finding> {
     let is_lost = |seen: &Observation| !seen.is_reachable() && !seen.has_session;
     let lost = managers.iter().filter(|(_, seen)| is_lost(seen));
     let peers = names(lost.map(|(node, _)| *node));
-    let found = cures::quorum(managers.len(), peers, survey.examiner_name())?;
+    let found = cures::quorum(
+        (managers.len(), survey.state.nodes().len()),
+        peers,
+        survey.examiner_name(),
+    )?;
     // A quorum has confirmed the state, so the missing managers only don't answer this one.
     (found.severity != Fault || survey.stale).then_some(found)
 }
@@ -71,7 +78,7 @@ fn versions(survey: &Survey) -> Option<Finding> {
             "the nodes run different versions, so newer features may be unavailable: {}",
             groups.collect::<Vec<_>>().join(", and ")
         ),
-        "bring all nodes to one version: `clusterctl machine upgrade`",
+        advice!("bring all nodes to one version: {command}" => machine_upgrade()),
     ))
 }
 
@@ -87,7 +94,8 @@ pub(super) fn of_node(survey: &Survey, node: &Node, seen: &Observation) -> Vec<F
         None if node.status.state != NodeState::Ready => return found,
         None => MachineFacts {
             low_disk_bytes: known.low_disk_bytes,
-            firewalls: known.network_problems.clone(),
+            firewalls: known.network_problems.wire_text(),
+            firewalls_marks: known.network_problems.wire_marks(),
             ..with_defects(&known.defects)
         },
     };
@@ -141,7 +149,7 @@ fn twin(node: &Node, addr: Option<Ipv4Addr>) -> Option<Finding> {
         Fault,
         Kind::DuplicateIdentity,
         format!("another machine at {addr} uses its identity, as after copying a disk"),
-        format!("log in to the copy at {addr}, and take it out of the cluster. That deletes no volume: `sudo clusterctl leave --force`"),
+        advice!("log in to the copy at {addr}, and take it out of the cluster. That deletes no volume: {command}" => leave_force().sudo()),
     ))
 }
 
@@ -206,16 +214,16 @@ fn contact(survey: &Survey, node: &Node, seen: &Observation) -> Option<Finding> 
 
 /// Returns the note about a node that has sent no facts.
 fn left_out(node: &Node, seen: &Observation) -> Option<Finding> {
-    let (cause, cure): (String, _) = match &seen.answer {
+    let (cause, cure): (String, Message) = match &seen.answer {
         Answer::Facts(_) => return None,
-        Answer::EarlierRelease => ("it runs an earlier release".into(), "upgrade it"),
+        Answer::EarlierRelease => ("it runs an earlier version".into(), "upgrade it".into()),
         Answer::Failed(why) => (
             format!("the call failed ({why})"),
-            "log in to it, and run `sudo clusterctl doctor`",
+            advice!("log in to it, and run {command}" => doctor().sudo()),
         ),
         Answer::Unreachable(_) | Answer::ClocksDiffer(_) => (
             "it can't be reached".into(),
-            "repeat this command when it is back",
+            "repeat this command when it is back".into(),
         ),
     };
     let cause = format!("its machine and its UDP ports were not checked, because {cause}");

@@ -1,6 +1,7 @@
 //! Findings about the network between the nodes: closed ports and MTUs.
 
 use super::{Probes, Survey, few, names, subject};
+use api::advice;
 use api::model::Severity::{Fault, Warning};
 use api::model::{Finding, FindingKind as Kind, Node, NodeId, PROBE_GROUP_MAX, Severity, Subject};
 use api::proto::PeerResult;
@@ -81,7 +82,7 @@ pub(super) fn of_cluster(survey: &Survey) -> Vec<Finding> {
     {
         found.push(Subject::cluster().not_checked(
             format!("ports were checked only within groups of up to {PROBE_GROUP_MAX} nodes"),
-            "to see lost packets of VXLAN between all nodes: `clusterctl status`",
+            advice!("to see lost packets of VXLAN between all nodes: {command}" => status()),
         ));
     }
     found
@@ -184,12 +185,13 @@ fn narrow(node: &Node, udp: &UdpPort, paths: &[&Path], mtu: u32) -> Option<Findi
     let (arriving, cure) = match fits {
         ..USEFUL_BYTES => (
             "small ones".to_owned(),
-            "find the firewall or the tunnel on the way that drops large packets".to_owned(),
+            "find the firewall or the tunnel on the way that drops large packets".into(),
         ),
         _ => (
             format!("those of {fits} bytes"),
-            format!(
-                "log in to {name}, lower the MTU of its INTERFACE, and make that permanent. All networks follow within 30 s: `sudo ip link set INTERFACE mtu {fits}`"
+            advice!(
+                "log in to {name}, lower the MTU of its INTERFACE, and make that permanent. All networks follow within 30 s: \
+                 {command}" => set_mtu(fits.into()).sudo()
             ),
         ),
     };

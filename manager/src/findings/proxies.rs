@@ -2,9 +2,11 @@
 
 use crate::leader::proxies::serving_nodes;
 use api::model::{
-    Finding, FindingKind, LEVEL_0_2, Node, NodeState, RouteFailure, Severity, Subject, SubjectKind,
+    Finding, FindingKind, LEVEL_0_2, Message, Node, NodeState, RouteFailure, Severity, Subject,
+    SubjectKind,
 };
 use api::state::State;
+use api::{advice, message};
 use scheduler::routes::{is_manager, networks};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,17 +21,19 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
     let of_nodes = serving.iter().filter(|node| is_ready(node)).filter_map(|node| {
         let name = &node.description.hostname;
         let subject = Subject::node(node.id, name);
-        let fault = |cause: String, cure: &str| subject.finding(Severity::Fault, FindingKind::Route, cause, cure);
+        let fault = |problem: Message| {
+            let problem = problem.after(format_args!("node {name} doesn't serve all routes: "));
+            subject.finding_of(Severity::Fault, FindingKind::Route, &problem, "correct the route, and deploy again")
+        };
         if let Some(problem) = node.description.route_problems.first() {
-            let (cause, cure) = problem.rsplit_once("; ").unwrap_or((problem, "correct the route, and deploy again"));
-            return Some(fault(format!("node {name} doesn't serve all routes: {cause}"), cure));
+            return Some(fault(problem.clone()));
         }
         let mut routed = routed.iter().filter_map(|id| state.networks().get(id));
         let lacking = routed.find(|network| network.proxies.iter().all(|proxy| proxy.node != node.id))?;
-        Some(fault(
-            format!("node {name} doesn't serve all routes: its proxy has no address on network {}", lacking.spec.name),
-            "if that lasts, the subnet is full: use a larger one, or let fewer nodes serve routes: `clusterctl cluster update --route-constraint CONSTRAINT`",
-        ))
+        Some(fault(message!(
+            "its proxy has no address on network {}", lacking.spec.name;
+            "if that lasts, the subnet is full: use a larger one, or let fewer nodes serve routes: {command}" => set_route_constraint()
+        )))
     });
     let old = state.nodes().values().filter(|node| {
         is_ready(node)
@@ -41,7 +45,7 @@ pub(crate) fn findings(state: &State) -> Vec<Finding> {
         Subject::node(node.id, name).finding(
             Severity::Warning,
             FindingKind::Route,
-            format!("node {name} serves no routes, because it runs an earlier release"),
+            format!("node {name} serves no routes, because it runs an earlier version"),
             "upgrade clusterd there",
         )
     });
@@ -70,19 +74,23 @@ fn failing(state: &State, serving: &[Arc<Node>]) -> Vec<Finding> {
             &spec.name,
             spec.routes.iter().find(|route| route.url() == url)?.port,
         );
-        let logs = format!(
-            "to find the reason, read its output: `clusterctl service logs {name}`; to see the requests: `clusterctl route logs {name}`"
+        let logs = advice!(
+            "to find the reason, read its output: {command}" => service_logs(&name);
+            "to see the requests: {command}" => route_logs(&name)
         );
         let (symptom, cure) = match failure {
             RouteFailure::NoConnection => (
                 format!("accepts no connection on port {port}"),
-                "give the route the port on which the program listens at 0.0.0.0; if the port is right, check the network: `clusterctl doctor`".into(),
+                advice!(
+                    "give the route the port on which the program listens at 0.0.0.0";
+                    "if the port is right, check the network: {command}" => doctor()
+                ),
             ),
             RouteFailure::NoResponse => (format!("sends no valid HTTP response in time on port {port}"), logs),
             RouteFailure::ServerError => ("answers with a status of 5xx".into(), logs),
             RouteFailure::PlainRelay => (
                 "is behind a CDN or balancer that passes HTTPS on as plain HTTP, so browsers are redirected in a loop".into(),
-                "let that connect by HTTPS (Cloudflare's mode Full), or name its addresses: `clusterctl cluster update --trusted-proxy SUBNET`".into(),
+                advice!("let that connect by HTTPS (Cloudflare's mode Full), or name its addresses: {command}" => set_trusted_proxy()),
             ),
             RouteFailure::SelfRedirect => (
                 "redirects HTTPS requests to their own URL, in a loop".into(),
@@ -115,7 +123,9 @@ fn of_cluster(state: &State, serving: &[Arc<Node>]) -> Option<Finding> {
         }
         Some(_) => return None,
     };
-    let cure = "start a node that meets the constraints for routes. To see them: `clusterctl cluster inspect`; to change them: \
-                `clusterctl cluster update --route-constraint CONSTRAINT`";
+    let cure = advice!(
+        "start a node that meets the constraints for routes. To see them: {command}" => cluster_inspect();
+        "to change them: {command}" => set_route_constraint()
+    );
     Some(Subject::cluster().finding(Severity::Fault, FindingKind::Route, cause, cure))
 }

@@ -4,11 +4,11 @@ use super::down_node;
 use super::volumes::Volumes;
 use api::findings::cures::{replace_node, start_node};
 use api::model::{
-    ClusterVolume, CopyKind, CopyState, Cost, Cure, DataCopy, Finding, FindingKind, Severity,
-    Timestamp, VolumeCopy, data_title,
+    ClusterVolume, Command, CopyKind, CopyState, Cost, Cure, DataCopy, Finding, FindingKind,
+    Severity, Timestamp, VolumeCopy, data_title,
 };
 use api::state::State;
-use api::text::{ago, few, plural, shell_word};
+use api::text::{ago, few, plural};
 use scheduler::volumes::backups::current_copies;
 use scheduler::volumes::{copies, plugin_of, restores, source_of_move};
 
@@ -35,11 +35,7 @@ pub fn lost(
     now: Timestamp,
 ) -> Finding {
     let (state, name, node) = (volumes.state, &volume.name, &on.hostname);
-    let (data, word, down) = (
-        data_title(name),
-        shell_word(name),
-        down_node(state, on.node),
-    );
+    let (data, down) = (data_title(name), down_node(state, on.node));
     let (place, first) = match &down {
         Some(node) => ("is out of reach on", start_node(node, "")),
         None if state.nodes().contains_key(&on.node) => (
@@ -55,7 +51,7 @@ pub fn lost(
     };
     let mut cures = vec![first];
     if volume.awaited_copies().next().is_some() {
-        cures.push(Cure::new("get its backup", "clusterctl restore --resume"));
+        cures.push(Cure::new("get its backup", Command::restore_resume()));
     }
     let current = current_copies(&volumes.observed, volume);
     let own = current
@@ -87,11 +83,7 @@ pub fn lost(
     }
     let is_spare = |it: &&VolumeCopy| it.state == CopyState::Present && volume.is_stale(it.node);
     let other = source_of_move(volume, on.node).or_else(|| volume.copies.iter().find(is_spare));
-    let option = among_others.map(|it| format!("--node {} ", shell_word(it.1)));
-    let forget = format!(
-        "clusterctl volume forget {}{word}",
-        option.unwrap_or_default()
-    );
+    let forget = Command::volume_forget(among_others.map(|it| it.1), name);
     match other {
         Some(other) => {
             let purpose = format!(
@@ -223,7 +215,7 @@ pub fn advise(state: &State, findings: &mut [Finding], now: Timestamp) {
             replace_node(name, &effects.join(". ")).costing(cost),
         ];
         if cost == Cost::None {
-            let command = format!("clusterctl node rm --force {}", shell_word(name));
+            let command = Command::node_rm_force(name);
             cures.push(
                 Cure::new(
                     "if it is lost and you need no replacement, remove it",

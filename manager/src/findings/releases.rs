@@ -2,7 +2,7 @@
 
 use api::findings::event_severity;
 use api::model::{
-    Cure, FailureCause, Finding, FindingKind, Release, ReleaseResult, Severity, Subject,
+    Command, Cure, FailureCause, Finding, FindingKind, Release, ReleaseResult, Severity, Subject,
     SubjectKind, Timestamp,
 };
 use api::state::State;
@@ -16,7 +16,7 @@ pub fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Finding> 
         let (severity, text, cures) = match release.result {
             ReleaseResult::Succeeded | ReleaseResult::Replaced => return None,
             ReleaseResult::Deploying => {
-                let details = [steps::activity(release), release.reason.clone()];
+                let details = [steps::activity(release), release.reason.to_string()];
                 let details = String::from_iter(
                     details
                         .iter()
@@ -46,10 +46,7 @@ pub fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Finding> 
 }
 
 fn history(stack: &str) -> Cure {
-    Cure::new(
-        "to see its releases",
-        format!("clusterctl stack history {stack}"),
-    )
+    Cure::new("to see its releases", Command::stack_history(stack))
 }
 
 fn failure(
@@ -60,15 +57,11 @@ fn failure(
     let (stack, reason) = (&release.stack, &release.reason);
     let again = match release.restores.filter(|_| !release.is_applied()) {
         Some(number) => {
-            let option = if release.returns_data() {
-                "--data "
-            } else {
-                ""
+            let rollback = match release.returns_data() {
+                true => Command::stack_rollback_data(number.into(), stack),
+                false => Command::stack_rollback_to(number.into(), stack),
             };
-            Cure::new(
-                "correct the cause, then try again",
-                format!("clusterctl stack rollback {option}--to {number} {stack}"),
-            )
+            Cure::new("correct the cause, then try again", rollback)
         }
         None => Cure::by_hand(release.cause.advice()),
     };
@@ -106,7 +99,7 @@ fn failure(
             let back = state.rollback_target(stack).map(|it| {
                 Cure::new(
                     format!("to go back to release {}", it.number),
-                    format!("clusterctl stack rollback {stack}"),
+                    Command::stack_rollback(stack),
                 )
             });
             (

@@ -15,8 +15,8 @@ use super::down_node;
 use super::slots::{slots, trouble};
 use api::findings::{has_no_node, is_slow_start, of_update, tasks_missing};
 use api::model::{
-    CRASH_LOOP_MS, Cure, Finding, FindingKind as Kind, Service, Severity, Subject, Task, TaskState,
-    Timestamp,
+    CRASH_LOOP_MS, Command, Cure, Finding, FindingKind as Kind, Message, Service, Severity,
+    Subject, Task, TaskState, Timestamp,
 };
 use api::state::State;
 use std::cmp::Reverse;
@@ -61,6 +61,7 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
     }
     let (mut running, mut completed) = (0_u32, 0_u32);
     let (mut restarted, mut starting, mut broken) = (Vec::new(), Vec::new(), Vec::new());
+
     let mut blocked = BTreeSet::new();
     let (mut has_failed, mut peers) = (false, BTreeSet::new());
     let mut unready_since = Vec::new();
@@ -82,6 +83,7 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
             Some(Slot::Blocked(task)) => {
                 peers.extend(tasks.iter().filter_map(|task| down_node(state, task.node?)));
                 blocked.insert(task.id);
+
                 broken.push(task);
             }
             Some(Slot::Failed(task)) => {
@@ -115,12 +117,9 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
     let reasons = named
         .iter()
         .filter_map(|task| Some((reason(state, task)?, blocked.contains(&task.id))));
-    let ((_, text), is_blocked) = reasons.min().unwrap_or_default();
-    // Only the scheduler's reasons have cures. Others may have the output of a program.
-    let (reason, advice) = text
-        .split_once("; ")
-        .filter(|it| is_blocked && it.1.contains('`'))
-        .unwrap_or((&text, ""));
+    let ((_, why), is_blocked) = reasons.min().unwrap_or_default();
+    // Only the scheduler's reasons have cures. That of an earlier release's node may have the output of a program.
+    let is_advised = is_blocked && why.has_command();
     let (severity, kind) = if broken.is_empty() && !is_slow {
         (Severity::Note, Kind::Starting)
     } else if running == 0 || has_failed {
@@ -129,9 +128,14 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
         (Severity::Warning, Kind::TasksMissing)
     };
     let object = Subject::service(service);
-    let mut found = tasks_missing(&object, severity, (running, wanted), reason);
-    if !advice.is_empty() {
-        found.advise(advice);
+    let mut found = tasks_missing(
+        &object,
+        severity,
+        (running, wanted),
+        if is_advised { why.cause() } else { &why },
+    );
+    if is_advised {
+        found.advise(why.advice());
     } else if broken
         .iter()
         .any(|task| task.has_exited() || task.status.unhealthy)
@@ -140,6 +144,7 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
     }
     Some(Finding {
         kind,
+        awaited_volume: why.volume().into(),
         peers: peers.into_iter().collect(),
         ..found
     })
@@ -148,7 +153,7 @@ fn of_tasks(state: &State, service: &Service, now: Timestamp) -> Option<Finding>
 fn read_output(service: &Service) -> Cure {
     Cure::new(
         "to find the reason, read its output",
-        format!("clusterctl service logs {}", service.spec.name),
+        Command::service_logs(&service.spec.name),
     )
 }
 
@@ -234,9 +239,9 @@ fn crash_loop(service: &Service, ended: &Task) -> Finding {
 }
 
 /// Returns the reason for which a task doesn't run, with its rank. The lowest rank is shown.
-fn reason(state: &State, task: &Task) -> Option<(u8, String)> {
+fn reason(state: &State, task: &Task) -> Option<(u8, Message)> {
     let is_over = task.has_exited() || task.status.unhealthy;
-    trouble(state, task).or_else(|| is_over.then(|| (2, end_text(task))))
+    trouble(state, task).or_else(|| is_over.then(|| (2, end_text(task).into())))
 }
 
 fn end_text(task: &Task) -> String {

@@ -4,13 +4,15 @@ use crate::findings::down_node;
 use crate::findings::volumes::Volumes;
 use crate::jobs::standbys::{StandbyProgress, rows};
 use crate::lookup;
-use api::findings::{event_severity, of_text};
+use api::findings::event_severity;
 use api::model::{
-    Availability, ClusterVolume, CopyState, Cure, Failover, Finding, FindingKind as Kind,
-    MountSource, MoveStep, NodeState, PAUSE_MAX_MS, Role, Severity, StackSpec, StandbyPolicy,
-    StandbyState, Task, Timestamp, aside_origin, is_folder, seconds_text, split_slot, unnamed_slot,
+    Availability, ClusterVolume, Command, CopyState, Cure, Failover, Finding, FindingKind as Kind,
+    Message, MountSource, MoveStep, NodeState, PAUSE_MAX_MS, Role, Severity, StackSpec,
+    StandbyPolicy, StandbyState, Task, Timestamp, aside_origin, is_folder, seconds_text,
+    split_slot, unnamed_slot,
 };
 use api::state::State;
+use api::{message, warning};
 use scheduler::volumes::protection::{Obstacle, obstacles};
 use scheduler::volumes::standby::{Set, is_used, promote, sets};
 use scheduler::volumes::{Observed, SlotRef, observe, plugin_refusal, policies, replicas_share};
@@ -21,7 +23,7 @@ const OVERDUE_INTERVALS: u64 = 3;
 const OVERDUE_MS: u64 = 30_000;
 
 /// Returns the remarks about a stack's standbys. `state` has the stack.
-pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
+pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<Message> {
     let policies = stack.policies.iter();
     let policies = policies.filter_map(|(name, policy)| Some((name, policy.standby?)));
     let observed = std::cell::LazyCell::new(|| observe(state));
@@ -31,19 +33,19 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
     let mut notes = Vec::new();
     for (name, policy) in policies {
         if let Some(reason) = plugin_refusal(state, name) {
-            notes.push(format!(
-                "Warning: volume {name} gets no standby copy, so remove its x-standby: {reason}"
-            ));
+            notes.push(
+                warning!("volume {name} gets no standby copy, so remove its x-standby")
+                    .joined(": ", reason),
+            );
             continue;
         }
-        notes.push(format!(
-            "volume {name}: is copied to another node every {}, so a failover loses up to that much",
-            seconds_text(policy.every_ms)
+        notes.push(message!(
+            "volume {name}: is copied to another node every {}, so a failover loses up to that much", seconds_text(policy.every_ms)
         ));
         if others < policy.copies as usize {
-            notes.push(format!(
-                "Warning: volume {name} has x-standby with copies: {}, and the number of other active nodes is {others}; add nodes",
-                policy.copies
+            notes.push(warning!(
+                "volume {name} has x-standby with copies: {}, and the number of other active nodes is {others}", policy.copies;
+                "add nodes"
             ));
         }
         let source = MountSource::Volume(name.clone());
@@ -54,10 +56,9 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
                 continue;
             };
             if let Some(lease_ms) = spec.template.disconnect.lease_ms() {
-                notes.push(format!(
+                notes.push(message!(
                     "service {}: so that it never runs twice with x-standby, it pauses when its node can't reach most managers for {}",
-                    spec.name,
-                    seconds_text(lease_ms)
+                    spec.name, seconds_text(lease_ms)
                 ));
             }
             if others > 0
@@ -66,34 +67,33 @@ pub fn of_deploy(state: &State, stack: &StackSpec) -> Vec<String> {
                     .count()
                     < 2
             {
-                notes.push(format!(
-                    "Warning: volume {name} gets no standby copy while fewer than two nodes meet the constraints of service {}",
-                    spec.name
+                notes.push(warning!(
+                    "volume {name} gets no standby copy while fewer than two nodes meet the constraints of service {}", spec.name
                 ));
             }
             let users = observed.demand.services(&data.name);
             let is_separate = !data.is_template && !replicas_share(service, &data, users);
             if is_separate && spec.mode.replicas() > Some(1) {
-                notes.push(format!(
-                    "Warning: volume {name} gets no standby copy while replicas of service {} have their own copies",
-                    spec.name
-                ));
+                notes.push(warning!("volume {name} gets no standby copy while replicas of service {} have their own copies", spec.name));
             }
             notes.extend(slot.data().filter(|data| is_folder(&data.name)).map(|data| {
-                format!(
-                    "Warning: if {} is a folder, it keeps service {} on its node and prevents a failover; use a named volume, or add :ro",
-                    data.name, spec.name
+                warning!(
+                    "if {} is a folder, it keeps service {} on its node and prevents a failover", data.name, spec.name;
+                    "use a named volume, or add :ro"
                 )
             }));
         }
     }
     let managers = nodes().filter(|node| node.cert.role == Role::Manager);
     if !notes.is_empty() && managers.count() < 3 {
-        notes.push(
-            "Warning: with fewer than 3 managers, the loss of one stops all services with x-standby, and none fails over; add \
-             managers with `clusterctl node promote`"
-                .into(),
-        );
+        let add = match nodes().count() < 3 {
+            true => Command::any_machine_add(),
+            false => Command::any_node_promote(),
+        };
+        notes.push(warning!(
+            "with fewer than 3 managers, the loss of one stops all services with x-standby, and none fails over";
+            "add managers with {command}" => add
+        ));
     }
     notes
 }
@@ -120,7 +120,7 @@ pub fn findings(progress: &StandbyProgress, volumes: &Volumes<'_>, now: Timestam
             let refusal = volume.and_then(|volume| Set::of(state, observed, volume).err());
             let refusal = plugin_refusal(state, &name).or(refusal);
             found.extend(refusal.map(|reason| {
-                let text = format!("volume {name} gets no standby copy: {reason}");
+                let text = reason.after(format_args!("volume {name} gets no standby copy: "));
                 of_standby(volumes, &name, &text)
             }));
         }
@@ -133,21 +133,14 @@ pub fn findings(progress: &StandbyProgress, volumes: &Volumes<'_>, now: Timestam
     found
 }
 
-/// Returns the warning for a text of the form `CAUSE; CURE`, or `CAUSE` alone.
-fn of_standby(volumes: &Volumes<'_>, name: &str, text: &str) -> Finding {
-    let mut found = of_text(
-        &volumes.subject(name),
-        Severity::Warning,
-        Kind::Standby,
-        text,
+fn of_standby(volumes: &Volumes<'_>, name: &str, problem: &Message) -> Finding {
+    let usual = Cure::new(
+        "correct the cause, then check the standby copies",
+        Command::volume_ls(),
     );
-    if found.cure.is_empty() {
-        found.advise(Cure::new(
-            "correct the cause, then check the standby copies",
-            "clusterctl volume ls",
-        ));
-    }
-    found
+    volumes
+        .subject(name)
+        .finding_of(Severity::Warning, Kind::Standby, problem, usual)
 }
 
 fn promoted(volumes: &Volumes<'_>, volume: &ClusterVolume, now: Timestamp) -> Option<Finding> {
@@ -209,18 +202,15 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
     }
     let found = found.into_iter().filter_map(|(origin, copies)| {
         let (name, node) = copies.iter().min()?;
-        let option = match copies.iter().filter(|(other, _)| other == name).count() {
-            1 => String::new(),
-            _ => format!("--node {node} "),
-        };
+        let option = (copies.iter().filter(|(other, _)| other == name).count() > 1).then_some(node.as_str());
         if let Some(slot) = unnamed_slot(origin) {
             return Some(volumes.subject(origin).finding(
                 Severity::Warning,
                 Kind::UnusedCopy,
-                format!("files that service {} had in a volume without a name are set aside as {name} on node {node}", split_slot(slot).0),
+                format!("files that service {} had in an anonymous volume are set aside as {name} on node {node}", split_slot(slot).0),
                 vec![
-                    Cure::new("a rollback brings them back. To make them a volume with a new NAME instead", format!("clusterctl volume restore --as NAME {option}{name}")),
-                    Cure::new("if you don't need them, delete them", format!("clusterctl volume rm {option}{name}")),
+                    Cure::new("a rollback brings them back. To make them a volume with a new NAME instead", Command::volume_restore_as(option, name)),
+                    Cure::new("if you don't need them, delete them", Command::volume_rm(option, name)),
                 ],
 ));
         }
@@ -234,26 +224,27 @@ fn set_aside(volumes: &Volumes<'_>) -> Vec<Finding> {
             Severity::Warning,
             Kind::UnusedCopy,
             format!("{subject} {name} on node {node}"),
-            super::volumes::save_or_remove(&option, name),
+            super::volumes::save_or_remove(option, name),
         ))
     });
     found.collect()
 }
 
 /// Returns why no standby of a set receives rounds, as the rest of a sentence about its volume.
-pub fn why_no_rounds(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> String {
+pub fn why_no_rounds(state: &State, observed: &Observed<'_>, set: &Set<'_>) -> Message {
     let name = set.name();
     let nodes = set.nodes(observed);
     if set.policy.is_none() {
-        "has no x-standby; add that key to the volume in its Compose file".into()
+        message!("has no x-standby"; "add that key to the volume in its Compose file")
     } else if let Some(loss) = set.loss(state, observed) {
-        format!("can't be copied: {loss}")
+        message!("can't be copied: {loss}")
     } else if nodes.iter().any(|node| set.is_held_on(observed, *node)) {
-        format!(
-            "was emptied or replaced; `clusterctl volume sync --overwrite {name}` gives up the earlier data in its standby copies"
+        message!(
+            "was emptied or replaced";
+            "{command} gives up the earlier data in its standby copies" => volume_overwrite_standby(&name)
         )
     } else {
-        "has no standby copy that can be updated now; see `clusterctl status`".into()
+        message!("has no standby copy that can be updated now"; "see {command}" => status())
     }
 }
 
@@ -291,19 +282,19 @@ impl SetNotes<'_, '_> {
         {
             peers = Vec::from_iter(state.nodes().keys().filter_map(|id| down_node(state, *id)));
         }
-        let finding = |text: String| Finding {
+        let finding = |text: Message| Finding {
             peers: peers.clone(),
             ..of_standby(volumes, &volume.name, &text)
         };
         self.warnings(volume).into_iter().map(finding).collect()
     }
 
-    fn warnings(&self, volume: &ClusterVolume) -> Vec<String> {
+    fn warnings(&self, volume: &ClusterVolume) -> Vec<Message> {
         let (state, observed, set) = (self.state, self.observed, self.set);
         if set.policy.is_some() && set.is_on_earlier_release(state) {
-            return vec![format!(
-                "volume {} gets no standby copy: its node runs an earlier release; upgrade clusterd there",
-                volume.name
+            return vec![message!(
+                "volume {} gets no standby copy: its node runs an earlier version", volume.name;
+                "upgrade clusterd there"
             )];
         }
         let mut warnings = self.held(volume);
@@ -323,8 +314,9 @@ impl SetNotes<'_, '_> {
                     other => matches!(other, Obstacle::Folder(_) | Obstacle::Hidden(..)),
                 });
             let (name, blocker) = (&volume.name, blocker.map(|it| it.text(state, set)));
-            warnings
-                .extend(blocker.map(|reason| format!("volume {name} can't fail over: {reason}")));
+            warnings.extend(
+                blocker.map(|reason| reason.after(format_args!("volume {name} can't fail over: "))),
+            );
             warnings.extend(self.too_few(volume, policy));
             warnings.extend(self.behind(volume, policy));
             warnings.extend(self.long_pause(volume));
@@ -386,39 +378,36 @@ impl SetNotes<'_, '_> {
         Some(found)
     }
 
-    fn held(&self, volume: &ClusterVolume) -> Vec<String> {
+    fn held(&self, volume: &ClusterVolume) -> Vec<Message> {
         let name = &volume.name;
         let standbys = volume.standbys.iter();
         let held = standbys.filter(|own| {
             own.state <= StandbyState::Spare && self.set.is_held_on(self.observed, own.node)
         });
         let warning = |standby| {
-            format!(
-                "volume {name} was emptied, replaced or restored, so {} receives no changes; if that was a mistake, continue with the \
-                 standby copy: `clusterctl volume promote --force {name}`; if the volume's present data is right, overwrite the \
-                 standby copy with it: `clusterctl volume sync --overwrite {name}`",
-                self.title(volume, standby)
+            message!(
+                "volume {name} was emptied, replaced or restored, so {} receives no changes", self.title(volume, standby);
+                "if that was a mistake, continue with the standby copy: {command}" => volume_promote_force(&name);
+                "if the volume's present data is right, overwrite the standby copy with it: {command}" => volume_overwrite_standby(&name)
             )
         };
         held.map(warning).collect()
     }
 
-    fn long_pause(&self, volume: &ClusterVolume) -> Option<String> {
+    fn long_pause(&self, volume: &ClusterVolume) -> Option<Message> {
         let standbys = volume.standbys.iter();
         let rounds = standbys.filter_map(|it| self.progress.rounds(&volume.name, it.node));
         let pause_ms = rounds.map(|rounds| rounds.pause_ms).max()?;
         (pause_ms >= PAUSE_MAX_MS / 2).then(|| {
-            format!(
-                "volume {}: each copy to its standby pauses its services for {}, and copying fails at {}; use the database's own \
-                 replication in place of x-standby, and dump in x-backup",
-                volume.name,
-                seconds_text(pause_ms),
-                seconds_text(PAUSE_MAX_MS)
+            message!(
+                "volume {}: each copy to its standby pauses its services for {}, and copying fails at {}",
+                volume.name, seconds_text(pause_ms), seconds_text(PAUSE_MAX_MS);
+                "use the database's own replication in place of x-standby, and dump in x-backup"
             )
         })
     }
 
-    fn too_few(&self, volume: &ClusterVolume, policy: StandbyPolicy) -> Option<String> {
+    fn too_few(&self, volume: &ClusterVolume, policy: StandbyPolicy) -> Option<Message> {
         let is_active = |node| {
             let standby = volume.standby_on(node);
             standby.is_some_and(|standby| standby.state == StandbyState::Active)
@@ -436,7 +425,7 @@ impl SetNotes<'_, '_> {
         });
         let reasons = Vec::from_iter(reasons).join(", ");
         let reasons = Some(reasons.as_str()).filter(|text| !text.is_empty());
-        Some(format!(
+        Some(message!(
             "volume {} has {count} of {} standby copies: {}",
             volume.name,
             policy.copies,
@@ -445,7 +434,7 @@ impl SetNotes<'_, '_> {
     }
 
     /// Names the active standbys that fail, are overdue, or couldn't be promoted.
-    fn behind(&self, volume: &ClusterVolume, policy: StandbyPolicy) -> Vec<String> {
+    fn behind(&self, volume: &ClusterVolume, policy: StandbyPolicy) -> Vec<Message> {
         let overdue_ms = policy.every_ms * OVERDUE_INTERVALS + OVERDUE_MS;
         let standbys = volume.standbys.iter().filter(|own| {
             own.state == StandbyState::Active && !self.set.is_held_on(self.observed, own.node)
@@ -465,19 +454,19 @@ impl SetNotes<'_, '_> {
                 })
             };
             let problem = match self.set.obstacle(self.state, self.observed, node) {
-                Some(clause) => format!("can't take over: the node {clause}"),
-                None if !standby.trouble.is_empty() => format!(
+                Some(clause) => message!("can't take over: the node {clause}"),
+                None if !standby.trouble.is_empty() => message!(
                     "is no longer updated, because copying fails: {}",
                     standby.trouble
                 ),
                 None if is_overdue && standby.source.is_none() => "is not complete yet".into(),
                 None if is_overdue => {
-                    "is overdue; raise `every` or `bandwidth` in x-standby".into()
+                    message!("is overdue"; "raise `every` or `bandwidth` in x-standby")
                 }
-                None => format!("lacks the {}", lacks_image()?),
+                None => message!("lacks the {}", lacks_image()?),
             };
             let title = self.title(volume, standby);
-            Some(format!("volume {}: {title} {problem}", volume.name))
+            Some(problem.after(format_args!("volume {}: {title} ", volume.name)))
         });
         warnings.collect()
     }

@@ -4,6 +4,7 @@ use api::convert;
 use api::model::{Node, NodeId, NodeState, NodeStatus};
 use api::proto::NodeTrouble;
 use api::state::State;
+use api::wire::Marked;
 use ipnet::Ipv4Net;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +49,8 @@ pub fn troubles(state: &State, clocks: &BTreeMap<NodeId, i64>) -> Vec<NodeTroubl
                 .iter()
                 .map(Into::into)
                 .collect(),
-            network_problems: node.description.network_problems.clone(),
+            network_problems: node.description.network_problems.wire_text(),
+            network_problems_marks: node.description.network_problems.wire_marks(),
             route_clashes: clashes(node),
         })
         .collect()

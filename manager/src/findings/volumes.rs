@@ -1,8 +1,8 @@
 //! Volumes as objects of findings, and the findings about their copies.
 
 use api::model::{
-    CopyState, Cure, Finding, FindingKind, Severity, Subject, SubjectKind, Timestamp, data_title,
-    is_folder,
+    Command, CopyState, Cure, Finding, FindingKind, Severity, Subject, SubjectKind, Timestamp,
+    data_title, is_folder,
 };
 use api::state::State;
 use scheduler::volumes::standby::Set;
@@ -71,20 +71,20 @@ pub fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
                 || !volume.standbys.is_empty() && Set::of(state, observed, volume).is_ok();
             if copy.state == CopyState::Missing && !has_standby() {
                 found.push(super::recovery::lost(volumes, volume, copy, now));
-            } else if let Some((cause, cure)) = hidden() {
+            } else if let Some(hidden) = hidden() {
                 let object = volumes.subject(name);
-                found.push(object.finding(
+                found.push(object.finding_of(
                     Severity::Warning,
                     FindingKind::UnprotectedData,
-                    cause,
-                    cure,
+                    &hidden,
+                    "",
                 ));
             } else if is_unused() {
                 found.push(volumes.subject(name).finding(
                     Severity::Warning,
                     FindingKind::UnusedCopy,
                     format!("{title} has another copy on node {node}, which no task uses"),
-                    save_or_remove(&format!("--node {} ", api::text::shell_word(node)), name),
+                    save_or_remove(Some(node), name),
                 ));
             }
         }
@@ -92,16 +92,16 @@ pub fn findings(volumes: &Volumes<'_>, now: Timestamp) -> Vec<Finding> {
     found
 }
 
-/// Returns the cures for a copy that nothing uses. `option` selects its node, and ends with a space.
-pub fn save_or_remove(option: &str, name: &str) -> Vec<Cure> {
+/// Returns the cures for a copy that nothing uses. `node` is needed if several nodes have that name.
+pub fn save_or_remove(node: Option<&str>, name: &str) -> Vec<Cure> {
     vec![
         Cure::new(
             "if you may need its files, save them first",
-            format!("clusterctl volume export {option}-o {name}.tar {name}"),
+            Command::volume_export(node, &format!("{name}.tar"), name),
         ),
         Cure::new(
             "to delete this copy and free its space",
-            format!("clusterctl volume rm {option}{name}"),
+            Command::volume_rm(node, name),
         ),
     ]
 }

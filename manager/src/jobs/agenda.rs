@@ -117,7 +117,12 @@ impl<J: Rules, W> Agenda<J, W> {
                 until_ms: now_ms.saturating_add(wait_ms),
             },
             Next::Undo => {
-                entry.undo = Some(outcome.err().map(|it| it.text).unwrap_or_default());
+                entry.undo = Some(
+                    outcome
+                        .err()
+                        .map(|it| it.text.to_string())
+                        .unwrap_or_default(),
+                );
                 Phase::Waiting { until_ms: now_ms }
             }
         };

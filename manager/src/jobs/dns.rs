@@ -5,8 +5,9 @@
 use super::{Cause, Due, Failure, History, Next, Outcome, Rules, Work};
 use crate::dns::{CACHED_MAX_MS, Provider, Value, plan};
 use crate::leader::Leader;
+use api::message;
 use api::model::{
-    DnsChallenge, DnsPublication, DnsZone, HTTP_PORT, Node, NodeId, RecordKind, Timestamp,
+    DnsChallenge, DnsPublication, DnsZone, HTTP_PORT, Message, Node, NodeId, RecordKind, Timestamp,
 };
 use api::state::{Event, State};
 use futures_util::future::join_all;
@@ -136,7 +137,7 @@ impl Work for Job {
                         stored.failure = result
                             .as_ref()
                             .err()
-                            .map(|it| api::text::printable(it))
+                            .map(|it| it.printable(1_000))
                             .unwrap_or_default();
                         if let Ok((published, cached_s)) = &result {
                             let earlier = stored
@@ -205,7 +206,7 @@ async fn publish<'a>(
     zone: &'a DnsZone,
     stale: &[DnsChallenge],
     done: &mut BTreeMap<&'a String, Changed>,
-) -> Result<(DnsPublication, Option<u32>), String> {
+) -> Result<(DnsPublication, Option<u32>), Message> {
     let provider = Provider::new(zone_name, zone)?;
     let left = Vec::from_iter(
         zone.names
@@ -250,7 +251,7 @@ async fn change(
     state: &State,
     zone: &DnsZone,
     name: &str,
-) -> Result<Changed, String> {
+) -> Result<Changed, Message> {
     let mut present = provider.addresses(name).await?;
     let wanted = plan::changes(state, zone, name, &present).wanted;
     let lacks = |present: &[crate::dns::Address]| {
@@ -268,9 +269,9 @@ async fn change(
             .await?;
         present = provider.addresses(name).await?;
         if lacks(&present) {
-            return Err(format!(
-                "{name} doesn't take the nodes' addresses; remove its CNAME, or leave it out of --follow"
-            ));
+            return Err(
+                message!("{name} doesn't take the nodes' addresses"; "remove its CNAME, or leave it out of --follow"),
+            );
         }
     }
     let changes = plan::changes(state, zone, name, &present);

@@ -1,6 +1,8 @@
 //! The end of an attempt. Only this file reads gRPC codes for the jobs.
 
 use crate::refusal::Refusal;
+use api::model::Message;
+use rpc::messages::of_status;
 use tonic::{Code, Status};
 
 /// Result of an attempt.
@@ -27,14 +29,14 @@ pub struct Failure {
     /// The cause, for rules.
     pub cause: Cause,
     /// The cause, for users.
-    pub text: String,
+    pub text: Message,
     /// The attempt has transferred data before it failed.
     pub has_progressed: bool,
 }
 
 impl Failure {
     /// Creates a failure without progress.
-    pub fn new(cause: Cause, text: impl Into<String>) -> Self {
+    pub fn new(cause: Cause, text: impl Into<Message>) -> Self {
         Self {
             cause,
             text: text.into(),
@@ -44,7 +46,7 @@ impl Failure {
 
     /// Converts an error of the leader itself, such as a lost quorum. No rule undoes a job for it at once.
     pub(crate) fn passing(error: impl Into<Status>) -> Self {
-        Self::new(Cause::Other, error.into().message())
+        Self::new(Cause::Other, of_status(&error.into()))
     }
 
     pub(crate) fn outdated() -> Self {
@@ -61,7 +63,7 @@ impl From<Status> for Failure {
             Code::Aborted => Cause::Outdated,
             _ => Cause::Other,
         };
-        Self::new(cause, status.message())
+        Self::new(cause, of_status(&status))
     }
 }
 

@@ -7,6 +7,7 @@ use crate::leader::Leader;
 use crate::leader::repositories::{find, series_suffix};
 use crate::leader::route_trials::try_all;
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{
     BackupKeep, FailureCause, RELEASES_KEPT, RecordKind, Release, ReleaseData, ReleaseResult,
     Route, Service, ServiceStage, TaskId, Timestamp, release_text,
@@ -68,12 +69,15 @@ impl Job {
         self.change(state, |release| {
             let why = inert(&failure.text);
             let (culprit, reason) = match &self.1 {
-                Step::Fetch(name) => (name, format!("the image of {name} can't be fetched: {why}")),
+                Step::Fetch(name) => (
+                    name,
+                    message!("the image of {name} can't be fetched: {why}"),
+                ),
                 Step::Save(at) => {
                     let name = &release.data[*at].volume;
                     (
                         name,
-                        format!("the backup of {name} before the release has failed: {why}"),
+                        message!("the backup of {name} before the release has failed: {why}"),
                     )
                 }
                 Step::TryRoutes | Step::Switch => return release.clone(),
@@ -110,7 +114,7 @@ impl Job {
                 volume: volume.to_owned(),
                 copy: copy.to_owned(),
                 repository: repository.clone(),
-                snapshot: release_text(&snapshot.id),
+                snapshot: release_text(&snapshot.id).to_string(),
                 taken_at: Timestamp(snapshot.at),
                 is_dump,
                 ..ReleaseData::default()
@@ -217,7 +221,7 @@ impl Job {
                 _ if !release.is_applied() => {
                     let setback = Setback {
                         culprit,
-                        reason: &reason,
+                        reason: &reason.into(),
                         is_lasting: false,
                     };
                     after_failure(&next, &self.1, &setback, now)

@@ -6,7 +6,8 @@ use crate::leader::{Leader, failed_on};
 use crate::lookup;
 use api::convert::id_bytes;
 use api::model::{
-    ClusterVolume, CopyId, Node, RestoreStep, Timestamp, VolumeRestore, data_title, is_folder,
+    ClusterVolume, Command, CopyId, Node, RestoreStep, Timestamp, VolumeRestore, data_title,
+    is_folder,
 };
 use api::proto::{FillRequest, RepositoryReport, RestoredCopy, SwitchRequest};
 use api::state::{Event, Op, State};
@@ -132,7 +133,7 @@ fn former_data(
         return places;
     }
     let cure = kept.filter(|name| !is_folder(name));
-    let cure = cure.map(|name| format!(" `clusterctl volume restore {name}` puts it back."));
+    let cure = cure.map(|name| format!(" {} puts it back.", Command::volume_restore(None, &name)));
     let (title, cure) = (data_title(&volume.name), cure.unwrap_or_default());
     format!("The former data of {title} is kept {places}.{cure}")
 }
@@ -161,7 +162,7 @@ impl Work for Job {
             }
             Err(failure) => failure,
         };
-        failure.text = printable(&failure.text);
+        failure.text = failure.text.printable(1_000);
         if step == RestoreStep::Switching && failure.cause != Cause::Refused {
             // The next attempt stores it if this one can't.
             (leader
@@ -171,7 +172,7 @@ impl Work for Job {
         }
         leader.restores.update(id, |progress| {
             failure.has_progressed = progress.trouble.is_empty();
-            progress.trouble.clone_from(&failure.text);
+            progress.trouble = failure.text.to_string();
         });
         Err(failure)
     }

@@ -8,12 +8,14 @@ use crate::leader::Leader;
 use crate::sources::git::Git;
 use crate::sources::output::{self, Run};
 use crate::sources::{limits, plan, program, results};
+use api::message;
 use api::model::{
-    RecordKind, ReleaseResult, RunCause, RunResult, SourceRun, StackSource, Timestamp,
+    Command, Message, RecordKind, ReleaseResult, RunCause, RunResult, SourceRun, StackSource,
+    Timestamp,
 };
 use api::proto::{CheckoutOrder, CheckoutResult};
 use api::state::{Event, State};
-use prost::Message;
+use prost::Message as _;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Stdio;
@@ -191,7 +193,7 @@ impl Work for Deploy {
         }
         let (result, facts) = match git.check_out(&files.checkout, &run.commit, &tree).await {
             Ok(missing) => deploy(leader, &state, stack, source, &run, &files, missing).await,
-            Err(text) => (Err(text), CheckoutResult::default()),
+            Err(text) => (Err(text.to_string()), CheckoutResult::default()),
         };
         let result = result.map_err(|it| plan::with_login_cure(&it, stack, source));
         if let Err(reason) = &result {
@@ -331,9 +333,9 @@ async fn deploy(
     files: &Run,
     missing: BTreeMap<String, String>,
 ) -> (Result<(), String>, CheckoutResult) {
-    let failed = |reason, is_passing| {
+    let failed = |reason: Message, is_passing| {
         (
-            Err(reason),
+            Err(reason.to_string()),
             CheckoutResult {
                 is_passing,
                 ..CheckoutResult::default()
@@ -346,11 +348,11 @@ async fn deploy(
         let lacking = missing
             .iter()
             .find(|it| std::path::Path::new(&settings.folder).starts_with(it.0));
-        let reason = format!(
-            "the commit has no folder {}; correct --folder with `clusterctl stack link {stack}`",
-            settings.folder
+        let reason = message!(
+            "the commit has no folder {}", settings.folder;
+            "correct --folder with {command}" => stack_link(&stack, None)
         );
-        return failed(lacking.map_or(reason, |it| it.1.clone()), false);
+        return failed(lacking.map_or(reason, |it| it.1.as_str().into()), false);
     }
     let me = leader.local.id;
     let other = |id| {
@@ -369,7 +371,9 @@ async fn deploy(
         builder: other(run.builder.unwrap_or(me)),
         building_manager: other(plan::builder(state, source, me, true)),
         rebuilds: plan::rebuilds(state, stack, run),
-        allow_command: limits::allow_command(stack, settings.allowed.iter()),
+        allow_command: limits::allow_command(stack, settings.allowed.iter())
+            .line()
+            .into(),
         is_closed: source.is_closed,
         given_images: (settings.allowed.iter())
             .filter_map(|it| it.strip_prefix("image:").map(Into::into))
@@ -377,7 +381,9 @@ async fn deploy(
         is_released: false,
         commit: run.commit.clone(),
         missing: missing.into_iter().collect(),
-        allow_commit_command: limits::allow_commit_command(stack, source).unwrap_or_default(),
+        allow_commit_command: limits::allow_commit_command(stack, source)
+            .map(|it| it.line().into())
+            .unwrap_or_default(),
         foreign_images: limits::foreign_images(state, stack, source)
             .into_iter()
             .map(Into::into)
@@ -423,11 +429,29 @@ async fn deploy(
     match ended.await {
         Ok(Some((status, text))) if status.success() || !text.is_empty() => {
             let (reason, facts) = text.rsplit_once('\0').unwrap_or((&text, ""));
-            let facts = data_encoding::HEXLOWER.decode(facts.trim().as_bytes()).unwrap_or_default();
-            let result = if status.success() { Ok(()) } else { Err(reason.to_owned()) };
+            let facts = data_encoding::HEXLOWER
+                .decode(facts.trim().as_bytes())
+                .unwrap_or_default();
+            let result = if status.success() {
+                Ok(())
+            } else {
+                Err(reason.to_owned())
+            };
             (result, CheckoutResult::decode(&*facts).unwrap_or_default())
         }
-        Ok(_) => failed("`clusterctl deploy` has ended without a reason; check the leader's memory, and that its clusterctl is of the release of its clusterd".into(), true),
-        Err(_) => failed(format!("the deploy has not ended within {} minutes", DEPLOY_TIMEOUT.as_secs() / 60), false),
+        Ok(_) => failed(
+            message!(
+                "{} has ended without a reason", Command::deploy();
+                "check the leader's memory, and that its clusterctl is of the version of its clusterd"
+            ),
+            true,
+        ),
+        Err(_) => failed(
+            message!(
+                "the deploy has not ended within {} minutes",
+                DEPLOY_TIMEOUT.as_secs() / 60
+            ),
+            false,
+        ),
     }
 }

@@ -137,7 +137,10 @@ impl Leader {
             return status;
         }
         let way_out = quorum.explain(self.local.handle.read(State::revision), vec![]);
-        Status::unavailable(format!("{}; {way_out}", status.message()))
+        rpc::messages::refusal(
+            Code::Unavailable,
+            way_out.after(format_args!("{}; ", status.message())),
+        )
     }
 
     /// Refuses calls if this manager was removed. It may still lead by itself, and would wait for the others in vain.
@@ -147,7 +150,7 @@ impl Leader {
         }
         let quorum = Quorum::of(&self.local).await;
         let why = quorum.explain(self.local.handle.read(State::revision), vec![]);
-        Err(Status::unavailable(why))
+        Err(rpc::messages::refusal(Code::Unavailable, why))
     }
 
     /// Asks a quorum whether this manager leads, and waits until its state is current.

@@ -2,12 +2,14 @@
 
 use super::Leader;
 use crate::lookup;
-use crate::refusal::{Refusal, reason};
+use crate::refusal::{Refusal, problem};
+use api::message;
 use api::model::{LEVEL_0_2_PRE, Node, NodeId, NodeState, Role};
 use api::proto::Digests;
 use api::proto::data_client::DataClient;
 use api::state::State;
 use futures_util::future::join_all;
+use rpc::messages::refusal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,19 +29,23 @@ pub fn address(node: &Node) -> String {
 /// Returns a function that adds the node to the error of a call.
 pub fn failed_on(node: &Node) -> impl Fn(Status) -> Status + use<> {
     let name = lookup::name(node);
-    move |status| Status::new(status.code(), format!("node {name}: {}", reason(&status)))
+    move |status| {
+        refusal(
+            status.code(),
+            problem(&status).after(format_args!("node {name}: ")),
+        )
+    }
 }
 
 /// Returns a node that can exchange files now.
 pub fn data_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
-    let node = state
-        .nodes()
-        .get(&id)
-        .ok_or_else(|| Refusal::first("the volume's node was removed; see `clusterctl status`"))?;
+    let node = state.nodes().get(&id).ok_or_else(|| {
+        Refusal::first(message!("the volume's node was removed"; "see {command}" => status()))
+    })?;
     let problem = match node.status.state {
         NodeState::Down => "is down; start it first",
         _ if node.description.level < LEVEL_0_2_PRE => {
-            "runs an earlier release; upgrade clusterd there"
+            "runs an earlier version; upgrade clusterd there"
         }
         _ => return Ok(node.clone()),
     };

@@ -36,7 +36,7 @@ pub(crate) fn old_release(state: &State) -> Option<String> {
         .iter()
         .find(|node| node.description.feature_level() < LEVEL_0_3)?;
     Some(format!(
-        "node {} runs an earlier release, which would ignore this; upgrade clusterd there",
+        "node {} runs an earlier version, which would ignore this; upgrade clusterd there",
         old.description.hostname
     ))
 }

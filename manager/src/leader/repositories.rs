@@ -6,6 +6,7 @@ use super::{Leader, address, failed_on};
 use crate::lookup;
 use crate::refusal::Refusal;
 use api::convert::id_bytes;
+use api::message;
 use api::model::{CopyId, LEVEL_0_2, LEVEL_0_3, Node, NodeId, NodeState, Repository};
 use api::proto::repositories_client::RepositoriesClient;
 use api::proto::{Done, FolderLoan, RepositoryAccess, RepositoryReport, VolumeSnapshot};
@@ -23,8 +24,8 @@ pub(crate) fn find(state: &State, name: &str) -> Result<Arc<Repository>, Refusal
     let all = state.repositories();
     all.get(name).cloned().ok_or_else(|| {
         Refusal::not_found(match lookup::nearest(name, all.keys().map(|it| &**it)) {
-            Some(similar) => format!("no repository {name:?}; did you mean {similar:?}?"),
-            None => format!("no repository {name:?}; see `clusterctl repository ls`"),
+            Some(similar) => message!("no repository {name:?}"; "did you mean {similar:?}?"),
+            None => message!("no repository {name:?}"; "see {command}" => repository_ls()),
         })
     })
 }
@@ -56,7 +57,7 @@ pub fn able_node(state: &State, id: NodeId) -> Result<Arc<Node>, Refusal> {
     let problem = match node.status.state {
         NodeState::Down => "is down; start it first",
         _ if node.description.level < LEVEL_0_2 => {
-            "runs an earlier release; upgrade clusterd there"
+            "runs an earlier version; upgrade clusterd there"
         }
         _ => return Ok(node.clone()),
     };
@@ -73,7 +74,7 @@ pub fn check_release(state: &State, node: NodeId) -> Result<(), Refusal> {
         false => return Ok(()),
     };
     Err(Refusal::first(format!(
-        "{old} runs an earlier release; upgrade clusterd there"
+        "{old} runs an earlier version; upgrade clusterd there"
     )))
 }
 
@@ -85,10 +86,12 @@ pub fn holder(state: &State, repository: &Repository) -> Result<Option<Arc<Node>
     let Repository { name, hostname, .. } = repository;
     let found = able_node(state, id).map_err(|refusal| {
         Refusal::first(match state.nodes().contains_key(&id) {
-            true => format!("repository {name} is a folder of node {hostname}: {refusal}"),
-            false => format!(
-                "repository {name} is a folder of node {hostname}, which was removed; name the node that has the folder now \
-                 with `clusterctl repository update --node NODE {name}`"
+            true => refusal.text.after(format_args!(
+                "repository {name} is a folder of node {hostname}: "
+            )),
+            false => message!(
+                "repository {name} is a folder of node {hostname}, which was removed";
+                "name the node that has the folder now with {command}" => repository_move(&name)
             ),
         })
     });
@@ -118,7 +121,7 @@ impl Session {
     /// Connects to a node for work with its own files.
     pub fn without_repository(leader: &Leader, id: NodeId) -> Result<Self, Status> {
         let node = leader.local.handle.read(|state| able_node(state, id));
-        let node = node.map_err(|refusal| Status::aborted(refusal.text))?;
+        let node = node.map_err(|refusal| Refusal::changed(refusal.text))?;
         Ok(Self {
             client: client(leader, &node),
             node,
@@ -133,7 +136,7 @@ impl Session {
             |state: &State| Ok::<_, Refusal>((holder(state, repository)?, able_node(state, id)?));
         // Not `FailedPrecondition`, since the node may return.
         let nodes = leader.local.handle.read(nodes);
-        let (holder, node) = nodes.map_err(|refusal| Status::aborted(refusal.text))?;
+        let (holder, node) = nodes.map_err(|refusal| Refusal::changed(refusal.text))?;
         let mut sent = repository.clone();
         // The passphrase would open the backups of the cluster's state.
         if id != leader.local.id && !sent.secrets.key.is_empty() {

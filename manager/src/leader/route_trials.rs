@@ -71,7 +71,7 @@ async fn ask(
 ) -> Result<Vec<ClosedPort>, String> {
     let failed = |why: &str| printable(&format!("node {} {why}", node.description.hostname));
     if node.description.feature_level() < LEVEL_0_3 {
-        return Err(failed("runs an earlier release"));
+        return Err(failed("runs an earlier version"));
     }
     let mut agent = agent(leader, node);
     match tokio::time::timeout(

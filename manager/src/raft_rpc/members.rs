@@ -4,14 +4,16 @@ use crate::address_announcer::{AddressAnnouncer, check_addr};
 use crate::raft_client::client;
 use crate::refusal::propose_status;
 use api::convert;
+use api::message;
 use api::model::{NodeId, Role};
 use api::proto::{HealthRequest, JoinRaftReply, JoinRaftRequest, LeaveRaftReply, LeaveRaftRequest};
 use raft_store::Handle;
 use rpc::dialer::{Dialer, root_cause, was_not_sent};
+use rpc::messages::refusal;
 use rpc::proxy::retry_elsewhere;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Timeout of a transfer of the lead.
 const TAKE_OVER: Duration = Duration::from_secs(1);
@@ -41,7 +43,7 @@ pub async fn take_in(
     }
     if request.level < handle.read(api::state::State::level) {
         return Err(Status::failed_precondition(
-            "this machine runs an earlier release, which can't store the cluster's state; upgrade clusterd first",
+            "this machine runs an earlier version, which can't store the cluster's state; upgrade clusterd first",
         ));
     }
     check_addr(addr)?;
@@ -78,11 +80,14 @@ async fn check_answers(dialer: &Dialer, node: NodeId, addr: &str) -> Result<(), 
         }
         // Its listener may be about to open.
         if Instant::now() + PAUSE >= end {
-            return Err(Status::failed_precondition(format!(
-                "managers call each other, and the leader can't call this one: {cause}; open that port in the machine's \
-                 firewall, or give it an address at which others reach it (`--advertise-addr` when it joins, `clusterctl \
-                 node update --addr` later)"
-            )));
+            return Err(refusal(
+                Code::FailedPrecondition,
+                message!(
+                    "managers call each other, and the leader can't call this one: {cause}";
+                    "open that port in the machine's firewall,";
+                    "or give it an address at which others reach it (`--advertise-addr` when it joins, {command} later)" => any_node_address()
+                ),
+            ));
         }
         sleep(PAUSE).await;
     }
@@ -116,9 +121,13 @@ pub async fn take_out(
     let node =
         convert::node_id(&request.node_id).map_err(|e| Status::invalid_argument(e.to_string()))?;
     if asks != node {
-        return Err(Status::permission_denied(format!(
-            "node {asks} can't remove manager {node}: use `clusterctl node demote` or `clusterctl node rm`"
-        )));
+        return Err(refusal(
+            Code::PermissionDenied,
+            message!(
+                "node {asks} can't remove manager {node}:";
+                "use {command} or {command}" => any_node_demote(), any_node_rm(false)
+            ),
+        ));
     }
     let handle = &me.local.handle;
     handle

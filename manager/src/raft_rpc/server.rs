@@ -8,6 +8,7 @@ use crate::lost_log::Own;
 use crate::quorum::Quorum;
 use crate::raft_client::check_version;
 use crate::upstream::is_gone_for_good;
+use api::message;
 use api::model::NodeId;
 use api::proto::{self, SnapshotChunk, raft_server};
 use futures_util::{Stream, StreamExt, stream};
@@ -16,10 +17,11 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::storage::Snapshot;
 use raft_store::{Floor, Handle, TypeConfig, wire};
 use rpc::auth::{Caller, Origin};
+use rpc::messages::refusal;
 use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 /// Maximum number of managers in one message.
 const MANAGERS_MAX: usize = 16;
@@ -385,8 +387,13 @@ impl raft_server::Raft for RaftService {
         // original.
         let was_here = self.began.elapsed() > Duration::from_millis(restored_ms);
         if restored_ms > 0 && was_here && !Quorum::of(&self.me.local).await.is_lost() {
-            return Err(Status::failed_precondition(
-                "the original cluster works and did when the backup was restored: to end the copy, run `clusterctl leave --force` on its machine; to keep the copy, restore the backup again with --force",
+            return Err(refusal(
+                Code::FailedPrecondition,
+                message!(
+                    "the original cluster works and did when the backup was restored:";
+                    "to end the copy, run {command} on its machine" => leave_force();
+                    "to keep the copy, restore the backup again with --force"
+                ),
             ));
         }
         self.fence.went_on(managers);

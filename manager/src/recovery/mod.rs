@@ -13,6 +13,7 @@ pub use restore::{Host, Restored};
 use crate::backup;
 use crate::ca::CaError;
 use crate::fence::{self, Answer};
+use api::message;
 use api::model::{
     Availability, Former, Node, NodeId, NodeSpec, NodeState, NodeStatus, Role, Timestamp,
 };
@@ -201,10 +202,12 @@ fn give_up(state: &State, node: &Node, at: Timestamp) -> Vec<Op> {
     let end = match longest {
         // The task started before its service became exclusive.
         u64::MAX => {
-            "one of these tasks has no lease: make sure that the machine is off, then remove the node with \
-             `clusterctl node rm --force`"
+            message!(
+                "one of these tasks has no lease:";
+                "make sure that the machine is off, then remove the node with {command}" => any_node_rm(true)
+            )
         }
-        _ => "it is removed when their lease is over",
+        _ => "it is removed when their lease is over".into(),
     };
     let spec = NodeSpec {
         role: Role::Worker,

@@ -4,9 +4,10 @@ use super::output::FILES;
 use super::program::{self, MemoryFile};
 use super::settings::{Remote, submodule_url};
 use super::tree::Tree;
-use api::model::SourceRun;
 use api::model::StackSource;
+use api::model::{Message, SourceRun};
 use api::text::{bytes, printable_within};
+use api::{advice, message};
 use data_encoding::{BASE64, BASE64_NOPAD};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -40,7 +41,7 @@ const SSH: &str = "command ssh -F /dev/null -o BatchMode=yes -o ConnectTimeout=1
                    -o StrictHostKeyChecking=yes -o UpdateHostKeys=no -o GlobalKnownHostsFile=/dev/null";
 
 /// Returns a new deploy key, and its public part.
-pub(crate) async fn deploy_key(stack: &str) -> Result<(String, String), String> {
+pub(crate) async fn deploy_key(stack: &str) -> Result<(String, String), Message> {
     let private = rcgen::KeyPair::generate()
         .map_err(|error| error.to_string())?
         .serialize_pem();
@@ -49,7 +50,7 @@ pub(crate) async fn deploy_key(stack: &str) -> Result<(String, String), String> 
     let fd = file.pass_to(&mut command);
     command.args(["-y", "-f", &format!("/proc/self/fd/{fd}")]);
     let public = program::output(command, POLL_TIMEOUT, |words| {
-        format!("ssh-keygen has failed: {words}")
+        message!("ssh-keygen has failed: {words}")
     })
     .await?;
     Ok((private, format!("{} clusterd-{stack}", public.trim())))
@@ -61,15 +62,15 @@ pub(crate) async fn host_keys(
     host: &str,
     port: u16,
     trusted: &[String],
-) -> Result<Vec<(String, String)>, String> {
+) -> Result<Vec<(String, String)>, Message> {
     let (mut keys, mut words) = (Vec::<(String, String)>::new(), String::new());
     for kind in ["ed25519", "ecdsa", "rsa"] {
         let mut command = program::command("ssh-keyscan", User::Nobody(None));
         command.args(["-T", "5", "-t", kind, "-p", &port.to_string(), "--", host]);
-        let lines = program::output(command, POLL_TIMEOUT, str::to_owned)
+        let lines = program::output(command, POLL_TIMEOUT, |words| words.into())
             .await
             .unwrap_or_else(|text| {
-                words = text;
+                words = text.to_string();
                 String::new()
             });
         keys.extend(
@@ -88,7 +89,12 @@ pub(crate) async fn host_keys(
             break;
         }
     }
-    Some(keys).filter(|keys| !keys.is_empty()).ok_or_else(|| format!("no SSH server answers the leader at {host}, port {port}; check the URL and the firewalls. {words}"))
+    Some(keys).filter(|keys| !keys.is_empty()).ok_or_else(|| {
+        message!(
+            "no SSH server answers the leader at {host}, port {port}";
+            "check the URL and the firewalls. {words}"
+        )
+    })
 }
 
 /// The commit that a source shall deploy.
@@ -114,7 +120,7 @@ pub(crate) struct Git<'a> {
 }
 
 impl<'a> Git<'a> {
-    pub fn new(stack: &'a str, source: &'a StackSource) -> Result<Self, String> {
+    pub fn new(stack: &'a str, source: &'a StackSource) -> Result<Self, Message> {
         let keys = [
             MemoryFile::new(&source.secrets.credential.text)?,
             MemoryFile::new(&source.known_hosts)?,
@@ -172,43 +178,47 @@ impl<'a> Git<'a> {
     }
 
     /// Returns the failure of a call to the server, with the cure that git's words suggest.
-    fn unreadable(&self, url: &str, words: &str) -> String {
+    fn unreadable(&self, url: &str, words: &str) -> Message {
         let (stack, lower) = (self.stack, words.to_lowercase());
-        let link = format!("`clusterctl stack link {stack}`");
+        let link = api::model::Command::stack_link(stack, None);
         let cure = match self.remote {
             _ if OUTAGES.iter().any(|it| lower.contains(it)) => {
-                "check that the Git server runs, and that the managers reach it".to_owned()
+                advice!("check that the Git server runs, and that the managers reach it")
             }
-            Remote::Ssh { .. } if url != self.source.settings.url => format!(
-                "correct its URL in .gitmodules, or give {link} an https:// URL and a --token-file that reads both repositories, since GitHub accepts a deploy key in only one"
+            Remote::Ssh { .. } if url != self.source.settings.url => advice!(
+                "correct its URL in .gitmodules,";
+                "or give {command} an https:// URL and a --token-file that reads both repositories, since GitHub accepts a deploy \
+                 key in only one" => link
             ),
             _ if url != self.source.settings.url => {
-                "correct its URL in .gitmodules, or let the source's token read it".to_owned()
+                advice!("correct its URL in .gitmodules, or let the source's token read it")
             }
-            _ if lower.contains("returned error: 30") => format!(
-                "the server redirects, so add .git to the URL or give the new one with {link}"
-            ),
-            _ if lower.contains("index-pack") => format!(
+            _ if lower.contains("returned error: 30") => {
+                advice!("the server redirects, so add .git to the URL or give the new one with {command}" => link)
+            }
+            _ if lower.contains("index-pack") => advice!(
                 "make the commit smaller than {}, or free space on the leader",
                 bytes(BYTES_MAX)
             ),
             Remote::Https(_) if lower.contains("certificate") => {
-                "renew the server's certificate, or add its CA to the trusted ones of all managers"
-                    .to_owned()
+                advice!(
+                    "renew the server's certificate, or add its CA to the trusted ones of all managers"
+                )
             }
             Remote::Ssh { .. } if lower.contains("host key") => {
-                format!("if the server has a new key, give its fingerprint to --host-key of {link}")
+                advice!("if the server has a new key, give its fingerprint to --host-key of {command}" => link)
             }
-            Remote::Ssh { .. } => format!(
-                "add the deploy key of `clusterctl stack source {stack}` to the repository, or correct the URL with {link}"
+            Remote::Ssh { .. } => advice!(
+                "add the deploy key of {command} to the repository," => stack_source(Some(stack));
+                "or correct the URL with {command}" => link
             ),
-            _ => format!("correct the URL or --token-file with {link}"),
+            _ => advice!("correct the URL or --token-file with {command}" => link),
         };
-        format!("{url} can't be read ({words}); {cure}")
+        message!("{url} can't be read ({words})").and(cure)
     }
 
     /// Returns the branch's newest commit, or that of the highest tag.
-    pub async fn head(&self) -> Result<Head, String> {
+    pub async fn head(&self) -> Result<Head, Message> {
         let (settings, stack) = (&self.source.settings, self.stack);
         let (url, reference) = (&settings.url, self.reference(&settings.tag));
         let mut command = program::command("git", User::Nobody(None));
@@ -235,7 +245,7 @@ impl<'a> Git<'a> {
         if settings.tag.is_empty() {
             let commit = find(&reference).ok_or_else(|| {
             let branch = if settings.branch.is_empty() { "default branch".into() } else { format!("branch {}", settings.branch) };
-            format!("{url} has no {branch}; push it, or name another with `clusterctl stack link {stack} --branch NAME`")
+            message!("{url} has no {branch}"; "push it,"; "or name another with {command}" => stack_branch(&stack))
         })?;
             return Ok(Head {
                 commit,
@@ -255,7 +265,13 @@ impl<'a> Git<'a> {
                     tag: tag.into(),
                 })
             });
-        head.ok_or_else(|| format!("{url} has no tag like {}; push one, or change the pattern with `clusterctl stack link {stack} --tag PATTERN`", settings.tag))
+        head.ok_or_else(|| {
+            message!(
+                "{url} has no tag like {}", settings.tag;
+                "push one,";
+                "or change the pattern with {command}" => stack_tag(&stack)
+            )
+        })
     }
 
     /// Runs `git` on the repository in `folder`, with the modes that a container's user needs.
@@ -263,8 +279,8 @@ impl<'a> Git<'a> {
         &self,
         folder: &Path,
         arguments: &[&str],
-        explain: impl FnOnce(&str) -> String,
-    ) -> Result<String, String> {
+        explain: impl FnOnce(&str) -> Message,
+    ) -> Result<String, Message> {
         let mut command = program::command("/bin/sh", User::Nobody(Some(folder)));
         let script = format!(
             "umask 022; ulimit -f {}; cd {FOLDER}/{FILES} && exec git \"$@\"",
@@ -277,9 +293,9 @@ impl<'a> Git<'a> {
         program::output(command, FETCH_TIMEOUT, explain).await
     }
 
-    async fn local(&self, folder: &Path, arguments: &[&str]) -> Result<String, String> {
+    async fn local(&self, folder: &Path, arguments: &[&str]) -> Result<String, Message> {
         self.run(folder, arguments, |words| {
-            format!("git {} has failed on the leader: {words}", arguments[0])
+            message!("git {} has failed on the leader: {words}", arguments[0])
         })
         .await
     }
@@ -290,7 +306,7 @@ impl<'a> Git<'a> {
         url: &str,
         depth: &str,
         wanted: &[&str],
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         let options = [
             "fetch",
             "--quiet",
@@ -314,7 +330,7 @@ impl<'a> Git<'a> {
         folder: &Path,
         (url, commit): (&str, &str),
         number: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), Message> {
         if self.download(folder, url, TIP, &[commit]).await.is_ok() {
             return Ok(());
         }
@@ -323,13 +339,13 @@ impl<'a> Git<'a> {
         self.download(folder, url, HISTORY, &[&heads, &tags])
             .await?;
         let missing =
-            |_: &str| format!("no branch or tag of {url} has the commit {commit}; push it");
+            |_: &str| message!("no branch or tag of {url} has the commit {commit}"; "push it");
         let found = self.run(folder, &["cat-file", "-e", commit], missing).await;
         found.map(drop)
     }
 
     /// Fetches the newest commit of a run's branch or tag into a folder that has the empty folder [`FILES`].
-    pub async fn fetch(&self, folder: &Path, run: &SourceRun) -> Result<Commit, String> {
+    pub async fn fetch(&self, folder: &Path, run: &SourceRun) -> Result<Commit, Message> {
         give(folder, NOBODY).await?;
         let format = if run.commit.len() == 64 {
             "--object-format=sha256"
@@ -361,7 +377,7 @@ impl<'a> Git<'a> {
     }
 
     /// Returns the files of a fetched commit.
-    pub async fn tree(&self, folder: &Path, commit: &str) -> Result<Tree, String> {
+    pub async fn tree(&self, folder: &Path, commit: &str) -> Result<Tree, Message> {
         Ok(Tree::new(
             self.local(folder, &["ls-tree", "-r", "-l", "-z", commit])
                 .await?,
@@ -375,7 +391,7 @@ impl<'a> Git<'a> {
         folder: &Path,
         commit: &str,
         tree: &Tree,
-    ) -> Result<BTreeMap<String, String>, String> {
+    ) -> Result<BTreeMap<String, String>, Message> {
         let mut used = (0, 0);
         admit(&mut used, tree)?;
         self.local(folder, &["read-tree", commit]).await?;
@@ -391,9 +407,9 @@ impl<'a> Git<'a> {
                     "it is not on the server of the repository; commit its files, or use an image",
                 )?;
                 if count > SUBMODULES_MAX {
-                    return Err(format!(
-                        "a commit may have {SUBMODULES_MAX}; commit its files, or use an image"
-                    ));
+                    return Err(
+                        message!("a commit may have {SUBMODULES_MAX}"; "commit its files, or use an image"),
+                    );
                 }
                 self.download_submodule(folder, (url, commit), count)
                     .await?;
@@ -477,13 +493,12 @@ struct Submodule {
 }
 
 /// Adds a tree to the bytes and files of a checkout, unless they would exceed the limits.
-fn admit(used: &mut (u64, usize), tree: &Tree) -> Result<(), String> {
+fn admit(used: &mut (u64, usize), tree: &Tree) -> Result<(), Message> {
     let (size, count) = (used.0.saturating_add(tree.bytes()), used.1 + tree.count());
     if size > BYTES_MAX || count > FILES_MAX || tree.is_cut() {
-        return Err(format!(
-            "the commit has {} in {count} files, and the limits are {} and {FILES_MAX}; deploy from a smaller repository",
-            bytes(size),
-            bytes(BYTES_MAX)
+        return Err(message!(
+            "the commit has {} in {count} files, and the limits are {} and {FILES_MAX}", bytes(size), bytes(BYTES_MAX);
+            "deploy from a smaller repository"
         ));
     }
     *used = (size, count);
@@ -491,11 +506,11 @@ fn admit(used: &mut (u64, usize), tree: &Tree) -> Result<(), String> {
 }
 
 /// Changes the owner of a folder and all in it. Follows no link.
-async fn give(folder: &Path, user: u32) -> Result<(), String> {
+async fn give(folder: &Path, user: u32) -> Result<(), Message> {
     let mut command = program::command("chown", User::Same);
     command.args(["-RPh", &format!("{user}:0")]).arg(folder);
     let explain =
-        |words: &str| format!("the leader can't change the owner of the checkout: {words}");
+        |words: &str| message!("the leader can't change the owner of the checkout: {words}");
     program::output(command, FETCH_TIMEOUT, explain)
         .await
         .map(drop)

@@ -1,9 +1,10 @@
 //! Keeps the commits of a source within their stack. Pure.
 
+use api::message;
 use api::model::{
-    BackupOptions, BackupPolicy, KeptPolicy, Mount, MountSource, NetworkMode, Release, SOURCE_TAG,
-    ServiceSpec, StackSource, StackSpec, VolumePolicy, is_source_place, registry_of,
-    source_repository,
+    BackupOptions, BackupPolicy, Command, KeptPolicy, Message, Mount, MountSource, NetworkMode,
+    Release, SOURCE_TAG, ServiceSpec, StackSource, StackSpec, VolumePolicy, is_source_place,
+    registry_of, source_repository,
 };
 use api::state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,12 +99,13 @@ pub(crate) fn ungiven_image(
     source: &StackSource,
     image: &str,
     reason: &str,
-) -> String {
+) -> Message {
     let wanted = format!("image:{}", repository(image));
     let command = allow_command(stack, source.settings.allowed.iter().chain([&wanted]));
-    format!(
-        "a commit may use only what belongs to its stack: not the image {image}, unless its registry has it ({reason}); change the commit, \
-         or as an administrator who trusts it run `{command}`"
+    message!(
+        "a commit may use only what belongs to its stack: not the image {image}, unless its registry has it ({reason})";
+        "change the commit,";
+        "or as an administrator who trusts it run {command}" => command
     )
 }
 
@@ -116,16 +118,12 @@ struct Check<'a> {
 }
 
 /// Returns the command that gives a source these exceptions.
-pub(crate) fn allow_command<'a>(stack: &str, allowed: impl Iterator<Item = &'a String>) -> String {
-    let options = allowed.map(|it| format!(" --allow '{}'", it.replace('\'', "")));
-    format!(
-        "clusterctl stack link {stack}{}",
-        String::from_iter(options)
-    )
+pub(crate) fn allow_command<'a>(stack: &str, allowed: impl Iterator<Item = &'a String>) -> Command {
+    Command::stack_allow(stack, api::model::Quoted(allowed.cloned().collect()))
 }
 
 /// Returns the command that allows the commit in progress to affect data, unless an administrator has run it.
-pub(crate) fn allow_commit_command(stack: &str, source: &StackSource) -> Option<String> {
+pub(crate) fn allow_commit_command(stack: &str, source: &StackSource) -> Option<Command> {
     let (commit, allowed) = (
         source.running().map_or("", |run| &run.commit),
         &source.settings.allowed,
@@ -140,7 +138,7 @@ pub(crate) fn allow_commit_command(stack: &str, source: &StackSource) -> Option<
 }
 
 /// Returns all that a commit's stack may not have, with the cure.
-pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -> Option<String> {
+pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -> Option<Message> {
     let mut check = Check {
         state,
         stack,
@@ -186,9 +184,10 @@ pub(crate) fn problems(state: &State, stack: &StackSpec, source: &StackSource) -
     let (texts, allowed): (Vec<_>, BTreeSet<_>) = check.problems.into_iter().unzip();
     let command = allow_command(&stack.name, source.settings.allowed.iter().chain(&allowed));
     (!texts.is_empty()).then(|| {
-        format!(
-            "a commit may use only what belongs to its stack: {}; change the commit, or as an administrator who trusts it run `{command}`",
-            texts.join(", ")
+        message!(
+            "a commit may use only what belongs to its stack: {}", texts.join(", ");
+            "change the commit,";
+            "or as an administrator who trusts it run {command}" => command
         )
     })
 }
@@ -494,7 +493,9 @@ mod tests {
             Op::CreateService(Box::new(own)),
             Op::PutVolume(Box::new(left)),
         ];
-        problems(&state_of(ops), &stack, &source).unwrap_or_default()
+        problems(&state_of(ops), &stack, &source)
+            .unwrap_or_default()
+            .to_string()
     }
 
     #[test]

@@ -2,8 +2,8 @@
 
 use super::git::Head;
 use api::model::{
-    Availability, LEVEL_0_4, Node, NodeId, NodeState, RunCause, RunResult, SourceRun, StackSource,
-    Timestamp,
+    Availability, Command, LEVEL_0_4, Message, Node, NodeId, NodeState, RunCause, RunResult,
+    SourceRun, StackSource, Timestamp,
 };
 use api::state::State;
 use scheduler::routes::is_manager;
@@ -21,7 +21,7 @@ pub(crate) fn polled(
     stack: &str,
     source: &mut StackSource,
     requested: u64,
-    head: &Result<Head, String>,
+    head: &Result<Head, Message>,
     now: Timestamp,
 ) {
     // The poll is repeated after that run.
@@ -36,7 +36,7 @@ pub(crate) fn polled(
         Err(_) if !source.failure.is_empty() && !is_requested => return,
         Err(reason) => return source.failure.clone_from(reason),
     };
-    source.failure.clear();
+    source.failure = Message::default();
     if source.is_paused
         || source
             .running()
@@ -173,18 +173,18 @@ pub(crate) fn builder(
 
 /// Replaces the advice to log in to a registry: a source has logins of its own.
 pub(crate) fn with_login_cure(reason: &str, stack: &str, source: &StackSource) -> String {
-    let Some((start, (registry, end))) = reason
-        .split_once("`clusterctl login ")
-        .and_then(|(start, rest)| Some((start, rest.split_once('`')?)))
+    let login = Command::any_login();
+    let mut commands = api::earlier::commands(reason).into_iter();
+    let Some(registry) = commands.find_map(|it| it.strip_prefix(login.line())?.strip_prefix(' '))
     else {
         return reason.to_owned();
     };
-    let all = super::limits::registries(source)
+    let others = super::limits::registries(source)
         .into_iter()
-        .filter(|it| it != registry)
-        .chain([registry.into()]);
-    let options = String::from_iter(all.map(|it| format!(" --registry-login {it}")));
-    format!("{start}`clusterctl login {registry} && clusterctl stack link {stack}{options}`{end}")
+        .filter(|it| it != registry);
+    let link = Command::stack_logins(stack, others.chain([registry.into()]).collect());
+    let login = Command::login(registry);
+    reason.replacen(&login.to_string(), &login.then(link).to_string(), 1)
 }
 
 /// Returns the reason of a failure without the stored variables' values: it appears in findings and alerts.
@@ -197,7 +197,10 @@ pub(crate) fn without_values(reason: String, source: &StackSource) -> String {
         values.iter().map(|it| it.escape_debug().to_string()),
     ));
     values.sort_by_key(|it| std::cmp::Reverse(it.len()));
-    let hide = |part: &str| match part.starts_with("clusterctl stack ") {
+    let hide = |part: &str| match [Command::any_stack_link(), Command::stack_source(None)]
+        .iter()
+        .any(|it| part.starts_with(it.line()))
+    {
         // A cure has only the names of objects, which a variable may equal.
         true => part.to_owned(),
         false => values.iter().fold(part.to_owned(), |text, value| {

@@ -1,5 +1,7 @@
 //! Runs the programs of a source. None outlives the future that waits for it.
 
+use api::message;
+use api::model::Message;
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -61,7 +63,7 @@ pub(crate) fn command(program: impl AsRef<OsStr>, user: User<'_>) -> Command {
     command
 }
 
-pub(crate) fn start(mut command: Command) -> Result<Group, String> {
+pub(crate) fn start(mut command: Command) -> Result<Group, Message> {
     let name = command.as_std().get_program().display().to_string();
     let runtime = tokio::runtime::Handle::current();
     let started = start_lasting(move || {
@@ -69,7 +71,10 @@ pub(crate) fn start(mut command: Command) -> Result<Group, String> {
         command.spawn()
     });
     started.map(Group).map_err(|error| {
-        format!("{name} can't be started on the leader ({error}); install the packages git and openssh-client on all managers")
+        message!(
+            "{name} can't be started on the leader ({error})";
+            "install the packages git and openssh-client on all managers"
+        )
     })
 }
 
@@ -88,8 +93,8 @@ pub(crate) async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes_max: u64) -
 pub(crate) async fn output(
     command: Command,
     time: Duration,
-    explain: impl FnOnce(&str) -> String,
-) -> Result<String, String> {
+    explain: impl FnOnce(&str) -> Message,
+) -> Result<String, Message> {
     let mut group = start(command)?;
     let (out, errors) = (group.0.stdout.take(), group.0.stderr.take());
     let ended = timeout(time, async {
@@ -115,7 +120,7 @@ pub(crate) async fn output(
 pub(crate) struct MemoryFile(File);
 
 impl MemoryFile {
-    pub fn new(text: &str) -> Result<Self, String> {
+    pub fn new(text: &str) -> Result<Self, Message> {
         let create = || {
             let mut file = File::from(memfd_create(c"source", MFdFlags::MFD_CLOEXEC)?);
             file.set_permissions(Permissions::from_mode(0o600))?;
@@ -125,7 +130,7 @@ impl MemoryFile {
             file.write_all(text.as_bytes())?;
             io::Result::Ok(Self(file))
         };
-        create().map_err(|error| format!("a key can't be passed to ssh: {error}"))
+        create().map_err(|error| message!("a key can't be passed to ssh: {error}"))
     }
 
     /// Leaves the file open in a program, and returns the number of its descriptor.
@@ -164,7 +169,7 @@ mod tests {
             "-c",
             r"printf '** WARNING: %0300d\r\nno such\nkey\n' 0 >&2; false",
         ]);
-        let failure = output(ssh, Duration::from_secs(600), str::to_owned).await;
+        let failure = output(ssh, Duration::from_secs(600), |words| words.into()).await;
         assert_eq!(failure, Err("no such key".into()));
     }
 }

@@ -39,7 +39,7 @@ pub(crate) fn present(
         (ReleaseResult::Failed, RunResult::Succeeded) => {
             (run.result, run.reason) = (
                 RunResult::Failed,
-                super::plan::without_values(own.reason.clone(), source),
+                super::plan::without_values(own.reason.to_string(), source),
             )
         }
         _ => {}

@@ -11,6 +11,7 @@
 
 use crate::format::{self, Content, ReadError, WrappingKey, derive_wrapping_key};
 use crate::{DataKey, KEY};
+use message::Command;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -52,9 +53,10 @@ pub enum KeyFileState {
 pub enum UnlockError {
     /// The data key is wrapped with another unlock key.
     #[error(
-        "this key doesn't fit, and it is no typing error: it takes the unlock key that was in force when this manager last \
-         ran. That is the one that `clusterctl unlock-key` shows on a manager that runs, or, if this one was down at \
-         `unlock-key --rotate`, the one from before that"
+        "this key doesn't fit, and it is no typing error: it takes the unlock key that was in force when this manager last ran. \
+         That is the one that {command} shows on a manager that runs, or, if this one was down at `unlock-key --rotate`, the one \
+         from before that",
+        command = Command::unlock_key()
     )]
     WrongKey,
     /// The file can't be read.

@@ -6,12 +6,13 @@ use crate::control::{Control, deploy, lookup};
 use crate::leader::proxies::old_release;
 use crate::refusal::Refusal;
 use api::model::{
-    Constraint, Issuer, LEVEL_0_2, LEVEL_0_3, Node, Protocol, ROUTE_SUBNETS_MAX, Route,
-    RouteSettings, ServiceSpec,
+    Command, Constraint, Issuer, LEVEL_0_2, LEVEL_0_3, Message, Node, Protocol, ROUTE_SUBNETS_MAX,
+    Route, RouteSettings, ServiceSpec,
 };
 use api::proto::RouteSettingsChange;
 use api::state::{Op, State, Transaction};
 use api::syntax::route as syntax;
+use api::{message, warning};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use scheduler::routes::{is_manager, serves};
 
@@ -232,7 +233,7 @@ fn dashboard(text: &str) -> Result<Route, String> {
 ///
 /// # Errors
 /// If the new settings conflict with the cluster's nodes or services.
-pub(super) fn review(before: &State, ops: &[Op]) -> Result<Vec<String>, Refusal> {
+pub(super) fn review(before: &State, ops: &[Op]) -> Result<Vec<Message>, Refusal> {
     if ops.is_empty() {
         return Ok(Vec::new());
     }
@@ -252,7 +253,7 @@ fn serving(state: &State) -> impl Iterator<Item = &Node> {
     nodes.filter(move |node| serves(state, node))
 }
 
-fn check(before: &State, after: &State) -> Result<(), String> {
+fn check(before: &State, after: &State) -> Result<(), Message> {
     let (old, new) = (before.route_settings(), after.route_settings());
     let has_other_nodes = old.constraints != new.constraints;
     if !has_other_nodes && old.dashboard == new.dashboard {
@@ -260,36 +261,35 @@ fn check(before: &State, after: &State) -> Result<(), String> {
     }
     if has_other_nodes && !new.constraints.is_empty() && serving(after).next().is_none() {
         let all: Vec<String> = new.constraints.iter().map(ToString::to_string).collect();
-        return Err(format!(
-            "no node of this release meets {}, so none would serve routes; label one first with `clusterctl node update --label-add`, or use another constraint",
-            all.join(" and ")
+        return Err(message!(
+            "no node of this version meets {}, so none would serve routes", all.join(" and ");
+            "label one first with {command}, or use another constraint" => any_node_label()
         ));
     }
     if let Some(dashboard) = &new.dashboard {
         check_dashboard(after, dashboard)
-            .map_err(|problem| format!("dashboard {}: {problem}", dashboard.url()))?;
+            .map_err(|problem| problem.after(format_args!("dashboard {}: ", dashboard.url())))?;
     }
     let ports_before = before.route_ports();
     let is_new = |_: &ServiceSpec, port: u16| has_other_nodes || !ports_before.contains(&port);
     deploy::host_port_conflict(after, is_new).map_or(Ok(()), Err)
 }
 
-fn check_dashboard(state: &State, dashboard: &Route) -> Result<(), String> {
+fn check_dashboard(state: &State, dashboard: &Route) -> Result<(), Message> {
     for (route, service) in state.routes() {
         if let Some(service) = service.filter(|_| route.host == dashboard.host) {
-            return Err(format!(
-                "service {} has the route {}; the dashboard needs a host name of its own",
-                service.spec.name,
-                route.url()
-            ));
+            return Err(
+                message!("service {} has the route {}", service.spec.name, route.url(); "the dashboard needs a host name of its own"),
+            );
         }
     }
     for port in dashboard.node_ports() {
         let holder = state.ingress_port_holder(Protocol::Tcp, *port);
         if let Some(holder) = holder.and_then(|id| state.services().get(&id)) {
-            return Err(format!(
-                "it needs port {port}/tcp, which is published by service {}; publish another port, or use `clusterctl dashboard`",
-                holder.spec.name
+            return Err(message!(
+                "it needs port {port}/tcp, which is published by service {}", holder.spec.name;
+                "publish another port,";
+                "or use {command}" => dashboard()
             ));
         }
     }
@@ -299,7 +299,7 @@ fn check_dashboard(state: &State, dashboard: &Route) -> Result<(), String> {
     }
 }
 
-fn notes(before: &State, after: &State) -> Vec<String> {
+fn notes(before: &State, after: &State) -> Vec<Message> {
     let mut notes = Vec::new();
     let names = |nodes: Vec<&Node>| {
         let mut names: Vec<String> = nodes.into_iter().map(lookup::name).collect();
@@ -314,24 +314,24 @@ fn notes(before: &State, after: &State) -> Vec<String> {
             true => " Strict workers serve routes only if --route-constraint chooses them.",
             false => "",
         };
-        notes.push(format!(
-            "Warning: routes are no longer served by {}; point their DNS names at {}.{reason}",
-            names(stopped),
-            names(serving(after).collect())
+        notes.push(warning!(
+            "routes are no longer served by {}", names(stopped);
+            "point their DNS names at {}.{reason}", names(serving(after).collect())
         ));
     }
     let dashboard = after.route_settings().dashboard.as_ref();
     let old = before.route_settings().dashboard.as_ref();
     if let Some(dashboard) = dashboard.filter(|_| dashboard != old) {
-        notes.push(format!(
+        notes.push(message!(
             "Dashboard: {}. Point its DNS name at managers only: {}",
             dashboard.url(),
             names(serving(after).filter(|node| is_manager(node)).collect())
         ));
         if after.records::<api::model::Account>().next().is_none() {
-            notes.push(
-                "Nobody can log in until you add a user with `clusterctl user add NAME --role admin`".into(),
-            );
+            notes.push(message!(
+                "Nobody can log in until you add a user with {}",
+                Command::user_add_admin()
+            ));
         }
         notes.extend(deploy::route_notes(after, &[dashboard]));
     }

@@ -2,9 +2,11 @@
 
 use super::{OLD_MANAGER, Plan, lookup};
 use api::content_template::reads_labels;
+use api::message;
+use api::model::PayloadKind;
 use api::model::{
-    LEVEL_0_2, Meta, Payload, PayloadId, PayloadKey, PayloadSpec, Route, RouteSecret, ServiceSpec,
-    StackService, StackSpec, Templating,
+    Command, LEVEL_0_2, Meta, Payload, PayloadId, PayloadKey, PayloadSpec, Route, RouteSecret,
+    ServiceSpec, StackService, StackSpec, Templating,
 };
 use api::state::Op;
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,9 +71,13 @@ impl Plan {
             .filter(|b| b.spec.kind == *kind);
         let names = of_kind.map(|payload| payload.spec.name.as_str());
         let hint = lookup::nearest(name, names).map(|near| format!(", or name {near}"));
-        self.problems.push(format!(
-            "{key} is external and does not exist: create it with `clusterctl {kind} create {name} FILE`{}",
-            hint.unwrap_or_default()
+        let create = match kind {
+            PayloadKind::Secret => Command::secret_create(name),
+            PayloadKind::Config => Command::config_create(name),
+        };
+        self.problems.push(message!(
+            "{key} is external and does not exist:";
+            "create it with {command}{}", hint.unwrap_or_default() => create
         ));
     }
 
@@ -79,7 +85,7 @@ impl Plan {
         let key = wanted.key();
         if wanted.is_template && self.state.level() < LEVEL_0_2 {
             self.problems
-                .push(format!("{key}: templates: {OLD_MANAGER}"));
+                .push(message!("{key}: templates: {OLD_MANAGER}"));
             return None;
         }
         let versions: Vec<_> = self.state.payloads_named(&key).cloned().collect();
@@ -88,7 +94,7 @@ impl Plan {
                 || "belongs to no stack".to_owned(),
                 |stack| format!("belongs to stack {stack}"),
             );
-            self.problems.push(format!(
+            self.problems.push(message!(
                 "{key} exists already and {owner}: declare it `external: true`, or use another name"
             ));
             return None;

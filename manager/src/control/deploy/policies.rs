@@ -2,6 +2,7 @@
 
 use super::{OLD_MANAGER, Plan};
 use crate::findings::backups;
+use api::message;
 use api::model::{KeptPolicy, LEVEL_0_2, StackSpec, VolumePolicy};
 use api::state::State;
 use scheduler::volumes::policies_of_stack;
@@ -21,7 +22,7 @@ impl Plan {
                     let note = format!(
                         "volume {name} keeps its x-backup or x-standby, which applies whenever a service writes to it"
                     );
-                    self.reply.notes.push(note);
+                    self.reply.add_remark(note);
                     continue;
                 }
                 (None, new)
@@ -44,25 +45,31 @@ impl Plan {
         }
         if self.state.level() < LEVEL_0_2 {
             let problem = format!("x-backup and x-standby: {OLD_MANAGER}");
-            return self.problems.push(problem);
+            return self.problems.push(problem.into());
         }
         for (name, policy) in &spec.policies {
             if policy.backup.as_ref().is_some_and(|it| it.before_release)
                 && self.state.level() < api::model::LEVEL_0_4
             {
-                return self.problems.push(format!("before_release: {OLD_MANAGER}"));
+                return self
+                    .problems
+                    .push(message!("before_release: {OLD_MANAGER}"));
             }
             if policy.standby.is_some_and(|standby| !standby.is_valid()) {
                 let problem = format!("volume {name}: a number in x-standby is out of range");
-                return self.problems.push(problem);
+                return self.problems.push(problem.into());
             }
         }
         let notes = crate::findings::standbys::of_deploy(&self.state, spec);
-        self.reply.notes.extend(notes);
-        self.problems.extend(conflicts(&self.state, &spec.name));
+        self.reply.add_remarks(notes);
+        self.problems.extend(
+            conflicts(&self.state, &spec.name)
+                .into_iter()
+                .map(Into::into),
+        );
         let (problems, notes) = backups::of_deploy(&self.state, spec);
         self.problems.extend(problems);
-        self.reply.notes.extend(notes);
+        self.reply.add_remarks(notes);
     }
 }
 

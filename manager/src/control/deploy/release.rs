@@ -3,10 +3,11 @@
 use super::Plan;
 use crate::refusal::{OLD_MANAGER, Refusal};
 use api::model::{
-    LEVEL_0_3, LEVEL_0_5, Leaving, RELEASES_KEPT, Release, ReleaseData, ReleasePhase,
+    LEVEL_0_3, LEVEL_0_5, Leaving, Message, RELEASES_KEPT, Release, ReleaseData, ReleasePhase,
     ReleaseResult, Service, ServiceSpec, UpdateOrder, notice_digest, release_text,
 };
 use api::state::{Op, State};
+use api::{message, warning};
 use scheduler::releases::{closed, is_switching_data, restore_point, works};
 
 /// Maximum number of notices that a release remembers.
@@ -46,8 +47,7 @@ impl Plan {
         ids: &mut dyn FnMut() -> u128,
     ) -> Result<(), Refusal> {
         self.reply
-            .notes
-            .extend(virtual_addresses(&self.state, stack));
+            .add_remarks(virtual_addresses(&self.state, stack));
         if before.level() < LEVEL_0_3 {
             return Ok(());
         }
@@ -56,9 +56,10 @@ impl Plan {
         let notices = notices.take(NOTICES_MAX).collect();
         let newest = before.releases(stack).next().map(|it| it.content);
         if let Some(busy) = newest.filter(|it| is_switching_data(before, it)) {
-            return Err(Refusal::first(format!(
-                "release {} of stack {stack} is switching its volumes; try again in a moment, or see `clusterctl status`",
-                busy.number
+            return Err(Refusal::first(message!(
+                "release {} of stack {stack} is switching its volumes", busy.number;
+                "try again in a moment,";
+                "or see {command}" => status()
             )));
         }
         if data.is_empty() && !self.is_release(before, newest) {
@@ -82,7 +83,7 @@ impl Plan {
             stack: stack.to_owned(),
             number: numbers.max().unwrap_or(0) + 1,
             user: author.user.clone(),
-            message: release_text(&author.message),
+            message: release_text(&author.message).to_string(),
             restores: self.reply.restores,
             commit: author.commit.clone(),
             services: specs(&self.state, stack, &self.leaving),
@@ -182,8 +183,7 @@ impl Plan {
         let leaving = leaving.filter_map(|it| before.services().get(&it.service));
         let note = |name| format!("service {name} runs until this release has worked");
         self.reply
-            .notes
-            .extend(leaving.map(|it| note(&it.spec.name)));
+            .add_remarks(leaving.map(|it| note(&it.spec.name)));
         self.store(before, release);
     }
 
@@ -212,7 +212,7 @@ fn changed_routes(state: &State, release: &Release) -> Vec<String> {
 }
 
 /// Returns a warning for each `ipv4_address` that is not the address of a service's only container.
-fn virtual_addresses(state: &State, stack: &str) -> Vec<String> {
+fn virtual_addresses(state: &State, stack: &str) -> Vec<Message> {
     let of_service = |service: &Service| {
         let (spec, chosen) = (&service.spec, service.spec.addresses.first()?);
         let is_virtual = spec
@@ -223,15 +223,17 @@ fn virtual_addresses(state: &State, stack: &str) -> Vec<String> {
             Some(..=1) if !is_virtual => return None,
             _ if !is_virtual => "belongs to only one of its containers",
             Some(..=1) if spec.update.order == UpdateOrder::StopFirst => {
-                "leads to its container, which has another address, as in earlier releases. That changes once the stack is removed and deployed again"
+                "leads to its container, which has another address, as in earlier versions. That changes once the stack is removed \
+                 and deployed again"
             }
             _ => {
                 "leads to its containers, which have other addresses. Only a single replica with the order stop-first has that address itself"
             }
         };
-        Some(format!(
-            "Warning: service {}: ipv4_address {} {effect}",
-            spec.name, chosen.addr
+        Some(warning!(
+            "service {}: ipv4_address {} {effect}",
+            spec.name,
+            chosen.addr
         ))
     };
     state

@@ -13,6 +13,7 @@ use api::model::{
 };
 use api::proto::{DeployStackReply, SettingChange, StackChange, stack_change::Action};
 use api::state::{Op, State};
+use api::{message, warning};
 use scheduler::releases::{reaching_data, restore_point};
 
 /// Request for a rollback.
@@ -49,25 +50,25 @@ pub fn rollback(
         }
         true => point.map_err(Refusal::first)?,
         false => {
-            let note = format!(
-                "The volumes keep their present data. If release {0} can't read that, return the data too: `clusterctl stack rollback --data --to {0} {name}`",
-                release.number
+            let note = message!(
+                "The volumes keep their present data.";
+                "If release {} can't read that, return the data too: {command}",
+                release.number => stack_rollback_data(release.number.into(), &name)
             );
-            plan.reply.notes.extend(point.is_ok().then_some(note));
+            plan.reply.add_remarks(point.is_ok().then_some(note));
             let replaced = restore_point::replaced(state, release);
-            (plan.reply.notes).extend(replaced.map(|it| format!("Warning: {it}")));
+            plan.reply.add_remarks(replaced.map(|it| warning!("{it}")));
             Vec::new()
         }
     };
     if request.with_data {
         plan.reply.data = data.iter().map(Into::into).collect();
         plan.reply
-            .notes
-            .extend(restore_point::newer_backups(state, name, &data));
+            .add_remarks(restore_point::newer_backups(state, name, &data));
     }
     if release.result == ReleaseResult::Failed {
         let note = format!("release {} failed: {}", release.number, release.reason);
-        plan.reply.notes.push(note);
+        plan.reply.add_remark(note);
     }
     let stack = plan.restored(release, request.with_data);
     plan.roll_back(
@@ -81,7 +82,7 @@ pub fn rollback(
     }
     plan.warn_about_routes(state, release);
     let notes = volumes::notes::of_deploy(state, &plan.state, &stack);
-    plan.reply.notes.extend(notes);
+    plan.reply.add_remarks(notes);
     let mut plan = plan.result()?;
     let author = Author {
         user: author.user.clone(),
@@ -93,14 +94,14 @@ pub fn rollback(
     };
     plan.record(state, name, &author, data.clone(), &mut new_id)?;
     let warnings = warnings::of(&plan.state, &plan.ops, false);
-    plan.reply.notes.extend(warnings);
+    plan.reply.add_remarks(warnings);
     let jobs = plan.state.services_of_stack(request.stack).filter(|job| {
         let old = state.services().get(&job.id);
         job.is_skipped() && old.is_none_or(|old| old.spec.template != job.spec.template)
     });
-    plan.reply.notes.extend(jobs.map(|job| {
+    plan.reply.add_remarks(jobs.map(|job| {
         let name = &job.spec.name;
-        format!("job {name} is not run again; `clusterctl service restart {name}` runs it")
+        message!("job {name} is not run again"; "{command} runs it" => service_restart(&name))
     }));
     let mut changes =
         changes::changes(state, &plan.state, &stack, &plan.reply, request.show_values);
@@ -172,8 +173,9 @@ impl Plan {
                 let url = route.url();
                 if let Some(count) = count {
                     self.reply.urls.retain(|it| *it != url);
-                    self.reply.notes.push(format!(
-                        "Warning: {url} stays down, because {name} was scaled to 0. To start it: `clusterctl service scale {name}={count}`"
+                    self.reply.add_remark(warning!(
+                        "{url} stays down, because {name} was scaled to 0.";
+                        "To start it: {command}" => service_scale(&name, count.into())
                     ));
                 }
                 for (old, _) in before.routes().filter(|it| it.0.url() == url) {
@@ -189,9 +191,9 @@ impl Plan {
                         ),
                     ];
                     let lost = lost.into_iter().filter(|it| it.1);
-                    self.reply.notes.extend(lost.map(|(key, _)| {
+                    self.reply.add_remarks(lost.map(|(key, _)| {
                         let number = target.number;
-                        format!("Warning: {url} loses its {key}, because release {number} has none")
+                        warning!("{url} loses its {key}, because release {number} has none")
                     }));
                 }
             }
@@ -222,7 +224,7 @@ impl Plan {
             let mut tasks = state.tasks_of_service(service.id);
             if !with_data && state.is_awaited_job(service) && tasks.any(|task| task.is_running()) {
                 let note = format!("job {name} is running, and stays until the next deploy");
-                self.reply.notes.push(note);
+                self.reply.add_remark(note);
                 specs.push(service.spec.clone());
             }
         }
@@ -263,21 +265,22 @@ impl Plan {
             },
             started_at: self.at,
             ended_at: if is_skipped { self.at } else { Timestamp(0) },
-            message: Reason::RollbackRequested.to_string(),
+            message: Reason::RollbackRequested.into(),
             is_final: is_skipped,
             ..UpdateStatus::default()
         };
         let mut networks = spec.template.networks.iter();
         if networks.any(|on| !self.state.networks().contains_key(&on.network)) {
-            return self.problems.push(format!(
-                "an external network of service {name} was removed since; deploy that release's files instead"
+            return self.problems.push(message!(
+                "an external network of service {name} was removed since";
+                "deploy that release's files instead"
             ));
         }
         let Some(there) = self.state.service_by_name(&name).cloned() else {
             return self.new_service(spec, new_id, is_skipped.then_some(update));
         };
         if there.spec.stack != spec.stack {
-            return self.problems.push(format!(
+            return self.problems.push(message!(
                 "service {name} now exists outside the stack: remove it first"
             ));
         }
@@ -287,11 +290,11 @@ impl Plan {
             spec.template.force = there.spec.template.force + 1;
         }
         let chosen = ports::choose(&self.state, &mut spec, Some(&there.spec));
-        let vips =
-            chosen.and_then(|()| vips(&self.state, &spec, &there.vips).map_err(|it| it.text));
+        let vips = chosen
+            .and_then(|()| vips(&self.state, &spec, &there.vips).map_err(|it| it.text.to_string()));
         let vips = match vips {
             Ok(vips) => vips,
-            Err(problem) => return self.problems.push(problem),
+            Err(problem) => return self.problems.push(problem.into()),
         };
         let is_paused = there.paused().is_some();
         let has_new_tasks = spec.template != there.spec.template || spec.ports != there.spec.ports;

@@ -3,7 +3,8 @@
 use crate::control::{Control, lookup};
 use crate::leader::proxies;
 use crate::refusal::Refusal;
-use api::model::{LEVEL_0_2, NetworkMode, Node, Protocol, Route, ServiceSpec};
+use api::message;
+use api::model::{LEVEL_0_2, Message, NetworkMode, Node, Protocol, Route, ServiceSpec};
 use api::state::State;
 use std::collections::BTreeSet;
 
@@ -37,17 +38,16 @@ pub(in crate::control) async fn check_ports_free(
     for (node, reply) in proxies::inspect(control, ports).await {
         let taken = reply.map(|state| state.taken_ports).unwrap_or_default();
         for port in taken.iter().filter(|_| is_chosen(&node)) {
-            problems.push(format!(
-                "routes need port {}/tcp, which {} uses on node {}; free the port, or keep routes off that node with `clusterctl cluster update --route-constraint`",
-                port.port,
-                port.holder,
-                lookup::name(&node)
+            problems.push(message!(
+                "routes need port {}/tcp, which {} uses on node {}", port.port, port.holder, lookup::name(&node);
+                "free the port,";
+                "or keep routes off that node with {command}" => any_route_constraint()
             ));
         }
     }
     match problems.is_empty() {
         true => Ok(()),
-        false => Err(Refusal::first(problems.join("\n"))),
+        false => Err(Refusal::first(Message::list(problems))),
     }
 }
 

@@ -10,10 +10,11 @@ use super::{Ids, OLD_MANAGER, Plan};
 use crate::certificates;
 use crate::leader::proxies::serving_nodes;
 use api::model::{
-    LEVEL_0_2, LEVEL_0_5, NetworkAttachment, NetworkId, NetworkSpec, Protocol, ROUTE_CA_NOTE,
-    Route, Service, ServiceSpec, StackSpec,
+    LEVEL_0_2, LEVEL_0_5, Message, NetworkAttachment, NetworkId, NetworkSpec, Protocol, Route,
+    Service, ServiceSpec, StackSpec,
 };
 use api::state::{Op, State};
+use api::{advice, message, warning};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Network of the services that have routes and no other network.
@@ -88,12 +89,12 @@ impl Plan {
         let old: &[Route] = there.as_ref().map_or(&[], |there| &there.spec.routes);
         if !spec.routes.is_empty() && self.state.level() < LEVEL_0_2 {
             self.problems
-                .push(format!("service {name}: routes: {OLD_MANAGER}"));
+                .push(message!("service {name}: routes: {OLD_MANAGER}"));
             return false;
         }
         if spec.has_health_path() && self.state.level() < LEVEL_0_5 {
             self.problems
-                .push(format!("service {name}: health_path: {OLD_MANAGER}"));
+                .push(message!("service {name}: health_path: {OLD_MANAGER}"));
             return false;
         }
         for secret in spec.routes.iter_mut().flat_map(Route::secrets_mut) {
@@ -118,7 +119,7 @@ impl Plan {
             if let Err(problem) = checked {
                 let url = route.url();
                 self.problems
-                    .push(format!("service {name}: route {url}: {problem}"));
+                    .push(message!("service {name}: route {url}: {problem}"));
             }
         }
         self.problems
@@ -158,7 +159,7 @@ impl Plan {
         let routes: Vec<&Route> = specs.iter().flat_map(|spec| &spec.routes).collect();
         self.reply.urls = routes.iter().map(|route| route.url()).collect();
         self.reply.urls.sort();
-        self.reply.notes.extend(notes(&self.state, &routes));
+        self.reply.add_remarks(notes(&self.state, &routes));
     }
 }
 
@@ -216,21 +217,21 @@ fn check_secrets(state: &State, route: &Route) -> Result<(), String> {
 }
 
 /// Returns the steps that are left to the user before these routes answer with a trusted certificate.
-pub(in crate::control) fn notes(state: &State, routes: &[&Route]) -> Vec<String> {
+pub(in crate::control) fn notes(state: &State, routes: &[&Route]) -> Vec<Message> {
     if routes.is_empty() {
         return Vec::new();
     }
     let mut notes = Vec::new();
     if serving_nodes(state).is_empty() {
-        notes.push(api::model::NO_ROUTE_NODE_NOTE.to_owned());
+        notes.push(api::model::no_route_node_note());
     }
     let mut nodes = state.nodes().values().map(|node| &node.description);
     if routes.iter().any(|route| route.health_path.is_some())
         && let Some(old) = nodes.find(|node| node.feature_level() < LEVEL_0_5)
     {
-        notes.push(format!(
-            "Warning: node {} runs an earlier release, so its tasks ignore health_path; upgrade clusterd there",
-            old.hostname
+        notes.push(warning!(
+            "node {} runs an earlier version, so its tasks ignore health_path", old.hostname;
+            "upgrade clusterd there"
         ));
     }
     let hosts = state.https_hosts();
@@ -246,12 +247,13 @@ pub(in crate::control) fn notes(state: &State, routes: &[&Route]) -> Vec<String>
             1 => " gets".to_owned(),
             count => format!(" and {} more get", count - 1),
         };
-        notes.push(format!(
-            "Warning: {first}{others} no certificate until you run `clusterctl cluster update --acme-email ADDRESS`"
-        ));
+        notes.push(
+            warning!("{first}{others} no certificate")
+                .joined(" ", advice!("until you run {command}" => set_acme_email())),
+        );
     }
     if !private.is_empty() {
-        notes.push(ROUTE_CA_NOTE.to_owned());
+        notes.push(api::model::route_ca_note());
     }
     notes
 }

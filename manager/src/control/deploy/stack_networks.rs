@@ -2,6 +2,7 @@
 
 use super::Plan;
 use crate::control::{lookup, networks};
+use api::message;
 use api::model::{Network, NetworkId, NetworkSpec, StackSpec};
 use api::state::Op;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,9 +21,9 @@ impl Plan {
                 None => {
                     let names = self.state.networks().values().map(|n| n.spec.name.as_str());
                     let hint = lookup::nearest(name, names).map(|near| format!(", or name {near}"));
-                    self.problems.push(format!(
-                        "network {name} is external and does not exist: create it with `clusterctl network create -d overlay {name}`{}",
-                        hint.unwrap_or_default()
+                    self.problems.push(message!(
+                        "network {name} is external and does not exist:";
+                        "create it with {command}{}", hint.unwrap_or_default() => network_create(&name)
                     ));
                 }
             }
@@ -50,14 +51,12 @@ impl Plan {
                 || "belongs to no stack".to_owned(),
                 |stack| format!("belongs to stack {stack}"),
             );
-            self.problems.push(format!(
-                "network {name} exists already and {owner}: declare it `external: true`, or use another name"
-            ));
+            self.problems.push(message!("network {name} exists already and {owner}: declare it `external: true`, or use another name"));
             return None;
         }
         let changed = difference(&there.spec, wanted);
         if let Some(changed) = changed {
-            self.problems.push(format!(
+            self.problems.push(message!(
                 "network {name} can't be changed after its creation ({changed}): remove the stack first, or use another name"
             ));
             return None;

@@ -239,8 +239,7 @@ impl Plan {
         } else if !release.data.is_empty() {
             let names = BTreeSet::from_iter(release.data.iter().map(|it| it.volume.as_str()));
             self.reply
-                .notes
-                .push(format!("a backup of {} comes first", api::text::few(names)));
+                .add_remark(format!("a backup of {} comes first", api::text::few(names)));
         }
         first.store(before, release);
         self.preparation = Some(first.result()?.ops);

@@ -63,7 +63,7 @@ impl Cluster {
                     .collect(),
             );
         }
-        verdict.lines(|_| true)
+        api::wire::Marked::wire_text(&verdict.lines(|_| true))
     }
 
     fn report(&self, task: &Task) -> Option<Op> {
@@ -334,7 +334,7 @@ fn a_renamed_service_runs_until_its_release_works_and_its_unnamed_data_is_set_as
     }));
     assert!(
         said.concat()
-            .contains("shop_queue at /mnt, in a volume without a name, are set aside"),
+            .contains("shop_queue at /mnt, in an anonymous volume, are set aside"),
         "{said:?}"
     );
     assert!(cluster.state.tasks()[&task.id].is_ready());

@@ -26,7 +26,7 @@ pub async fn deploy_stack(
     let notes = review(control, &specs).await?;
     drop(stack);
     let mut reply = stacks::deploy(control, request).await?;
-    reply.notes.extend(notes);
+    reply.add_remarks(notes);
     Ok(reply)
 }
 

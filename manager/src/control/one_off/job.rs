@@ -3,6 +3,7 @@
 use crate::control::validate;
 use crate::refusal::OLD_MANAGER;
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{
     EndpointMode, HealthCheck, LEVEL_0_3, LogSettings, Meta, MountSource, NodeState, OneOff,
     RestartCondition, RestartPolicy, Service, ServiceId, ServiceSpec, Task, TaskTemplate,
@@ -135,9 +136,10 @@ fn check_stopped(state: &State, service: &Service) -> Result<(), Refusal> {
         .tasks_of_service(service.id)
         .any(|it| may_run(state, it));
     if service.spec.mode.replicas() != Some(0) || has_task {
-        return Err(Refusal::first(format!(
-            "service {name} is exclusive, so no command may run beside its task; use `clusterctl exec {name} COMMAND`, or run \
-             `clusterctl service scale {name}=0` first"
+        return Err(Refusal::first(message!(
+            "service {name} is exclusive, so no command may run beside its task";
+            "use {command}," => exec(&name);
+            "or run {command} first" => service_stop(&name)
         )));
     }
     check_no_command(state, name)
@@ -223,7 +225,7 @@ mod tests {
             ..ExecStart::default()
         };
         let db = state.service_by_name("db").unwrap();
-        create(state, db, &start, ServiceId(id)).map_err(|refusal| refusal.text)
+        create(state, db, &start, ServiceId(id)).map_err(|refusal| refusal.text.to_string())
     }
 
     #[test]

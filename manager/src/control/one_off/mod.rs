@@ -17,7 +17,7 @@ use super::exec::{self, Place};
 use super::{Change, Control, lookup};
 use crate::ReplyStream;
 use crate::refusal::Refusal;
-use api::model::{ServiceId, Task, TaskState};
+use api::model::{Message, ServiceId, Task, TaskState};
 use api::proto::exec_output::Output;
 use api::proto::{ExecInput, ExecOutput, ExecStart};
 use api::state::{Op, State};
@@ -90,7 +90,7 @@ pub async fn run(
     };
     let name = control.change(create).await?;
     let place = prepared(control, call.job).await.map_err(|why| {
-        Refusal::first(format!("the command of service {name} can't start: {why}"))
+        Refusal::first(why.after(format_args!("the command of service {name} can't start: ")))
     })?;
     let start = ExecStart {
         attach: true,
@@ -111,7 +111,7 @@ pub async fn run(
 }
 
 /// Waits until a node has prepared the task, however long its image takes. Returns the reason if none will.
-async fn prepared(control: &Control, job: ServiceId) -> Result<Place, String> {
+async fn prepared(control: &Control, job: ServiceId) -> Result<Place, Message> {
     let placed = |state: &State| first_task(state, job)?.node;
     if timeout(PLACE_BOUND, wait(control, placed)).await.is_err() {
         let task = control.local.handle.read(|state| first_task(state, job));
@@ -121,11 +121,11 @@ async fn prepared(control: &Control, job: ServiceId) -> Result<Place, String> {
     }
     let ready = |state: &State| {
         if !state.services().contains_key(&job) {
-            return Some(Err("its job was removed".to_owned()));
+            return Some(Err("its job was removed".into()));
         }
         let task = first_task(state, job)?;
         if task.status.state.is_ended() || task.desired > TaskState::Running {
-            return Some(Err(end_reason(&task)));
+            return Some(Err(end_reason(&task).into()));
         }
         let is_prepared = task.status.state == TaskState::Starting;
         is_prepared.then(|| exec::place(state, &task).map_err(|refusal| refusal.text))
@@ -160,7 +160,7 @@ async fn forward(control: &Control, call: Call, mut output: Streaming<ExecOutput
             let code = task.status.exit_code.filter(|_| task.has_exited());
             Some(code.ok_or_else(|| end_reason(&task)))
         }
-        None => Some(Err("its job was removed".to_owned())),
+        None => Some(Err("its job was removed".into())),
     };
     let code = timeout(END_BOUND, wait(control, ended)).await;
     let code = code.ok().flatten();

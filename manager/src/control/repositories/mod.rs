@@ -19,6 +19,7 @@ use super::Control;
 use crate::ReplyStream;
 use crate::leader::repositories::find;
 use crate::refusal::Refusal;
+use api::message;
 use api::model::Repository;
 use api::proto::RepositoryReport;
 use api::state::State;
@@ -47,8 +48,8 @@ fn repository_for(
     let only = all.values().next().filter(|_| all.len() == 1);
     known.or(only).cloned().ok_or_else(|| {
         Refusal::first(match all.is_empty() {
-            true => "the cluster has no repository; run `clusterctl repository create`".into(),
-            false => format!("choose a repository with {option}; see `clusterctl repository ls`"),
+            true => message!("the cluster has no repository"; "run {command}" => any_repository_create()),
+            false => message!("choose a repository with {option}"; "see {command}" => repository_ls()),
         })
     })
 }

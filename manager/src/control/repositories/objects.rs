@@ -6,6 +6,7 @@ use crate::control::{Change, Control, lookup, validate};
 use crate::leader::failed_on;
 use crate::leader::repositories::{Session, able_node, client, find, holder};
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{LEVEL_0_2, NodeId, REPOSITORIES_MAX, Repository};
 use api::proto::{
     Done, ListRepositoriesReply, ListRepositoriesRequest, OpenRequest, OpenedRepository,
@@ -62,13 +63,13 @@ fn check_new(state: &State, name: &str) -> Result<(), Refusal> {
     }
     if state.level() < LEVEL_0_2 {
         return Err(Refusal::first(
-            "repositories: a manager runs an earlier release; upgrade clusterd on all managers first",
+            "repositories: a manager runs an earlier version; upgrade clusterd on all managers first",
         ));
     }
     if state.repositories().contains_key(name) {
-        return Err(Refusal::taken(format!(
-            "repository {name} exists already; change it with `clusterctl repository update {name}`"
-        )));
+        return Err(Refusal::taken(
+            message!("repository {name} exists already"; "change it with {command}" => repository_update(name)),
+        ));
     }
     match state.repositories().len() < REPOSITORIES_MAX {
         true => Ok(()),

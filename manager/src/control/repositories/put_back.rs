@@ -4,7 +4,8 @@ use super::restore_plan::{self, Planner};
 use crate::control::volumes;
 use crate::leader::repositories::check_release;
 use crate::refusal::Refusal;
-use api::model::{NodeId, aside_origin, aside_time, unnamed_slot};
+use api::message;
+use api::model::{Message, NodeId, aside_origin, aside_time, unnamed_slot};
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
 use scheduler::volumes::{Observed, observe};
@@ -43,7 +44,7 @@ pub(super) fn begin(
     state: &State,
     (request, origin): (&RestoreVolumeRequest, &str),
     ids: &mut dyn FnMut() -> u128,
-) -> Result<(Vec<Op>, Vec<String>), Refusal> {
+) -> Result<(Vec<Op>, Vec<Message>), Refusal> {
     let (observed, aside) = (observe(state), &request.name);
     let node = source(&observed, (aside, origin), &request.node)?;
     check_release(state, node)?;
@@ -63,7 +64,7 @@ pub(super) fn begin(
     planner.check_new_name()?;
     if unnamed_slot(origin).is_some() {
         return Err(Refusal::first(format!(
-            "{aside} has the files of a volume without a name; make them a named one with --as VOLUME, or roll the stack back"
+            "{aside} has the files of an anonymous volume; make them a named one with --as VOLUME, or roll the stack back"
         )));
     }
     let is_alone = request.only || !request.new_name.is_empty();
@@ -92,7 +93,9 @@ pub(super) fn begin(
         at: at.0,
         ..VolumeSnapshot::default()
     };
-    let moved = (!request.new_name.is_empty()).then(|| format!("the files move to volume {origin}, so {aside} is gone, and no rollback brings them back"));
+    let moved = (!request.new_name.is_empty()).then(|| message!(
+        "the files move to volume {origin}, so {aside} is gone, and no rollback brings them back"
+    ));
     restore_plan::start(
         &planner,
         (&instant, from),

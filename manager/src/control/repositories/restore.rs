@@ -8,6 +8,7 @@ use crate::refusal::Refusal;
 use api::model::{RestoreStep, VolumeRestore, data_title};
 use api::proto::{RestoreStatus, RestoreVolumeRequest, VolumePlace};
 use api::state::State;
+use api::wire::Marked;
 use scheduler::volumes::{observe, put, restores};
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -54,7 +55,11 @@ pub async fn start(
     let started = control
         .read(|state| status(control, state, target))
         .await??;
-    Ok(RestoreStatus { notes, ..started })
+    Ok(RestoreStatus {
+        notes: notes.wire_text(),
+        notes_marks: notes.wire_marks(),
+        ..started
+    })
 }
 
 /// Returns true if a request asks for nothing other than this restore.
@@ -95,14 +100,16 @@ fn status(control: &Control, state: &State, name: &str) -> Result<RestoreStatus,
         .iter()
         .find_map(|(volume, _)| restore_wait(state, volume));
     let node = state.nodes().get(&last.to);
+    let notes = Vec::from_iter(kept.map(|(_, it)| it.message.clone()));
     Ok(RestoreStatus {
         state: Some(last.into()),
         volumes: all.iter().map(|(it, _)| it.name.clone()).collect(),
         node: node.map_or_else(|| last.to.to_string(), |node| lookup::name(node)),
         services: services.into_iter().collect(),
         progress: Some(report),
-        trouble: wait.unwrap_or(trouble),
-        notes: kept.map(|(_, it)| it.message.clone()).collect(),
+        trouble: wait.map_or(trouble, |wait| wait.to_string()),
+        notes: notes.wire_text(),
+        notes_marks: notes.wire_marks(),
     })
 }
 

@@ -5,18 +5,20 @@ use crate::control::{Control, lookup, validate, volumes};
 use crate::leader::repositories::able_node;
 use crate::refusal::Refusal;
 use api::model::{
-    Availability, ClusterVolume, CopyId, CopyState, Doubt, Node, NodeId, NodeState, Ranking,
-    Release, RestoreStep, Role, Service, Timestamp, VolumeCopy, VolumeRestore, data_title,
+    Availability, ClusterVolume, CopyId, CopyState, Doubt, Message, Node, NodeId, NodeState,
+    Ranking, Release, RestoreStep, Role, Service, Timestamp, VolumeCopy, VolumeRestore, data_title,
     is_folder, short_snapshot, split_slot,
 };
 use api::proto::{RestoreVolumeRequest, VolumeSnapshot};
 use api::state::{Op, State};
+use api::{advice, message, warning};
+use rpc::messages::refusal;
 use rpc::remarks::InDoubt;
 use scheduler::volumes::backups::{Parts, current_copies, writers};
 use scheduler::volumes::{Data, Observed, SlotRef, observe, put, restores};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tonic::Status;
+use tonic::{Code, Status};
 
 type Copies<'v> = Vec<(String, &'v VolumeCopy)>;
 
@@ -43,7 +45,7 @@ pub fn begin(
     request: &RestoreVolumeRequest,
     snapshots: &[VolumeSnapshot],
     ids: &mut dyn FnMut() -> u128,
-) -> Result<(Vec<Op>, Vec<String>), Refusal> {
+) -> Result<(Vec<Op>, Vec<Message>), Refusal> {
     let observed = observe(state);
     let planner = Planner::new(state, &observed, request)?;
     planner.check_new_name()?;
@@ -51,13 +53,17 @@ pub fn begin(
     let (snapshot, from) = planner.snapshot(snapshots, &mut notes)?;
     let name = &request.name;
     if snapshots::part(snapshot, name).is_some_and(|part| part.is_dump) {
-        return Err(Refusal::first(format!(
-            "{} is a dump, and has no files of {}; {}. If the volume is lost, first let its service start empty with \
-             `clusterctl volume forget {name}`",
+        let cause = message!(
+            "{} is a dump, and has no files of {}",
             snapshots::title(snapshot),
-            data_title(name),
-            snapshots::dump_cure(&snapshot.id, name)
-        )));
+            data_title(name)
+        );
+        let if_lost = advice!("If the volume is lost, first let its service start empty with {command}" => volume_forget(None, name));
+        return Err(Refusal::first(
+            cause
+                .and(snapshots::dump_cure(&snapshot.id, name))
+                .joined(". ", if_lost),
+        ));
     }
     let sources = planner.sources(snapshot, &mut notes);
     start(&planner, (snapshot, from), &sources, notes, ids)
@@ -81,10 +87,13 @@ pub(super) fn settled<'s>(
         InDoubt::Ask | InDoubt::Continue => false,
     };
     if let Some(doubt) = ranking.doubt.filter(needs_user) {
-        return Err(Status::failed_precondition(format!(
-            "{}; see `clusterctl volume snapshots`, and choose one with --snapshot",
-            doubt.text(&title)
-        )));
+        return Err(refusal(
+            Code::FailedPrecondition,
+            message!(
+                "{}", doubt.text(&title);
+                "see {command}, and choose one with --snapshot" => volume_snapshots(None)
+            ),
+        ));
     }
     control.settle(name, &ranking.to_message(&title))?;
     Ok(chosen)
@@ -109,9 +118,9 @@ pub(super) fn start(
     planner: &Planner<'_>,
     (snapshot, from): (&VolumeSnapshot, Option<NodeId>),
     sources: &BTreeMap<String, String>,
-    mut notes: Vec<String>,
+    mut notes: Vec<Message>,
     ids: &mut dyn FnMut() -> u128,
-) -> Result<(Vec<Op>, Vec<String>), Refusal> {
+) -> Result<(Vec<Op>, Vec<Message>), Refusal> {
     let to = planner.node(from, sources, &mut notes)?;
     let (id, mut ops) = (CopyId(ids()), Vec::new());
     for (name, source) in sources {
@@ -130,7 +139,7 @@ pub(super) fn start(
             from: own.map(|(_, copy)| copy.node),
             to: to.id,
             step: RestoreStep::Filling,
-            message: String::new(),
+            message: Message::default(),
             stack: String::new(),
             is_filled: false,
         });
@@ -186,7 +195,7 @@ pub(super) fn standby_choice(
     state: &State,
     volume: &ClusterVolume,
     lost: &VolumeCopy,
-) -> Option<String> {
+) -> Option<Message> {
     let is_given_up = |node: &api::model::Node| {
         node.status.state == NodeState::Down
             && node.spec.availability == api::model::Availability::Drain
@@ -203,11 +212,10 @@ pub(super) fn standby_choice(
     let since = standby
         .taken_at
         .and_then(|at| jiff::Timestamp::from_millisecond(at.0).ok());
-    Some(format!(
-        "node {} has a standby copy{}, with which `clusterctl volume promote {}` continues",
-        standby.hostname,
-        since.map_or_else(String::new, |at| format!(" of {at:.0} or later")),
-        volume.name
+    let since = since.map_or_else(String::new, |at| format!(" of {at:.0} or later"));
+    Some(message!(
+        "node {} has a standby copy{since},", standby.hostname;
+        "with which {command} continues" => volume_promote(None, &volume.name)
     ))
 }
 
@@ -235,7 +243,7 @@ impl<'a> Planner<'a> {
     fn snapshot<'s>(
         &self,
         all: &'s [VolumeSnapshot],
-        notes: &mut Vec<String>,
+        notes: &mut Vec<Message>,
     ) -> Result<(&'s VolumeSnapshot, Option<NodeId>), Refusal> {
         let named = self.named_snapshot(all)?;
         let chosen = named.map_or_else(|| self.best(all).map(|(best, _)| best), Ok)?;
@@ -247,7 +255,12 @@ impl<'a> Planner<'a> {
             standby_choice(self.state, volume, copy).filter(|_| is_lost)
         });
         notes.extend(lost.map(|choice| {
-            format!("Warning: {choice}, after Ctrl-C; the restore sets that copy aside")
+            choice
+                .joined(
+                    ", ",
+                    advice!("after Ctrl-C"; "the restore sets that copy aside"),
+                )
+                .into_warning()
         }));
         Ok((chosen, from))
     }
@@ -310,9 +323,9 @@ impl<'a> Planner<'a> {
         let mut found = snapshots.iter().filter(|it| it.id.starts_with(snapshot));
         match (found.next(), found.next()) {
             (Some(only), None) => Ok(Some(only)),
-            (None, _) => Err(Refusal::not_found(format!(
-                "no snapshot {snapshot:?} has {}; see `clusterctl volume snapshots {name}`",
-                data_title(name)
+            (None, _) => Err(Refusal::not_found(message!(
+                "no snapshot {snapshot:?} has {}", data_title(name);
+                "see {command}" => volume_snapshots(Some(name))
             ))),
             _ => Err(Refusal::invalid(format!(
                 "the ids of several snapshots begin with {snapshot}; give more digits"
@@ -408,9 +421,9 @@ impl<'a> Planner<'a> {
                 "has snapshots of several copies".into()
             }
         };
-        Err(Refusal::first(format!(
-            "{} {problem}; see `clusterctl volume snapshots`, and choose one with --snapshot",
-            data_title(name)
+        Err(Refusal::first(message!(
+            "{} {problem}", data_title(name);
+            "see {command}, and choose one with --snapshot" => volume_snapshots(None)
         )))
     }
 
@@ -418,7 +431,7 @@ impl<'a> Planner<'a> {
     fn sources(
         &self,
         snapshot: &VolumeSnapshot,
-        notes: &mut Vec<String>,
+        notes: &mut Vec<Message>,
     ) -> BTreeMap<String, String> {
         let RestoreVolumeRequest { name, only, .. } = self.request;
         let is_alone = *only || !self.request.new_name.is_empty();
@@ -435,17 +448,16 @@ impl<'a> Planner<'a> {
         };
         for other in others.extract_if(.., comes_along) {
             sources.insert(other.to_owned(), other.to_owned());
-            notes.push(format!(
-                "{} goes back to the same moment, because it is used together with {name}; --only leaves it as it is",
-                data_title(other)
+            notes.push(message!(
+                "{} goes back to the same moment, because it is used together with {name}", data_title(other);
+                "--only leaves it as it is"
             ));
         }
         let id = short_snapshot(&snapshot.id);
         notes.extend(others.iter().map(|other| {
-            format!(
-                "the snapshot also has {} from the same moment, which is not restored; `clusterctl volume restore --only \
-                 --snapshot {id} {other}` does that",
-                data_title(other)
+            message!(
+                "the snapshot also has {} from the same moment, which is not restored", data_title(other);
+                "{command} does that" => volume_restore_only(&id, &other)
             )
         }));
         sources
@@ -465,7 +477,7 @@ impl<'a> Planner<'a> {
         &self,
         from: Option<NodeId>,
         sources: &BTreeMap<String, String>,
-        notes: &mut Vec<String>,
+        notes: &mut Vec<Message>,
     ) -> Result<Arc<Node>, Refusal> {
         let (state, services) = (self.state, self.services(sources));
         let name = target(self.request);
@@ -521,13 +533,14 @@ impl<'a> Planner<'a> {
         if let Some(home) = home.filter(|home| *home != to.id) {
             doubts.extend(self.left_behind(name, home, sources));
             if let (Some(doubt), Some(_)) = (doubts.first(), usable) {
-                return Err(Refusal::first(format!(
-                    "{doubt}; restore without --node, and use `clusterctl volume move` afterwards"
+                return Err(Refusal::first(message!(
+                    "{doubt}";
+                    "restore without --node, and use {command} afterwards" => any_volume_move()
                 )));
             }
             notes.extend(self.may_run_on(home, name));
         }
-        notes.extend(doubts.iter().map(|doubt| format!("Warning: {doubt}")));
+        notes.extend(doubts.iter().map(|doubt| warning!("{doubt}")));
         Ok(to)
     }
 
@@ -566,7 +579,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Warns of a service that a node without contact doesn't stop by itself.
-    fn may_run_on(&self, home: NodeId, name: &str) -> Option<String> {
+    fn may_run_on(&self, home: NodeId, name: &str) -> Option<Message> {
         let node = self.state.nodes().get(&home)?;
         let mut slots = self.observed.volumes.get(name)?.slots_on(home);
         let service = slots.find_map(|slot| {
@@ -574,10 +587,10 @@ impl<'a> Planner<'a> {
             (!service.spec.template.disconnect.exclusive).then_some(&service.spec.name)
         })?;
         self.is_down(home).then(|| {
-            format!(
-                "Warning: if node {} is only cut off, service {service} still runs there with the former files, until the node \
-                 returns; deploy.exclusive prevents that",
-                lookup::name(node)
+            warning!(
+                "if node {} is only cut off, service {service} still runs there with the former files, until the node returns",
+                lookup::name(node);
+                "deploy.exclusive prevents that"
             )
         })
     }
@@ -592,15 +605,17 @@ impl<'a> Planner<'a> {
         let volume = self.observed.volumes.get(name).cloned().unwrap_or_else(new);
         let there = volume.copy_on(to.id);
         let problem = if volume.moving().is_some() {
-            format!("is moving; `clusterctl volume move --cancel {name}` ends that")
+            message!("is moving"; "{command} ends that" => volume_move_cancel(&name))
         } else if volume.restoring().is_some() {
-            format!("is being restored; `clusterctl volume restore --cancel {name}` ends that")
+            message!("is being restored"; "{command} ends that" => volume_restore_cancel(&name))
         } else if there.is_some_and(|copy| copy.state.is_transient()) {
             let node = lookup::name(to);
-            format!("has an earlier copy on node {node}, which is being cleared away; try again")
+            message!("has an earlier copy on node {node}, which is being cleared away"; "try again")
         } else {
             return Ok(volume);
         };
-        Err(Refusal::first(format!("{} {problem}", data_title(name))))
+        Err(Refusal::first(
+            problem.after(format_args!("{} ", data_title(name))),
+        ))
     }
 }

@@ -6,11 +6,12 @@ use crate::control::{Change, Control, lookup};
 use crate::leader::repositories::{able_node, cluster_of};
 use crate::refusal::Refusal;
 use api::model::{
-    Availability, AwaitedCopy, ClusterVolume, CopyId, CopyState, DataCopy, NodeId, RestoreStep,
-    Service, Timestamp, VolumeRestore, data_title,
+    Availability, AwaitedCopy, ClusterVolume, CopyId, CopyState, DataCopy, Message, NodeId,
+    RestoreStep, Service, Timestamp, VolumeRestore, data_title,
 };
 use api::proto::{RemainingRestores, ResumeRestoreRequest, VolumeSnapshot};
 use api::state::{Op, State};
+use api::{advice, message};
 use scheduler::volumes::{Observed, observe, put, restores};
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
@@ -55,9 +56,9 @@ pub(super) fn plan(
     for name in &request.start_empty {
         let volume = observed.volumes.get_mut(name);
         if !volume.is_some_and(give_up) {
-            return Err(Refusal::first(format!(
-                "{} has no lost data, or is being restored; see `clusterctl volume ls`",
-                data_title(name)
+            return Err(Refusal::first(message!(
+                "{} has no lost data, or is being restored", data_title(name);
+                "see {command}" => volume_ls()
             )));
         }
     }
@@ -121,15 +122,15 @@ fn start(
     (name, awaited): (&str, &AwaitedCopy),
     listings: &Listings,
     ids: &mut dyn FnMut() -> u128,
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let volume = &observed.volumes[name];
     let snapshot = snapshot_of(state, (name, awaited), listings);
     let lost = awaited.from.and_then(|from| volume.copy_on(from));
     if let Some(choice) = lost.and_then(|lost| standby_choice(state, volume, lost)) {
         let backup = snapshot.ok().map(snapshots::title);
         let backup = backup
-            .map(|title| format!("; `clusterctl volume restore {name}` takes {title} instead"));
-        return Err(choice + &backup.unwrap_or_default());
+            .map(|title| advice!("{command} takes {title} instead" => volume_restore(None, &name)));
+        return Err(choice.and(backup.unwrap_or_default()));
     }
     let snapshot = snapshot?;
     let (group, services) = group(observed, name, &awaited.hostname);
@@ -157,7 +158,7 @@ fn start(
                 from: awaited.from,
                 to,
                 step: RestoreStep::Filling,
-                message: String::new(),
+                message: Message::default(),
                 stack: String::new(),
                 is_filled: false,
             });
@@ -171,14 +172,14 @@ fn snapshot_of<'l>(
     state: &State,
     (name, awaited): (&str, &AwaitedCopy),
     listings: &'l Listings,
-) -> Result<&'l VolumeSnapshot, String> {
+) -> Result<&'l VolumeSnapshot, Message> {
     if awaited.repository.is_empty() {
         return Err("it has no backup".into());
     }
     if let Some(Err(reason)) = listings.get(&awaited.repository) {
-        return Err(format!(
-            "{reason}; for a snapshot in another repository, use `clusterctl volume restore --from`"
-        ));
+        return Err(
+            message!("{reason}"; "for a snapshot in another repository, use {command}" => any_volume_restore_from()),
+        );
     }
     let cluster = cluster_of(state);
     let is_wanted = |snapshot: &&VolumeSnapshot| {
@@ -209,9 +210,9 @@ fn snapshot_of<'l>(
                 .filter_map(listed)
                 .map(snapshots::title),
         );
-        return Err(format!(
-            "{reason}it has {}; choose with `clusterctl volume restore --snapshot ID {name}`",
-            titles.join(", and ")
+        return Err(message!(
+            "{reason}it has {}", titles.join(", and ");
+            "choose with {command}" => volume_restore_snapshot(None, "ID", &name)
         ));
     }
     let best = ranking.copies.first().and_then(listed);
@@ -219,10 +220,11 @@ fn snapshot_of<'l>(
         best.ok_or_else(|| format!("repository {} lacks its snapshot", awaited.repository))?;
     match snapshots::part(best, name).is_some_and(|part| part.is_dump) {
         false => Ok(best),
-        true => Err(format!(
-            "its backup is a dump; run `clusterctl restore --resume --start-empty {name}`, and then {}",
-            snapshots::dump_cure(&best.id, name)
-        )),
+        true => Err(message!(
+            "its backup is a dump";
+            "run {command}," => restore_empty(&name)
+        )
+        .and(snapshots::dump_cure(&best.id, name).leading("and then "))),
     }
 }
 
@@ -252,7 +254,7 @@ fn node_for(
     observed: &Observed<'_>,
     (name, awaited): (&str, &AwaitedCopy),
     (group, services): (&BTreeSet<String>, &[&Service]),
-) -> Result<NodeId, String> {
+) -> Result<NodeId, Message> {
     let has_copy = |volume: &ClusterVolume, node| {
         let is_coming = volume.restoring().is_some_and(|it| it.to == node);
         is_coming || volume.copy_on(node).is_some_and(|it| it.state.holds_data())
@@ -288,8 +290,8 @@ fn node_for(
     match rated.min_by_key(|(obstacle, rank, _)| (obstacle.is_some(), *rank)) {
         Some((None, _, id)) => Ok(id),
         Some((Some(obstacle), ..)) => {
-            Err(format!("{obstacle}; join or label a node that suits it"))
+            Err(message!("{obstacle}"; "join or label a node that suits it"))
         }
-        None => Err("each node has another copy of it; join one more".into()),
+        None => Err(message!("each node has another copy of it"; "join one more")),
     }
 }

@@ -7,7 +7,7 @@ use crate::leader::failed_on;
 use crate::leader::repositories::{Session, check_release, generation};
 use crate::refusal::Refusal;
 use api::model::{
-    ClusterVolume, DataCopy, Line, Ranking, Repository, VolumeCopy, data_title, rank,
+    ClusterVolume, DataCopy, Line, Message, Ranking, Repository, VolumeCopy, data_title, rank,
     short_snapshot,
 };
 use api::proto::{
@@ -16,9 +16,11 @@ use api::proto::{
 };
 use api::state::State;
 use api::text::printable;
+use api::{advice, message, warning};
 use futures_util::{StreamExt, TryStreamExt};
+use rpc::messages::refusal;
 use std::time::Duration;
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Time for which a command that only names snapshots waits for their list.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -103,11 +105,9 @@ pub(super) fn title(snapshot: &VolumeSnapshot) -> String {
 }
 
 /// Returns the way to continue from a dump.
-pub(super) fn dump_cure(id: &str, name: &str) -> String {
+pub(super) fn dump_cure(id: &str, name: &str) -> Message {
     let id = short_snapshot(id);
-    format!(
-        "pipe `clusterctl volume dump --snapshot {id} {name}` into the client of an empty database"
-    )
+    advice!("pipe {command} into the client of an empty database" => volume_dump(None, &id, &name))
 }
 
 /// Returns a dump, after a message with its title.
@@ -124,11 +124,13 @@ pub async fn read_dump(
     let mut dumps = read(control, &repository, name).await?;
     dumps.retain(|it| part(it, name).is_some_and(|part| part.is_dump));
     if dumps.is_empty() {
-        return Err(Status::not_found(format!(
-            "{} has no dump in repository {}; see `clusterctl volume snapshots`, and dump in x-backup",
-            data_title(name),
-            repository.name
-        )));
+        return Err(refusal(
+            Code::NotFound,
+            message!(
+                "{} has no dump in repository {}", data_title(name), repository.name;
+                "see {command}, and dump in x-backup" => volume_snapshots(None)
+            ),
+        ));
     }
     let snapshot = restore_plan::settled(control, &request, &dumps)?;
     let mut session = Session::nearest(control, &repository).await?;
@@ -148,7 +150,7 @@ pub async fn read_dump(
             .flat_map(|it| &it.backups);
         let mut lasts = records.filter_map(|record| record.last.as_ref());
         let last = lasts.find(|it| it.snapshot == snapshot.id && !it.warning.is_empty());
-        last.map(|last| format!(". Warning: {}", last.warning))
+        last.map(|last| format!(". {}", warning!("{}", last.warning)))
     });
     let title = title(snapshot) + &warning.unwrap_or_default();
     let header = tokio_stream::once(Ok(rpc::chunks::header(&title, "")));
@@ -184,7 +186,7 @@ pub(super) async fn read(
 pub async fn list(control: &Control, request: ListSnapshotsRequest) -> Result<Snapshots, Status> {
     let chosen = |state: &State| match request.repository.as_str() {
         "" if state.repositories().is_empty() => Err(Refusal::first(
-            "the cluster has no repository; run `clusterctl repository create`",
+            message!("the cluster has no repository"; "run {command}" => any_repository_create()),
         )),
         "" => Ok(state.repositories().values().cloned().collect()),
         name => find(state, name).map(|repository| vec![repository]),

@@ -116,7 +116,7 @@ fn restore(
         let from = it.from.map_or(0, |from| from.0);
         format!("{} {} {from}>{}", volume.name, it.snapshot, it.to.0)
     });
-    Ok(lines.chain(notes).collect())
+    Ok(lines.chain(notes.iter().map(ToString::to_string)).collect())
 }
 
 fn doubt_of(state: &State, snapshots: &[VolumeSnapshot]) -> Option<Doubt> {
@@ -292,7 +292,7 @@ fn copies_and_clusters_are_never_mixed_unasked() {
         state, &snapshots, change,
     ) {
         Ok(lines) => lines[0].clone(),
-        Err(refusal) => refusal.text,
+        Err(refusal) => refusal.text.to_string(),
     };
     assert!(first(&state, |_| {}).contains("s_db.1, s_db.2; choose one"));
     assert_eq!(first(&state, |it| it.node = "node2".into()), "data a2 2>2");
@@ -431,7 +431,7 @@ fn a_policy_needs_its_repository_changes_no_service_and_is_watched() {
     };
     apply(&mut state, vec![downgrade]);
     let findings = health::findings(&Volumes::of(&state), NOW);
-    assert!(findings[0].text().contains("runs an earlier release"));
+    assert!(findings[0].text().contains("runs an earlier version"));
 
     let (ops, reply) = deploy::plan(&state, &file(None), &Default::default(), NOW, || 2).unwrap();
     assert_eq!(reply.removed, ["volume-policy data"]);

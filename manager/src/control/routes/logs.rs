@@ -4,6 +4,7 @@ use super::{agent, in_time, serving_nodes};
 use crate::ReplyStream;
 use crate::control::Control;
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{Node, NodeId, NodeState};
 use api::proto::{
     ProxyLog, ProxyLogRequest, RequestFilter, RouteLogsRequest, RouteRequest, RouteRequests,
@@ -79,9 +80,7 @@ pub fn target(control: &Control, state: &State, text: &str) -> Result<String, Re
     });
     let found = names.find(|name| name.eq_ignore_ascii_case(text.trim_end_matches('/')));
     found.ok_or_else(|| {
-        Refusal::not_found(format!(
-            "no route has the URL, host name or service {text:?}; see `clusterctl route ls`"
-        ))
+        Refusal::not_found(message!("no route has the URL, host name or service {text:?}"; "see {command}" => route_ls()))
     })
 }
 

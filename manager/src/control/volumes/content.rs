@@ -7,8 +7,8 @@ use crate::control::{Change, Control, lookup, validate};
 use crate::leader::{data_node, failed_on};
 use crate::refusal::Refusal;
 use api::model::{
-    ClusterVolume, CopyState, LEVEL_0_2, LEVEL_0_4, Line, Node, NodeId, VolumeCopy, VolumeReport,
-    data_title, is_folder,
+    ClusterVolume, Command, CopyState, LEVEL_0_2, LEVEL_0_4, Line, Node, NodeId, VolumeCopy,
+    VolumeReport, data_title, is_folder,
 };
 use api::proto::{Candidates, CreateVolumeRequest, DataChunk, VolumePlace};
 use api::state::State;
@@ -56,7 +56,7 @@ pub async fn create(
     let has_plugin = !request.driver.is_empty();
     if has_plugin && node.description.level < LEVEL_0_2 {
         return Err(Status::failed_precondition(format!(
-            "node {} runs an earlier release without volume plugins; upgrade clusterd there",
+            "node {} runs an earlier version without volume plugins; upgrade clusterd there",
             lookup::name(&node)
         )));
     }
@@ -201,7 +201,8 @@ pub async fn forget(control: &Control, place: VolumePlace) -> Result<VolumePlace
     let copies = snapshots::complete(control, (name, &line), known).await;
     let doubt = match earlier {
         Some(node) if !is_folder(name) => format!(
-            "the tasks would not start empty, but with an earlier copy of {title} on node {node}, unless you remove that first with `clusterctl volume rm --node {node} {name}`"
+            "the tasks would not start empty, but with an earlier copy of {title} on node {node}, unless you remove that first with {}",
+            Command::volume_rm(Some(&node), name)
         ),
         _ if copies.is_empty() => String::new(),
         _ => format!(

@@ -3,14 +3,16 @@
 use crate::control::{Control, lookup};
 use crate::refusal::{Refusal, reason};
 use api::convert;
-use api::model::{CopyState, MountSource, NodeId, NodeState, aside_origin, is_folder};
+use api::model::{Command, CopyState, MountSource, NodeId, NodeState, aside_origin, is_folder};
 use api::proto::agent_client::AgentClient;
 use api::proto::{
     AgentRemoveVolumeRequest, AgentVolumesRequest, ListVolumesReply, ListVolumesRequest,
     RemoveVolumeReply, RemoveVolumeRequest, SilentNode, Volume, VolumeRow,
 };
 use api::state::State;
+use api::{advice, message};
 use futures_util::future::join_all;
+use rpc::messages::refusal;
 use scheduler::volumes::{moves, observe};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -23,7 +25,9 @@ const LIST_BOUND: Duration = Duration::from_secs(10);
 const REMOVE_BOUND: Duration = Duration::from_secs(600);
 
 /// User of a copy that was set aside. With it, the prunes of earlier releases keep the copy too.
-const ASIDE_USER: &str = "set aside until `clusterctl volume rm`";
+fn aside_user() -> String {
+    format!("set aside until {}", Command::any_volume_rm())
+}
 
 /// A node, and the volumes that it last reported.
 #[derive(Debug, Clone)]
@@ -237,7 +241,7 @@ fn add_state(state: &State, names: &[String], rows: &mut Vec<VolumeRow>) {
             .collect();
         row.users.sort();
         if row.users.is_empty() && aside_origin(name).is_some() {
-            row.users.push(ASIDE_USER.into());
+            row.users.push(aside_user());
             row.condition = "set-aside".into();
             continue;
         }
@@ -322,10 +326,13 @@ pub async fn remove(
             status.code(),
             format!("node {}: {}", place.hostname, reason(&status)),
         )),
-        Err(_) => Err(Status::unavailable(format!(
-            "node {} is still removing the volume; see `clusterctl volume ls`",
-            place.hostname
-        ))),
+        Err(_) => Err(refusal(
+            Code::Unavailable,
+            message!(
+                "node {} is still removing the volume", place.hostname;
+                "see {command}" => volume_ls()
+            ),
+        )),
     }
 }
 
@@ -392,16 +399,15 @@ fn holder<'a>(name: &str, listed: &'a ListVolumesReply) -> Result<&'a VolumeRow,
         }
     };
     if holder.condition == "missing" {
-        return Err(Refusal::first(format!(
-            "volume {name} was on node {}, but {}; give it up with `clusterctl volume forget {name}`",
-            holder.node, holder.trouble
+        return Err(Refusal::first(message!(
+            "volume {name} was on node {}, but {}", holder.node, holder.trouble;
+            "give it up with {command}" => volume_forget(None, &name)
         )));
     }
-    if holder.users.iter().any(|user| user != ASIDE_USER) {
-        return Err(Refusal::first(format!(
-            "volume {name} on node {} is in use by {}; remove the service first, for example with `clusterctl stack rm`",
-            holder.node,
-            holder.users.join(", ")
+    if holder.users.iter().any(|user| *user != aside_user()) {
+        return Err(Refusal::first(message!(
+            "volume {name} on node {} is in use by {}", holder.node, holder.users.join(", ");
+            "remove the service first, for example with {command}" => any_stack_rm()
         )));
     }
     if !holder.trouble.is_empty() {
@@ -421,10 +427,12 @@ fn with_suggestion(control: &Control, name: &str, mut refusal: Refusal) -> Refus
             let known = nodes.flat_map(|node| &node.description.volumes);
             lookup::nearest(name, known.map(String::as_str)).map(str::to_owned)
         });
-        refusal.text += &match similar.filter(|similar| similar != name) {
-            Some(similar) => format!("; did you mean {similar:?}?"),
-            None => "; see `clusterctl volume ls`".into(),
-        };
+        refusal.text = refusal
+            .text
+            .and(match similar.filter(|similar| similar != name) {
+                Some(similar) => advice!("did you mean {similar:?}?"),
+                None => advice!("see {command}" => volume_ls()),
+            });
     }
     refusal
 }

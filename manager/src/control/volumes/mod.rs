@@ -45,7 +45,7 @@ fn check_level(state: &State) -> Result<(), Refusal> {
     Err(Refusal::first(
         match managers.find(|node| node.description.level < LEVEL_0_2_PRE) {
             Some(old) => format!(
-                "manager {} runs an earlier release; upgrade clusterd there",
+                "manager {} runs an earlier version; upgrade clusterd there",
                 lookup::name(old)
             ),
             None => "the managers are completing their upgrade; try again".into(),

@@ -4,6 +4,7 @@ use super::{check_level, choose, find, refuse_plugin};
 use crate::control::{Change, Control, lookup};
 use crate::leader::data_node;
 use crate::refusal::Refusal;
+use api::message;
 use api::model::{Availability, CopyState, MoveStep, Node, NodeState, is_folder};
 use api::proto::{DrainPlan, MoveStatus, PlanDrainRequest, VolumePlace};
 use api::state::{Op, State};
@@ -50,8 +51,9 @@ pub fn begin(
             && wanted.is_none_or(|to| to.id == moving.to)
         {
             true => Ok(Vec::new()),
-            false => Err(Refusal::first(format!(
-                "volume {name} is moving elsewhere; `clusterctl volume move --cancel {name}` ends that"
+            false => Err(Refusal::first(message!(
+                "volume {name} is moving elsewhere";
+                "{command} ends that" => volume_move_cancel(&name)
             ))),
         };
     }
@@ -94,10 +96,10 @@ pub fn begin(
         }
     }
     let reason = first_reason
-        .unwrap_or_else(|| "no other node accepts tasks; see `clusterctl node ls`".into());
-    Err(Refusal::first(format!(
-        "volume {name} can't move: {reason}"
-    )))
+        .unwrap_or_else(|| message!("no other node accepts tasks"; "see {command}" => node_ls()));
+    Err(Refusal::first(
+        reason.after(format_args!("volume {name} can't move: ")),
+    ))
 }
 
 pub async fn get(control: &Control, place: VolumePlace) -> Result<MoveStatus, Status> {
@@ -171,10 +173,9 @@ pub async fn cancel(control: &Control, place: VolumePlace) -> Result<MoveStatus,
             let observed = observe(state);
             let moving = find(&observed, &place.name)?.moving();
             let moving = moving.ok_or_else(|| {
-                Refusal::first(format!(
-                    "volume {} is not moving; see `clusterctl volume ls`",
-                    place.name
-                ))
+                Refusal::first(
+                    message!("volume {} is not moving", place.name; "see {command}" => volume_ls()),
+                )
             })?;
             let undone = moves::enter(
                 &observed,
@@ -210,7 +211,9 @@ pub async fn plan_drain(control: &Control, request: PlanDrainRequest) -> Result<
             .tasks_of_node(node.id)
             .filter(|task| task.is_running() && !task.status.slot_data.is_empty());
         let staying = staying.map(|task| left_behind(task));
-        for line in staying.chain(super::notes::repositories_on(state, node.id)) {
+        for line in
+            staying.chain(super::notes::repositories_on(state, node.id).map(|it| it.to_string()))
+        {
             plan.immovable.push(line.clone());
             plan.stops.push(line);
         }

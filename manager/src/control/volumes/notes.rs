@@ -2,16 +2,17 @@
 
 use crate::control::lookup;
 use api::model::{
-    MountSource, NodeId, PathKind, Service, StackSpec, UpdateOrder, data_title, is_folder,
+    Message, MountSource, NodeId, PathKind, Service, StackSpec, UpdateOrder, data_title, is_folder,
     slot_data_note,
 };
 use api::state::State;
+use api::{advice, message, warning};
 use scheduler::volumes::{
     Data, Observed, SlotRef, is_shared_by_plugin, loss_cure, observe, replicas_share,
 };
 
 /// Returns the remarks of a deploy that changes the state from `before` to `after`.
-pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String> {
+pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<Message> {
     let observed = std::cell::LazyCell::new(|| observe(after));
     let mut notes = Vec::new();
     for service in stack
@@ -54,7 +55,7 @@ pub fn of_deploy(before: &State, after: &State, stack: &StackSpec) -> Vec<String
                 .iter()
                 .all(|mount| mount.target != target.trim_end_matches('/'))
         })) {
-            notes.push(slot_data_note(name, target));
+            notes.push(slot_data_note(name, target).into());
             notes.extend(starts_first(service, target));
         }
     }
@@ -81,7 +82,7 @@ fn holds_nothing(state: &State, data: &Data<'_>) -> bool {
 }
 
 /// Names a read-only path, unless all nodes are known to have it.
-fn limited(state: &State, service: &Service, data: &Data<'_>) -> Option<String> {
+fn limited(state: &State, service: &Service, data: &Data<'_>) -> Option<Message> {
     service
         .spec
         .mode
@@ -94,14 +95,15 @@ fn limited(state: &State, service: &Service, data: &Data<'_>) -> Option<String> 
             .is_some_and(|kind| kind.has_content())
     });
     (!is_everywhere).then(|| {
-        format!(
+        message!(
             "service {}: if only some nodes have {}, its tasks run only there",
-            service.spec.name, data.name
+            service.spec.name,
+            data.name
         )
     })
 }
 
-fn missing_external(observed: &Observed<'_>, name: &str) -> Option<String> {
+fn missing_external(observed: &Observed<'_>, name: &str) -> Option<Message> {
     let known = || {
         observed
             .volumes
@@ -113,15 +115,13 @@ fn missing_external(observed: &Observed<'_>, name: &str) -> Option<String> {
         return None;
     }
     let cure = match lookup::nearest(name, known()) {
-        Some(similar) => format!("did you mean {similar}?"),
-        None => "see `clusterctl volume ls` and `clusterctl volume import`".into(),
+        Some(similar) => advice!("did you mean {similar}?"),
+        None => advice!("see {command} and {command}" => volume_ls(), any_volume_import()),
     };
-    Some(format!(
-        "Warning: no node has files of the external volume {name}, so it starts empty; {cure}"
-    ))
+    Some(warning!("no node has files of the external volume {name}, so it starts empty").and(cure))
 }
 
-fn held(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<String> {
+fn held(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<Message> {
     service
         .spec
         .mode
@@ -153,13 +153,13 @@ fn held(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<S
     } else {
         format!(" (now {})", nodes.join(" or "))
     };
-    Some(format!(
+    Some(message!(
         "service {}: each task stays on the node that has {title}{place}",
         service.spec.name
     ))
 }
 
-fn writers(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<String> {
+fn writers(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Option<Message> {
     let (name, title) = (&service.spec.name, data_title(&data.name));
     let Some(replicas) = service
         .spec
@@ -173,30 +173,35 @@ fn writers(observed: &Observed<'_>, service: &Service, data: &Data<'_>) -> Optio
         && !service.spec.template.placement.ignore_volumes;
     Some(match (are_together, data.mount.read_only) {
         (true, true) => {
-            format!("service {name}: its {replicas} replicas run on the node that has {title}")
+            message!("service {name}: its {replicas} replicas run on the node that has {title}")
         }
-        (true, false) => format!(
-            "Warning: the {replicas} replicas of service {name} run on one node and can write to {title} at the same time; add :ro if they only read"
+        (true, false) => warning!(
+            "the {replicas} replicas of service {name} run on one node and can write to {title} at the same time";
+            "add :ro if they only read"
         ),
-        (false, true) => format!(
-            "Warning: the {replicas} replicas of service {name} have separate copies of {title}, one on each node"
+        (false, true) => warning!(
+            "the {replicas} replicas of service {name} have separate copies of {title}, one on each node"
         ),
-        (false, false) => format!(
-            "Warning: the {replicas} replicas of service {name} have separate copies of {title}, one on each node, and those on \
-             one node write to it at the same time; add :ro to share one copy, or {{{{.Task.Slot}}}} to its name for one each"
+        (false, false) => warning!(
+            "the {replicas} replicas of service {name} have separate copies of {title}, one on each node, and those on one node \
+             write to it at the same time";
+            "add :ro to share one copy, or {{{{.Task.Slot}}}} to its name for one each"
         ),
     })
 }
 
-fn starts_first(service: &Service, title: &str) -> Option<String> {
+fn starts_first(service: &Service, title: &str) -> Option<Message> {
     let spec = &service.spec;
     (spec.update.order == UpdateOrder::StartFirst && !spec.template.disconnect.exclusive && !spec.job).then(|| {
-        format!("Warning: with start-first, two tasks of service {} write to {title} during each update; a database needs stop-first", spec.name)
+        warning!(
+            "with start-first, two tasks of service {} write to {title} during each update", spec.name;
+            "a database needs stop-first"
+        )
     })
 }
 
 /// Returns one line for each volume and folder that leaves the cluster with a node.
-pub fn of_removal(state: &State, node: NodeId) -> Vec<String> {
+pub fn of_removal(state: &State, node: NodeId) -> Vec<Message> {
     let observed = observe(state);
     let notes = observed.volumes.values().filter_map(|volume| {
         let copy = volume
@@ -214,30 +219,27 @@ pub fn of_removal(state: &State, node: NodeId) -> Vec<String> {
             data_title(&volume.name)
         );
         Some(match waiting.is_empty() {
-            true => had,
-            false => format!(
-                "{had}: the tasks of {} wait until that machine joins again, or you {}",
-                waiting.join(", "),
-                loss_cure(state, &volume.name)
-            ),
+            true => had.into(),
+            false => message!(
+                "{had}: the tasks of {} wait until that machine joins again,",
+                waiting.join(", ")
+            )
+            .or(loss_cure(state, &volume.name).leading("you ")),
         })
     });
     notes.chain(repositories_on(state, node)).collect()
 }
 
 /// Returns one line for each repository that is a folder of a node.
-pub fn repositories_on(state: &State, node: NodeId) -> impl Iterator<Item = String> {
+pub fn repositories_on(state: &State, node: NodeId) -> impl Iterator<Item = Message> {
     let own = state.repositories().values();
     own.filter(move |it| it.node == Some(node)).map(|it| {
         let users = state.repository_users(&it.name).join(", ");
         let users = Some(users).filter(|it| !it.is_empty());
         let users = users.map_or_else(String::new, |users| format!(", and backups of {users} need it"));
-        format!(
-            "repository {name} with all its snapshots is the folder {} of node {}{users}; before that machine goes, copy the \
-             folder to another node and run `clusterctl repository update --node NODE {name}`",
-            it.location,
-            it.hostname,
-            name = it.name
+        message!(
+            "repository {} with all its snapshots is the folder {} of node {}{users}", it.name, it.location, it.hostname;
+            "before that machine goes, copy the folder to another node and run {command}" => repository_move(&it.name)
         )
     })
 }

@@ -1,7 +1,8 @@
 //! Reports of wrong clocks.
 
 use super::Hub;
-use api::model::NodeId;
+use api::message;
+use api::model::{Message, NodeId};
 use api::proto::ManagerMessage;
 use api::proto::manager_message::Message as ToAgent;
 use std::collections::BTreeMap;
@@ -20,8 +21,9 @@ impl Hub {
                 %hostname,
                 "the clock of a node is {seconds} s {way} this manager's; correct the wrong one"
             );
-            self.notice(*node, format!(
-                "this node's clock is {seconds} s {way} the leader's; certificates may be rejected: correct the wrong clock (`timedatectl set-ntp true`)"
+            self.notice(*node, message!(
+                "this node's clock is {seconds} s {way} the leader's";
+                "certificates may be rejected: correct the wrong clock ({command})" => set_clock()
             ));
         }
         // Without a session, it is unknown whether a clock is right again.
@@ -45,9 +47,9 @@ impl Hub {
     }
 
     /// Sends a message to the node's log. With a full queue, only the managers' log has it.
-    fn notice(&self, node: NodeId, text: String) {
+    fn notice(&self, node: NodeId, text: Message) {
         if let Some(session) = self.sessions.get(&node) {
-            let message = Some(ToAgent::Notice(text));
+            let message = Some(ToAgent::Notice(text.to_string()));
             let _ = session.out.try_send(Ok(ManagerMessage { message }));
         }
     }

@@ -1,13 +1,15 @@
 //! Detection of two machines with one identity (a cloned disk), and of two nodes with one address.
 
 use super::Hub;
+use api::message;
 use api::model::NodeId;
 use api::proto::ManagerMessage;
 use api::proto::manager_message::Message as ToAgent;
 use bytes::Bytes;
+use rpc::messages::refusal;
 use std::net::Ipv4Addr;
 use std::time::Instant;
-use tonic::Status;
+use tonic::{Code, Status};
 
 impl Hub {
     /// Returns the refusal if another machine with this node's identity is connected.
@@ -18,9 +20,9 @@ impl Hub {
         if same || at.saturating_duration_since(first.heard.at()) > self.silence_max() {
             return None;
         }
-        let text = format!(
-            "two machines have the identity of node {node}: the one at {} is connected, this one calls from {addr}; is this a cloned disk? run `clusterctl leave --force` on the copy, then join it again",
-            first.addr
+        let text = message!(
+            "two machines have the identity of node {node}: the one at {} is connected, this one calls from {addr}", first.addr;
+            "is this a cloned disk? run {command} on the copy, then join it again" => leave_force()
         );
         if self.overview.has_twin(node, addr, at) {
             tracing::error!(%node, first = %first.addr, second = %addr, "{text}");
@@ -32,7 +34,7 @@ impl Hub {
                 message: Some(ToAgent::Notice(notice)),
             }));
         }
-        Some(Status::already_exists(text))
+        Some(refusal(Code::AlreadyExists, text))
     }
 
     /// Returns the refusal if another connected node has this address. Traffic for either node could reach the other. A
@@ -48,12 +50,11 @@ impl Hub {
             let known = state.nodes().get(other);
             known.map(|known| known.description.hostname.clone())
         });
-        let text = format!(
-            "node {} ({other}) already has the address {}; give this node another one with `clusterctl node update self --addr ADDRESS` on it",
-            name.unwrap_or_default(),
-            addr.0
+        let text = message!(
+            "node {} ({other}) already has the address {}", name.unwrap_or_default(), addr.0;
+            "give this node another one with {command} on it" => node_own_address("ADDRESS")
         );
         tracing::error!(%node, "{text}");
-        Some(Status::already_exists(text))
+        Some(refusal(Code::AlreadyExists, text))
     }
 }

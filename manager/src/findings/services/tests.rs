@@ -71,7 +71,7 @@ impl Scene {
         task.status = TaskStatus {
             state,
             at: self.now,
-            message: message.into(),
+            message: api::earlier::read(message),
             ..TaskStatus::default()
         };
         task
@@ -80,7 +80,7 @@ impl Scene {
     fn update(&mut self, state: UpdateState, message: &str) {
         self.service.update = Some(UpdateStatus {
             state,
-            message: message.into(),
+            message: api::earlier::read(message),
             ended_at: self.now,
             ..UpdateStatus::default()
         });

@@ -5,7 +5,7 @@ use crate::findings::troubles::troubles;
 use crate::findings::{Answer, Probes, Survey, backups, causes, judge, losses, recovery};
 use crate::leader::findings::of_workloads;
 use crate::testing::{apply, mount, node, running, service, state_of};
-use api::findings::{cures, of_status, of_text, problems, settle};
+use api::findings::{cures, of_status, problems, settle};
 use api::model::*;
 use api::proto::{self, ClusterStatus, ManagerStatus, PortUse, UsedPort};
 use api::state::{Op, State, Tables};
@@ -309,7 +309,7 @@ fn losses() -> Scenes {
                     step: MoveStep::Done,
                     uses_standby: true,
                     promotion: Some(promotion),
-                    message: String::new(),
+                    message: Default::default(),
                 });
             }),
         ),
@@ -679,14 +679,19 @@ fn machines() -> Scenes {
         (
             "doctor on a single machine",
             vec![
-                cures::stopped_daemon(&machine, "/run/clusterd/clusterd.sock"),
+                cures::stopped_daemon(&machine, "/run/clusterd/clusterd.sock", true),
+                cures::stopped_daemon(
+                    &Subject::machine("laptop"),
+                    "/run/clusterd/laptop.sock",
+                    false,
+                ),
                 cures::locked(&machine),
                 cures::no_address(&machine, "it no longer has the address 192.0.2.1"),
-                of_text(
-                    &machine,
+                machine.finding(
                     Severity::Warning,
                     FindingKind::Daemon,
-                    "the program nft is missing; install the package nftables",
+                    "the program nft is missing",
+                    "install the package nftables",
                 ),
             ],
         ),

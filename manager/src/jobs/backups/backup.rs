@@ -6,9 +6,10 @@ use crate::leader::repositories::{
 use crate::leader::{Change, Leader};
 use crate::refusal::Refusal;
 use api::convert::id_bytes;
+use api::message;
 use api::model::{
-    BackupOptions, CopyKind, DataCopy, Descent, NodeId, Repository, Timestamp, VolumeBackup,
-    data_title,
+    BackupOptions, CopyKind, DataCopy, Descent, Message, NodeId, Repository, Timestamp,
+    VolumeBackup, data_title,
 };
 use api::proto::{RepositoryReport, SaveRequest, SnapshotPart};
 use api::state::State;
@@ -55,8 +56,10 @@ impl Backup {
         mut options: BackupOptions,
     ) -> Result<Self, Refusal> {
         let title = data_title(name);
-        let refuse = |reason: String| Refusal::first(format!("can't back up {title}: {reason}"));
-        let runner = backups::command_service(state, observed, name, &options).map_err(refuse)?;
+        let refuse =
+            |reason: Message| Refusal::first(reason.after(format_args!("can't back up {title}: ")));
+        let runner = backups::command_service(state, observed, name, &options)
+            .map_err(|it| refuse(it.into()))?;
         // The files of a service without tasks are at rest.
         let runner = runner.filter(|service| service.spec.mode.replicas() != Some(0));
         if runner.is_none() {
@@ -73,8 +76,7 @@ impl Backup {
         }
         let copy = parts.copies.remove(name).ok_or_else(|| {
             refuse(
-                "no task uses that copy; read it with `clusterctl volume export --node NODE -o FILE VOLUME`"
-                    .into(),
+                message!("no task uses that copy"; "read it with {command}" => volume_export(Some("NODE"), "FILE", "VOLUME")),
             )
         })?;
         let series = match copy.as_str() {

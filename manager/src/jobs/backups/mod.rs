@@ -2,7 +2,6 @@
 
 mod backup;
 
-use api::text::printable;
 pub(crate) use backup::Backup;
 
 use super::{Due, Failure, History, Next, Outcome, Rules, Work, brings_policies};
@@ -60,8 +59,12 @@ impl Work for Job {
         let Err(status) = async { backup?.run(leader, None, drop).await }.await else {
             return Ok(());
         };
-        let reason = printable(status.message());
-        tracing::warn!(volume, reason, "a scheduled backup has failed");
+        let reason = rpc::messages::of_status(&status).printable(1_000);
+        tracing::warn!(
+            volume,
+            reason = reason.as_str(),
+            "a scheduled backup has failed"
+        );
         let note = |state: &State, now| {
             let noted = backups::note_failure(state, &observe(state), (&run, node), &reason, now);
             noted.into_iter().map(put).collect()

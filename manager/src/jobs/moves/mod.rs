@@ -115,7 +115,7 @@ impl Work for Job {
                 let copied = transfer::run(leader, state, *id, *step).await;
                 copied.map_err(|mut failure| {
                     leader.moves.update(*id, |progress| {
-                        progress.trouble.clone_from(&failure.text);
+                        progress.trouble = failure.text.to_string();
                         failure.has_progressed = progress.bytes != before;
                     });
                     failure
@@ -126,7 +126,11 @@ impl Work for Job {
                 let discarded = discard::run(leader, volume, *node, *id).await;
                 discarded.inspect_err(|failure| {
                     let reason = &failure.text;
-                    tracing::warn!(volume, reason, "can't delete the copy that a move has left");
+                    tracing::warn!(
+                        volume,
+                        reason = reason.as_str(),
+                        "can't delete the copy that a move has left"
+                    );
                 })?;
             }
         }

@@ -4,7 +4,7 @@ use crate::leader::{Change, Leader, failed_on};
 use crate::lookup;
 use crate::refusal::Refusal;
 use api::convert;
-use api::model::{Failover, Node, NodeState, Timestamp};
+use api::model::{Failover, Message, Node, NodeState, Timestamp};
 use api::proto::{StandbyInstants, StandbyNames};
 use api::state::State;
 use futures_util::future::join_all;
@@ -26,8 +26,9 @@ pub fn set_of<'a>(
     observed: &Observed<'a>,
     name: &str,
 ) -> Result<Set<'a>, Refusal> {
-    Set::of(state, observed, lookup::volume(observed, name)?)
-        .map_err(|reason| Refusal::first(format!("volume {name} has no standby copy: {reason}")))
+    Set::of(state, observed, lookup::volume(observed, name)?).map_err(|reason| {
+        Refusal::first(reason.after(format_args!("volume {name} has no standby copy: ")))
+    })
 }
 
 /// Asks the standbys of a volume for their instants, and starts to promote the best one.
@@ -37,7 +38,9 @@ pub async fn begin(
     name: &str,
     request: Request,
 ) -> Result<(), Status> {
-    let refuse = |reason| Refusal::first(format!("volume {name} can't be promoted: {reason}"));
+    let refuse = |reason: Message| {
+        Refusal::first(reason.after(format_args!("volume {name} can't be promoted: ")))
+    };
     let read = |state: &State| {
         let observed = observe(state);
         let set = set_of(state, &observed, name)?;

@@ -105,7 +105,7 @@ impl Rounds {
             rounds.tried_at = Some(started_at);
             match &result {
                 Ok(at) => (rounds.taken_at, rounds.error) = (Some(*at), String::new()),
-                Err(failure) => rounds.error.clone_from(&failure.text),
+                Err(failure) => rounds.error = failure.text.to_string(),
             }
         });
         let failure = result.err();

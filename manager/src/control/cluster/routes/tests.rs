@@ -32,11 +32,11 @@ fn update(state: &mut State, option: &str, value: &str) -> Result<String, String
         "proxy" => change.trusted_proxies = list,
         _ => change.dashboard = text,
     }
-    let settings = changed(state, &change).map_err(|refusal| refusal.text)?;
+    let settings = changed(state, &change).map_err(|refusal| refusal.text.to_string())?;
     let ops = vec![state.put_record("", settings)];
-    let notes = review(state, &ops).map_err(|refusal| refusal.text)?;
+    let notes = review(state, &ops).map_err(|refusal| refusal.text.to_string())?;
     apply(state, ops);
-    Ok(notes.join("\n"))
+    Ok(Message::list(notes).to_string())
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn strict_workers_are_told_to_stop_serving_routes() {
         at_revision: strict.meta.revision,
         cluster: Box::new(strict),
     };
-    let notes = review(&state, &[op]).unwrap().join("\n");
+    let notes = Message::list(review(&state, &[op]).unwrap()).to_string();
     assert!(
         notes.contains("no longer served by hand") && notes.contains("Strict"),
         "{notes}"

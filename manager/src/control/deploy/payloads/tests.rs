@@ -77,7 +77,7 @@ fn deploy(state: &mut State, spec: &StackSpec) -> DeployStackReply {
 fn refused(state: &State, spec: &StackSpec) -> (Code, String) {
     let refusal =
         plan(state, spec, &Default::default(), Timestamp(5), || 99).expect_err("has to be refused");
-    (refusal.code, refusal.text)
+    (refusal.code, refusal.text.to_string())
 }
 
 /// Returns the versions of the password with their contents.

@@ -60,7 +60,10 @@ fn roll_back(state: &mut State, to: Option<u32>) -> Result<DeployStackReply, Str
         show_values: false,
     };
     let planned = rollback(state, &request, &Author::default(), NOW, rand::random);
-    Ok(commit(state, planned.map_err(|refusal| refusal.text)?))
+    Ok(commit(
+        state,
+        planned.map_err(|refusal| refusal.text.to_string())?,
+    ))
 }
 
 fn numbers(state: &State) -> Vec<u32> {

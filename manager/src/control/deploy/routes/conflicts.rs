@@ -1,12 +1,13 @@
 //! Conflicts of routes with each other and with published ports. Pure.
 
 use crate::leader::proxies::old_release;
-use api::model::{DnsZone, Protocol, ROUTES_MAX, Route, ServiceSpec};
+use api::model::{DnsZone, Message, Protocol, ROUTES_MAX, Route, ServiceSpec};
 use api::state::State;
+use api::{advice, message};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the reason why the state would refuse a service, with its cure.
-pub(super) fn with_others(state: &State, spec: &ServiceSpec) -> Option<String> {
+pub(super) fn with_others(state: &State, spec: &ServiceSpec) -> Option<Message> {
     let conflict = state.route_conflict(spec)?;
     let dashboard = state.route_settings().dashboard.as_ref();
     let mut holders = spec
@@ -15,17 +16,19 @@ pub(super) fn with_others(state: &State, spec: &ServiceSpec) -> Option<String> {
         .filter_map(|route| state.route_holder(&route.url()));
     let is_of_dashboard = |route: &Route| dashboard.is_some_and(|own| own.host == route.host);
     let cure = if holders.any(|holder| holder.spec.name != spec.name) {
-        "use another host name or path, or remove the route from that service first"
+        advice!("use another host name or path, or remove the route from that service first")
     } else if spec.routes.iter().any(is_of_dashboard) {
-        "use another host name, or move the dashboard with `clusterctl cluster update --dashboard`"
+        advice!("use another host name, or move the dashboard with {command}" => any_dashboard())
     } else {
-        "routes need the ports 80 and 443 on the nodes, so replace the published port by a route, or publish another one"
+        advice!(
+            "routes need the ports 80 and 443 on the nodes, so replace the published port by a route, or publish  another one"
+        )
     };
-    Some(format!("service {}: {conflict}; {cure}", spec.name))
+    Some(message!("service {}: {conflict}", spec.name).and(cure))
 }
 
 /// Returns the problems that only show after all changes of a deploy. `specs` are the deployed services.
-pub(super) fn of_result(before: &State, after: &State, specs: &[&ServiceSpec]) -> Vec<String> {
+pub(super) fn of_result(before: &State, after: &State, specs: &[&ServiceSpec]) -> Vec<Message> {
     let mut problems = Vec::new();
     let has_routes = specs.iter().any(|spec| !spec.routes.is_empty());
     let ports_before = before.route_ports();
@@ -38,19 +41,19 @@ pub(super) fn of_result(before: &State, after: &State, specs: &[&ServiceSpec]) -
     }
     let count = after.routes().count();
     if count > ROUTES_MAX {
-        problems.push(format!(
-            "the cluster would have {count} routes, and the limit is {ROUTES_MAX}; remove some, or use a name such as *.example.com"
+        problems.push(message!(
+            "the cluster would have {count} routes, and the limit is {ROUTES_MAX}";
+            "remove some, or use a name such as *.example.com"
         ));
     }
     for (holder, kept) in before.kept_routes() {
         let is_taken = |it: &Route| (&it.host, &it.path) == (&kept.host, &kept.path);
         let mut others = specs.iter().filter(|it| it.stack != holder.spec.stack);
         if let Some(other) = others.find(|it| it.routes.iter().any(is_taken)) {
-            problems.push(format!(
-                "service {}: route {} belongs to service {} until a release of its stack has worked without it; deploy that stack first",
-                other.name,
-                kept.url(),
-                holder.spec.name
+            problems.push(message!(
+                "service {}: route {} belongs to service {} until a release of its stack has worked without it",
+                other.name, kept.url(), holder.spec.name;
+                "deploy that stack first"
             ));
         }
     }
@@ -59,7 +62,7 @@ pub(super) fn of_result(before: &State, after: &State, specs: &[&ServiceSpec]) -
         for route in &spec.routes {
             let problem = option_problem(after, spec, route);
             problems.extend(
-                problem.map(|it| format!("service {}: route {}: {it}", spec.name, route.url())),
+                problem.map(|it| message!("service {}: route {}: {it}", spec.name, route.url())),
             );
         }
         for route in spec.routes.iter().filter(|route| route.https) {
@@ -69,10 +72,10 @@ pub(super) fn of_result(before: &State, after: &State, specs: &[&ServiceSpec]) -
                 && after.records::<DnsZone>().next().is_none()
                 && matches!(hosts.get(host), Some(None))
             {
-                problems.push(format!(
-                    "service {}: route {}: a CA can't check a wildcard over HTTP; give the cluster its zone with `clusterctl dns add`, add certificate: with a secret that has your own, or list each name",
-                    spec.name,
-                    route.url()
+                problems.push(message!(
+                    "service {}: route {}: a CA can't check a wildcard over HTTP", spec.name, route.url();
+                    "give the cluster its zone with {command}, add certificate: with a secret that has your own, or list each name"
+                        => any_dns_add()
                 ));
             }
         }
@@ -105,7 +108,7 @@ fn option_problem(state: &State, spec: &ServiceSpec, route: &Route) -> Option<St
 pub(in crate::control) fn host_port_conflict(
     state: &State,
     counts: impl Fn(&ServiceSpec, u16) -> bool,
-) -> Option<String> {
+) -> Option<Message> {
     let needed: BTreeSet<u16> = state.route_ports();
     if needed.is_empty() || !state.route_settings().constraints.is_empty() {
         return None;
@@ -117,17 +120,17 @@ pub(in crate::control) fn host_port_conflict(
         let port = ports.find(|port| needed.contains(port) && counts(spec, *port))?;
         let mut routes = state.routes().map(|(route, _)| route);
         let route = routes.find(|route| route.node_ports().contains(&port))?;
-        Some(format!(
-            "route {} needs port {port}/tcp, which service {} publishes with mode: host; publish another port, or keep routes off its nodes with `clusterctl cluster update --route-constraint`",
-            route.url(),
-            spec.name
+        Some(message!(
+            "route {} needs port {port}/tcp, which service {} publishes with mode: host", route.url(), spec.name;
+            "publish another port,";
+            "or keep routes off its nodes with {command}" => any_route_constraint()
         ))
     })
 }
 
 /// Finds two routes of a host whose paths begin with the same segments in another case. Some servers ignore case, so the
 /// options of one route could be avoided through the other.
-fn other_spelling(state: &State) -> Option<String> {
+fn other_spelling(state: &State) -> Option<Message> {
     let mut seen = BTreeMap::new();
     for (route, service) in state.routes() {
         let name = service.map_or("", |service| service.spec.name.as_str());
@@ -140,10 +143,9 @@ fn other_spelling(state: &State) -> Option<String> {
             let key = (route.host.as_str(), prefix.to_ascii_lowercase());
             let (spelled, other, holder) = *seen.entry(key).or_insert((prefix, route, name));
             if spelled != prefix {
-                return Some(format!(
-                    "route {} of service {name} has {prefix}, and route {} of service {holder} has {spelled}; use one spelling",
-                    route.url(),
-                    other.url()
+                return Some(message!(
+                    "route {} of service {name} has {prefix}, and route {} of service {holder} has {spelled}", route.url(), other.url();
+                    "use one spelling"
                 ));
             }
         }

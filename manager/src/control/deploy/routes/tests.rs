@@ -39,7 +39,7 @@ fn file(stack: &str, services: &[&str], rest: &str) -> StackSpec {
 
 fn deploy_file(state: &mut State, spec: &StackSpec) -> Result<DeployStackReply, String> {
     let planned = plan(state, spec, &Default::default(), Timestamp(5), rand::random);
-    let (ops, reply) = planned.map_err(|refusal| refusal.text)?;
+    let (ops, reply) = planned.map_err(|refusal| refusal.text.to_string())?;
     if !ops.is_empty() {
         apply(state, ops);
     }
@@ -257,7 +257,7 @@ fn a_health_path_needs_current_managers_and_warns_of_older_nodes() {
     apply(&mut state, vec![Op::RaiseLevel(LEVEL)]);
     let notes = deploy(&mut state, "s", &web).unwrap().notes.join("\n");
     assert!(
-        notes.contains("node old runs an earlier release"),
+        notes.contains("node old runs an earlier version"),
         "{notes}"
     );
 }

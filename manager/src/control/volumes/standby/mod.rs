@@ -104,7 +104,7 @@ pub async fn sync(
         let targets = work::targets(state, &observed, &set);
         if targets.is_empty() {
             let reason = why_no_rounds(state, &observed, &set);
-            return Err(Refusal::first(format!("volume {name} {reason}")));
+            return Err(Refusal::first(reason.after(format_args!("volume {name} "))));
         }
         if request.start {
             control.standbys.request(set.name());

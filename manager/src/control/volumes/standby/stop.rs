@@ -20,7 +20,7 @@ pub async fn announce(
 ) -> Result<Done, Status> {
     let node = caller(control, &request)?;
     if control.local.handle.read(State::level) < LEVEL_0_3 {
-        return Err(Status::unimplemented("a manager runs an earlier release"));
+        return Err(Status::unimplemented("a manager runs an earlier version"));
     }
     if !control
         .wait_for_report(node, |known| known.is_stopping)
